@@ -21,7 +21,6 @@ document! {
         /// Attach stdout.
         pub attach_stdout: bool,
         /// Keys that detach. docker-py writes them small, which is all the same to Go.
-        #[serde(alias = "detachKeys")]
         pub detach_keys: String,
         /// `KEY=value`, added to the container's.
         #[serde(serialize_with = "null_if_empty")]

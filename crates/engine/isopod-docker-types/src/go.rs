@@ -5,6 +5,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Declares documents: structs whose fields are read leniently (absent and `null` are the zero
 /// value) under their PascalCase names, unless an attribute or a leading case says otherwise.
 /// A field `name: ..Type` is embedded: its members stand among the others.
+///
+/// `remote = "Self"` makes what serde derives functions of the struct, so that reading can go
+/// through [`crate::members::Members`].
 macro_rules! document {
     ($(#[$meta:meta])* pub struct $($rest:tt)*) => {
         document! { "PascalCase"; $(#[$meta])* pub struct $($rest)* }
@@ -26,12 +29,12 @@ macro_rules! document {
     ) => {
         $(#[$meta])*
         #[derive(Debug, Clone, Default, PartialEq, ::serde::Serialize, ::serde::Deserialize)]
-        #[serde(default, rename_all = $case)]
+        #[serde(remote = "Self", default, rename_all = $case)]
         pub struct $name {
             $(
                 $(#[$field_meta])*
                 $(
-                    #[serde(flatten)]
+                    #[serde(flatten, skip_deserializing)]
                     pub $field: $embedded,
                 )?
                 $(
@@ -39,6 +42,23 @@ macro_rules! document {
                     pub $field: $ty,
                 )?
             )*
+        }
+
+        impl ::serde::Serialize for $name {
+            fn serialize<S: ::serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                Self::serialize(self, serializer)
+            }
+        }
+
+        impl<'de> ::serde::Deserialize<'de> for $name {
+            fn deserialize<D: ::serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                crate::members::read(from, |members| {
+                    Ok(Self {
+                        $($( $field: $embedded::deserialize(&mut *members)?, )?)*
+                        ..Self::deserialize(members)?
+                    })
+                })
+            }
         }
     };
 }

@@ -1,9 +1,10 @@
 //! The JSON documents of the Docker Engine API (1.40 to 1.51), shared by the server and the
 //! command line: plain serde types, no behaviour beyond reading and writing them.
 //!
-//! They read as leniently as Go's decoder does (unknown fields are ignored, `null` is the zero
-//! value of any field) and write what Go's encoder writes: which empty fields are left out,
-//! which are `null` and which are `[]` or `{}` matters to clients, so each field says so.
+//! They read as leniently as Go's decoder does (unknown fields are ignored, capitals in names do
+//! not count, `null` is the zero value of any field) and write what Go's encoder writes: which
+//! empty fields are left out, which are `null` and which are `[]` or `{}` matters to clients, so
+//! each field says so.
 //!
 //! ```
 //! use isopod_docker_types::{ContainerCreateRequest, ContainerWaitResponse};
@@ -27,6 +28,7 @@ mod exec;
 mod filters;
 mod host_config;
 mod image;
+mod members;
 mod mount;
 mod network;
 mod progress;
