@@ -262,6 +262,13 @@ document! {
         pub resources: ..Resources,
         /// New restart policy; an empty name leaves it.
         pub restart_policy: RestartPolicy,
+        /// Ports to publish besides; only isopod has it.
+        #[serde(skip_serializing_if = "is_empty")]
+        pub publish_add: PortMap,
+        /// Ports to withdraw, before any are added; an empty address or port of the host stands
+        /// for any. Only isopod has it.
+        #[serde(skip_serializing_if = "is_empty")]
+        pub publish_remove: PortMap,
     }
 
     /// The answer to it.

@@ -116,7 +116,7 @@ pub struct Publication {
 }
 
 /// What is asked for: a port of a container, on one or more addresses of the host.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishRequest {
     /// Addresses on the host, each with the container's of the same family. All of them get the
     /// same port.

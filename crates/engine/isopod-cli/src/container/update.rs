@@ -8,20 +8,31 @@ use isopod_docker_types::{UpdateRequest, UpdateResponse};
 
 use super::lifecycle::each;
 use super::options::{LIMITS, limits, restart_policy};
-use crate::args::{Flag, Parsed, text};
+use super::published;
+use crate::args::{Flag, Parsed, list, text};
 use crate::commands::{Command, Names, Operands};
 use crate::output::{stderr, stdout};
 use crate::session::Session;
 use isopod_client::segment;
 
-static FLAGS: &[Flag] =
-    &[text("restart", ' ', "When to restart: no, on-failure[:MAX], always, unless-stopped")];
+static FLAGS: &[Flag] = &[
+    text("restart", ' ', "When to restart: no, on-failure[:MAX], always, unless-stopped"),
+    list("publish-add", ' ', "Publish a port besides ([[IP:]PORT:]PORT[/PROTOCOL])"),
+    list(
+        "publish-rm",
+        ' ',
+        "Withdraw a port: as it was published, or by the container's port alone",
+    ),
+];
 
 pub(super) static UPDATE: Command = Command {
     names: &["container update", "update"],
     usage: "[OPTIONS] CONTAINER [CONTAINER...]",
-    summary: "Change the limits of containers",
-    examples: &[("update -m 128m --memory-swap 256m web", "Give a running container more memory")],
+    summary: "Change the limits and published ports of containers",
+    examples: &[
+        ("update -m 128m --memory-swap 256m web", "Give a running container more memory"),
+        ("update --publish-rm 80 --publish-add 8081:80 web", "Move it to another port"),
+    ],
     flags: &[LIMITS, FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Containers,
@@ -34,7 +45,12 @@ async fn update(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if !LIMITS.iter().chain(FLAGS).any(given) {
         return Err(anyhow!("you must provide one or more flags when using this command"));
     }
-    let body = UpdateRequest { resources: limits(&flags), restart_policy: restart_policy(&flags)? };
+    let body = UpdateRequest {
+        resources: limits(&flags),
+        restart_policy: restart_policy(&flags)?,
+        publish_add: published(flags.list("publish-add"))?,
+        publish_remove: published(flags.list("publish-rm"))?,
+    };
     each(&session, flags.operands, move |session, name| {
         let body = body.clone();
         async move {

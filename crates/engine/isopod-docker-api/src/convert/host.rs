@@ -4,6 +4,7 @@ use crate::error::{ApiError, ApiResult};
 use crate::version::ApiVersion;
 use isopod_docker_types as wire;
 use isopod_engine as domain;
+use std::collections::BTreeMap;
 
 /// The host configuration of a request.
 pub(crate) fn from_wire(
@@ -45,13 +46,7 @@ pub(crate) fn from_wire(
         container_id_file: host.container_id_file,
         log: domain::LogConfig { driver: host.log_config.driver, options: host.log_config.config },
         network_mode: host.network_mode.into(),
-        port_bindings: host
-            .port_bindings
-            .into_iter()
-            .map(|(port, bindings)| {
-                (port, bindings.unwrap_or_default().into_iter().map(binding).collect())
-            })
-            .collect(),
+        port_bindings: bindings(host.port_bindings),
         publish_all_ports: host.publish_all_ports,
         restart_policy,
         auto_remove: host.auto_remove,
@@ -94,12 +89,31 @@ fn oom_score(adjustment: i64) -> ApiResult<i32> {
     })
 }
 
+/// A request to change a container.
+pub(crate) fn update(
+    request: wire::UpdateRequest,
+    version: ApiVersion,
+) -> ApiResult<domain::UpdateContainer> {
+    let policy = Some(&request.restart_policy).filter(|policy| !policy.name.is_empty());
+    Ok(domain::UpdateContainer {
+        restart_policy: policy.map(restart_policy).transpose()?,
+        resources: resources(request.resources, version)?,
+        publish: bindings(request.publish_add),
+        withdraw: bindings(request.publish_remove),
+    })
+}
+
+fn bindings(ports: wire::PortMap) -> BTreeMap<String, Vec<domain::PortBinding>> {
+    let each = |all: Option<Vec<_>>| all.into_iter().flatten().map(binding).collect();
+    ports.into_iter().map(|(port, all)| (port, each(all))).collect()
+}
+
 fn binding(binding: wire::PortBinding) -> domain::PortBinding {
     domain::PortBinding { host_ip: binding.host_ip, host_port: binding.host_port }
 }
 
 /// A restart policy of the wire.
-pub(crate) fn restart_policy(policy: &wire::RestartPolicy) -> ApiResult<domain::RestartPolicy> {
+fn restart_policy(policy: &wire::RestartPolicy) -> ApiResult<domain::RestartPolicy> {
     Ok(domain::RestartPolicy::parse(&policy.name, policy.maximum_retry_count)?)
 }
 

@@ -151,17 +151,9 @@ pub(crate) async fn rename(call: Call) -> ApiResult<Reply> {
 
 /// `POST /containers/{name}/update`.
 pub(crate) async fn update(mut call: Call) -> ApiResult<Reply> {
-    let body: wire::UpdateRequest = call.json().await?;
-    let restart_policy = match body.restart_policy.name.as_str() {
-        "" => None,
-        _ => Some(host::restart_policy(&body.restart_policy)?),
-    };
-    let update = domain::UpdateContainer {
-        resources: host::resources(body.resources, call.version)?,
-        restart_policy,
-    };
+    let update = host::update(call.json().await?, call.version)?;
     if let Some(scope) = call.scope() {
-        scope.check_resources(&update.resources)?;
+        scope.check_update(&update)?;
     }
     let warnings = call.api.engine.update_container(&call.name, update).await?;
     Reply::ok(&wire::UpdateResponse { warnings })

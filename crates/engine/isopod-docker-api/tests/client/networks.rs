@@ -12,9 +12,10 @@
 //! > web
 //! ```
 //!
-//! Commands are `docker`, `host` and `outside` (`sh` on either machine) and `crash`, which kills
-//! the engine and starts another. `> text` is found in what the command printed, `= text` is all of
-//! it, `- text` is not found in it. A command that shall fail has `! text`, which its message has.
+//! Commands are `docker`, `isopod`, `host` and `outside` (`sh` on either machine) and `crash`,
+//! which kills the engine and starts another. `> text` is found in what the command printed,
+//! `= text` is all of it, `- text` is not found in it.
+//! A command that shall fail has `! text`, which its message has.
 //! What is fetched is tried for some seconds, since servers take their time to listen.
 
 use crate::daemon::{Daemon, Outcome, skip};
@@ -203,6 +204,10 @@ fn run_step(world: &World, daemon: &mut Daemon, step: &Step) -> Result<(), Strin
                 let words = words(rest);
                 daemon.docker(&words.iter().map(String::as_str).collect::<Vec<_>>())
             }
+            "isopod" => {
+                let program = std::env::var("ISOPOD_BIN").expect("the engine is this program");
+                outcome(daemon.command_of(&program, &[]).args(words(rest)))
+            }
             "host" => shell(&world.host, rest),
             "outside" => shell(&world.outside, rest),
             "crash" => {
@@ -212,7 +217,9 @@ fn run_step(world: &World, daemon: &mut Daemon, step: &Step) -> Result<(), Strin
             other => panic!("unknown command {other}"),
         };
         let problem = problem(step, &outcome);
-        let again = kind != "docker" || rest.starts_with("exec") || rest.starts_with("logs");
+        let again = !matches!(kind, "docker" | "isopod")
+            || rest.starts_with("exec")
+            || rest.starts_with("logs");
         match problem {
             Some(_) if again && begin.elapsed() < PATIENCE => {
                 std::thread::sleep(Duration::from_millis(50));

@@ -9,7 +9,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::{
     BuildImage, CgroupNamespace, CommitContainer, CreateContainer, CreateExec, CreateNetwork,
     CreateVolume, EndpointSettings, Engine, HostConfig, ImportImage, IpcMode, Mount, MountKind,
-    NetworkMode, PidMode, Resources, UserNamespace, UtsMode,
+    NetworkMode, PidMode, Resources, UpdateContainer, UserNamespace, UtsMode,
 };
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ impl Scope {
     }
 
     /// Limits of a container, when it is created or later.
-    pub fn check_resources(&self, resources: &Resources) -> Result<()> {
+    fn check_resources(&self, resources: &Resources) -> Result<()> {
         let devices = !resources.devices.is_empty()
             || !resources.device_cgroup_rules.is_empty()
             || !resources.device_requests.is_empty();
@@ -93,6 +93,14 @@ impl Scope {
             || resources.cpu_realtime_runtime_us != 0
             || resources.oom_kill_disable == Some(true);
         if over_others { self.require(Permission::ContainersHostSettings) } else { Ok(()) }
+    }
+
+    /// A change of a container gets it nothing that it could not have been created with.
+    pub fn check_update(&self, update: &UpdateContainer) -> Result<()> {
+        if !update.publish.is_empty() {
+            self.require(Permission::ContainersPublish)?;
+        }
+        self.check_resources(&update.resources)
     }
 
     /// Namespaces; names of other containers become ids, so that no renaming changes who is meant.

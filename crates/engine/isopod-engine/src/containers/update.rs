@@ -1,12 +1,15 @@
-//! Changing the limits and the restart policy of containers.
+//! Changing the limits, the restart policy and the published ports of containers.
 
+use super::{Container, Record};
+use crate::engine::blocking;
 use crate::error::{Error, Result};
 use crate::{Engine, Resources, RestartPolicy, UpdateContainer, spec};
+use std::sync::Arc;
 
 impl Engine {
     /// Changes what the request names; returns what the user should know.
     pub async fn update_container(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         mut update: UpdateContainer,
     ) -> Result<Vec<String>> {
@@ -25,19 +28,45 @@ impl Engine {
         let mut resources = before.host.resources.clone();
         overlay(&mut resources, &update.resources)?;
         warnings.extend(spec::check_resources(&resources)?);
+        let rebound = crate::networks::rebound(&before, &update)?;
         if before.state.status.is_alive() {
             let limits = spec::updated_resources(self, &update.resources, &resources)?;
             self.with_runtime(&container, move |running| running.update(&limits)).await?;
         }
-        let record = container.change(|record| {
+        container.change(|record| {
             record.host.resources = resources;
             if let Some(policy) = update.restart_policy {
                 record.host.restart_policy = policy;
             }
         });
-        self.commit_record(&record).await?;
+        // Limits that are in force are recorded even if a port is not to be had.
+        let ports = match rebound {
+            Some(after) => self.update_ports(&container, after).await,
+            None => Ok(()),
+        };
+        self.commit_record(&container.record()).await?;
+        ports?;
         self.container_event(&container, "update", &[]);
         Ok(warnings)
+    }
+
+    /// Gives a container the bindings of `after`; the caller commits its record.
+    async fn update_ports(
+        self: &Arc<Self>,
+        container: &Arc<Container>,
+        after: Record,
+    ) -> Result<()> {
+        let (engine, container) = (Arc::clone(self), Arc::clone(container));
+        blocking(move || {
+            let published = engine.republish(&container.record(), &after)?;
+            container.change(|record| {
+                record.networks.published = published;
+                record.host.port_bindings = after.host.port_bindings;
+                record.config.exposed_ports = after.config.exposed_ports;
+            });
+            Ok(())
+        })
+        .await
     }
 }
 

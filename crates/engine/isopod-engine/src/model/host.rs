@@ -202,11 +202,15 @@ pub struct Ulimit {
     pub hard: i64,
 }
 
-/// A request to change a container's limits or its restart policy.
+/// A request to change a container's limits, its restart policy or its published ports.
 #[derive(Clone, Debug, Default)]
 pub struct UpdateContainer {
     /// New limits.
     pub resources: Resources,
     /// New restart policy, if any.
     pub restart_policy: Option<RestartPolicy>,
+    /// Bindings to add, by port of the container (`80/tcp`).
+    pub publish: BTreeMap<String, Vec<PortBinding>>,
+    /// Bindings to take away before that; an empty address or port of the host stands for any.
+    pub withdraw: BTreeMap<String, Vec<PortBinding>>,
 }

@@ -108,12 +108,7 @@ impl Engine {
         let interfaces = self.release_endpoints(&before);
         let published = before.published.clone();
         let engine = Arc::clone(self);
-        let withdrawn = blocking(move || {
-            engine.networks.fabric.withdraw(&published)?;
-            engine.networks.fabric.ports.release(&published);
-            Ok(())
-        })
-        .await;
+        let withdrawn = blocking(move || engine.withdraw_ports(&published)).await;
         if let Err(error) = withdrawn {
             tracing::error!(container = %container.id, error = %error.full_message(), "its ports stay published until the next start");
         }

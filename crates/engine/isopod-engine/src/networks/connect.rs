@@ -232,10 +232,7 @@ impl Engine {
     }
 
     fn unpublish(&self, networks: &mut ContainerNetworks) -> Result<()> {
-        let published = std::mem::take(&mut networks.published);
-        self.networks.fabric.withdraw(&published)?;
-        self.networks.fabric.ports.release(&published);
-        Ok(())
+        self.withdraw_ports(&std::mem::take(&mut networks.published))
     }
 
     /// Lets the default routes go by the network that they should go by, and publishes there.
@@ -277,12 +274,7 @@ impl Engine {
         let network = self.networks.find(&endpoint.network_id)?;
         let active = endpoint.active.as_ref().expect("only such ones are chosen");
         namespace.set_gateways(&active.interface, &default_gateways(&network, active))?;
-        networks.published = self.take_ports(record, networks)?;
-        if let Err(error) = self.networks.fabric.publish(&networks.published) {
-            self.networks.fabric.ports.release(&networks.published);
-            networks.published.clear();
-            return Err(error.into());
-        }
+        networks.published = self.publish_ports(self.take_ports(record, networks)?)?;
         Ok(())
     }
 }

@@ -13,6 +13,7 @@ mod options;
 mod publish;
 mod recover;
 mod remove;
+mod republish;
 mod resolve;
 mod step;
 
@@ -21,6 +22,7 @@ pub use create::predefined_id as predefined_network_id;
 pub(crate) use names::split_link;
 pub use options::NetworkOptions;
 pub(crate) use publish::wanted as wanted_ports;
+pub(crate) use republish::rebound;
 
 use crate::config::Config;
 use crate::error::{Error, ErrorKind, Result};

@@ -50,14 +50,23 @@ impl Engine {
         record: &Record,
         networks: &ContainerNetworks,
     ) -> Result<Vec<Publication>> {
+        let Some((_, active)) = gateway(networks) else { return Ok(Vec::new()) };
+        self.networks.fabric.ports.take(&self.port_requests(record, networks)?).map_err(|error| {
+            Error::internal(format_args!(
+                "failed to set up container networking: driver failed programming external connectivity on endpoint {} ({}): {}",
+                record.name, active.id, isopod_base::chain(&error)
+            ))
+        })
+    }
+
+    /// What a container's bindings come to with the addresses that it has.
+    pub(super) fn port_requests(
+        &self,
+        record: &Record,
+        networks: &ContainerNetworks,
+    ) -> Result<Vec<PublishRequest>> {
         let wanted = wanted(record)?;
-        let gateway = networks.endpoints.values().find_map(|endpoint| {
-            let active = endpoint.active.as_ref().filter(|active| active.is_default)?;
-            Some((&endpoint.network_id, active))
-        });
-        let Some((network_id, active)) = gateway else {
-            return Ok(Vec::new());
-        };
+        let Some((network_id, active)) = gateway(networks) else { return Ok(Vec::new()) };
         let network = self.networks.find(network_id)?;
         if wanted.is_empty() || network.driver != NetworkDriver::Bridge {
             return Ok(Vec::new());
@@ -85,15 +94,20 @@ impl Engine {
                 requests.push(PublishRequest { addresses, host_ports, port });
             }
         }
-        // Those that anybody may have come last, so that they take none that is asked for.
-        requests.sort_by_key(|request| request.host_ports.is_none());
-        self.networks.fabric.ports.take(&requests).map_err(|error| {
-            Error::internal(format_args!(
-                "failed to set up container networking: driver failed programming external connectivity on endpoint {} ({}): {}",
-                record.name, active.id, isopod_base::chain(&error)
-            ))
-        })
+        // Those with the widest choice come last, so that they take no port that another needs.
+        requests.sort_by_key(|request| {
+            request.host_ports.as_ref().map_or(usize::MAX, ExactSizeIterator::len)
+        });
+        Ok(requests)
     }
+}
+
+/// The endpoint with the default gateway, and the id of its network.
+fn gateway(networks: &ContainerNetworks) -> Option<(&str, &ActiveEndpoint)> {
+    networks.endpoints.values().find_map(|endpoint| {
+        let active = endpoint.active.as_ref().filter(|active| active.is_default)?;
+        Some((endpoint.network_id.as_str(), active))
+    })
 }
 
 /// Addresses of the host, each with the container's of the same family.
