@@ -7,6 +7,7 @@
 mod attach;
 mod connect;
 mod create;
+mod links;
 mod list;
 mod names;
 mod options;

@@ -20,13 +20,7 @@ impl Engine {
             ("", None) => hostname.to_owned(),
             (domain, _) => format!("{hostname}.{domain} {hostname}"),
         };
-        // In networks of one's own they are names for the name service.
-        let links = if record.networks.endpoints.contains_key("bridge") {
-            record.host.links.as_slice()
-        } else {
-            &[]
-        };
-        for link in links {
+        for link in super::links::legacy(record) {
             let (name, alias) = split_link(link);
             let other = self.containers.find(name)?.record();
             let endpoint = other.networks.endpoints.get("bridge").and_then(|e| e.active.clone());

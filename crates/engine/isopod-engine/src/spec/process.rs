@@ -108,6 +108,7 @@ pub(crate) fn environment(engine: &Engine, record: &Record, tty: bool) -> Vec<St
     if tty {
         env.push("TERM=xterm".into());
     }
+    env.extend(engine.link_variables(record));
     for entry in &record.config.env {
         set(&mut env, entry);
     }
