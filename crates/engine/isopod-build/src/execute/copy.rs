@@ -313,21 +313,6 @@ impl Target<'_> {
             file.rewind().map_err(named)?;
             Ok::<_, String>(file)
         };
-        let mut head = [0u8; 6];
-        let count = reopen()?.read(&mut head).map_err(named)?;
-        let head = &head[..count];
-        let other = if head.starts_with(b"\xfd7zXZ\0") {
-            Some("xz")
-        } else if head.starts_with(b"BZh") {
-            Some("bzip2")
-        } else {
-            None
-        };
-        if let Some(other) = other {
-            return Err(format!(
-                "{path} is compressed by {other}, which is not supported: use gzip or zstd, or COPY it as it is"
-            ));
-        }
         let limits = work.images().limits();
         let is_archive = match decompress(reopen()?) {
             Ok((_, input)) => {

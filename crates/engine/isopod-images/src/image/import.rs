@@ -27,7 +27,7 @@ pub struct ImportOptions {
 }
 
 impl Images {
-    /// Makes an image from a root file system as a tar archive: plain, gzip or zstd.
+    /// Makes an image from a root file system as a tar archive, compressed or not.
     pub fn import(
         &self,
         input: &mut (dyn Read + Send),

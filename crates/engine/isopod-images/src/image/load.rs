@@ -271,11 +271,9 @@ impl<'a> Loader<'a> {
                 });
             };
             let compression = self.stage(&label, path, digest)?;
-            let media_type = match compression {
-                Compression::Plain => media_type::LAYER,
-                Compression::Gzip => media_type::LAYER_GZIP,
-                Compression::Zstd => media_type::LAYER_ZSTD,
-            };
+            let media_type = compression.media_type().ok_or_else(|| ImageError::Archive {
+                reason: format!("{path}, a layer of {label}, is compressed by {}, expected gzip, zstd or nothing", compression.name()),
+            })?;
             layers.push(Descriptor::new(media_type, digest.clone(), *size));
         }
         let target = super::commit::put_image(self.transaction, &config, layers)?;
@@ -388,7 +386,7 @@ impl<'a> Loader<'a> {
         }
         let mut head = [0; 6];
         let count = self.transaction.head(digest, &mut head)?;
-        Compression::detect(&head[..count]).map_err(at)
+        Ok(Compression::detect(&head[..count]))
     }
 
     fn canonical(&self, names: &[String]) -> Result<Vec<String>, ImageError> {

@@ -2,14 +2,20 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
+use bzip2::bufread::MultiBzDecoder;
 use flate2::bufread::MultiGzDecoder;
+use isopod_oci::image::media_type;
+use lzma_rust2::XzReader;
 
 use crate::error::LayerError;
 
 /// Bytes read from the compressed input at once.
 const BUFFER: usize = 128 << 10;
 
-/// Compressions of layers.
+/// The most that decompressing xz may take: twice what its highest level asks for.
+const XZ_MEMORY_KIB: u32 = 130 << 10;
+
+/// Compressions of layers and other archives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
     /// None.
@@ -18,25 +24,32 @@ pub enum Compression {
     Gzip,
     /// zstd, with the skippable frames of zstd:chunked.
     Zstd,
+    /// bzip2, one stream or several.
+    Bzip2,
+    /// xz, one stream or several.
+    Xz,
 }
 
 impl Compression {
     /// Tells the compression by the first bytes of the content; six are enough.
-    pub fn detect(bytes: &[u8]) -> Result<Self, LayerError> {
-        let unsupported = |name| {
-            Err(LayerError::Tar {
-                offset: 0,
-                reason: format!(
-                    "the content is compressed by {name}, expected gzip, zstd or nothing"
-                ),
-            })
-        };
+    #[must_use]
+    pub fn detect(bytes: &[u8]) -> Self {
         match bytes {
-            [0x1f, 0x8b, ..] => Ok(Self::Gzip),
-            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Ok(Self::Zstd),
-            [b'B', b'Z', b'h', ..] => unsupported("bzip2"),
-            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => unsupported("xz"),
-            _ => Ok(Self::Plain),
+            [0x1f, 0x8b, ..] => Self::Gzip,
+            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Self::Zstd,
+            [b'B', b'Z', b'h', b'1'..=b'9', ..] => Self::Bzip2,
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Self::Xz,
+            _ => Self::Plain,
+        }
+    }
+
+    /// What a manifest calls such a layer. The image specification has no name for two of them.
+    pub(crate) fn media_type(self) -> Option<&'static str> {
+        match self {
+            Self::Plain => Some(media_type::LAYER),
+            Self::Gzip => Some(media_type::LAYER_GZIP),
+            Self::Zstd => Some(media_type::LAYER_ZSTD),
+            Self::Bzip2 | Self::Xz => None,
         }
     }
 
@@ -45,6 +58,8 @@ impl Compression {
             Self::Plain => "none",
             Self::Gzip => "gzip",
             Self::Zstd => "zstd",
+            Self::Bzip2 => "bzip2",
+            Self::Xz => "xz",
         }
     }
 }
@@ -69,11 +84,16 @@ pub fn decompress<'a, R: Read + Send + 'a>(
         }
     }
     first.extend_from_slice(&head[..filled]);
-    let compression = Compression::detect(&first)?;
+    let compression = Compression::detect(&first);
     let input = BufReader::with_capacity(BUFFER, Joined { first, at: 0, input });
     let reader: Box<dyn Read + Send + 'a> = match compression {
         Compression::Plain => Box::new(input),
         Compression::Gzip => Box::new(Named { compression, input: MultiGzDecoder::new(input) }),
+        Compression::Bzip2 => Box::new(Named { compression, input: MultiBzDecoder::new(input) }),
+        Compression::Xz => Box::new(Named {
+            compression,
+            input: XzReader::new_mem_limit(input, true, XZ_MEMORY_KIB),
+        }),
         Compression::Zstd => {
             let mut decoder = zstd::Decoder::with_buffer(input)
                 .map_err(|source| LayerError::Compression { compression: "zstd", source })?;
