@@ -154,13 +154,14 @@ async fn connect(accepted: Accepted, visitor: Visitor) {
 async fn connection(stream: Connection, visitor: Visitor) {
     let Visitor { api, mut stopped, gate } = visitor;
     let peer = gate.is_some().then(|| Peer::of(&stream));
+    let experimental = api.engine.config().experimental;
     let (hijacker, mut hijacked) = mpsc::channel::<Leave>(1);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let (api, hijacker) = (api.clone(), hijacker.clone());
         let pass = gate.clone().zip(peer).map(|(gate, peer)| Arc::new(Pass::new(gate, peer)));
         async move {
             match api.handle(request, pass).await {
-                Reply::Http(response) => Ok::<_, Infallible>(signed(response)),
+                Reply::Http(response) => Ok::<_, Infallible>(signed(response, experimental)),
                 Reply::Hijack(hijack) => leave(&hijacker, Leave::Hijack(hijack)).await,
                 Reply::Upgrade(upgrade) => leave(&hijacker, Leave::Upgrade(upgrade)).await,
             }
@@ -208,7 +209,7 @@ async fn leave<T>(hijacker: &mpsc::Sender<Leave>, leave: Leave) -> T {
 }
 
 /// Adds the headers that every response carries.
-fn signed(mut response: Response<Body>) -> Response<Body> {
+fn signed(mut response: Response<Body>, experimental: bool) -> Response<Body> {
     let headers = response.headers_mut();
     headers.insert(
         "server",
@@ -216,6 +217,9 @@ fn signed(mut response: Response<Body>) -> Response<Body> {
     );
     headers.insert("api-version", HeaderValue::from_static(isopod_docker_types::API_VERSION));
     headers.insert("ostype", HeaderValue::from_static("linux"));
-    headers.insert("docker-experimental", HeaderValue::from_static("false"));
+    headers.insert(
+        "docker-experimental",
+        HeaderValue::from_static(if experimental { "true" } else { "false" }),
+    );
     response
 }

@@ -37,6 +37,8 @@ pub struct Config {
     pub ipc_mode: crate::IpcMode,
     /// Whether containers can gain no privileges unless they say otherwise.
     pub no_new_privileges: bool,
+    /// Whether clients are told to offer what docker calls experimental. It is served in any case.
+    pub experimental: bool,
     /// Filter of system calls of containers that name none: a profile in JSON, or `unconfined`;
     /// `None` is docker's.
     pub seccomp_profile: Option<String>,
@@ -119,6 +121,7 @@ impl Config {
             cgroup_namespace: crate::CgroupNamespace::Default,
             ipc_mode: crate::IpcMode::Private,
             no_new_privileges: false,
+            experimental: false,
             seccomp_profile: None,
             proxies: Proxies::default(),
             live: crate::LiveConfig::default(),

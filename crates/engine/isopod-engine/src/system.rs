@@ -276,6 +276,7 @@ impl Engine {
         Version {
             version: env!("CARGO_PKG_VERSION").into(),
             commit: option_env!("ISOPOD_COMMIT").unwrap_or("unknown").into(),
+            experimental: self.config.experimental,
             kernel_version: rustix::system::uname().release().to_string_lossy().into_owned(),
             os: "linux".into(),
             architecture: match std::env::consts::ARCH {

@@ -91,7 +91,7 @@ impl Engine {
         command
             .arg("--config-file")
             .arg(self.path("daemon.json"))
-            .args(["--host", &host, "--label", "suite=yes"])
+            .args(["--host", &host, "--label", "suite=yes", "--experimental"])
             .arg("--data-root")
             .arg(self.path("data"))
             .arg("--exec-root")

@@ -1,6 +1,7 @@
 //! The stages of a plan, several at once.
 
 use super::cache_image::{forget_mounts, import_mounts, told};
+use super::squash::squash;
 use super::stage::{Finished, Work};
 use super::state::State;
 use super::views::PREFIX;
@@ -118,13 +119,16 @@ impl Builder {
             }
             job.work();
         });
-        let board = job.board.into_inner().unwrap_or_else(PoisonError::into_inner);
-        if let Some(error) = board.failed {
+        if let Some(error) = job.lock().failed.take() {
             return Err(error);
         }
-        let state = board.done[plan.target].clone().expect("all stages are done");
+        let mut state = job.result(plan.target)?;
+        if request.squash {
+            state = Arc::new(squash(&job, &state)?);
+        }
         let image = self.publish(&transaction, &state, request)?;
         if !request.cache_names.is_empty() {
+            let board = job.lock();
             let keys = board.done.iter().flatten().flat_map(|state| &state.keys);
             let entries = keys.filter_map(|(key, _)| Some((key.clone(), self.cache.step(key)?)));
             let entries: Vec<_> = entries.collect();

@@ -10,6 +10,7 @@ mod mode;
 mod mounts;
 mod run;
 mod source;
+mod squash;
 mod stage;
 mod state;
 mod stubs;

@@ -58,6 +58,7 @@ static FLAGS: &[Flag] = &[
     list("secret", ' ', "A secret for RUN --mount=type=secret (id=ID[,src=FILE|,env=NAME])"),
     list("security-opt", ' ', "Security options of RUN"),
     typed("shm-size", ' ', "bytes", "Size of /dev/shm of RUN"),
+    boolean("squash", ' ', "Make one layer of all that the build adds to its base image"),
     list("ssh", ' ', "An agent for RUN --mount=type=ssh (default, or ID=SOCKET)"),
     list("tag", 't', "Name of the image (NAME[:TAG])"),
     text("target", ' ', "Last stage to build"),

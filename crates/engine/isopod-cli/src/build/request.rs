@@ -43,7 +43,7 @@ pub(super) fn path(
             pairs.push((parameter, flags.bytes(flag).to_string()));
         }
     }
-    for (parameter, flag) in [("nocache", "no-cache"), ("pull", "pull")] {
+    for (parameter, flag) in [("nocache", "no-cache"), ("pull", "pull"), ("squash", "squash")] {
         if flags.on(flag) {
             pairs.push((parameter, "1".to_owned()));
         }

@@ -26,7 +26,7 @@ pub(crate) fn version(version: domain::Version) -> wire::Version {
         ("GitCommit".to_owned(), version.commit.clone()),
         ("KernelVersion".to_owned(), version.kernel_version.clone()),
         ("GoVersion".to_owned(), String::new()),
-        ("Experimental".to_owned(), "false".to_owned()),
+        ("Experimental".to_owned(), version.experimental.to_string()),
     ]);
     wire::Version {
         platform: wire::PlatformName { name: "isopod".into() },
@@ -43,7 +43,7 @@ pub(crate) fn version(version: domain::Version) -> wire::Version {
         os: version.os,
         arch: version.architecture,
         kernel_version: version.kernel_version,
-        experimental: false,
+        experimental: version.experimental,
         build_time: String::new(),
     }
 }
@@ -53,6 +53,7 @@ pub(crate) fn info(info: domain::Info, version: domain::Version, api: ApiVersion
     let runtimes = BTreeMap::from([(RUNTIME.to_owned(), wire::RuntimeInfo::default())]);
     wire::Info {
         id: info.id,
+        experimental_build: version.experimental,
         containers: signed(info.containers),
         containers_running: signed(info.running),
         containers_paused: signed(info.paused),

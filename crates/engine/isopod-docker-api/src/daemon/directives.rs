@@ -253,7 +253,7 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
     D::idle("userland-proxy", Switch, "ports are published by the kernel alone"),
     D::idle("userland-proxy-path", Text, "ports are published by the kernel alone"),
     D::idle("ip-forward-no-drop", Switch, "the host's own rules are left as they are"),
-    D::idle("experimental", Switch, "there are no experimental features"),
+    D::new("experimental", "experimental", Switch, "Have docker's command offer build --squash"),
     Directive {
         effect: Effect::Idle("they choose between parts of dockerd"),
         ..D::new("feature", "features", List, "")

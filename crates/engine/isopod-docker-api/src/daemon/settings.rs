@@ -169,6 +169,7 @@ fn configure(engine: &mut Config, values: &Values) -> Result<(), DaemonError> {
                 };
             }
             "seccomp-profile" => engine.seccomp_profile = seccomp_profile(flag, last)?,
+            "experimental" => engine.experimental = switch(flag, last)?,
             "no-new-privileges" => engine.no_new_privileges = switch(flag, last)?,
             "http-proxy" => engine.proxies.http = Some(last.to_owned()),
             "https-proxy" => engine.proxies.https = Some(last.to_owned()),

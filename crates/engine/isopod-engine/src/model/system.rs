@@ -102,6 +102,8 @@ pub struct Version {
     pub version: String,
     /// Commit that it was built from; `unknown` outside a release.
     pub commit: String,
+    /// See [`crate::Config::experimental`].
+    pub experimental: bool,
     /// Kernel release.
     pub kernel_version: String,
     /// `linux`.

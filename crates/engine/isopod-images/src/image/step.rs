@@ -1,6 +1,8 @@
 //! Layers made one at a time: what the steps of a build leave, each upon the one before it.
 
 use std::collections::BTreeSet;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::path::PathBuf;
 
 use isopod_base::Digest;
 use isopod_base::times::Timestamp;
@@ -9,9 +11,10 @@ use isopod_oci::image::{Descriptor, Platform, media_type};
 
 use super::commit::{Sink, empty_layer, put_image};
 use super::{Image, Transaction, chain_ids};
-use crate::error::{ImageError, LayerError};
+use crate::error::{ImageError, LayerError, SnapshotError};
 use crate::lease::Lease;
 use crate::records;
+use crate::snapshot::write_between;
 
 /// A layer that a step left.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,20 +40,11 @@ impl Transaction {
     ) -> Result<Option<StepLayer>, ImageError> {
         let snapshots = self.images.snapshots();
         snapshots.drop_unchanged(key)?;
-        let mut sink = Sink { incoming: self.ingest_unnamed()?, error: None };
-        let written = snapshots.write_diff(key, &mut sink);
-        if let Some(error) = sink.error {
-            return Err(error.into());
-        }
-        written?;
-        let size = sink.incoming.offset();
-        let diff_id = sink.incoming.finish()?;
-        if diff_id == empty_layer() {
-            self.lock().sealed.remove(&diff_id);
+        let Some(blob) = self.write_layer(|out| snapshots.write_diff(key, out))? else {
             snapshots.remove(key)?;
             return Ok(None);
-        }
-        let blob = Descriptor::new(media_type::LAYER, diff_id.clone(), size);
+        };
+        let diff_id = blob.digest.clone();
         let layer = StepLayer { chain: chain_upon(below, &diff_id), blob, diff_id };
         let _publish = self.publish_lock();
         let _gate = self.images.read_gate();
@@ -67,6 +61,39 @@ impl Transaction {
             self.images.sync_trees_later();
         }
         Ok(Some(layer))
+    }
+
+    /// Makes one layer of all that lie between two mounted snapshots, for
+    /// [`Transaction::commit_image`]. It is not compressed: its digest is its diff id. Returns
+    /// nothing if both show the same.
+    pub fn squash(
+        &self,
+        base: BorrowedFd<'_>,
+        top: BorrowedFd<'_>,
+    ) -> Result<Option<Descriptor>, ImageError> {
+        let path =
+            |root: BorrowedFd<'_>| PathBuf::from(format!("/proc/self/fd/{}", root.as_raw_fd()));
+        self.write_layer(|out| write_between(&path(base), &path(top), out))
+    }
+
+    /// Brings in the archive that `write` writes, unless it is empty.
+    fn write_layer(
+        &self,
+        write: impl FnOnce(&mut Sink) -> Result<(), SnapshotError>,
+    ) -> Result<Option<Descriptor>, ImageError> {
+        let mut sink = Sink { incoming: self.ingest_unnamed()?, error: None };
+        let written = write(&mut sink);
+        if let Some(error) = sink.error {
+            return Err(error.into());
+        }
+        written?;
+        let size = sink.incoming.offset();
+        let digest = sink.incoming.finish()?;
+        if digest == empty_layer() {
+            self.lock().sealed.remove(&digest);
+            return Ok(None);
+        }
+        Ok(Some(Descriptor::new(media_type::LAYER, digest, size)))
     }
 
     /// Unpacks a layer that is among the blobs upon `below`, and holds it by the lease `lease`.

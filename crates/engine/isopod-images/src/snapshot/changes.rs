@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use super::tree::open_dir;
 use super::xattr;
 use crate::error::SnapshotError;
+use crate::tar;
 
 /// How a path changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,10 +126,44 @@ fn hidden_names(
     Ok(())
 }
 
+/// Writes what leads from the mounted snapshot `old` to `new`, which stands upon it, as one layer.
+pub(crate) fn write_between(
+    old: &Path,
+    new: &Path,
+    out: &mut dyn io::Write,
+) -> Result<(), SnapshotError> {
+    // A layer in between may have replaced a file by one of the same size and date.
+    let replaced: Differs = |before, after| {
+        let identity = |file: &Metadata| (file.ino(), file.ctime(), file.ctime_nsec());
+        differs(before, after) || (!after.is_dir() && identity(before) != identity(after))
+    };
+    write(new, &between(old, new, replaced)?, out)
+}
+
+/// Writes changes of the tree at `root` as a layer.
+pub(super) fn write(
+    root: &Path,
+    changes: &[Change],
+    out: &mut dyn io::Write,
+) -> Result<(), SnapshotError> {
+    let mut writer = tar::Writer::new(out);
+    tar::write_changes(&mut writer, root, changes).map_err(|error| {
+        SnapshotError::tree("archive", &root.join(OsStr::from_bytes(&error.path)))(error.source)
+    })?;
+    writer.finish().map(drop).map_err(SnapshotError::tree("archive", root))
+}
+
+/// Whether a path that two trees have counts as changed.
+type Differs = fn(&Metadata, &Metadata) -> bool;
+
 /// Changes between two whole trees.
-pub(super) fn between(old: &Path, new: &Path) -> Result<Vec<Change>, SnapshotError> {
+pub(super) fn between(
+    old: &Path,
+    new: &Path,
+    differs: Differs,
+) -> Result<Vec<Change>, SnapshotError> {
     let mut changes = Vec::new();
-    compare(old, new, Path::new(""), &mut changes)?;
+    compare(old, new, Path::new(""), differs, &mut changes)?;
     changes.sort();
     Ok(changes)
 }
@@ -137,6 +172,7 @@ fn compare(
     old: &Path,
     new: &Path,
     dir: &Path,
+    differs: Differs,
     changes: &mut Vec<Change>,
 ) -> Result<bool, SnapshotError> {
     let mut changed = false;
@@ -156,10 +192,10 @@ fn compare(
         let before = if old_names.contains(name) { Some(inspect(old)?) } else { None };
         let both_dirs = before.as_ref().is_some_and(Metadata::is_dir) && after.is_dir();
         let below = match (&before, both_dirs) {
-            (_, true) => compare(old, new, &path, changes)?,
+            (_, true) => compare(old, new, &path, differs, changes)?,
             (_, false) if after.is_dir() => {
                 // All of it is new, whatever was there before.
-                compare(Path::new("/nonexistent"), new, &path, changes)?
+                compare(Path::new("/nonexistent"), new, &path, differs, changes)?
             }
             _ => false,
         };
@@ -176,7 +212,8 @@ fn compare(
     Ok(changed)
 }
 
-fn differs(before: &Metadata, after: &Metadata) -> bool {
+/// By owner, mode, size and date.
+pub(super) fn differs(before: &Metadata, after: &Metadata) -> bool {
     let same = before.mode() == after.mode()
         && before.uid() == after.uid()
         && before.gid() == after.gid()

@@ -10,13 +10,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::AtFlags;
 
-use super::changes::{self, Change, ChangeKind};
+use super::changes::{self, Change};
 use super::staged::{StagedLayer, WhiteoutStyle};
 use super::table::{Record, Table};
 use super::tree::{self, make_dir, open_dir};
 use super::{Mounts, SnapshotKind, Snapshotter};
 use crate::error::SnapshotError;
-use crate::tar;
 
 /// Keeps snapshots as whole copies.
 #[derive(Debug)]
@@ -78,24 +77,12 @@ impl Snapshotter for CopySnapshotter {
         let record = self.table.get_kind(key, SnapshotKind::Active)?;
         let parent = self.table.lower(&record)?.into_iter().next();
         let old = parent.unwrap_or_else(|| PathBuf::from("/nonexistent"));
-        changes::between(&old, &self.table.fs(&record))
+        changes::between(&old, &self.table.fs(&record), changes::differs)
     }
 
     fn write_diff(&self, key: &str, out: &mut dyn io::Write) -> Result<(), SnapshotError> {
         let record = self.table.get_kind(key, SnapshotKind::Active)?;
-        let fs = self.table.fs(&record);
-        let mut writer = tar::Writer::new(out);
-        for change in self.changes(key)? {
-            let path = change.path.strip_prefix("/").unwrap_or(&change.path).to_path_buf();
-            let written = if change.kind == ChangeKind::Deleted {
-                tar::write_whiteout(&mut writer, path.as_os_str().as_bytes())
-            } else {
-                tar::write_path(&mut writer, &fs, path.as_os_str().as_bytes())
-            };
-            written.map_err(SnapshotError::tree("archive", &fs.join(&path)))?;
-        }
-        writer.finish().map_err(SnapshotError::tree("archive", &fs))?;
-        Ok(())
+        changes::write(&self.table.fs(&record), &self.changes(key)?, out)
     }
 }
 

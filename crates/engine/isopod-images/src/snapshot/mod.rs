@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::SnapshotError;
 
+pub(crate) use changes::write_between;
 pub use changes::{Change, ChangeKind};
 pub use copy::CopySnapshotter;
 pub use mounts::{AttachedMount, MountOptions, Mounts, OverlayMount};

@@ -4,9 +4,7 @@
 mod tree;
 
 pub use isopod_tar::{BLOCK, Entry, Kind, Piece, Reader, Writer};
-pub(crate) use tree::{
-    TreeOptions, list as list_names, write_named, write_path, write_tree, write_whiteout,
-};
+pub(crate) use tree::{TreeOptions, list as list_names, write_changes, write_named, write_tree};
 
 /// Prefix of a whiteout: the rest of the name is hidden from the layers below.
 pub const WHITEOUT_PREFIX: &[u8] = b".wh.";

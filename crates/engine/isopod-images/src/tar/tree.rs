@@ -5,12 +5,13 @@ use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, Stat, openat, readlinkat, statat};
 
 use super::{Entry, Kind, WHITEOUT_OPAQUE, WHITEOUT_PREFIX, Writer};
-use crate::snapshot::xattr;
+use crate::snapshot::{Change, ChangeKind, xattr};
 
 /// What to make of the tree.
 #[derive(Debug, Clone, Copy, Default)]
@@ -216,31 +217,26 @@ pub(crate) fn list(dir: &OwnedFd) -> io::Result<Vec<CString>> {
     Ok(names)
 }
 
-/// Appends the one entry at `path` under `root`, without what is in it.
-pub(crate) fn write_path<W: Write>(
+/// Appends the changed entries of the tree at `root`, each without what is in it, and whiteouts
+/// for those that are gone.
+pub(crate) fn write_changes<W: Write>(
     writer: &mut Writer<W>,
     root: &Path,
-    path: &[u8],
-) -> io::Result<()> {
-    use std::os::unix::ffi::OsStrExt;
-    let (parent, name) = match path.iter().rposition(|&byte| byte == b'/') {
-        Some(slash) => (&path[..slash], &path[slash + 1..]),
-        None => (&b""[..], path),
-    };
-    let dir = openat(
-        CWD,
-        root.join(std::ffi::OsStr::from_bytes(parent)),
-        OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC,
-        Mode::empty(),
-    )?;
+    changes: &[Change],
+) -> Result<(), TreeError> {
     let mut walk = Walk::new(writer, TreeOptions::default());
-    walk.one(&dir, &CString::new(name)?, path)?;
+    for change in changes {
+        let path = change.path.strip_prefix("/").unwrap_or(&change.path);
+        let bytes = path.as_os_str().as_bytes();
+        let mut write = || {
+            let name = CString::new(path.file_name().unwrap_or_default().as_bytes())?;
+            if change.kind == ChangeKind::Deleted {
+                return walk.whiteout(bytes, &name);
+            }
+            let parent = File::open(root.join(path.parent().unwrap_or(path)))?;
+            walk.one(&parent.into(), &name, bytes).map(drop)
+        };
+        write().map_err(|source| TreeError::new(bytes, source))?;
+    }
     Ok(())
-}
-
-/// Appends the whiteout of `path`.
-pub(crate) fn write_whiteout<W: Write>(writer: &mut Writer<W>, path: &[u8]) -> io::Result<()> {
-    let split = path.iter().rposition(|&byte| byte == b'/').map_or(0, |slash| slash + 1);
-    let path = [&path[..split], WHITEOUT_PREFIX, &path[split..]].concat();
-    writer.header(&Entry::plain(&path, Kind::File, 0))
 }

@@ -16,9 +16,6 @@ const BUNDLE: &str = "application/x-isopod-build";
 /// Reads a request.
 pub(super) fn read(call: &Call) -> ApiResult<BuildImage> {
     let query = &call.query;
-    if query.switch("squash") {
-        return Err(ApiError::bad_request("squash is only supported with experimental mode"));
-    }
     let isolation = query.text("isolation").unwrap_or_default();
     if !matches!(isolation.as_str(), "" | "default") {
         return Err(ApiError::bad_request(format!("Unsupported isolation: {isolation:?}")));
@@ -48,6 +45,7 @@ fn builder(call: &Call) -> ApiResult<isopod_build::Request> {
         build_args: json(call, "buildargs")?,
         labels: json(call, "labels")?,
         no_cache: query.switch("nocache"),
+        squash: query.switch("squash"),
         no_cache_stages: json(call, "nocachefilter")?,
         replaced: json(call, "contexts")?,
         agents: json(call, "agents")?,
