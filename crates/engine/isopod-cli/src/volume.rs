@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::rc::Rc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use http::Method;
 use isopod_base::units::human_size;
 use isopod_docker_types::{Volume, VolumeCreateRequest, VolumeListResponse, VolumesPruneReport};
@@ -17,8 +17,9 @@ use crate::system::{Kind, inspect_all};
 use crate::template::Value;
 use isopod_client::{Payload, filters, query, segment};
 
-static CREATE_FLAGS: &[Flag] = &[
-    text("driver", 'd', "Driver of the volume").default("local"),
+static CREATE_FLAGS: &[Flag] = &[text("driver", 'd', "Driver of the volume").default("local")];
+
+static NEW_FLAGS: &[Flag] = &[
     list("label", ' ', "Label (KEY=VALUE)"),
     list("opt", 'o', "Option of the driver, such as type=tmpfs").named("map"),
 ];
@@ -44,7 +45,8 @@ static PRUNE_FLAGS: &[Flag] = &[
 ];
 
 /// All of them.
-pub(crate) const COMMANDS: &[&Command] = &[&CREATE, &LIST, &INSPECT, &REMOVE, &PRUNE];
+pub(crate) const COMMANDS: &[&Command] =
+    &[&CREATE, &CLONE, &SNAPSHOT, &LIST, &INSPECT, &REMOVE, &PRUNE];
 
 static CREATE: Command = Command {
     names: &["volume create"],
@@ -53,11 +55,36 @@ static CREATE: Command = Command {
     examples: &[
         ("volume create data", "Create a volume"),
         ("volume create -o type=tmpfs -o device=tmpfs -o o=size=64m fast", "One in memory"),
+        ("volume create -o size=10g bounded", "One that holds no more than that"),
     ],
-    flags: &[CREATE_FLAGS],
+    flags: &[CREATE_FLAGS, NEW_FLAGS],
     operands: Operands::AtMost(1),
     complete: Names::Files,
     run: |session, flags| Box::pin(create(session, flags)),
+    ..Command::DEFAULT
+};
+
+static CLONE: Command = Command {
+    names: &["volume clone"],
+    usage: "[OPTIONS] VOLUME NEW",
+    summary: "Copy a volume as it is at one moment; containers that write to it pause meanwhile",
+    examples: &[("volume clone data trial", "Try something on a copy")],
+    flags: &[NEW_FLAGS],
+    operands: Operands::Exactly(2),
+    complete: Names::Volumes,
+    run: |session, flags| Box::pin(copy(session, flags, false)),
+    ..Command::DEFAULT
+};
+
+static SNAPSHOT: Command = Command {
+    names: &["volume snapshot"],
+    usage: "[OPTIONS] VOLUME NEW",
+    summary: "Make a clone of a volume that containers can only read",
+    examples: &[("volume snapshot data monday", "Keep what it holds now")],
+    flags: &[NEW_FLAGS],
+    operands: Operands::Exactly(2),
+    complete: Names::Volumes,
+    run: |session, flags| Box::pin(copy(session, flags, true)),
     ..Command::DEFAULT
 };
 
@@ -128,6 +155,25 @@ pub(crate) const VOLUME_COLUMNS: Columns = Columns {
 };
 
 async fn create(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let driver = flags.get("driver").unwrap_or("local").to_owned();
+    make(&session, &VolumeCreateRequest { driver, ..request(&flags) }).await
+}
+
+async fn copy(session: Rc<Session>, flags: Parsed, read_only: bool) -> Result<i32> {
+    let mut body = request(&flags);
+    // The engine would answer with the one that it has, and an old copy would pass for a new one.
+    if session.client.get::<Volume>(&format!("/volumes/{}", segment(&body.name))).await.is_ok() {
+        bail!("volume {} exists: choose another name, or remove it first", body.name);
+    }
+    body.driver_opts.insert("from".into(), flags.operands[0].clone());
+    if read_only {
+        body.driver_opts.insert("readonly".into(), "true".into());
+    }
+    make(&session, &body).await
+}
+
+/// For the volume that the last operand names.
+fn request(flags: &Parsed) -> VolumeCreateRequest {
     let pairs = |name: &str| {
         flags
             .list(name)
@@ -136,14 +182,16 @@ async fn create(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .collect()
     };
-    let body = VolumeCreateRequest {
-        driver: flags.get("driver").unwrap_or("local").to_owned(),
+    VolumeCreateRequest {
         driver_opts: pairs("opt"),
         labels: pairs("label"),
-        name: flags.operands.first().cloned().unwrap_or_default(),
+        name: flags.operands.last().cloned().unwrap_or_default(),
         ..VolumeCreateRequest::default()
-    };
-    let volume: Volume = session.client.post("/volumes/create", &body).await?;
+    }
+}
+
+async fn make(session: &Session, body: &VolumeCreateRequest) -> Result<i32> {
+    let volume: Volume = session.client.post("/volumes/create", body).await?;
     writeln!(stdout(), "{}", volume.name).context("write to standard output")?;
     Ok(0)
 }

@@ -20,7 +20,7 @@ document! {
         pub attach_stderr: bool,
         /// Attach stdout.
         pub attach_stdout: bool,
-        /// Keys that detach. docker-py writes them small, which is all the same to Go.
+        /// Keys that detach.
         pub detach_keys: String,
         /// `KEY=value`, added to the container's.
         #[serde(serialize_with = "null_if_empty")]

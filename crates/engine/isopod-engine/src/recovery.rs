@@ -166,9 +166,12 @@ async fn note_running(
 ) -> Result<()> {
     let runtime = engine.runtime.clone();
     let id = container.id.clone();
+    let was_asked = container.status() == Status::Paused;
     let paused = blocking(move || {
-        let status = runtime.load(&id).and_then(|loaded| loaded.status());
-        Ok(matches!(status, Ok(isopod_oci::runtime::Status::Paused)))
+        let Ok(loaded) = runtime.load(&id) else { return Ok(false) };
+        let frozen = matches!(loaded.status(), Ok(isopod_oci::runtime::Status::Paused));
+        // The engine before may have died while it held the container still, to read its files.
+        Ok(frozen && (was_asked || loaded.resume().is_err()))
     })
     .await?;
     let status = if paused { Status::Paused } else { Status::Running };

@@ -7,7 +7,7 @@ use crate::Volume;
 use crate::error::{Error, Result};
 use isopod_base::units::parse_bytes;
 use isopod_sys::loop_device::LoopDevice;
-use rustix::fs::CWD;
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, openat, unlinkat};
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, UnmountFlags, fsconfig_create,
     fsconfig_set_string, fsmount, fsopen, move_mount, unmount,
@@ -15,14 +15,16 @@ use rustix::mount::{
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
+
+const DISK: &str = "disk.img";
 
 /// The smallest size that a file system is worth making in.
 const LEAST_BYTES: u64 = 1 << 20;
 
 /// The size that a volume was given.
-pub(crate) fn size(volume: &Volume) -> Result<Option<u64>> {
+fn size(volume: &Volume) -> Result<Option<u64>> {
     volume.options.get("size").map(|text| parse_size(&volume.name, text)).transpose()
 }
 
@@ -40,11 +42,42 @@ pub(crate) fn parse_size(name: &str, text: &str) -> Result<u64> {
     Ok(size)
 }
 
-/// Makes the file system of a new volume that has a size.
-pub(crate) fn format(volume: &Volume, bytes: u64) -> Result<()> {
-    let path = disk(volume);
+/// Gives a new volume its file system and the files of `original`, while its directory is still
+/// called `staged`. Returns its root: a mount that stands nowhere, if it has a size.
+pub(crate) fn fill(volume: &Volume, staged: &Path, original: Option<&Volume>) -> Result<OwnedFd> {
     let failed = |what: &str| Error::io(format!("create {}: {what}", volume.name));
-    let file = File::create_new(&path).map_err(failed("make its disk"))?;
+    let root = match size(volume)? {
+        Some(bytes) => format(volume, &staged.join(DISK), bytes)?,
+        None => File::open(staged.join("_data")).map_err(failed("open its directory"))?.into(),
+    };
+    if let Some(original) = original {
+        let open = || File::open(&original.mountpoint).map_err(failed("open the original"));
+        let into = readable(&root).map_err(failed("open its directory"))?;
+        crate::containers::copy_up(&open()?.into(), "/", &into).map_err(|error| {
+            Error::internal(format_args!("create {} from {}", volume.name, original.name))
+                .because(error)
+        })?;
+        // A removal begins by moving the directory: if it is still there, no file was missed.
+        open()?;
+    }
+    Ok(root)
+}
+
+/// Makes durable what [`fill`] wrote: the volume's own file system, then the one that holds it.
+pub(crate) fn sync(root: &OwnedFd, staged: &Path) -> io::Result<()> {
+    rustix::fs::syncfs(readable(root)?)?;
+    Ok(rustix::fs::syncfs(File::open(staged)?)?)
+}
+
+/// The descriptor of a mount only names its root.
+fn readable(root: &OwnedFd) -> io::Result<OwnedFd> {
+    Ok(openat(root, c".", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+/// Makes an empty file system in a new file, and mounts it nowhere.
+fn format(volume: &Volume, path: &Path, bytes: u64) -> Result<OwnedFd> {
+    let failed = |what: &str| Error::io(format!("create {}: {what}", volume.name));
+    let file = File::create_new(path).map_err(failed("make its disk"))?;
     file.set_len(bytes).map_err(failed("make its disk"))?;
     let program = ["/usr/sbin/mkfs.ext4", "/sbin/mkfs.ext4"]
         .into_iter()
@@ -59,8 +92,8 @@ pub(crate) fn format(volume: &Volume, bytes: u64) -> Result<()> {
             )
         })?;
     let output = Command::new(program)
-        .args(["-q", "-F", "-m", "0", "-O", "^has_journal"])
-        .arg(&path)
+        .args(["-q", "-F", "-m", "0"])
+        .arg(path)
         .stdin(Stdio::null())
         .output()
         .map_err(failed("run mkfs.ext4"))?;
@@ -71,10 +104,10 @@ pub(crate) fn format(volume: &Volume, bytes: u64) -> Result<()> {
             String::from_utf8_lossy(&output.stderr).trim()
         )));
     }
-    mount(volume)?;
+    let root = open(path).map_err(failed("mount its disk"))?;
     // A new volume is empty.
-    let _ = std::fs::remove_dir(volume.mountpoint.join("lost+found"));
-    Ok(())
+    let _ = unlinkat(&root, c"lost+found", AtFlags::REMOVEDIR);
+    Ok(root)
 }
 
 /// Mounts a volume that has a size, unless it is.
@@ -82,17 +115,21 @@ pub(crate) fn mount(volume: &Volume) -> Result<()> {
     if is_mounted(volume) {
         return Ok(());
     }
-    let failed = || Error::io(format!("mount volume {}", volume.name));
-    let file = File::options().read(true).write(true).open(disk(volume)).map_err(failed())?;
-    let device = LoopDevice::attach(file.as_fd()).map_err(failed())?;
-    let tree = open(device.path()).map_err(failed())?;
-    let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
-    move_mount(tree, c"", CWD, &volume.mountpoint, flags).map_err(|error| failed()(error.into()))
+    let root = open(&volume.mountpoint.with_file_name(DISK));
+    attach(volume, root.map_err(Error::io(format_args!("mount volume {}", volume.name)))?)
 }
 
-fn open(device: &Path) -> io::Result<OwnedFd> {
+/// Puts the file system of a volume that has a size in its place.
+pub(crate) fn attach(volume: &Volume, root: OwnedFd) -> Result<()> {
+    move_mount(root, c"", CWD, &volume.mountpoint, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
+        .map_err(|error| Error::io(format_args!("mount volume {}", volume.name))(error.into()))
+}
+
+fn open(disk: &Path) -> io::Result<OwnedFd> {
+    let file = File::options().read(true).write(true).open(disk)?;
+    let device = LoopDevice::attach(file.as_fd())?;
     let context = fsopen(c"ext4", FsOpenFlags::FSOPEN_CLOEXEC)?;
-    fsconfig_set_string(context.as_fd(), c"source", device)?;
+    fsconfig_set_string(context.as_fd(), c"source", device.path())?;
     fsconfig_create(context.as_fd())?;
     let attributes = MountAttrFlags::MOUNT_ATTR_NODEV | MountAttrFlags::MOUNT_ATTR_NOSUID;
     Ok(fsmount(context.as_fd(), FsMountFlags::FSMOUNT_CLOEXEC, attributes)?)
@@ -109,18 +146,4 @@ fn is_mounted(volume: &Volume) -> bool {
     let device = |path: &Path| rustix::fs::stat(path).ok().map(|stat| stat.st_dev);
     let above = volume.mountpoint.parent().and_then(device);
     device(&volume.mountpoint).is_some_and(|own| Some(own) != above)
-}
-
-fn disk(volume: &Volume) -> PathBuf {
-    volume.mountpoint.with_file_name("disk.img")
-}
-
-/// Copies all files of a volume into a new one. What is written meanwhile may be in it or not.
-pub(crate) fn clone(from: &Volume, to: &Volume) -> Result<()> {
-    let open = |volume: &Volume| {
-        File::open(&volume.mountpoint)
-            .map(OwnedFd::from)
-            .map_err(Error::io(format_args!("create {}: open volume {}", to.name, volume.name)))
-    };
-    crate::containers::copy_up(&open(from)?, "/", &open(to)?)
 }

@@ -2,26 +2,34 @@
 //!
 //! The directory is made before the record is committed and emptied after the record is gone;
 //! a removal first moves it aside, so that a crash leaves either a whole volume or rubbish that
-//! the next start of the engine clears away.
+//! the next start of the engine clears away. A volume that begins with files is filled aside as
+//! well, and moved to its place once it has a record.
 
 use crate::engine::{blocking, make_directory};
 use crate::error::{Error, ErrorKind, Result};
-use crate::{CreateVolume, Engine, EventType, Filters, Pruned, Volume, VolumeUsage};
+use crate::{
+    CreateVolume, Engine, EventType, Filters, MountPoint, Pruned, Volume, VolumeUsage, volume_files,
+};
 use isopod_base::times::Timestamp;
 use isopod_journal::{Batch, Journal};
 use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 const PREFIX: &str = "volume/";
 /// Where removed volumes wait for their files to be removed.
 const TRASH: &str = ".removed";
+/// Where new volumes are filled.
+const STAGE: &str = ".new";
 
 /// The volumes of an engine.
 #[derive(Debug)]
 pub(crate) struct Volumes {
     root: PathBuf,
     by_name: Mutex<BTreeMap<String, Volume>>,
+    /// Whose turn it is to make the volume of a name.
+    turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
 }
 
 impl Volumes {
@@ -34,7 +42,7 @@ impl Volumes {
             })?;
             by_name.insert(volume.name.clone(), volume);
         }
-        Ok(Self { root, by_name: Mutex::new(by_name) })
+        Ok(Self { root, by_name: Mutex::new(by_name), turns: Mutex::default() })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Volume>> {
@@ -49,9 +57,18 @@ impl Volumes {
         self.root.join(name)
     }
 
-    /// Makes the directory; without its record the volume is not one yet.
-    fn make(&self, name: String, anonymous: bool, request: &CreateVolume) -> Result<Volume> {
-        let volume = Volume {
+    /// What those who want to make a volume of this name hold, one after the other.
+    fn turn(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        turns.retain(|_, turn| turn.strong_count() > 0);
+        let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
+        turns.insert(name.to_owned(), Arc::downgrade(&turn));
+        turn
+    }
+
+    /// A volume that is still to be made.
+    fn describe(&self, name: String, anonymous: bool, request: &CreateVolume) -> Volume {
+        Volume {
             mountpoint: self.directory(&name).join("_data"),
             name,
             driver: "local".into(),
@@ -61,11 +78,7 @@ impl Volumes {
             anonymous,
             scope: "local".into(),
             status: BTreeMap::new(),
-        };
-        make_directory(&self.directory(&volume.name), 0o701)?;
-        make_directory(&volume.mountpoint, 0o755)?;
-        crate::failpoint::reach("volume.made");
-        Ok(volume)
+        }
     }
 
     /// Adds the records of a container's own volumes to the batch with the container's.
@@ -93,15 +106,8 @@ impl Volumes {
     /// Clears away what crashes left: trash, and directories without a record that are empty.
     pub(crate) fn clean(&self) {
         let known = self.lock().clone();
-        let sized =
-            |volume: &&Volume| !volume.is_of_plugin() && volume.options.contains_key("size");
-        for volume in known.values().filter(sized) {
-            if let Err(error) = crate::volume_files::mount(volume) {
-                tracing::error!(volume = %volume.name, error = %error.full_message(), "not mounted");
-            }
-        }
-        let trash = self.root.join(TRASH);
-        for entry in std::fs::read_dir(&trash).into_iter().flatten().flatten() {
+        let aside = [STAGE, TRASH].map(|place| std::fs::read_dir(self.root.join(place)));
+        for entry in aside.into_iter().flatten().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if known.contains_key(&name) && !self.directory(&name).exists() {
                 let _ = std::fs::rename(entry.path(), self.directory(&name));
@@ -111,12 +117,26 @@ impl Volumes {
         }
         for entry in std::fs::read_dir(&self.root).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            if name != TRASH && !known.contains_key(&name) {
+            if ![STAGE, TRASH].contains(&name.as_str()) && !known.contains_key(&name) {
                 // Only what is empty: files of a user are never thrown away by guessing.
                 let _ = std::fs::remove_dir(entry.path().join("_data"));
                 let _ = std::fs::remove_dir(entry.path());
             }
         }
+        let sized =
+            |volume: &&Volume| !volume.is_of_plugin() && volume.options.contains_key("size");
+        for volume in known.values().filter(sized) {
+            if let Err(error) = volume_files::mount(volume) {
+                tracing::error!(volume = %volume.name, error = %error.full_message(), "not mounted");
+            }
+        }
+    }
+}
+
+impl Volume {
+    /// Whether it is a snapshot, which no container may write to.
+    pub(crate) fn is_read_only(&self) -> bool {
+        !self.is_of_plugin() && self.options.contains_key("readonly")
     }
 }
 
@@ -135,6 +155,8 @@ impl Engine {
         request: CreateVolume,
     ) -> Result<Volume> {
         check(&name, &request)?;
+        let turn = self.volumes.turn(&name);
+        let _turn = turn.lock().await;
         if let Some(volume) = self.volumes.get(&name) {
             return existing(volume, &request);
         }
@@ -143,18 +165,66 @@ impl Engine {
             self.add_volume(&volume);
             return Ok(volume);
         }
-        let original = match request.options.get("from") {
-            Some(from) => Some(self.volumes.get(from).ok_or_else(|| Error::no_volume(from))?),
-            None => None,
-        };
-        let volume = self.volumes.make(name, anonymous, &request)?;
-        if let Err(error) = fill(volume.clone(), original).await {
-            crate::volume_files::unmount_if_mounted(&volume);
-            let _ = std::fs::remove_dir_all(self.volumes.directory(&volume.name));
-            return Err(error);
+        let volume = self.volumes.describe(name, anonymous, &request);
+        if volume.options.contains_key("size") || volume.options.contains_key("from") {
+            self.make_filled_volume(&volume).await?;
+        } else {
+            make_directories(&self.volumes.directory(&volume.name))?;
+            self.commit(Batch::new().put(key(&volume.name), to_bytes(&volume))).await?;
         }
-        self.commit(Batch::new().put(key(&volume.name), to_bytes(&volume))).await?;
         self.add_volume(&volume);
+        Ok(volume)
+    }
+
+    /// Makes and records a volume that has a size, or begins as a copy.
+    async fn make_filled_volume(&self, volume: &Volume) -> Result<()> {
+        let name = &volume.name;
+        let (staged, place) =
+            (self.volumes.root.join(STAGE).join(name), self.volumes.directory(name));
+        if place.exists() {
+            return Err(Error::conflict(format_args!(
+                "create {name}: {} has files that are no volume's: move them away",
+                place.display()
+            )));
+        }
+        let recorded = async {
+            let root = self.fill_volume(volume, staged.clone()).await?;
+            self.commit(Batch::new().put(key(name), to_bytes(volume))).await.map(|()| root)
+        };
+        let root = recorded.await.inspect_err(|_| _ = std::fs::remove_dir_all(&staged))?;
+        std::fs::rename(&staged, &place).map_err(Error::io(format_args!("create {name}")))?;
+        if volume.options.contains_key("size") {
+            volume_files::attach(volume, root)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Fills a volume durably; returns its root. Who may write to its original is frozen while
+    /// that is read, so that the copy is of one moment.
+    async fn fill_volume(&self, volume: &Volume, staged: PathBuf) -> Result<OwnedFd> {
+        let original = volume.options.get("from").map(|name| self.original(name)).transpose()?;
+        let writes = |point: &MountPoint| {
+            point.writable && original.as_ref().is_some_and(|from| from.name == point.name)
+        };
+        let mut writers = self.containers.all();
+        writers.retain(|container| container.look(|record| record.mounts.iter().any(writes)));
+        make_directories(&staged)?;
+        let (new, directory) = (volume.clone(), staged.clone());
+        let fill = move || volume_files::fill(&new, &directory, original.as_ref());
+        let root = self.while_frozen(writers, fill).await?;
+        let failed = Error::io(format!("create {}: write it to the disk", volume.name));
+        blocking(move || volume_files::sync(&root, &staged).map(|()| root).map_err(failed)).await
+    }
+
+    /// A volume to copy.
+    fn original(&self, name: &str) -> Result<Volume> {
+        let volume = self.volumes.get(name).ok_or_else(|| Error::no_volume(name))?;
+        if volume.is_of_plugin() || volume.options.contains_key("device") {
+            return Err(Error::invalid(format_args!(
+                "volume {name} cannot be copied: its files are a plugin's or a device's; copy them in a container"
+            )));
+        }
         Ok(volume)
     }
 
@@ -180,8 +250,9 @@ impl Engine {
 
     /// Makes a volume that a container is to have for itself. Its record is committed with the
     /// container's, so that a crash leaves either both or none.
-    pub(crate) fn make_anonymous_volume(&self) -> Result<Volume> {
-        let volume = self.volumes.make(isopod_base::id::full(), true, &CreateVolume::default())?;
+    pub(crate) fn make_anonymous_volume(&self, request: &CreateVolume) -> Result<Volume> {
+        let volume = self.volumes.describe(isopod_base::id::full(), true, request);
+        make_directories(&self.volumes.directory(&volume.name))?;
         self.add_volume(&volume);
         Ok(volume)
     }
@@ -324,7 +395,7 @@ impl Engine {
                     self.remove_from_plugin(&volume).await?;
                     continue;
                 }
-                Some(volume) => crate::volume_files::unmount_if_mounted(&volume),
+                Some(volume) => volume_files::unmount_if_mounted(&volume),
                 None => {}
             }
             moved.push((name, self.volumes.move_aside(name)?));
@@ -427,12 +498,12 @@ fn check(name: &str, request: &CreateVolume) -> Result<()> {
         )));
     }
     for key in request.options.keys() {
-        if !matches!(key.as_str(), "type" | "device" | "o" | "size" | "from") {
+        if !matches!(key.as_str(), "type" | "device" | "o" | "size" | "from" | "readonly") {
             return Err(Error::invalid(format_args!("create {name}: invalid option: {key:?}")));
         }
     }
     if let Some(size) = request.options.get("size") {
-        crate::volume_files::parse_size(name, size)?;
+        volume_files::parse_size(name, size)?;
         if request.options.contains_key("device") {
             return Err(Error::invalid(format_args!(
                 "create {name}: the options size and device exclude each other (a tmpfs takes o=size=…)"
@@ -444,6 +515,11 @@ fn check(name: &str, request: &CreateVolume) -> Result<()> {
             "create {name}: the options from and device exclude each other"
         )));
     }
+    if let Some(value) = request.options.get("readonly").filter(|value| *value != "true") {
+        return Err(Error::invalid(format_args!(
+            "create {name}: invalid value for option readonly: {value:?}: expected true"
+        )));
+    }
     if request.options.contains_key("o") && !request.options.contains_key("device") {
         return Err(Error::invalid(format_args!(
             "create {name}: missing required option: \"device\""
@@ -452,21 +528,12 @@ fn check(name: &str, request: &CreateVolume) -> Result<()> {
     Ok(())
 }
 
-/// Makes the file system of a volume with a size, and copies what it is to begin with.
-async fn fill(volume: Volume, original: Option<Volume>) -> Result<()> {
-    if volume.options.get("size").or(volume.options.get("from")).is_none() {
-        return Ok(());
-    }
-    blocking(move || {
-        if let Some(bytes) = crate::volume_files::size(&volume)? {
-            crate::volume_files::format(&volume, bytes)?;
-        }
-        match original {
-            Some(original) => crate::volume_files::clone(&original, &volume),
-            None => Ok(()),
-        }
-    })
-    .await
+/// Makes the directory of a volume, which without its record is not one yet.
+fn make_directories(directory: &Path) -> Result<()> {
+    make_directory(directory, 0o701)?;
+    make_directory(&directory.join("_data"), 0o755)?;
+    crate::failpoint::reach("volume.made");
+    Ok(())
 }
 
 /// A volume that exists serves a request unless it asks for something else.

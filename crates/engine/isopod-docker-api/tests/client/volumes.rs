@@ -77,3 +77,29 @@ fn pruning() {
     assert!(daemon.ok(&["volume", "prune", "-af"]).contains("named"));
     assert_eq!(daemon.ok(&["volume", "ls", "-q"]), "");
 }
+
+/// What an engine leaves that is killed before a copy has its record, and after.
+#[test]
+fn a_copy_that_a_crash_cuts_is_whole_or_gone() {
+    let Some(mut daemon) = Daemon::start().filter(|daemon| !daemon.is_peer()) else { return };
+    daemon.ok(&["run", "--rm", "-v", "first:/v", "bb", "sh", "-c", "echo kept >/v/f"]);
+    daemon.ok(&["volume", "create", "-o", "from=first", "recorded"]);
+    let writer =
+        daemon.ok(&["run", "-d", "--network", "none", "-v", "first:/v", "bb", "sleep", "1000"]);
+    daemon.kill();
+    let runtime = daemon.path("run/runtime").display().to_string();
+    let program = std::env::var("ISOPOD_BIN").expect("the engine is this program");
+    let paused = daemon
+        .command_of(&program, &["runtime", "--root", &runtime, "pause", writer.trim()])
+        .status();
+    assert!(paused.expect("it runs").success());
+    let volumes = daemon.path("data/volumes");
+    std::fs::rename(volumes.join("recorded"), volumes.join(".new/recorded")).expect("moved");
+    std::fs::create_dir_all(volumes.join(".new/cut/_data/half")).expect("made");
+    daemon.restart();
+    let look =
+        ["run", "--rm", "-v", "recorded:/a", "-v", "cut:/b", "bb", "sh", "-c", "cat /a/f; ls /b"];
+    assert_eq!(daemon.ok(&look).trim(), "kept");
+    assert!(!volumes.join(".new/cut").exists());
+    daemon.ok(&["exec", writer.trim(), "true"]);
+}

@@ -43,7 +43,7 @@ pub(crate) fn copy_up(root: &OwnedFd, path: &str, into: &OwnedFd) -> Result<()> 
         return Ok(());
     };
     let failed = |error: io::Error| {
-        Error::internal(format_args!("copy {path} of the image to the volume")).because(error)
+        Error::internal(format_args!("copy {path} to the volume")).because(error)
     };
     let stat = fstat(&source).map_err(|error| failed(error.into()))?;
     let (mut reader, mut writer) = io::pipe().map_err(failed)?;
@@ -60,7 +60,7 @@ pub(crate) fn copy_up(root: &OwnedFd, path: &str, into: &OwnedFd) -> Result<()> 
         let packed =
             packing.join().map_err(|_| Error::internal("a thread of the engine failed"))?;
         unpacked.map_err(|source| {
-            Error::internal(format_args!("copy {path} of the image to the volume")).because(source)
+            Error::internal(format_args!("copy {path} to the volume")).because(source)
         })?;
         packed.map_err(failed)
     })?;

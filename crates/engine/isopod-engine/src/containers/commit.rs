@@ -24,13 +24,11 @@ impl Engine {
             Some(parsed.with_default_tag().to_string())
         };
         let parent = self.find_image(&record.image_id, None).await.ok();
-        let operation = container.operation.lock().await;
-        let paused = request.pause && self.hold_still(&container).await?;
         let config = execution(request.config.as_ref().unwrap_or(&record.config), &record.config);
         let (store, id) = (Arc::clone(&self.store), container.id.clone());
         let created_by = record.command_line().join(" ");
         let named = image_name.clone();
-        let outcome = blocking(move || {
+        let commit = move || {
             let options = CommitOptions {
                 snapshot: &id,
                 parent: parent.as_deref(),
@@ -43,14 +41,13 @@ impl Engine {
                 name: named,
             };
             Ok(store.commit(&options)?)
-        })
-        .await;
-        if paused && let Err(error) = self.let_go(&container).await {
-            // Most likely it was killed meanwhile; the image is none the worse for it.
-            tracing::warn!(container = %container.id, error = %error.full_message(), "it is not thawed");
-        }
-        drop(operation);
-        let image = outcome?;
+        };
+        let image = if request.pause {
+            self.while_frozen(vec![Arc::clone(&container)], commit).await?
+        } else {
+            let _operation = container.operation.lock().await;
+            blocking(commit).await?
+        };
         let image_id = image.id.to_string();
         self.tell_created(&image);
         let more = [

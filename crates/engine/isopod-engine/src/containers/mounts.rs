@@ -85,9 +85,10 @@ impl Engine {
             }
             MountKind::Volume if point.source.is_empty() => {
                 point.anonymous = point.name.is_empty();
-                let own_driver = matches!(wanted.volume.driver.as_str(), "" | "local");
-                let volume = match (point.anonymous, own_driver) {
-                    (true, true) => self.make_anonymous_volume()?,
+                let plain = matches!(wanted.volume.driver.as_str(), "" | "local")
+                    && wanted.volume.options.is_empty();
+                let volume = match (point.anonymous, plain) {
+                    (true, true) => self.make_anonymous_volume(&wanted.volume)?,
                     (true, false) => {
                         self.make_volume(isopod_base::id::full(), true, wanted.volume).await?
                     }
@@ -101,6 +102,7 @@ impl Engine {
                 {
                     point.source.clone_from(device);
                 }
+                point.writable &= !volume.is_read_only();
                 point.name = volume.name;
                 point.driver = volume.driver;
             }
@@ -187,6 +189,7 @@ impl Engine {
             .iter()
             .filter(|point| point.kind == MountKind::Volume && !no_copy(&point.destination))
             .filter(|point| !shared.contains(&point.name))
+            .filter(|point| !self.volumes.get(&point.name).is_some_and(|one| one.is_read_only()))
             .filter_map(|point| Some((within_volume(point)?, point.destination.clone())))
             .filter(|(directory, _)| is_empty(directory))
             .collect();

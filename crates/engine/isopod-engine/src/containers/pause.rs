@@ -53,8 +53,38 @@ impl Engine {
         Ok(())
     }
 
+    /// Does work that blocks while containers stand still, and none of them starts. Their records
+    /// do not tell of it: after a crash the next engine lets them go.
+    pub(crate) async fn while_frozen<T: Send + 'static>(
+        &self,
+        mut containers: Vec<Arc<Container>>,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        // Everybody takes their locks in one order.
+        containers.sort_by(|one, other| one.id.cmp(&other.id));
+        let mut operations = Vec::new();
+        for container in &containers {
+            operations.push(container.operation.lock().await);
+        }
+        let mut frozen = Vec::new();
+        let outcome = async {
+            for container in &containers {
+                frozen.extend(self.hold_still(container).await?.then_some(container));
+            }
+            blocking(work).await
+        }
+        .await;
+        for container in frozen {
+            if let Err(error) = self.let_go(container).await {
+                // Most likely it was killed meanwhile; the work is none the worse for it.
+                tracing::warn!(container = %container.id, error = %error.full_message(), "it is not thawed");
+            }
+        }
+        outcome
+    }
+
     /// Freezes a container for as long as its files are read. `false` if nothing of it runs.
-    pub(crate) async fn hold_still(&self, container: &Container) -> Result<bool> {
+    async fn hold_still(&self, container: &Container) -> Result<bool> {
         if container.status() != Status::Running {
             return Ok(false);
         }
@@ -68,7 +98,7 @@ impl Engine {
     }
 
     /// Lets a container that was held still run again.
-    pub(crate) async fn let_go(&self, container: &Container) -> Result<()> {
+    async fn let_go(&self, container: &Container) -> Result<()> {
         self.with_runtime(container, isopod_runtime::Container::resume).await?;
         self.container_event(container, "unpause", &[]);
         Ok(())
