@@ -1,5 +1,6 @@
 //! Carrying a plan out.
 
+mod agent;
 mod builder;
 mod cache_image;
 mod copy;

@@ -1,5 +1,6 @@
 //! What `RUN --mount` shows.
 
+use super::agent::Relay;
 use super::key::Key;
 use super::source::find;
 use super::stage::Work;
@@ -25,6 +26,7 @@ pub(super) struct Mounts<'a> {
     /// Variables with secrets.
     pub(super) env: Vec<String>,
     views: Vec<View>,
+    relays: Vec<Relay>,
     caches: Vec<HeldMount<'a>>,
     scratch: Vec<PathBuf>,
 }
@@ -265,10 +267,7 @@ impl<'a> Mounts<'a> {
             }
             return Ok(());
         };
-        if mount.mode.is_some() || mount.uid.is_some() || mount.gid.is_some() {
-            return Err(failed(mount, "mode, uid and gid of an agent's socket are not supported"));
-        }
-        let number = self.env.iter().filter(|entry| entry.starts_with("SSH_AUTH_SOCK=")).count();
+        let number = self.relays.len();
         let target = if mount.target.is_empty() {
             format!("/run/buildkit/ssh_agent.{number}")
         } else {
@@ -277,7 +276,15 @@ impl<'a> Mounts<'a> {
         if number == 0 {
             self.env.push(format!("SSH_AUTH_SOCK={target}"));
         }
-        let fd = clone_tree(socket)?;
+        let path = work.scratch("agent")?;
+        self.relays.push(Relay::start(&path, socket).map_err(BuildError::io("listen at", &path))?);
+        self.scratch.push(path.clone());
+        chown(&path, mount.uid.map(Uid::from_raw), mount.gid.map(Gid::from_raw))
+            .and_then(|()| {
+                rustix::fs::chmod(&path, Mode::from_raw_mode(mount.mode.unwrap_or(0o600)))
+            })
+            .map_err(|error| BuildError::io("prepare", &path)(error.into()))?;
+        let fd = clone_tree(&path)?;
         self.add(target, fd, String::new(), false);
         Ok(())
     }

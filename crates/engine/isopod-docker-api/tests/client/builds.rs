@@ -417,6 +417,7 @@ fn steps_have_the_clients_agent() {
     fs::create_dir(&context).expect("writable");
     let text = "FROM bb
 RUN --mount=type=ssh test -S \"$SSH_AUTH_SOCK\"
+RUN --mount=type=ssh,uid=7,gid=8,mode=0660 test $(stat -c %u:%g:%a $SSH_AUTH_SOCK) = 7:8:660
 RUN --mount=type=ssh,id=other test -z \"$SSH_AUTH_SOCK\"
 ";
     fs::write(context.join("Dockerfile"), text).expect("writable");
