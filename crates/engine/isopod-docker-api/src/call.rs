@@ -92,8 +92,7 @@ impl Call {
                 content_type.unwrap_or_default()
             )));
         }
-        serde_json::from_slice(&body)
-            .map_err(|error| ApiError::bad_request(json_error(&body, &error)))
+        document(&body)
     }
 
     /// Reads the body for nothing, within limits: a client that is still sending would take a
@@ -138,6 +137,11 @@ impl Call {
             serde_json::from_slice(&json).map_err(|error| bad(error.to_string()))?;
         config.map(crate::convert::registry::auth).transpose().map(Option::flatten)
     }
+}
+
+/// Reads a body of JSON.
+pub(crate) fn document<T: DeserializeOwned>(body: &[u8]) -> ApiResult<T> {
+    serde_json::from_slice(body).map_err(|error| ApiError::bad_request(json_error(body, &error)))
 }
 
 /// What is wrong with a document, in the words of Docker's parser where it is plain wrong: clients

@@ -28,6 +28,7 @@ mod detach;
 mod error;
 mod extension;
 mod frame;
+pub mod fuzzing;
 mod gate;
 mod hijack;
 mod listen;
