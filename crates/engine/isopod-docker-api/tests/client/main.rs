@@ -19,6 +19,7 @@ mod logs;
 mod networks;
 mod python;
 mod run;
+mod rust;
 mod settings;
 mod sockets;
 mod streams;

@@ -1,4 +1,5 @@
-//! docker-py, the other client that people use. `ISOPOD_PYTHON` names an interpreter that has it.
+//! docker-py, the other client that people use. `ISOPOD_PYTHON` names an interpreter that has it,
+//! if Debian's does not.
 
 use crate::daemon::{Daemon, skip};
 use std::process::Command;
@@ -70,10 +71,11 @@ print("fine")
 
 #[test]
 fn docker_py() {
-    let Ok(python) = std::env::var("ISOPOD_PYTHON") else {
-        skip("ISOPOD_PYTHON does not name an interpreter that has docker-py");
-        return;
-    };
+    let python = std::env::var("ISOPOD_PYTHON").unwrap_or_else(|_| "/usr/bin/python3".into());
+    let found = Command::new(&python).args(["-c", "import docker"]).output();
+    if !found.is_ok_and(|output| output.status.success()) {
+        return skip("python3-docker is not installed");
+    }
     let Some(daemon) = Daemon::start() else { return };
     let output = Command::new(python)
         .args(["-c", SCRIPT, &format!("unix://{}", daemon.socket().display())])

@@ -212,7 +212,9 @@ fn containers_get_nothing_of_the_host() {
     team.fails(&["exec", "--privileged", "ours", "true"], "containers:privileged");
     let update = ["update", "--cpu-rt-runtime", "1000", "ours"];
     team.fails(&update, "containers:host-settings");
-    //PUB
+    let socket = format!("unix://{}", team.path.display());
+    let published = isopod(&daemon, &["-H", &socket, "update", "--publish-add", "80", "ours"]);
+    assert!(published.stderr.contains("containers:publish"), "{published:?}");
     assert_eq!(daemon.ok(&["volume", "ls", "-q"]), "", "no volume was made on the way");
     // With the permission it is possible.
     let host = ["--allow", "containers:bind"];
