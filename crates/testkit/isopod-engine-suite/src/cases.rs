@@ -14,7 +14,8 @@
 //!
 //! and these commands beside those of the machine: `docker`; `api METHOD PATH [BODY]`, which
 //! prints the answer's status and body; `py`, which runs Python with `client` and `docker` of
-//! docker-py; `await COMMAND`, which waits until the command succeeds.
+//! docker-py; `await COMMAND`, which waits until the command succeeds. Those for compose files
+//! are told in `cases/compose.txt`.
 //!
 //! Needs: `py`, `registry`, `alone` (no other case runs meanwhile), `api1.44` (the engine speaks
 //! at least this version), `cli1.44` (the `docker` command does, too), `isopod` (what no other engine has).
@@ -44,7 +45,14 @@ const FILES: &[(&str, &str)] = files![
 
 /// All cases, in order.
 pub fn all() -> Result<Vec<Case>> {
-    script::all(FILES)
+    let mut cases = script::all(FILES)?;
+    for (group, need) in [("compose", "docker-compose"), ("up", "isopod")] {
+        for mut case in script::all(&[(group, include_str!("../cases/compose.txt"))])? {
+            case.needs.push(need.to_owned());
+            cases.push(case);
+        }
+    }
+    Ok(cases)
 }
 
 #[cfg(test)]

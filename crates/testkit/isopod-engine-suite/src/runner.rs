@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use isopod_testkit::is_root;
 use isopod_testkit::suite::script::Case;
 use isopod_testkit::suite::{Outcome, Record, Report, Selection, run_all};
+use isopod_testkit::{is_root, peer};
 
 use crate::engine::{Engine, Kind};
 use crate::{cases, clean, image, tools};
@@ -49,12 +49,22 @@ pub fn run(kind: &Kind, options: &Options) -> Result<Report> {
     image::import(&engine.path("."), || engine.docker())
         .with_context(|| format!("the engine's log ends with:\n{}", engine.log()))?;
     let isopod = matches!(kind, Kind::Isopod(_));
+    if let Kind::Isopod(program) = kind {
+        std::os::unix::fs::symlink(program, engine.path("tools/isopod"))?;
+    }
     let cli_version = engine.cli_version()?;
     let run = Run { engine: &engine, options, isopod, python, cli_version };
     let numbered = cases::all()?.into_iter().enumerate();
-    let cases = numbered.filter(|(_, case)| options.selection.wants(&case.name)).collect();
+    // Another engine has had the same cases by docker-compose.
+    let applies = |case: &Case| isopod || !by_isopod_up(case);
+    let cases =
+        numbered.filter(|(_, case)| applies(case) && options.selection.wants(&case.name)).collect();
     let alone = |(_, case): &(usize, Case)| case.needs.iter().any(|need| need == "alone");
     Ok(run_all(cases, options.jobs, alone, |_, (number, case)| run.record(*number, case)))
+}
+
+fn by_isopod_up(case: &Case) -> bool {
+    case.name.starts_with("up/")
 }
 
 impl Run<'_> {
@@ -79,6 +89,7 @@ impl Run<'_> {
             "py" => Some("docker-py is not there and could not be installed".into()),
             "registry" if self.engine.has_registry() => None,
             "registry" => Some("docker-registry is not installed".into()),
+            "docker-compose" => peer(need).is_none().then(|| format!("{need} is not installed")),
             "isopod" if self.isopod => None,
             "isopod" => Some("only isopod has it".into()),
             other => self.version_unmet(other),
@@ -121,6 +132,10 @@ impl Run<'_> {
             ("P", prefix.to_owned()),
             ("T", directory.display().to_string()),
             ("IMG", image::NAME.to_owned()),
+            (
+                "COMPOSE",
+                if by_isopod_up(case) { "isopod compose" } else { "docker-compose" }.into(),
+            ),
             ("REGISTRY", Engine::REGISTRY.to_owned()),
             ("PATH", format!("{}:{path}", self.engine.path("tools").display())),
         ];

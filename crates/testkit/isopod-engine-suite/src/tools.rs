@@ -17,6 +17,24 @@ client = docker.DockerClient(base_url='unix://' + os.environ['SOCK'], timeout=60
 P, IMG, T = os.environ['P'], os.environ['IMG'], os.environ['T']
 ";
 
+/// What the cases of compose files are written in.
+const COMPOSE_TOOLS: [(&str, &str); 5] = [
+    ("compose", r#"DOCKER_BUILDKIT=0 exec $COMPOSE -p "$P" "$@""#),
+    (
+        "up",
+        r#"echo 'x-box: &box {image: $IMG, command: sleep 1000, stop_signal: SIGKILL}' >compose.yaml
+printf '%s\n' "$1" >>compose.yaml
+shift
+exec compose up -d "$@" >&2"#,
+    ),
+    (
+        "of",
+        r#"l=label=com.docker.compose; exec docker ps -aq -f "$l.project=$P" -f "$l.service=$1""#,
+    ),
+    ("inside", r#"exec docker exec "$(of "$1" | head -n 1)" sh -c "$2""#),
+    ("look", r#"exec docker inspect -f "$2" $(of "$1")"#),
+];
+
 /// Does what one of the tools does if this program was called by a tool's name.
 pub fn run_tool() -> Option<Result<()>> {
     let mut args = std::env::args_os();
@@ -33,6 +51,9 @@ pub(crate) fn install(directory: &Path, program: &Path) -> Result<bool> {
     std::fs::create_dir_all(directory)?;
     symlink(program, directory.join("api"))?;
     script::install_await(directory)?;
+    for (name, text) in COMPOSE_TOOLS {
+        script::install(&directory.join(name), &format!("#!/bin/sh\n{text}\n"))?;
+    }
     let docker = peer("docker").context("docker is not installed")?;
     symlink(docker, directory.join("docker"))?;
     std::fs::write(directory.join("prelude.py"), PRELUDE)?;
