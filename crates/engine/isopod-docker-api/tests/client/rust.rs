@@ -125,7 +125,7 @@ fn images() {
         let context = all(docker.download_from_container(&id, Some(file))).await?.concat();
         let build = query::BuildImageOptionsBuilder::new().t("made").rm(true).build();
         let told = all(docker.build_image(build, None, Some(body_full(context.into())))).await?;
-        assert!(json!(told).to_string().contains("built 2"), "{told:?}");
+        assert!(format!("{told:?}").contains("built 2"), "{told:?}");
         assert_eq!(docker.image_history("made").await?.len(), 2);
         assert_eq!(docker.list_images(None::<query::ListImagesOptions>).await?.len(), 2);
         let made = docker.inspect_image("made").await?.id;

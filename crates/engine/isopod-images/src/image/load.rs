@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use isopod_base::Digest;
-use isopod_oci::image::{Descriptor, Index, Platform, media_type};
+use isopod_oci::image::{Descriptor, Index, Platform};
 
 use super::archive::{self, Archive, Item};
 use super::documents::{Document, is_image, read_document};
