@@ -5,6 +5,9 @@ minutes=${FUZZ_MINUTES:-10}
 command -v cargo-fuzz >/dev/null || cargo install --quiet --locked cargo-fuzz
 need g++
 for name in $(sed -n 's/^name = "\([a-z_]*\)"$/\1/p' fuzz/Cargo.toml); do
+    # From nothing a fuzzer spends its minutes on finding the names of fields.
+    mkdir -p "fuzz/corpus/$name"
+    [ ! -d "fuzz/seeds/$name" ] || cp "fuzz/seeds/$name"/* "fuzz/corpus/$name"
     # cargo-fuzz wants unstable flags of the compiler; a stable one takes them under this name.
     # The sanitizer needs the C library as a shared one, unlike the product.
     step "Fuzz $name for $minutes minutes" env RUSTC_BOOTSTRAP=1 RUSTFLAGS="-C relocation-model=pic" \
