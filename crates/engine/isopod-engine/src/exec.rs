@@ -8,6 +8,7 @@ use isopod_supervisor::protocol::{Exec as ExecRequest, Reply, Request};
 use std::collections::HashMap;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 use tokio::sync::watch;
 
 /// How many ended sessions of a container are remembered.
@@ -35,6 +36,7 @@ struct SessionState {
     running: bool,
     pid: i32,
     exit_code: Option<i32>,
+    ended_at: Option<Instant>,
 }
 
 impl Session {
@@ -50,6 +52,7 @@ impl Session {
             }
             state.running = false;
             state.exit_code = Some(exit_code);
+            state.ended_at = Some(Instant::now());
         }
         self.ended.send_replace(true);
     }
@@ -105,12 +108,15 @@ impl Execs {
         self.lock().retain(|_, session| session.container_id != container_id);
     }
 
-    /// Forgets the ended sessions of a container when there are very many.
+    /// Forgets the sessions of a container that ended first, when there are very many. The client
+    /// of one that has just ended is about to ask for its exit code.
     fn trim(&self, container_id: &str) {
-        if self.of(container_id).len() > REMEMBERED {
-            self.lock().retain(|_, session| {
-                session.container_id != container_id || session.state().exit_code.is_none()
-            });
+        let sessions = self.of(container_id);
+        let mut ended: Vec<_> =
+            sessions.iter().filter_map(|one| Some((one.state().ended_at?, &one.id))).collect();
+        ended.sort_unstable();
+        for (_, id) in ended.into_iter().rev().skip(REMEMBERED) {
+            self.lock().remove(id);
         }
     }
 }
