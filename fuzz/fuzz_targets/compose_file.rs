@@ -20,6 +20,10 @@ impl Source for One<'_> {
         path.ends_with("compose.yaml")
     }
 
+    fn variables(&self) -> std::collections::BTreeMap<String, String> {
+        [("SET".to_owned(), "value".to_owned())].into()
+    }
+
     fn variable(&self, name: &str) -> Option<String> {
         (name == "SET").then(|| "value".to_owned())
     }

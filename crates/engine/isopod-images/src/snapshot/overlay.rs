@@ -181,7 +181,15 @@ impl Snapshotter for OverlaySnapshotter {
 
     fn mounts_of(&self, key: &str, record: &Record, mut lower: Vec<PathBuf>) -> Mounts {
         let writable = record.kind == SnapshotKind::Active;
-        while lower.len() < if writable { 1 } else { 2 } {
+        if !writable && lower.is_empty() {
+            // An overlay takes no directory twice.
+            return Mounts::Directory {
+                key: key.to_owned(),
+                path: self.empty.clone(),
+                read_only: true,
+            };
+        }
+        if lower.len() < if writable { 1 } else { 2 } {
             lower.push(self.empty.clone());
         }
         Mounts::Overlay(OverlayMount {
