@@ -37,6 +37,15 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
     let details = call.api.engine.image(&call.name, platform.as_deref()).await?;
     let mut document = serde_json::to_value(image::inspect(details, call.version))
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+    // Gone with 1.45. docker-compose 1.x takes whatever version is the newest, and cannot make a
+    // container anew without this.
+    let client = call.headers.get(http::header::USER_AGENT);
+    let is_old_compose =
+        client.is_some_and(|name| name.as_bytes().starts_with(b"docker-compose/1."));
+    if call.version < ApiVersion::new(1, 45) || is_old_compose {
+        document["Container"] = "".into();
+        document["ContainerConfig"] = document["Config"].clone();
+    }
     if call.version >= ApiVersion::new(1, 50) {
         image::without_container_fields(&mut document);
     }
