@@ -37,7 +37,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
         ..LoadOptions::default()
     };
     let Ok((project, _)) = load(&One(text), &options) else { return };
-    let plan = up(&project, &Observed::default(), &UpOptions::default());
+    let Ok(plan) = up(&project, &Observed::default(), &UpOptions::default()) else { return };
     for (index, (_, after)) in plan.steps.iter().enumerate() {
         assert!(after.iter().all(|before| *before < index), "a step waits for a later one");
     }

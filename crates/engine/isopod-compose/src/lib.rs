@@ -29,7 +29,7 @@
 //!     ..LoadOptions::default()
 //! };
 //! let (project, _warnings) = load(&One, &options)?;
-//! let plan = up(&project, &Observed::default(), &UpOptions::default());
+//! let plan = up(&project, &Observed::default(), &UpOptions::default())?;
 //! assert_eq!(plan.to_string().lines().next(), Some("  1  create network shop_default"));
 //! # Ok::<(), isopod_compose::ComposeError>(())
 //! ```

@@ -5,6 +5,7 @@ use std::fmt;
 
 use isopod_base::Digest;
 
+use crate::error::{ComposeError, Result};
 use crate::node::{Kind, Node};
 use crate::project::{Condition, Project, Service};
 
@@ -304,24 +305,24 @@ pub fn ordered<'a>(project: &'a Project, named: &[String], no_deps: bool) -> Vec
     out
 }
 
-/// What must be done to bring a project up.
-#[must_use]
-pub fn up(project: &Project, observed: &Observed, options: &UpOptions) -> Plan {
+/// What must be done to bring a project up. Fails if a network or volume that is needed is
+/// external, and not there.
+pub fn up(project: &Project, observed: &Observed, options: &UpOptions) -> Result<Plan> {
     let mut plan = Plan::default();
     let services = ordered(project, &options.services, options.no_deps);
     let mut networks: BTreeMap<&str, usize> = BTreeMap::new();
     let mut volumes: BTreeMap<&str, usize> = BTreeMap::new();
     for (key, node) in &project.networks {
-        if let Some(name) = missing(node, &observed.networks)
-            && services.iter().any(|service| uses_network(service, key))
+        if services.iter().any(|service| uses_network(service, key))
+            && let Some(name) = missing("network", key, node, &observed.networks)?
         {
             let step = Step::CreateNetwork(key.clone(), name.to_owned());
             networks.insert(key, plan.add(step, []));
         }
     }
     for (key, node) in &project.volumes {
-        if let Some(name) = missing(node, &observed.volumes)
-            && services.iter().any(|service| uses_volume(service, key))
+        if services.iter().any(|service| uses_volume(service, key))
+            && let Some(name) = missing("volume", key, node, &observed.volumes)?
         {
             let step = Step::CreateVolume(key.clone(), name.to_owned());
             volumes.insert(key, plan.add(step, []));
@@ -369,7 +370,7 @@ pub fn up(project: &Project, observed: &Observed, options: &UpOptions) -> Plan {
             }
         }
     }
-    plan
+    Ok(plan)
 }
 
 struct Needs<N, V> {
@@ -564,10 +565,23 @@ pub fn down(project: &Project, observed: &Observed, volumes: bool, orphans: bool
 }
 
 /// The name of a network or volume that must be made.
-fn missing<'a>(node: &'a Node, there: &BTreeSet<String>) -> Option<&'a str> {
+fn missing<'a>(
+    kind: &str,
+    key: &str,
+    node: &'a Node,
+    there: &BTreeSet<String>,
+) -> Result<Option<&'a str>> {
     let external = node.get("external").is_some_and(|node| node.kind == Kind::Bool(true));
-    let name = node.get("name").and_then(Node::as_str)?;
-    (!external && !there.contains(name)).then_some(name)
+    match node.get("name").and_then(Node::as_str).filter(|name| !there.contains(*name)) {
+        Some(name) if external => Err(ComposeError::Field {
+            place: node.place.clone(),
+            field: format!("{kind}s.{key}"),
+            reason: format!(
+                "external {kind} \"{name}\" not found: make it with `isopod {kind} create {name}`"
+            ),
+        }),
+        name => Ok(name),
+    }
 }
 
 fn uses_network(service: &Service, key: &str) -> bool {

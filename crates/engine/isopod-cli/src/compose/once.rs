@@ -123,7 +123,7 @@ async fn prepare(
     let observed = observe(session, &found.project).await?;
     let no_deps = flags.on("no-deps");
     let options = UpOptions { services, no_deps, prepare: true, ..UpOptions::default() };
-    execute(session, found, &up(&found.project, &observed, &options), &How::default()).await
+    execute(session, found, &up(&found.project, &observed, &options)?, &How::default()).await
 }
 
 /// What a container for one use has otherwise than the service's own.

@@ -109,7 +109,7 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
     let build = Build { no_deps: options.no_deps, ..Build::default() };
     ensure(&session, &found, &options.services, &build).await?;
-    let plan = up(&found.project, &observe(&session, &found.project).await?, &options);
+    let plan = up(&found.project, &observe(&session, &found.project).await?, &options)?;
     execute(&session, &found, &plan, &How::default()).await?;
     Ok(0)
 }
@@ -153,7 +153,7 @@ async fn run(session: Rc<Session>, flags: Parsed, no_start: bool) -> Result<i32>
     if !options.remove_orphans {
         tell_orphans(&found, &observed)?;
     }
-    let plan = up(&found.project, &observed, &options);
+    let plan = up(&found.project, &observed, &options)?;
     let how = How {
         timeout: flags.get("timeout").map(str::to_owned),
         renew_volumes: flags.on("renew-anon-volumes"),
@@ -231,7 +231,7 @@ async fn dry_run(
         text += &format!("  -  {line}\n");
     }
     let observed = observe(session, &found.project).await?;
-    let plan = up(&found.project, &observed, options);
+    let plan = up(&found.project, &observed, options)?;
     text += &plan.to_string();
     if plan.is_empty() {
         text += "nothing to change\n";

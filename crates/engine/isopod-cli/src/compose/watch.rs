@@ -211,7 +211,7 @@ async fn carry(
             no_deps: true,
             ..UpOptions::default()
         };
-        let plan = up(&found.project, &observed, &options);
+        let plan = up(&found.project, &observed, &options)?;
         return execute(session, found, &plan, &How::default()).await;
     }
     for container in containers(session, &found.project.name).await? {

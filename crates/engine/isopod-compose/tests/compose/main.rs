@@ -179,8 +179,11 @@ impl Case {
             wait: has("wait"),
             prepare: has("prepare"),
         };
-        let plan = up(&project, &observed, &options);
-        if plan.is_empty() { format!("{plan}nothing to change\n") } else { plan.to_string() }
+        match up(&project, &observed, &options) {
+            Ok(plan) if plan.is_empty() => format!("{plan}nothing to change\n"),
+            Ok(plan) => plan.to_string(),
+            Err(error) => format!("error: {error}\n"),
+        }
     }
 }
 
