@@ -6,6 +6,9 @@ use crate::node::{Kind, Node, Place};
 use crate::project::Project;
 use crate::yaml::plain;
 
+/// A longer key must be announced by `?` (YAML 1.2, section 7.4.2).
+const IMPLICIT_KEY_BYTES: usize = 1024;
+
 impl Project {
     /// The whole project as a compose file, long forms throughout. It can be read again.
     #[must_use]
@@ -60,7 +63,12 @@ fn double_dollars(node: &mut Node) {
 }
 
 fn entry(out: &mut String, name: &str, node: &Node, depth: usize) {
-    let _ = write!(out, "{}{}:", "  ".repeat(depth), quoted(name));
+    let (indent, key) = ("  ".repeat(depth), quoted(name));
+    let _ = if key.len() < IMPLICIT_KEY_BYTES {
+        write!(out, "{indent}{key}:")
+    } else {
+        write!(out, "{indent}? {key}\n{indent}:")
+    };
     value(out, node, depth);
 }
 
