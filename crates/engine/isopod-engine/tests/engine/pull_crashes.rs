@@ -35,9 +35,9 @@ async fn an_engine_that_dies_anywhere_in_a_pull_leaks_nothing_and_pulls_again() 
         return;
     }
     let source = Bench::new().await;
-    // Random enough to stay larger than one piece when it is compressed.
+    // Longer than what gzip remembers: repeated and compressed, it is still several pieces.
     let text: String =
-        (0..20_000u32).map(|n| format!("{:x}", n.wrapping_mul(2_654_435_761))).collect();
+        (0..5_000u32).map(|n| format!("{:x}", n.wrapping_mul(2_654_435_761))).collect();
     let id = source.import("app:1", &text).await;
     let name = registry.name("team/app:1");
     source.engine.tag_image("app:1", &name).await.unwrap();
