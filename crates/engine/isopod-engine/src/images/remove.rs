@@ -25,7 +25,11 @@ impl Engine {
         let (store, name) = (Images::clone(self.images_store()), name.to_owned());
         let image = blocking(move || {
             let image = names::find(&store, &name, None)?;
-            store.tag(&image.target.digest.to_string(), &canonical)?;
+            match store.tag(&image.target.digest.to_string(), &canonical) {
+                // A push has just put another form of it in its place.
+                Err(ImageError::NotFound { .. }) => store.tag(&image.id.to_string(), &canonical)?,
+                tagged => tagged?,
+            }
             Ok(image)
         })
         .await?;

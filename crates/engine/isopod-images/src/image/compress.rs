@@ -43,7 +43,7 @@ impl Images {
         let (target, bytes) = self.manifest_with(&image, &layers)?;
         transaction.put(&target, &bytes)?;
         transaction.replaces(&image.target.digest);
-        let new = transaction.commit(&target, &image.config.platform, &image.names)?;
+        let new = transaction.commit(&target, &image.config.platform, &[])?;
         drop(transaction);
         self.collect(&CollectPolicy::default())?;
         Ok(new)

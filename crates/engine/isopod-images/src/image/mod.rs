@@ -113,6 +113,11 @@ struct Inner {
     gate: RwLock<()>,
     /// Held while an operation publishes what it brought.
     publish: Mutex<()>,
+    /// Held from reading the records of names and images until what follows from them is committed;
+    /// taken after `publish` and `gate`.
+    naming: Mutex<()>,
+    /// How often one form of an image has taken another's place; held while that is committed.
+    replacements: Mutex<u64>,
     /// Held while an image is compressed.
     compress: Mutex<()>,
     /// The root directory, open since before the first write: syncing its file system reports
@@ -202,6 +207,8 @@ impl Images {
                 slots: Arc::new(Slots::for_this_machine()),
                 gate: RwLock::new(()),
                 publish: Mutex::new(()),
+                naming: Mutex::default(),
+                replacements: Mutex::default(),
                 compress: Mutex::new(()),
                 root_fd,
                 tree_sync: derived::TreeSync::default(),
@@ -274,6 +281,10 @@ impl Images {
         if record.is_noted(now) {
             return Ok(());
         }
+        let _naming = self.naming_lock();
+        if self.record_of(target)?.is_none() {
+            return Ok(());
+        }
         record.used = now;
         let batch = Batch::new().put(key, records::encode(&record));
         Ok(self.inner.journal.commit(batch)?)
@@ -290,6 +301,25 @@ impl Images {
     /// Held while something is put into its place and recorded.
     pub(crate) fn publish_lock(&self) -> MutexGuard<'_, ()> {
         self.inner.publish.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn naming_lock(&self) -> MutexGuard<'_, ()> {
+        self.inner.naming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn replacements(&self) -> MutexGuard<'_, u64> {
+        self.inner.replacements.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads several records, and again if an image changed its form in between.
+    fn consistently<T>(&self, read: impl Fn() -> T) -> T {
+        loop {
+            let before = *self.replacements();
+            let outcome = read();
+            if *self.replacements() == before {
+                return outcome;
+            }
+        }
     }
 
     fn documents(&self) -> Documents<'_> {

@@ -37,13 +37,19 @@ impl Images {
     /// platform given, or the one that it was brought for.
     pub fn resolve(&self, name: &str, platform: Option<&Platform>) -> Result<Image, ImageError> {
         let not_found = || ImageError::NotFound { name: name.to_owned() };
-        let target = self.find(name)?.ok_or_else(not_found)?;
-        let record = self.record_of(&target)?.ok_or_else(not_found)?;
-        self.describe(&record, platform, &self.names_by_target()?)
+        self.consistently(|| {
+            let target = self.find(name)?.ok_or_else(not_found)?;
+            let record = self.record_of(&target)?.ok_or_else(not_found)?;
+            self.describe(&record, platform, &self.names_by_target()?)
+        })
     }
 
     /// All images, the newest first.
     pub fn list(&self) -> Result<Vec<Image>, ImageError> {
+        self.consistently(|| self.describe_all())
+    }
+
+    fn describe_all(&self) -> Result<Vec<Image>, ImageError> {
         let names = self.names_by_target()?;
         let mut images = Vec::new();
         for (_, record) in records::scan::<ImageRecord>(&self.inner.journal, records::IMAGE)? {
@@ -112,6 +118,7 @@ impl Images {
     /// Gives an image another name; the name is taken from the image that has it.
     pub fn tag(&self, source: &str, name: &str) -> Result<(), ImageError> {
         let _gate = self.read_gate();
+        let _naming = self.naming_lock();
         let target =
             self.find(source)?.ok_or_else(|| ImageError::NotFound { name: source.to_owned() })?;
         let record = NameRecord { target, tagged: Timestamp::now() };

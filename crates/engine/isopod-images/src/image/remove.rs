@@ -45,6 +45,7 @@ impl Images {
         options: RemoveOptions,
         used: &dyn Fn(&Digest) -> Vec<ContainerUse>,
     ) -> Result<Vec<Removal>, ImageError> {
+        let naming = self.naming_lock();
         let digest = name.split_once('@').map(|(_, digest)| digest);
         let image = match (self.resolve(name, None), digest) {
             (Err(ImageError::NotFound { .. }), Some(digest)) => self.resolve(digest, None)?,
@@ -84,6 +85,7 @@ impl Images {
             removed.push(Removal::Deleted(image.id.clone()));
         }
         self.inner.journal.commit(batch)?;
+        drop(naming);
         if delete && !options.keep_unreferenced {
             let collected = self.collect(&CollectPolicy::default())?;
             let layers = collected.snapshots.iter().filter_map(|key| key.parse().ok());
@@ -101,6 +103,7 @@ impl Images {
     ) -> Result<(Vec<Removal>, u64), ImageError> {
         let mut removed = Vec::new();
         let mut batch = Batch::new();
+        let naming = self.naming_lock();
         for image in self.list()? {
             if (!all && !image.names.is_empty()) || keep(&image) || !used(&image.id).is_empty() {
                 continue;
@@ -113,6 +116,7 @@ impl Images {
             removed.push(Removal::Deleted(image.id));
         }
         self.inner.journal.commit(batch)?;
+        drop(naming);
         let collected = self.collect(&CollectPolicy::default())?;
         let layers = collected.snapshots.iter().filter_map(|key| key.parse().ok());
         removed.extend(layers.map(Removal::Deleted));

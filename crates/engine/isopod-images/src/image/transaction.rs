@@ -241,7 +241,7 @@ impl Transaction {
     }
 
     /// Says that the image to be committed takes the place of another form of it: the record of
-    /// that target goes in the same step.
+    /// that target goes in the same step, and the names that it has by then move.
     pub(super) fn replaces(&self, target: &Digest) {
         self.lock().replaced = Some(target.clone());
     }
@@ -444,10 +444,14 @@ impl Transaction {
         let (next, placed) = self.place(&mut pending, &reachable, batch)?;
         drop(pending);
         failpoint::reach("commit.blob-renamed");
-        batch = self.record(target, wanted, names, next)?;
         self.make_durable(&placed)?;
         failpoint::reach("commit.synced");
-        inner.journal.commit(batch)?;
+        let _naming = self.images.naming_lock();
+        let replaced = self.lock().replaced.take().filter(|old| *old != target.digest);
+        match replaced {
+            Some(old) => self.replace(&old, target, next)?,
+            None => inner.journal.commit(self.record(target, wanted, names, next)?)?,
+        }
         failpoint::reach("commit.recorded");
         for (_, layer) in &mut staged {
             layer.keep();
@@ -537,6 +541,23 @@ impl Transaction {
         Ok(())
     }
 
+    /// Commits `batch`, with `new` in the place of `old` unless that was removed meanwhile.
+    fn replace(&self, old: &Digest, new: &Descriptor, mut batch: Batch) -> Result<(), ImageError> {
+        if let Some(record) = self.images.record_of(old)? {
+            let record = ImageRecord { target: new.clone(), ..record };
+            batch = batch
+                .delete(format!("{}{old}", records::IMAGE))
+                .put(format!("{}{}", records::IMAGE, new.digest), records::encode(&record));
+        }
+        for (name, tagged) in self.images.names_by_target()?.remove(old).unwrap_or_default() {
+            let record = NameRecord { target: new.digest.clone(), tagged };
+            batch = batch.put(format!("{}{name}", records::NAME), records::encode(&record));
+        }
+        let mut replacements = self.images.replacements();
+        *replacements += 1;
+        Ok(self.images.journal().commit(batch)?)
+    }
+
     /// Adds the records of the image and its names.
     fn record(
         &self,
@@ -558,9 +579,6 @@ impl Transaction {
         // What was built from the cache alone is there as it was.
         if before.as_ref() != Some(&record) {
             batch = batch.put(key, records::encode(&record));
-        }
-        if let Some(old) = self.lock().replaced.take().filter(|old| *old != target.digest) {
-            batch = batch.delete(format!("{}{old}", records::IMAGE));
         }
         for name in names {
             let record = NameRecord { target: target.digest.clone(), tagged: now };

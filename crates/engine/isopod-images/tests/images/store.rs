@@ -320,6 +320,32 @@ fn plain_layers_are_compressed_in_place() {
     assert!(store.images.content().list().unwrap().is_empty());
 }
 
+/// Whenever the compression comes in between, the names are as they were last left.
+#[test]
+fn names_change_while_an_image_is_compressed() {
+    if !is_root("names_change_while_an_image_is_compressed") {
+        return;
+    }
+    let store = store();
+    let images = &store.images;
+    let text: String = (0..200_000u32).map(|n| n.wrapping_mul(2_654_435_761).to_string()).collect();
+    load_one(images, &docker_archive("old:1", &[tar(&[file("a", &text)])]));
+    load_one(images, &docker_archive("new:1", &[tar(&[file("a", "new")])]));
+    let name = |kind: &str, turn: u32| format!("{kind}:{turn}");
+    images.tag("old:1", "app:0").unwrap();
+    let mut turns = 0;
+    std::thread::scope(|scope| {
+        let compressing = scope.spawn(|| images.compress("old:1", None).unwrap());
+        while !compressing.is_finished() {
+            images.tag("old:1", &name("app", turns + 1)).unwrap();
+            images.tag("new:1", &name("app", turns)).unwrap();
+            turns += 1;
+        }
+    });
+    assert_eq!(images.resolve("old:1", None).unwrap().names, [name("app", turns), name("old", 1)]);
+    assert_clean(images);
+}
+
 /// Who has looked an image up works on while it is compressed, or removed.
 #[test]
 fn an_image_in_use_stays_or_is_found_again() {
