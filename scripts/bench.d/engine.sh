@@ -92,7 +92,7 @@ for docker in "$ours" "$theirs"; do
     $docker run --name talker --log-opt max-size=4g box sh -c \
         "yes 0123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789012345678 | head -c ${megabytes}000000" >/dev/null
 done
-RUNS=3 compare "docker logs of $megabytes MB" 0.333 "$ours logs talker" "$theirs logs talker"
+WARMUP=0 RUNS=3 compare "docker logs of $megabytes MB" 0.333 "$ours logs talker" "$theirs logs talker"
 for docker in "$ours" "$theirs"; do $docker rm talker >/dev/null; done
 
 # Builds: twelve steps from the cache, and three stages that do not depend on each other.
@@ -110,8 +110,8 @@ export DOCKER_BUILDKIT=0
 for docker in "$ours" "$theirs"; do $docker build --quiet "$area/cached" >/dev/null 2>&1; done
 hyperfine -N --style none --warmup 3 --runs 10 --export-json "$work/result.json" "docker --version" >/dev/null 2>&1
 note "the docker command alone takes $(medians "$work/result.json" | cut -c1-5) ms of each of these"
-RUNS=10 compare "docker build, twelve steps from the cache" 0.2 "$ours build --quiet $area/cached" "$theirs build --quiet $area/cached"
-RUNS=10 compare "the same by isopod's own command" 0.2 "$isopod build --quiet $area/cached" "$theirs build --quiet $area/cached"
+compare "docker build, twelve steps from the cache" 0.2 "$ours build --quiet $area/cached" "$theirs build --quiet $area/cached"
+compare "the same by isopod's own command" 0.2 "$isopod build --quiet $area/cached" "$theirs build --quiet $area/cached"
 RUNS=3 compare "docker build, three independent stages" 0.5 \
     "$ours build --quiet --no-cache $area/stages" "$theirs build --quiet --no-cache $area/stages"
 

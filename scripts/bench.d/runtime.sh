@@ -26,6 +26,7 @@ gcc -O2 -static -o "$work/bundle/rootfs/bin/true" "$work/true.c"
 (cd "$work/bundle" && runc spec)
 "$isopod" runtime features | jq '.linux.seccomp.enabled' | grep -q true || fail "seccomp is off"
 jq '.process.terminal = false | .process.args = ["/bin/true"]
+    | .process.capabilities |= (.inheritable = .ambient)
     | .linux.namespaces += [{"type": "cgroup"}] | .linux.namespaces |= unique_by(.type)
     | .linux.resources += {"memory": {"limit": 67108864}, "cpu": {"shares": 512}, "pids": {"limit": 64}}
     | .linux.seccomp = {"defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_X86_64"],
