@@ -83,6 +83,8 @@ many() {
 report "32 of them at once" 0.15 "$(many "$ours")" "$(many "$theirs")"
 
 for docker in "$ours" "$theirs"; do $docker run --detach --name target box sleep 86400 >/dev/null; done
+# Or whoever comes first pays for clearing away the containers above.
+sync && sleep 5
 compare "docker exec" 0.3 "$ours exec target true" "$theirs exec target true"
 for docker in "$ours" "$theirs"; do $docker rm --force target >/dev/null; done
 
