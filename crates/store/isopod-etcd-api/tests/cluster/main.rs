@@ -184,7 +184,8 @@ fn debians_etcdctl_manages_a_cluster() {
     let line = members.lines().find(|line| line.contains(", m3, ")).expect("it is listed");
     let id = line.split(',').next().unwrap().to_owned();
     let (done, told) = run(&endpoints, &["member", "remove", &id]);
-    assert!(done && told.contains(&format!("Member {id} removed from cluster")), "{told}");
+    // One id in sixteen is short, which etcdctl pads here and not in its list.
+    assert!(done && told.contains(&format!("Member {id:>16} removed from cluster")), "{told}");
     assert_eq!(cluster.await_end(number), Some(0));
 }
 
