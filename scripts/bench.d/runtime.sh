@@ -125,10 +125,12 @@ awk -v n="$count" -v e="$engine" -v s="$supervisors" 'BEGIN {
         n, e / 1024, s / 1024, (e + s) / n, (e + s) / n <= 1024 ? "held" : "NOT held" }'
 "$isopod" ps --quiet | xargs "$isopod" rm --force >/dev/null
 
-before=$(awk '/^VmRSS/ {print $2}' "/proc/$(engine_pid)/status")
+# The first round fills what is bounded: the events that the engine remembers, its threads.
 cycles=${CYCLES:-1000}
-for number in $(seq "$cycles"); do
-    "$isopod" run --rm --network none bench-true /bin/true
+rss_kib() { awk '/^VmRSS/ {print $2}' "/proc/$(engine_pid)/status"; }
+sizes=$(rss_kib)
+for round in 1 2 3; do
+    for number in $(seq "$cycles"); do "$isopod" run --rm --network none bench-true /bin/true; done
+    sizes="$sizes, $(rss_kib)"
 done
-after=$(awk '/^VmRSS/ {print $2}' "/proc/$(engine_pid)/status")
-note "engine's RSS before and after $cycles start/stop cycles: $before KiB, $after KiB"
+note "engine's RSS at first and after each $cycles start/stop cycles: $sizes KiB"

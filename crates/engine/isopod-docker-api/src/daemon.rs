@@ -37,13 +37,18 @@ const WORKERS: usize = 4;
 /// Arenas of the allocator.
 const ARENAS: u8 = 2;
 
+/// The largest freed piece that a thread keeps: most allocations are smaller.
+const THREAD_CACHE_BYTES: u16 = 128;
+
 /// How long blocking work may go on at the end.
 const LAST_WORK: Duration = Duration::from_secs(1);
 
 /// `isopod engine …`, also under the name `dockerd`. Returns the exit code.
 ///
-/// `args[0]` is the name of the part. Starts threads: to be called once, from `main`.
+/// `args[0]` is the name of the part. Executes the program anew, then starts threads: to be called
+/// once, first thing in `main`.
 pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32 {
+    isopod_sys::allocator::limit_thread_caches(THREAD_CACHE_BYTES).ok();
     let (given, settings) = match flags::parse(args).and_then(|command| match command {
         Command::Print(text) => Ok(Err(text)),
         Command::Run(given) => Ok(Ok((given.clone(), Settings::load(given)?))),

@@ -1,6 +1,16 @@
 //! The C library's allocator, which is Rust's too.
 
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+/// The variable with the C library's settings: `NAME=VALUE`, with colons between.
+const TUNABLES: &str = "GLIBC_TUNABLES";
+
+/// The size of the largest piece that a thread keeps for itself when it frees it.
+const THREAD_CACHE_MAX: &str = "glibc.malloc.tcache_max";
 
 /// Lets every allocation of `bytes` or more be a mapping of its own, so that its memory goes back
 /// to the system when it is freed. By default the allocator raises that border by itself each time
@@ -17,6 +27,37 @@ pub fn map_allocations_from(bytes: u32) -> io::Result<()> {
 /// threads that come and go grows until each of them has seen its own worst time.
 pub fn share_arenas(count: u8) -> io::Result<()> {
     set(libc::M_ARENA_MAX, count.into())
+}
+
+/// Lets threads keep freed pieces of up to `bytes` only. By default each keeps seven of each of 64
+/// sizes, a quarter of a megabyte all over the heap, and takes hours to meet the rare sizes: a
+/// program with many threads looks as if it leaked.
+///
+/// The C library reads this from the environment alone, at its start. So the program is **executed
+/// anew**, with the same process id, name and arguments: call this before anything else is done.
+/// Returns when there is such a setting, whoever made it, or with the reason why there cannot be.
+pub fn limit_thread_caches(bytes: u16) -> io::Result<()> {
+    let mut tunables = std::env::var_os(TUNABLES).unwrap_or_default();
+    if tunables.to_string_lossy().contains(THREAD_CACHE_MAX) {
+        return Ok(());
+    }
+    // A program that gained rights by its execution loses the variable, and would come here for ever.
+    // SAFETY: getauxval takes a number and returns one.
+    if unsafe { libc::getauxval(libc::AT_SECURE) } != 0 {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    let colon = if tunables.is_empty() { "" } else { ":" };
+    tunables.push(format!("{colon}{THREAD_CACHE_MAX}={bytes}"));
+    // The process is named after this path. After a dot, a bare name is not looked for on `PATH`.
+    let called = OsStr::from_bytes(rustix::param::linux_execfn().to_bytes());
+    let mut command = Command::new(std::path::Path::new(".").join(called));
+    let mut arguments = std::env::args_os();
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments).env(TUNABLES, tunables);
+    let error = command.exec();
+    // The attempt has undone what Rust's start did: without this, a closed pipe ends the process.
+    // SAFETY: ignoring a signal installs no code.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
+    Err(error)
 }
 
 fn set(parameter: libc::c_int, value: libc::c_int) -> io::Result<()> {
