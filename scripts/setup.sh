@@ -47,6 +47,12 @@ need() {
     fi
 }
 
+# need_docker: dockerd and the docker command, which is a package of its own from Debian 13 on.
+need_docker() {
+    need docker.io containerd runc
+    command -v docker >/dev/null || need docker-cli
+}
+
 have_rust() {
     command -v cargo >/dev/null || [ ! -x "$HOME/.cargo/bin/cargo" ] || PATH=$HOME/.cargo/bin:$PATH
     command -v cargo >/dev/null || fail "no cargo: install a Rust toolchain (1.91 or newer) first"

@@ -69,13 +69,16 @@ socket.close()
 print("fine")
 "#;
 
-#[test]
-fn docker_py() {
+/// An interpreter that has docker-py.
+pub(crate) fn interpreter() -> Option<String> {
     let python = std::env::var("ISOPOD_PYTHON").unwrap_or_else(|_| "/usr/bin/python3".into());
     let found = Command::new(&python).args(["-c", "import docker"]).output();
-    if !found.is_ok_and(|output| output.status.success()) {
-        return skip("python3-docker is not installed");
-    }
+    found.is_ok_and(|output| output.status.success()).then_some(python)
+}
+
+#[test]
+fn docker_py() {
+    let Some(python) = interpreter() else { return skip("python3-docker is not installed") };
     let Some(daemon) = Daemon::start() else { return };
     let output = Command::new(python)
         .args(["-c", SCRIPT, &format!("unix://{}", daemon.socket().display())])

@@ -137,8 +137,8 @@ fn nobody_else_gets_in() {
 
 #[test]
 fn docker_py_gets_in() {
-    let Some(python) = std::env::var_os("ISOPOD_PYTHON") else {
-        return skip("ISOPOD_PYTHON does not name a Python that has docker-py");
+    let Some(python) = crate::python::interpreter() else {
+        return skip("python3-docker is not installed");
     };
     let Ok(network) = NetworkSandbox::new() else { return skip("needs network namespaces") };
     let Some(daemon) = start(&network) else { return };
@@ -148,7 +148,7 @@ fn docker_py_gets_in() {
         box = client.containers.run('bb', 'sleep 1000', detach=True)\n\
         assert box.exec_run('echo out') == (0, b'out\\n')\n\
         box.remove(force=True)\n";
-    ok(client(&network, &daemon, &python.to_string_lossy()).args(["-c", script]));
+    ok(client(&network, &daemon, &python).args(["-c", script]));
 }
 
 #[test]
