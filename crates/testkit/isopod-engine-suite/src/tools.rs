@@ -25,7 +25,9 @@ const COMPOSE_TOOLS: [(&str, &str); 5] = [
         r#"echo 'x-box: &box {image: $IMG, command: sleep 1000, stop_signal: SIGKILL}' >compose.yaml
 printf '%s\n' "$1" >>compose.yaml
 shift
-exec compose up -d "$@" >&2"#,
+compose up -d "$@" >&2
+# Some versions of Compose 2 have a status of their own for a bad file.
+exit $(($? == 15 ? 1 : $?))"#,
     ),
     (
         "of",

@@ -106,8 +106,13 @@ pub fn exchange(address: &Address, bytes: &[u8]) -> Result<Vec<u8>> {
     let mut stream = address.connect()?;
     stream.write_all(bytes)?;
     let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES).read_to_end(&mut answer).context("no end of the answer")?;
-    Ok(answer)
+    match stream.take(ANSWER_BYTES).read_to_end(&mut answer) {
+        // So ends a server that has answered without reading all of the request.
+        Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset && !answer.is_empty() => {
+            Ok(answer)
+        }
+        ended => ended.map(|_| answer).context("no end of the answer"),
+    }
 }
 
 fn parse(bytes: &[u8]) -> Result<Answer> {

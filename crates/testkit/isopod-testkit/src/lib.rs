@@ -29,7 +29,7 @@ pub mod vm;
 
 pub use busybox::{BusyboxMissing, busybox_rootfs};
 pub use leaks::{Leaks, Snapshot, descendant_pids, remove_cgroups};
-pub use peers::{is_root, peer};
+pub use peers::{is_root, peer, peer_version};
 pub use processes::{Limited, ProcessGuard};
 pub use sandbox::{MountSandbox, NetworkSandbox};
 pub use skips::skip;

@@ -15,6 +15,15 @@ pub fn peer(name: &str) -> Option<PathBuf> {
         .find(|file| is_executable(file))
 }
 
+/// Major and minor version of an installed program, from what it says to `--version`.
+pub fn peer_version(name: &str) -> Option<[u32; 2]> {
+    let output = std::process::Command::new(peer(name)?).arg("--version").output().ok()?;
+    String::from_utf8_lossy(&output.stdout).split_whitespace().find_map(|word| {
+        let mut numbers = word.trim_start_matches('v').split('.').map(|number| number.parse().ok());
+        Some([numbers.next()??, numbers.next()??])
+    })
+}
+
 fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
 }

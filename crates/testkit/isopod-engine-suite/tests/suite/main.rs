@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use isopod_engine_suite::{Kind, Options, run};
 use isopod_testkit::suite::{Exceptions, Selection};
-use isopod_testkit::{is_root, peer, skip};
+use isopod_testkit::{is_root, peer, peer_version, skip};
 
 /// One engine at a time: both use the machine as if it were theirs.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -56,9 +56,14 @@ fn isopod_passes() {
 #[test]
 fn dockerd_passes_but_for_the_exceptions() {
     let name = "engine suite on dockerd";
-    match missing() {
-        Some(reason) => skip(name, &reason),
-        None if peer("dockerd").is_none() => skip(name, "dockerd is not installed"),
-        None => judge(name, &Kind::Dockerd, include_str!("../../exceptions-dockerd.txt")),
+    if let Some(reason) = missing() {
+        return skip(name, &reason);
     }
+    let besides = match peer_version("dockerd") {
+        Some([20, _]) => include_str!("../../exceptions-dockerd-20.txt"),
+        Some([26, _]) => include_str!("../../exceptions-dockerd-26.txt"),
+        Some(_) => return skip(name, "there is no list of exceptions for this version"),
+        None => return skip(name, "dockerd is not installed"),
+    };
+    judge(name, &Kind::Dockerd, &[include_str!("../../exceptions-dockerd.txt"), besides].concat());
 }
