@@ -216,7 +216,6 @@ impl Formatting<'_> {
             .filter(|&value| !signed || (value < 0) == text.contains(&b'-') || value == 0)
         {
             Some(value) => value,
-            None if text.is_empty() => 0,
             None => {
                 self.bad_number(&text);
                 0

@@ -42,3 +42,9 @@ printf: invalid number 'bad'
 3
 ? 1
 ~ gnu: says it in other words
+
+$ printf '%d\n' '' 2>&1
+printf: invalid number ''
+0
+? 1
+~ gnu: says it in other words, or nothing
