@@ -47,10 +47,10 @@ need() {
     fi
 }
 
-# need_docker: dockerd and the docker command, which is a package of its own from Debian 13 on.
+# need_docker: dockerd and the docker command, which comes in packages of its own from Debian 13 on.
 need_docker() {
     need docker.io containerd runc
-    command -v docker >/dev/null || need docker-cli
+    command -v docker >/dev/null || need docker-cli docker-buildx
 }
 
 have_rust() {

@@ -40,6 +40,8 @@ pub(super) fn obtain() -> Result<Kernel> {
         .with_context(|| format!("apt-get download {package} left no .deb file"))?;
     let tree = work.path().join("tree");
     run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(&tree))?;
+    // From Debian 13 on modules are compressed; an emulated processor is not to undo that.
+    run(Command::new("find").arg(&tree).args(["-name", "*.ko.xz", "-exec", "unxz", "{}", "+"]))?;
     let target = cache.join(&package);
     if let Err(error) = fs::rename(&tree, &target)
         && find(&cache).is_none()

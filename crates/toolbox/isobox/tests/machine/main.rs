@@ -39,7 +39,7 @@ fn a_machine_starts_with_nothing_else() {
         [
             "nodes: /dev/null /dev/ttyS0",
             "clock: 2030-01-02",
-            "modules: virtio_blk virtio_pci",
+            "modules: virtio_blk",
             "partitions: vda1 vda2",
             "types: vfat ext4",
             "FAT: r a /efi/F.TXT",
