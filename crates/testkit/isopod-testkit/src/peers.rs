@@ -3,8 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// Where Debian puts daemons, whether or not `PATH` of a user names it.
-const ALSO: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin"];
+/// Where Debian puts daemons and docker's plugins, whether or not `PATH` of a user names it.
+const ALSO: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/libexec/docker/cli-plugins"];
 
 /// Finds an installed program by its name.
 pub fn peer(name: &str) -> Option<PathBuf> {

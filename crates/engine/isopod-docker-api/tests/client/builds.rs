@@ -1,6 +1,6 @@
 //! Builds: cases as data (`builds/*.case`), each built by the docker client's own old way, and by
 //! BuildKit's protocol: by a client of 18.09 to 22, which speaks it itself, and by one with the
-//! buildx plugin, which is on `PATH` as `docker-buildx` or named by `ISOPOD_TEST_BUILDX`.
+//! buildx plugin, which is installed as `docker-buildx` or named by `ISOPOD_TEST_BUILDX`.
 //!
 //! A case is a name, options, files of the context, and what is expected:
 //! ```text

@@ -26,7 +26,7 @@ fn create_start_stop_start_remove() {
     );
     assert_eq!(daemon.ok(&["rm", "-f", "box"]), "box");
     let (_, message) = daemon.fails(&["inspect", "box"]);
-    assert!(message.contains("No such object: box"), "{message}");
+    assert!(message.to_lowercase().contains("no such object: box"), "{message}");
 }
 
 #[test]
