@@ -22,8 +22,11 @@ counted "1,000 random kills" env ISOPOD_TEST_KILLS=1000 ISOPOD_TEST_SEED="${SEED
 counted "200 kills of the engine under load" env ISOPOD_TEST_KILLS=200 ISOPOD_TEST_CONTAINERS=50 \
     ISOPOD_TEST_SEED="${SEED:-1}" cargo test --locked --package isopod --test e2e -- killed_under_load
 
+counted "The cases of builds and networks on dockerd" env ISOPOD_CLIENT_PEER=dockerd \
+    cargo test --locked --package isopod-docker-api --test client -- builds::cases_of networks::scenarios rust:: python::
+
 counted "A soak of 100,000 containers" env ISOPOD_TEST_CYCLES="${CYCLES:-100000}" \
-    cargo test --locked --package isopod --test e2e -- the_engine_does_not_grow
+    cargo test --locked --package isopod --test e2e -- --nocapture the_engine_does_not_grow
 
 counted "Random programs for the toolbox, beside two other implementations" env ISOPOD_TEST_SEED="${SEED:-2}" \
     ISOPOD_TEST_CASES="${PROGRAMS:-20000}" cargo test --locked --package isobox --test differential
