@@ -12,30 +12,52 @@ use std::collections::{BTreeMap, BTreeSet};
 pub fn plan(file: &Dockerfile, request: &Request, bases: &Bases) -> Result<Planned, PlanError> {
     check_syntax(file)?;
     let target = select::target(file, request.target.as_deref())?;
+    let mut roots = BTreeSet::from([target]);
+    // Each attempt that comes to nothing adds a stage, so this ends.
+    loop {
+        if let Some(planned) = attempt(file, request, bases, target, &mut roots)? {
+            return Ok(planned);
+        }
+    }
+}
+
+/// Plans the stages `roots` and those that they name. Triggers and variables may turn out to name
+/// more: these are added to `roots`, and nothing is returned.
+fn attempt(
+    file: &Dockerfile,
+    request: &Request,
+    bases: &Bases,
+    target: usize,
+    roots: &mut BTreeSet<usize>,
+) -> Result<Option<Planned>, PlanError> {
     let target_name = file.stages[target].name.clone().unwrap_or_else(|| target.to_string());
     let mut arguments = Arguments::new(request, &target_name);
     let globals = globals(file, &mut arguments)?;
     let lookup = |name: &str| from_lookup(&globals, &arguments, name);
     let mut contexts = request.contexts.clone();
     contexts.extend(request.replaced.keys().cloned());
-    let needed = select::needed(file, target, &contexts, &lookup);
+    let needed = select::needed(file, roots, &contexts, &lookup);
     let mut planner = Planner {
         file,
         request,
         bases,
         globals: &globals,
-        missing: BTreeSet::new(),
+        missing: Missing::default(),
         numbers: BTreeMap::new(),
         plan: Plan { stages: Vec::new(), steps: Vec::new(), target: 0, warnings: Vec::new() },
         arguments,
     };
-    for number in needed {
+    for &number in &needed {
         planner.stage(number)?;
     }
-    if !planner.missing.is_empty() {
-        return Ok(Planned::Needs(planner.missing.into_iter().collect()));
+    if !planner.missing.stages.is_subset(&needed) {
+        roots.extend(planner.missing.stages);
+        return Ok(None);
     }
-    Ok(Planned::Ready(Box::new(planner.finish(target)?)))
+    if !planner.missing.images.is_empty() {
+        return Ok(Some(Planned::Needs(planner.missing.images.into_iter().collect())));
+    }
+    Ok(Some(Planned::Ready(Box::new(planner.finish(target)?))))
 }
 
 /// Front ends in images cannot be run; docker's own language is ours.
@@ -90,10 +112,18 @@ struct Planner<'a> {
     bases: &'a Bases,
     globals: &'a BTreeMap<String, Option<String>>,
     arguments: Arguments<'a>,
-    missing: BTreeSet<Wanted>,
+    missing: Missing,
     /// Stages of the plan by number in the file.
     numbers: BTreeMap<usize, usize>,
     plan: Plan,
+}
+
+/// What instructions have named and the planner does not have.
+#[derive(Default)]
+struct Missing {
+    images: BTreeSet<Wanted>,
+    /// By number in the file.
+    stages: BTreeSet<usize>,
 }
 
 /// What a stage begins with.
@@ -167,7 +197,6 @@ impl Planner<'_> {
         let (mut config, mut author, mut cmd_set) = (config, author, false);
         for instruction in instructions {
             let mut inputs = Vec::new();
-            let mut missing = BTreeSet::new();
             let step = {
                 let resolver = Resolver {
                     file: self.file,
@@ -175,10 +204,9 @@ impl Planner<'_> {
                     bases: self.bases,
                     numbers: &self.numbers,
                     number,
-                    complete: self.missing.is_empty(),
                 };
                 let mut resolve = |name: &str, instruction: &Instruction| {
-                    let input = resolver.input(name, instruction, &mut missing)?;
+                    let input = resolver.input(name, instruction, &mut self.missing)?;
                     inputs.push(input.clone());
                     Ok(input)
                 };
@@ -200,7 +228,6 @@ impl Planner<'_> {
                 self.arguments = context.arguments;
                 outcome
             };
-            self.missing.extend(missing);
             let mut step = step?;
             step.no_cache = no_cache;
             self.add(index, step, &inputs);
@@ -275,7 +302,7 @@ impl Planner<'_> {
                 Ok(Some(Begin { base: Input::Image(wanted), config, platform }))
             }
             None => {
-                self.missing.insert(wanted);
+                self.missing.images.insert(wanted);
                 Ok(None)
             }
         }
@@ -335,8 +362,6 @@ struct Resolver<'a> {
     bases: &'a Bases,
     numbers: &'a BTreeMap<usize, usize>,
     number: usize,
-    /// Whether all images so far are known.
-    complete: bool,
 }
 
 impl Resolver<'_> {
@@ -344,7 +369,7 @@ impl Resolver<'_> {
         &self,
         name: &str,
         instruction: &Instruction,
-        missing: &mut BTreeSet<Wanted>,
+        missing: &mut Missing,
     ) -> Result<Input, PlanError> {
         let at = |message: String| PlanError::at(&instruction.place, message);
         if name.is_empty() {
@@ -358,13 +383,11 @@ impl Resolver<'_> {
             if let Some(other) = select::earlier(self.file, name, limit, true) {
                 return Ok(match self.numbers.get(&other) {
                     Some(index) => Input::Stage(*index),
-                    None if self.complete => {
-                        return Err(at(format!(
-                            "the stage {name} is used by a trigger of the base image alone, which is not supported: use it in this file as well"
-                        )));
+                    None => {
+                        missing.stages.insert(other);
+                        // Anything will do: this plan is given up.
+                        Input::Scratch
                     }
-                    // It waits for its image; this plan is given up anyway.
-                    None => Input::Scratch,
                 });
             }
             if name.parse::<usize>().is_ok() {
@@ -392,7 +415,7 @@ impl Resolver<'_> {
         let name = self.request.replaced.get(name).cloned().unwrap_or_else(|| name.to_owned());
         let wanted = Wanted { name, platform: text(&self.request.platform) };
         if !self.bases.contains_key(&wanted) {
-            missing.insert(wanted.clone());
+            missing.images.insert(wanted.clone());
         }
         Ok(Input::Image(wanted))
     }

@@ -31,16 +31,16 @@ pub(super) fn earlier(file: &Dockerfile, name: &str, limit: usize, numbers: bool
     named.or_else(|| name.parse().ok().filter(|number| numbers && *number < limit))
 }
 
-/// The stages that `target` needs, itself among them, in the file's order. `lookup` expands the
+/// The stages that `roots` name, these among them, in the file's order. `lookup` expands the
 /// variables of `FROM`; `contexts` are names that stand before stages.
 pub(super) fn needed(
     file: &Dockerfile,
-    target: usize,
+    roots: &BTreeSet<usize>,
     contexts: &[String],
     lookup: &dyn Fn(&str) -> Option<String>,
 ) -> BTreeSet<usize> {
-    let mut needed = BTreeSet::from([target]);
-    let mut pending = vec![target];
+    let mut needed = roots.clone();
+    let mut pending: Vec<usize> = roots.iter().copied().collect();
     while let Some(number) = pending.pop() {
         let stage = &file.stages[number];
         for name in names(file, stage, lookup) {
@@ -65,20 +65,11 @@ fn names(file: &Dockerfile, stage: &Stage, lookup: &dyn Fn(&str) -> Option<Strin
     for instruction in &stage.instructions {
         match &instruction.kind {
             Kind::Copy(copy) => names.extend(copy.from.clone()),
-            // A variable may be anything: every stage whose name could be meant is built.
-            Kind::Run(run) => {
-                for text in &run.mounts {
-                    if text.contains('$') {
-                        let all = file.stages.iter().filter_map(|stage| stage.name.clone());
-                        names.extend(
-                            all.filter(|name| text.contains("from=$") || text.contains(name)),
-                        );
-                    }
-                    names.extend(
-                        isopod_dockerfile::parse_mount(text).ok().and_then(|mount| mount.from),
-                    );
-                }
-            }
+            Kind::Run(run) => names.extend(
+                run.mounts
+                    .iter()
+                    .filter_map(|text| isopod_dockerfile::parse_mount(text).ok()?.from),
+            ),
             _ => {}
         }
     }
