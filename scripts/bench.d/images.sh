@@ -85,8 +85,6 @@ inside "$isopod" version >/dev/null
 timed() {
     $1 >/dev/null 2>&1 || :
     sync
-    # Rented disks allow so much a second: nobody is to pay for what was written before.
-    sleep "${REST:-3}"
     begin=$(now_ms)
     $2 >/dev/null || fail "failed: $2"
     echo $(($(now_ms) - begin))
