@@ -43,7 +43,7 @@ printf: invalid number 'bad'
 ? 1
 ~ gnu: says it in other words
 
-$ printf '%d\n' '' 2>&1
+$ env printf '%d\n' '' 2>&1
 printf: invalid number ''
 0
 ? 1
