@@ -226,7 +226,7 @@ pub(crate) fn plain(text: &str) -> Kind {
     }
     // `0644` is a number to YAML 1.1, in which compose files are written.
     if decimal
-        && digits.len() > 1
+        && digits.starts_with('0')
         && let Ok(number) = i64::from_str_radix(digits, 8)
     {
         return Kind::Int(if text.starts_with('-') { -number } else { number });
@@ -240,4 +240,15 @@ pub(crate) fn plain(text: &str) -> Kind {
         return Kind::Float(number);
     }
     Kind::Text(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_leading_zero_makes_a_number_octal() {
+        assert!(matches!(plain("0644"), Kind::Int(0o644)));
+        assert!(matches!(plain("20000000000000000000"), Kind::Float(_)));
+    }
 }
