@@ -81,16 +81,16 @@ done
 # The engine shares that namespace, so that both pull over the same loopback.
 inside "$isopod" version >/dev/null
 
-# timed CLEAN COMMAND: milliseconds of the command; the clean-up is not measured.
-timed() {
-    $1 >/dev/null 2>&1 || :
-    sync
-    begin=$(now_ms)
-    $2 >/dev/null || fail "failed: $2"
-    echo $(($(now_ms) - begin))
+# rounds CLEAN COMMAND: median of five rounds in milliseconds; the clean-up is not measured.
+rounds() {
+    for round in 1 2 3 4 5; do
+        $1 >/dev/null 2>&1 || :
+        sync
+        begin=$(now_ms)
+        $2 >/dev/null || fail "failed: $2"
+        echo $(($(now_ms) - begin))
+    done | sort -n | sed -n 3p
 }
-# rounds CLEAN COMMAND: the median of five.
-rounds() { for round in 1 2 3 4 5; do timed "$1" "$2"; done | sort -n | sed -n 3p; }
 ours_clean() { "$isopod" rmi --force bench-debian localhost:5000/bench-debian; "$isopod" system prune --force --all; }
 theirs_clean() { their_docker rmi --force bench-debian localhost:5000/bench-debian; their_docker system prune --force --all; }
 ours_load() { "$isopod" load --input "$archive"; }

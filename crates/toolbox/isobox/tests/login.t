@@ -85,9 +85,9 @@ $ A=b login -p -f anna
 b
 % machine
 
-# it is written down
+# it is written down (the machine's own who may ask systemd, unless the file has another name)
 $ login -f anna
-& $ -> who | cut -d " " -f 1; exit
-| $ who | cut -d " " -f 1; exit
+& $ -> who /run/./utmp | cut -d " " -f 1; exit
+| $ who /run/./utmp | cut -d " " -f 1; exit
 anna
 % machine

@@ -252,11 +252,7 @@ fn buildkit_clients(daemon: &Daemon) -> Vec<String> {
 
 /// Whether a client needs no plugin for that.
 fn speaks_buildkit(client: &str) -> bool {
-    let output = Command::new(client).arg("--version").output();
-    let text = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    let text = text.unwrap_or_default();
-    let version = text.strip_prefix("Docker version ").and_then(|rest| rest.split('.').next());
-    version.and_then(|major| major.parse().ok()).is_some_and(|major: u32| (18..23).contains(&major))
+    isopod_testkit::peer_version(client).is_some_and(|[major, _]| (18..23).contains(&major))
 }
 
 #[test]
