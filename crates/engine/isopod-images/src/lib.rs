@@ -22,6 +22,7 @@
 
 pub mod archive;
 mod content;
+mod disk;
 mod error;
 pub mod failpoint;
 pub mod fuzzing;
@@ -36,6 +37,7 @@ pub mod snapshot;
 pub mod tar;
 
 pub use content::{Blob, BlobInfo, ContentStore, Ingest, Sealed};
+pub use disk::Disk;
 pub use error::{ContentError, ImageError, LayerError, RecordError, SnapshotError};
 pub use image::{
     CollectPolicy, Collected, CommitOptions, Configuration, ContainerUse, DiskUsage, Evict, Fault,

@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::requests::{self, Exchange, exchange};
@@ -138,6 +140,29 @@ impl LoopDevice {
         };
         exchange(&device, &CONFIGURE, config)?;
         Ok(Self { device, path: path.to_owned() })
+    }
+
+    /// The device that a file is already, if it is one.
+    pub fn find(file: &Path) -> io::Result<Option<Self>> {
+        let wanted = file.metadata()?;
+        let name = file.file_name().unwrap_or_default().as_bytes();
+        for entry in std::fs::read_dir("/sys/block")? {
+            let entry = entry?;
+            // The path may be of another mount namespace: its end only says whom to ask.
+            let backing = std::fs::read(entry.path().join("loop/backing_file"));
+            if !backing.is_ok_and(|path| path.trim_ascii_end().ends_with(name)) {
+                continue;
+            }
+            let path = Path::new("/dev").join(entry.file_name());
+            match File::open(&path).and_then(|device| Ok((status(&device)?, device))) {
+                Ok((status, device)) if status.file == (wanted.dev(), wanted.ino()) => {
+                    return Ok(Some(Self { device, path }));
+                }
+                Err(error) if error.raw_os_error() != Some(libc::ENXIO) => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(None)
     }
 
     /// Its place below `/dev`.

@@ -103,3 +103,17 @@ fn a_copy_that_a_crash_cuts_is_whole_or_gone() {
     assert!(!volumes.join(".new/cut").exists());
     daemon.ok(&["exec", writer.trim(), "true"]);
 }
+
+/// Each engine of these tests has a mount namespace of its own, as a hardened service has.
+#[test]
+fn a_sized_volume_is_one_file_system_for_the_containers_of_two_engines() {
+    let Some(mut daemon) = Daemon::start().filter(|daemon| !daemon.is_peer()) else { return };
+    daemon.ok(&["volume", "create", "-o", "size=8m", "both"]);
+    let first =
+        daemon.ok(&["run", "-d", "--network", "none", "-v", "both:/v", "bb", "sleep", "1000"]);
+    daemon.ok(&["exec", &first, "touch", "/v/first"]);
+    daemon.kill();
+    daemon.restart();
+    daemon.ok(&["run", "--rm", "-v", "both:/v", "bb", "touch", "/v/second"]);
+    assert_eq!(daemon.ok(&["exec", &first, "ls", "/v"]), "first\nsecond");
+}
