@@ -83,7 +83,7 @@ pub(super) static OPTIONS: &[Flag] = &[
     list("label-file", ' ', "File of labels"),
     list("link", ' ', "Link to another container"),
     list("link-local-ip", ' ', "Link-local address"),
-    text("log-driver", ' ', "Where output is kept: json-file, local or none"),
+    text("log-driver", ' ', "Where output is kept: json-file, local, journald, syslog or none"),
     list("log-opt", ' ', "Option of the log, such as max-size=10m"),
     text("mac-address", ' ', "MAC address"),
     typed("memory-swappiness", ' ', "int", "How readily memory is swapped out, 0 to 100")
@@ -113,7 +113,7 @@ pub(super) static OPTIONS: &[Flag] = &[
     typed("shm-size", ' ', "bytes", "Size of /dev/shm"),
     text("stop-signal", ' ', "Signal that stops the container"),
     typed("stop-timeout", ' ', "int", "Seconds from the stop signal to the kill"),
-    list("storage-opt", ' ', "Option of the storage driver"),
+    list("storage-opt", ' ', "size=10g bounds what is written outside volumes"),
     list("sysctl", ' ', "Kernel parameter (NAME=VALUE)").check(check::sysctl).named("map"),
     list("tmpfs", ' ', "Mount a tmpfs (PATH[:OPTIONS])"),
     boolean("tty", 't', "Give the process a terminal"),

@@ -307,7 +307,7 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
     Directive {
         effect: Effect::Only(
             &["overlay2.override_kernel_check=true", "overlay2.override_kernel_check=1"],
-            "storage has no options",
+            "a size is given to each container: run --storage-opt size=10g",
         ),
         ..D::new("storage-opt", "storage-opts", List, "")
     },

@@ -117,3 +117,30 @@ fn a_sized_volume_is_one_file_system_for_the_containers_of_two_engines() {
     daemon.ok(&["run", "--rm", "-v", "both:/v", "bb", "touch", "/v/second"]);
     assert_eq!(daemon.ok(&["exec", &first, "ls", "/v"]), "first\nsecond");
 }
+
+#[test]
+fn sized_containers_outlive_the_engine_and_a_lost_disk_harms_no_other() {
+    let Some(mut daemon) = Daemon::start().filter(|daemon| !daemon.is_peer()) else { return };
+    let disks = ["running", "stopped", "lost"].map(|name| {
+        let sized = "--storage-opt=size=8m";
+        daemon.ok(&["run", "-d", "--net=none", sized, "--name", name, "bb", "sleep", "1000"]);
+        daemon.ok(&["exec", name, "touch", "/before"]);
+        let upper = daemon.ok(&["inspect", "-f", "{{.GraphDriver.Data.UpperDir}}", name]);
+        std::path::PathBuf::from(upper.replace("/disk/fs", "/disk.img"))
+    });
+    daemon.ok(&["kill", "stopped", "lost"]);
+    daemon.kill();
+    std::fs::remove_file(&disks[2]).expect("it has a disk");
+    daemon.restart();
+    daemon.ok(&["exec", "running", "touch", "/after"]);
+    assert!(daemon.ok(&["diff", "running"]).contains("A /after"));
+    daemon.ok(&["start", "stopped"]);
+    daemon.ok(&["exec", "stopped", "ls", "/before"]);
+    for command in ["start", "commit", "diff"] {
+        let (_, message) = daemon.fails(&[command, "lost"]);
+        assert!(message.contains("/disk"), "{command}: {message}");
+    }
+    daemon.ok(&["system", "df"]);
+    daemon.ok(&["rm", "-f", "running", "stopped", "lost"]);
+    assert!(disks.iter().all(|disk| !disk.with_file_name("disk").exists()));
+}

@@ -11,7 +11,7 @@ use crate::{
     IpcMode, MountKind, NetworkMode, PidMode, RestartPolicy, names, signal, spec,
 };
 use isopod_base::times::Timestamp;
-use isopod_images::Image;
+use isopod_images::{Disk, Image};
 use isopod_journal::Batch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,6 +78,7 @@ impl Engine {
             return Err(Error::invalid("no command specified"));
         }
         let id = record.id.clone();
+        let size = root_size(&record.host.storage_opt)?;
         make_directory(&self.data_dir(&id), 0o710)?;
         crate::failpoint::reach("create.directory");
         record.mounts = self.resolve_mounts(&record).await?;
@@ -87,7 +88,7 @@ impl Engine {
         let prepared = {
             let (store, image, id) = (Arc::clone(&self.store), Arc::clone(image), id.clone());
             blocking(move || {
-                store.prepare(&id, &image).map_err(|source| {
+                store.prepare_sized(&id, &image, size).map_err(|source| {
                     Error::internal(format_args!("prepare the root file system of {id}"))
                         .because(source)
                 })
@@ -223,10 +224,8 @@ impl Engine {
             }
         }
         super::log_options::Settings::read(&host.log)?;
-        if let Some(option) = host.storage_opt.keys().next() {
-            return Err(Error::invalid(format_args!(
-                "--storage-opt {option} is not supported: containers have no quota of their own"
-            )));
+        if root_size(&host.storage_opt)?.is_some() && self.config.rootless {
+            return Err(Error::invalid("--storage-opt size needs an engine that runs as root"));
         }
         check_hosts(host)?;
         if host.shm_size_bytes == 0 {
@@ -267,6 +266,23 @@ impl Engine {
             host.ipc_mode = self.config.ipc_mode.clone();
         }
     }
+}
+
+/// How many bytes a container may write to its root file system, by `--storage-opt`.
+fn root_size(options: &BTreeMap<String, String>) -> Result<Option<u64>> {
+    let mut size = None;
+    for (name, value) in options {
+        let invalid =
+            |why: &str| Error::invalid(format_args!("--storage-opt {name}={value}: {why}"));
+        if !name.eq_ignore_ascii_case("size") {
+            return Err(invalid("unknown option, expected size"));
+        }
+        // Zero is docker's word for no bound.
+        if value != "0" {
+            size = Some(Disk::parse_size(value).map_err(|why| invalid(&why))?);
+        }
+    }
+    Ok(size)
 }
 
 /// Longest name of a host that the kernel takes.

@@ -68,7 +68,7 @@ pub struct HostConfig {
     pub readonly_rootfs: bool,
     /// `seccomp=…`, `apparmor=…`, `label=…`, `no-new-privileges`, `systempaths=unconfined`.
     pub security_opt: Vec<String>,
-    /// Storage options; refused unless empty.
+    /// Storage options: `size` bounds what is written to the root file system.
     pub storage_opt: BTreeMap<String, String>,
     /// UTS namespace.
     pub uts_mode: UtsMode,
@@ -106,7 +106,7 @@ pub struct PortBinding {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogConfig {
-    /// `json-file` or `none`; empty means `json-file`.
+    /// Its name; empty means the engine's default.
     pub driver: String,
     /// `max-size`, `max-file`, `labels`, `env`, `tag`, ...
     pub options: BTreeMap<String, String>,

@@ -250,10 +250,23 @@ impl Images {
 
     /// Makes a writable snapshot of an image, named `key`, for a container.
     pub fn prepare(&self, key: &str, image: &Image) -> Result<Mounts, ImageError> {
+        self.prepare_sized(key, image, None)
+    }
+
+    /// As [`Images::prepare`]; no more than `bytes` can be written to it, if that is given.
+    pub fn prepare_sized(
+        &self,
+        key: &str,
+        image: &Image,
+        bytes: Option<u64>,
+    ) -> Result<Mounts, ImageError> {
         self.ensure_unpacked(image)?;
         let _gate = self.read_gate();
         let parent = image.chain.as_ref().map(Digest::to_string);
-        let mounts = self.snapshots().prepare(key, parent.as_deref())?;
+        let mounts = match bytes {
+            Some(bytes) => self.snapshots().prepare_sized(key, parent.as_deref(), bytes)?,
+            None => self.snapshots().prepare(key, parent.as_deref())?,
+        };
         drop(_gate);
         self.touch(&image.target.digest)?;
         Ok(mounts)

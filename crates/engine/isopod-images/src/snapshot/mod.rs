@@ -137,12 +137,24 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
 
     /// Makes a writable snapshot upon `parent` (upon nothing, if absent).
     fn prepare(&self, key: &str, parent: Option<&str>) -> Result<Mounts, SnapshotError> {
-        create(self, key, SnapshotKind::Active, parent)
+        create(self, key, SnapshotKind::Active, parent, None)
+    }
+
+    /// As [`Snapshotter::prepare`], with what it adds to `parent` on a [`Disk`](crate::Disk) of so
+    /// many bytes.
+    fn prepare_sized(
+        &self,
+        key: &str,
+        _parent: Option<&str>,
+        _bytes: u64,
+    ) -> Result<Mounts, SnapshotError> {
+        let reason = "a size needs overlayfs, which cannot be used on this file system".to_owned();
+        Err(SnapshotError::Unsupported { key: key.to_owned(), reason })
     }
 
     /// Makes a read-only snapshot that shows `parent`.
     fn view(&self, key: &str, parent: Option<&str>) -> Result<Mounts, SnapshotError> {
-        create(self, key, SnapshotKind::View, parent)
+        create(self, key, SnapshotKind::View, parent, None)
     }
 
     /// How to mount an active snapshot or a view.
@@ -156,8 +168,9 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
             });
         }
         let lower = self.table().lower(&record)?;
+        self.table().mount(&record)?;
         // Lost in a power cut: see the module on tables.
-        self.fill(&self.table().dir(record.number), record.kind, &lower)?;
+        self.fill(&self.table().home(&record), record.kind, &lower)?;
         Ok(self.mounts_of(key, &record, lower))
     }
 
@@ -172,7 +185,7 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
         rustix::fs::syncfs(tree::open_dir(&fs)?)
             .map_err(|error| SnapshotError::tree("sync", &fs)(error.into()))?;
         table.commit(name, key, usage)?;
-        tree::remove(&table.dir(record.number).join("work"))
+        tree::remove(&table.home(&record).join("work"))
     }
 
     /// As [`Snapshotter::commit`], without waiting for the disk: the tree can be made again from
@@ -188,7 +201,7 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
         let record = table.get_kind(key, SnapshotKind::Active)?;
         let usage = tree::usage(&table.fs(&record))?;
         table.commit_derived(name, key, usage, blob, batch)?;
-        tree::remove(&table.dir(record.number).join("work"))
+        tree::remove(&table.home(&record).join("work"))
     }
 
     /// Removes a snapshot upon which nothing stands.
@@ -259,7 +272,7 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
 
     /// Removes the files of a snapshot whose record is gone.
     fn discard(&self, files: PathBuf) -> Result<(), SnapshotError> {
-        tree::remove(&files)
+        table::discard(&files)
     }
 }
 
@@ -268,9 +281,10 @@ fn create<S: Snapshotter + ?Sized>(
     key: &str,
     kind: SnapshotKind,
     parent: Option<&str>,
+    size: Option<u64>,
 ) -> Result<Mounts, SnapshotError> {
     let table = snapshots.table();
     let lower = table.upon(parent)?;
-    let record = table.create(key, kind, parent, |dir| snapshots.fill(dir, kind, &lower))?;
+    let record = table.create(key, kind, parent, size, |dir| snapshots.fill(dir, kind, &lower))?;
     Ok(snapshots.mounts_of(key, &record, lower))
 }

@@ -179,6 +179,15 @@ impl Snapshotter for OverlaySnapshotter {
         Ok(())
     }
 
+    fn prepare_sized(
+        &self,
+        key: &str,
+        parent: Option<&str>,
+        bytes: u64,
+    ) -> Result<Mounts, SnapshotError> {
+        super::create(self, key, SnapshotKind::Active, parent, Some(bytes))
+    }
+
     fn mounts_of(&self, key: &str, record: &Record, mut lower: Vec<PathBuf>) -> Mounts {
         let writable = record.kind == SnapshotKind::Active;
         if !writable && lower.is_empty() {
@@ -195,7 +204,7 @@ impl Snapshotter for OverlaySnapshotter {
         Mounts::Overlay(OverlayMount {
             key: key.to_owned(),
             lower,
-            writable: writable.then(|| self.table.dir(record.number)),
+            writable: writable.then(|| self.table.home(record)),
             userxattr: self.userxattr,
         })
     }

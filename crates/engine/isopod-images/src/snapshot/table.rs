@@ -12,16 +12,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use isopod_base::Digest;
-use isopod_base::files::FileError;
+use isopod_base::files::{FileError, sync_directory};
 use isopod_base::times::Timestamp;
 use isopod_journal::{Batch, Journal};
 use rustix::fs::{CWD, IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags, openat};
 use serde::{Deserialize, Serialize};
 
-use super::{SnapshotInfo, SnapshotKind, StagedLayer, Usage};
+use super::{SnapshotInfo, SnapshotKind, StagedLayer, Usage, tree};
+use crate::Disk;
 use crate::error::SnapshotError;
 use crate::failpoint;
 use crate::records;
+
+/// Where in its directory a snapshot with a size has its [`Disk`].
+const DISK: &str = "disk";
 
 /// What is recorded of a snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -35,6 +39,9 @@ pub struct Record {
     /// Space taken, once it is committed.
     #[serde(default)]
     pub(crate) usage: Usage,
+    /// Bytes of the disk that it has to itself, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) size: Option<u64>,
     /// Set until the tree is known to be on the disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unsynced: Option<Unsynced>,
@@ -69,10 +76,8 @@ impl Table {
     ) -> Result<Self, SnapshotError> {
         fs::create_dir_all(&root).map_err(FileError::at("create", &root))?;
         spread(&root);
-        let recorded: HashSet<u64> = records::scan::<Record>(&journal, records::SNAPSHOT)?
-            .into_iter()
-            .map(|(_, record)| record.number)
-            .collect();
+        let all = records::scan::<Record>(&journal, records::SNAPSHOT)?;
+        let recorded: HashSet<u64> = all.iter().map(|(_, record)| record.number).collect();
         let mut highest = recorded.iter().copied().max().unwrap_or(0);
         for entry in fs::read_dir(&root).map_err(FileError::at("list", &root))? {
             let path = entry.map_err(FileError::at("list", &root))?.path();
@@ -82,7 +87,7 @@ impl Table {
                 Some(number) => {
                     highest = highest.max(number);
                     if !recorded.contains(&number) {
-                        super::tree::remove(&path)?;
+                        discard(&path)?;
                     }
                 }
                 // Not one of ours by name.
@@ -90,7 +95,14 @@ impl Table {
             }
         }
         let next = AtomicU64::new(highest + 1);
-        Ok(Self { root, journal, boot, next, change: Mutex::new(()) })
+        let table = Self { root, journal, boot, next, change: Mutex::new(()) };
+        for (key, record) in &all {
+            // One damaged disk keeps no other container from running.
+            if let Err(error) = table.mount(record) {
+                tracing::error!(snapshot = key, error = %isopod_base::chain(&error), "not mounted");
+            }
+        }
+        Ok(table)
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
@@ -102,9 +114,38 @@ impl Table {
         self.root.join(number.to_string())
     }
 
+    /// The directory that holds a snapshot's `fs` and `work`.
+    pub(crate) fn home(&self, record: &Record) -> PathBuf {
+        let dir = self.dir(record.number);
+        if record.size.is_some() { dir.join(DISK) } else { dir }
+    }
+
+    /// Mounts the disk of a snapshot that has one, unless it is.
+    pub(crate) fn mount(&self, record: &Record) -> Result<(), SnapshotError> {
+        if record.size.is_none() {
+            return Ok(());
+        }
+        let home = self.home(record);
+        Disk::at(&home).mount().map_err(SnapshotError::tree("mount", &home))
+    }
+
+    /// Makes the disk of a snapshot that has a size: durably, since no sync within it reaches the
+    /// names that lead to it.
+    fn make_disk(&self, record: &Record) -> Result<(), SnapshotError> {
+        let Some(bytes) = record.size else { return Ok(()) };
+        let (dir, home) = (self.dir(record.number), self.home(record));
+        tree::make_dir(&dir, 0o700)?;
+        tree::make_dir(&home, 0o700)?;
+        let disk = Disk::at(&home);
+        let made = disk.create(bytes).and_then(|root| disk.attach(root));
+        made.map_err(SnapshotError::tree("make", &home))?;
+        sync_directory(&dir)?;
+        Ok(sync_directory(&self.root)?)
+    }
+
     /// The tree of a snapshot.
     pub(crate) fn fs(&self, record: &Record) -> PathBuf {
-        self.dir(record.number).join("fs")
+        self.home(record).join("fs")
     }
 
     /// A number that no snapshot has, and never had.
@@ -120,10 +161,11 @@ impl Table {
         self.find(key)?.ok_or_else(|| SnapshotError::NotFound { key: key.to_owned() })
     }
 
-    /// As [`Table::get`], of the kind that the caller can work with.
+    /// As [`Table::get`], of the kind that the caller can work with, and with its files in place.
     pub(crate) fn get_kind(&self, key: &str, kind: SnapshotKind) -> Result<Record, SnapshotError> {
         let record = self.get(key)?;
         if record.kind == kind {
+            self.mount(&record)?;
             return Ok(record);
         }
         Err(SnapshotError::Kind {
@@ -185,6 +227,7 @@ impl Table {
         key: &str,
         kind: SnapshotKind,
         parent: Option<&str>,
+        size: Option<u64>,
         make: impl FnOnce(&Path) -> Result<(), SnapshotError>,
     ) -> Result<Record, SnapshotError> {
         {
@@ -200,25 +243,27 @@ impl Table {
             parent: parent.map(str::to_owned),
             created: Timestamp::now(),
             usage: Usage::default(),
+            size,
             unsynced: None,
         };
         let dir = self.dir(record.number);
-        let made = make(&dir).and_then(|()| {
-            failpoint::reach("snapshot.created");
-            let change = self.lock();
-            self.free(key)?;
-            // The parent may have been collected while the directory was made.
-            if let Some(parent) = parent {
-                self.get_kind(parent, SnapshotKind::Committed)?;
-            }
-            let batch = Batch::new().put(name(key), records::encode(&record));
-            self.journal.commit(batch)?;
-            drop(change);
-            Ok(())
-        });
+        let made =
+            self.make_disk(&record).and_then(|()| make(&self.home(&record))).and_then(|()| {
+                failpoint::reach("snapshot.created");
+                let change = self.lock();
+                self.free(key)?;
+                // The parent may have been collected while the directory was made.
+                if let Some(parent) = parent {
+                    self.get_kind(parent, SnapshotKind::Committed)?;
+                }
+                let batch = Batch::new().put(name(key), records::encode(&record));
+                self.journal.commit(batch)?;
+                drop(change);
+                Ok(())
+            });
         if let Err(error) = made {
             // The first error is the one to report.
-            let _ = super::tree::remove(&dir);
+            let _ = discard(&dir);
             return Err(error);
         }
         failpoint::reach("snapshot.recorded");
@@ -282,6 +327,7 @@ impl Table {
             parent: parent.map(str::to_owned),
             created: Timestamp::now(),
             usage: layer.usage,
+            size: None,
             unsynced: layer.blob.clone().map(|blob| Unsynced { blob, boot: boot() }),
         };
         batch.put(name(key), records::encode(&record))
@@ -363,10 +409,16 @@ impl Table {
             self.dir(record.number)
         };
         failpoint::reach("snapshot.unrecorded");
-        super::tree::remove(&dir)?;
+        discard(&dir)?;
         failpoint::reach("snapshot.removed");
         Ok(())
     }
+}
+
+/// Removes the directory of a snapshot that has no record.
+pub(super) fn discard(dir: &Path) -> Result<(), SnapshotError> {
+    Disk::at(dir.join(DISK)).unmount().map_err(SnapshotError::tree("unmount the disk of", dir))?;
+    tree::remove(dir)
 }
 
 /// Asks the file system to keep the trees apart from each other (`chattr +T`), since they have
