@@ -51,6 +51,7 @@ mod system;
 mod times;
 mod tree;
 mod volume_files;
+mod volume_mounts;
 mod volumes;
 
 pub use access::{CreateSocket, Permission, Scope, Socket};

@@ -1,10 +1,9 @@
 //! Volumes that plugins make. Their record says whose they are; where they are mounted is the
 //! plugin's to say, each time that a container with them starts.
 
-use crate::containers::{Container, Record};
 use crate::error::{Error, Result};
 use crate::plugins::{Plugin, PluginVolume};
-use crate::{CreateVolume, Engine, MountKind, Volume};
+use crate::{CreateVolume, Engine, MountKind, MountPoint, Volume};
 use isopod_base::times::Timestamp;
 use std::collections::BTreeMap;
 
@@ -28,6 +27,12 @@ impl Volume {
             scope,
             status: told.status.unwrap_or_default(),
         }
+    }
+}
+
+impl MountPoint {
+    pub(crate) fn is_of_plugin(&self) -> bool {
+        self.kind == MountKind::Volume && !matches!(self.driver.as_str(), "" | "local")
     }
 }
 
@@ -118,14 +123,18 @@ impl Engine {
     }
 
     /// Has plugins mount the volumes of a container, and notes where they are.
-    pub(crate) async fn mount_plugin_volumes(&self, container: &Container) -> Result<()> {
-        let volumes = self.plugins_of(&container.record()).await?;
+    pub(crate) async fn mount_plugin_volumes(
+        &self,
+        points: &mut [MountPoint],
+        user: &str,
+    ) -> Result<()> {
+        let volumes = self.plugins_of(points).await?;
         let mut places = BTreeMap::new();
         for (mounted, (name, plugin)) in volumes.iter().enumerate() {
-            match plugin.mount(name, &container.id).await {
+            match plugin.mount(name, user).await {
                 Ok(place) => _ = places.insert(name, place.to_string_lossy().into_owned()),
                 Err(error) => {
-                    unmount(volumes.iter().take(mounted), &container.id).await;
+                    unmount(volumes.iter().take(mounted), user).await;
                     let message = error.full_message();
                     return Err(Error::internal(format_args!(
                         "error while mounting volume {name:?}: {message}"
@@ -133,33 +142,28 @@ impl Engine {
                 }
             }
         }
-        if !places.is_empty() {
-            container.change(|record| {
-                for point in &mut record.mounts {
-                    if let Some(place) = places.get(&point.name) {
-                        point.source.clone_from(place);
-                    }
-                }
-            });
+        for point in points {
+            if let Some(place) = places.get(&point.name) {
+                point.source.clone_from(place);
+            }
         }
         Ok(())
     }
 
     /// Tells plugins that a container needs its volumes no longer.
-    pub(crate) async fn unmount_plugin_volumes(&self, record: &Record) {
-        match self.plugins_of(record).await {
-            Ok(volumes) => unmount(volumes.iter(), &record.id).await,
+    pub(crate) async fn unmount_plugin_volumes(&self, points: &[MountPoint], user: &str) {
+        match self.plugins_of(points).await {
+            Ok(volumes) => unmount(volumes.iter(), user).await,
             Err(error) => {
-                tracing::warn!(container = %record.id, error = %error.full_message(), "volumes stay mounted");
+                tracing::warn!(container = user, error = %error.full_message(), "volumes stay mounted");
             }
         }
     }
 
     /// The volumes of a container that plugins have, each once.
-    async fn plugins_of(&self, record: &Record) -> Result<BTreeMap<String, Plugin>> {
+    async fn plugins_of(&self, points: &[MountPoint]) -> Result<BTreeMap<String, Plugin>> {
         let mut volumes = BTreeMap::new();
-        let points = record.mounts.iter().filter(|point| point.kind == MountKind::Volume);
-        for point in points.filter(|point| !matches!(point.driver.as_str(), "" | "local")) {
+        for point in points.iter().filter(|point| point.is_of_plugin()) {
             volumes.insert(point.name.clone(), self.plugins.find(&point.driver).await?);
         }
         Ok(volumes)

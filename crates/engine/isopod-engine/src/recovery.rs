@@ -22,6 +22,9 @@ pub(crate) async fn recover(engine: &Arc<Engine>) -> Result<()> {
             tracing::error!(container = %container.id, error = %error.full_message(), "could not be taken up");
         }
     }
+    for name in names_in(&engine.devices_dir()) {
+        engine.unmount_unused(&name).await;
+    }
     forget_networks(engine).await?;
     if let Err(error) = engine.reconcile_networks().await {
         tracing::error!(error = %error.full_message(), "networks could not be brought in line");

@@ -12,7 +12,7 @@ use crate::{
 };
 use isopod_base::times::Timestamp;
 use isopod_journal::{Batch, Journal};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -28,8 +28,9 @@ const STAGE: &str = ".new";
 pub(crate) struct Volumes {
     root: PathBuf,
     by_name: Mutex<BTreeMap<String, Volume>>,
-    /// Whose turn it is to make the volume of a name.
+    /// Whose turn it is to make or mount the volume of a name.
     turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    users: Mutex<BTreeSet<(String, String)>>,
 }
 
 impl Volumes {
@@ -42,7 +43,12 @@ impl Volumes {
             })?;
             by_name.insert(volume.name.clone(), volume);
         }
-        Ok(Self { root, by_name: Mutex::new(by_name), turns: Mutex::default() })
+        Ok(Self {
+            root,
+            by_name: Mutex::new(by_name),
+            turns: Mutex::default(),
+            users: Mutex::default(),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Volume>> {
@@ -57,8 +63,13 @@ impl Volumes {
         self.root.join(name)
     }
 
-    /// What those who want to make a volume of this name hold, one after the other.
-    fn turn(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
+    /// For whom this engine keeps devices mounted: a volume's name, a user's id.
+    pub(crate) fn users(&self) -> MutexGuard<'_, BTreeSet<(String, String)>> {
+        self.users.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What those who want to make or mount a volume of this name hold, one after the other.
+    pub(crate) fn turn(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         turns.retain(|_, turn| turn.strong_count() > 0);
         let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
@@ -395,7 +406,10 @@ impl Engine {
                     self.remove_from_plugin(&volume).await?;
                     continue;
                 }
-                Some(volume) => volume_files::unmount_if_mounted(&volume),
+                Some(volume) => {
+                    self.forget_device(&volume).await;
+                    volume_files::unmount_if_mounted(&volume);
+                }
                 None => {}
             }
             moved.push((name, self.volumes.move_aside(name)?));

@@ -32,6 +32,7 @@ mod init;
 mod lifecycle;
 mod mapping;
 mod mount_options;
+pub mod mounts;
 mod options;
 mod plan;
 mod prepared;

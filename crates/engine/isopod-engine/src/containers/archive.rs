@@ -5,23 +5,22 @@ use crate::byte_stream::{StreamReader, written_by};
 use crate::engine::blocking;
 use crate::error::{Error, Result};
 use crate::tree::{self, Pack};
-use crate::{ByteStream, Engine, ErrorKind, MountKind, PathStat, PutArchive, Status};
+use crate::volume_mounts::HeldVolumes;
+use crate::{ByteStream, Engine, ErrorKind, PathStat, PutArchive, Status};
 use isopod_base::times::Timestamp;
 use isopod_images::MountOptions;
-use rustix::fs::{CWD, FileType, Mode, OFlags, fstat, openat};
+use rustix::fs::{CWD, FileType, Mode, OFlags, StatVfsMountFlags, fstat, fstatvfs, openat};
 use rustix::io::Errno;
 use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
 use std::sync::Arc;
 
 /// A directory tree, and a path in it.
 struct Place {
     root: OwnedFd,
     path: String,
-    /// Whether it may be written to.
-    writable: bool,
+    _volumes: Option<HeldVolumes>,
 }
 
 /// The root directory of a running container.
@@ -74,12 +73,9 @@ impl Engine {
     /// What a path in a container is; a link at its end is not followed.
     pub async fn stat_path(self: &Arc<Self>, name: &str, path: &str) -> Result<PathStat> {
         let container = self.containers.find(name)?;
-        let (engine, path, name) = (Arc::clone(self), path.to_owned(), name.to_owned());
-        blocking(move || {
-            let place = engine.place(&container, &path)?;
-            stat(&place, &path).map_err(|error| not_there(error, &path, &name))
-        })
-        .await
+        let place = self.place(&container, path).await?;
+        let (path, name) = (path.to_owned(), name.to_owned());
+        blocking(move || stat(&place, &path).map_err(|error| not_there(error, &path, &name))).await
     }
 
     /// A file or tree of a container as a tar archive.
@@ -89,10 +85,9 @@ impl Engine {
         path: &str,
     ) -> Result<(PathStat, ByteStream)> {
         let container = self.containers.find(name)?;
-        let (engine, path, shown) = (Arc::clone(self), path.to_owned(), name.to_owned());
-        let target = Arc::clone(&container);
+        let place = self.place(&container, path).await?;
+        let (path, shown) = (path.to_owned(), name.to_owned());
         let (stat, place) = blocking(move || {
-            let place = engine.place(&target, &path)?;
             let stat = stat(&place, &path).map_err(|error| not_there(error, &path, &shown))?;
             Ok((stat, place))
         })
@@ -103,6 +98,8 @@ impl Engine {
             name => name.to_owned(),
         };
         let stream = written_by(move |out| {
+            // All of it, not only the fields in use: its volumes are needed to the end.
+            let place = &place;
             let path = place.path.trim_end_matches('/').trim_end_matches("/.");
             let (above, last) = path.rsplit_once('/').unwrap_or(("", path));
             let (parent, last) = if last.is_empty() || last == "." || last == ".." {
@@ -137,17 +134,18 @@ impl Engine {
         archive: ByteStream,
     ) -> Result<()> {
         let container = self.containers.find(name)?;
-        let (engine, path, shown) = (Arc::clone(self), path.to_owned(), name.to_owned());
+        let place = self.place(&container, path).await?;
+        let (path, shown) = (path.to_owned(), name.to_owned());
         let target = Arc::clone(&container);
         blocking(move || {
-            let place = engine.place(&target, &path)?;
+            let place = &place;
             let directory = tree::open(&place.root, &place.path, OFlags::PATH)
                 .map_err(|error| not_there(error, &path, &shown))?;
             let stat = fstat(&directory).map_err(|error| not_there(error, &path, &shown))?;
             if FileType::from_raw_mode(stat.st_mode) != FileType::Directory {
                 return Err(Error::invalid("extraction point is not a directory"));
             }
-            if !place.writable {
+            if fstatvfs(&directory).is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY)) {
                 return Err(Error::new(
                     ErrorKind::Forbidden,
                     "container rootfs is marked read-only",
@@ -155,7 +153,7 @@ impl Engine {
             }
             let user = target.look(|record| record.config.user.clone());
             let owner = if options.for_user && !user.is_empty() {
-                let user = crate::spec::find_user(engine.root(&target)?.as_fd(), &user, &[])?;
+                let user = crate::spec::find_user(place.root.as_fd(), &user, &[])?;
                 Some((user.uid, user.gid))
             } else {
                 None
@@ -178,7 +176,7 @@ impl Engine {
         let container = self.containers.find(name)?;
         let engine = Arc::clone(self);
         let target = Arc::clone(&container);
-        let root = blocking(move || engine.root(&target)).await?;
+        let root = blocking(move || engine.root(&target.record())).await?;
         let stream = written_by(move |out| {
             let what = Pack { parent: root.as_fd(), name: c".", called: "", one_mount: true };
             tree::pack(&what, out)
@@ -188,10 +186,9 @@ impl Engine {
     }
 
     /// The root directory of a container, whether it runs or not.
-    fn root(&self, container: &Container) -> Result<OwnedFd> {
-        let record = container.record();
+    fn root(&self, record: &Record) -> Result<OwnedFd> {
         if record.state.status.is_alive() {
-            return running_root(&record);
+            return running_root(record);
         }
         let root = self
             .store
@@ -210,70 +207,24 @@ impl Engine {
         Ok(root)
     }
 
-    /// The host's file that is at a path whenever the container runs: one that is mounted there, or
-    /// that the engine writes for it.
-    fn file_of_stopped(&self, record: &Record, path: &str) -> Option<String> {
-        let mounted = record.mounts.iter().find(|mount| mount.destination == path);
-        let file = match (mounted, path) {
-            (Some(mount), _) => mount.source.clone().into(),
-            (None, "/etc/hostname" | "/etc/hosts" | "/etc/resolv.conf") => {
-                self.data_dir(&record.id).join(path.trim_start_matches("/etc/"))
-            }
-            _ => return None,
-        };
-        file.is_file().then(|| file.to_string_lossy().into_owned())
-    }
-
-    /// Where a path of a container is. In one that does not run, volumes and binds are where
-    /// they are on the host.
-    fn place(&self, container: &Container, path: &str) -> Result<Place> {
+    /// A path among the files of a container, with all that is mounted there when it runs.
+    async fn place(self: &Arc<Self>, container: &Container, path: &str) -> Result<Place> {
         if path.is_empty() {
             return Err(Error::invalid("path cannot be empty"));
         }
-        let record = container.record();
+        let mut record = container.record();
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-        let below = |destination: &str| {
-            path.strip_prefix(destination)
-                .filter(|rest| rest.is_empty() || rest.starts_with('/'))
-                .map(str::to_owned)
-        };
-        let mount = record
-            .mounts
-            .iter()
-            .filter(|mount| mount.kind != MountKind::Tmpfs)
-            .filter_map(|mount| Some((mount, below(&mount.destination)?)))
-            .max_by_key(|(mount, _)| mount.destination.len());
         if record.state.status.is_alive() {
-            let writable = mount.map_or(!record.host.readonly_rootfs, |(mount, _)| mount.writable);
-            return Ok(Place { root: running_root(&record)?, path, writable });
+            return Ok(Place { root: running_root(&record)?, path, _volumes: None });
         }
-        if let Some(file) = self.file_of_stopped(&record, &path) {
-            let (above, name) = file.rsplit_once('/').unwrap_or(("", &file));
-            let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let root = openat(CWD, above, flags, Mode::empty()).map_err(|error| {
-                Error::internal(format_args!("open {above}")).because(io::Error::from(error))
-            })?;
-            return Ok(Place { root, path: format!("/{name}"), writable: true });
-        }
-        match mount {
-            Some((mount, rest)) if Path::new(&mount.source).is_dir() => {
-                let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-                let root = openat(CWD, &mount.source, flags, Mode::empty()).map_err(|error| {
-                    Error::internal(format_args!("open {}", mount.source))
-                        .because(io::Error::from(error))
-                })?;
-                Ok(Place {
-                    root,
-                    path: if rest.is_empty() { "/".into() } else { rest },
-                    writable: mount.writable,
-                })
-            }
-            _ => Ok(Place {
-                root: self.root(container)?,
-                path,
-                writable: !record.host.readonly_rootfs,
-            }),
-        }
+        let volumes = self.hold_volumes(record.mounts).await?;
+        record.mounts = volumes.points.clone();
+        let engine = Arc::clone(self);
+        blocking(move || {
+            let root = crate::spec::view(&engine, &record, &engine.root(&record)?)?;
+            Ok(Place { root, path, _volumes: Some(volumes) })
+        })
+        .await
     }
 }
 

@@ -153,7 +153,7 @@ impl Engine {
         );
         self.disconnected(container, &left);
         self.mount_events(&record, false);
-        self.unmount_plugin_volumes(&record).await;
+        self.unmount_volumes(&record.mounts, &record.id).await;
         if self.live_config().budgets.logs.is_some() {
             self.budget_turn.notify_one();
         }

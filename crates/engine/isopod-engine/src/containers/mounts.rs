@@ -3,7 +3,7 @@
 use super::Record;
 use crate::engine::blocking;
 use crate::error::{Error, Result};
-use crate::{CreateVolume, Engine, Mount, MountKind, MountPoint};
+use crate::{CreateVolume, Engine, HostConfig, Mount, MountKind, MountPoint};
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
@@ -71,12 +71,7 @@ impl Engine {
     async fn realize(&self, wanted: Wanted) -> Result<MountPoint> {
         let mut point = wanted.point;
         match point.kind {
-            MountKind::Bind if wanted.create => {
-                let path = Path::new(&point.source);
-                if !path.exists() {
-                    crate::engine::make_directory(path, 0o755)?;
-                }
-            }
+            MountKind::Bind if wanted.create => make_source(&point)?,
             MountKind::Bind if std::fs::symlink_metadata(&point.source).is_err() => {
                 return Err(Error::invalid(format_args!(
                     "invalid mount config for type \"bind\": bind source path does not exist: {}",
@@ -97,10 +92,8 @@ impl Engine {
                     }
                 };
                 point.source = volume.mountpoint.to_string_lossy().into_owned();
-                if let Some(device) =
-                    volume.options.get("device").filter(|_| !volume.is_of_plugin())
-                {
-                    point.source.clone_from(device);
+                if let Some(directory) = volume.bound_directory() {
+                    point.source.clone_from(directory);
                 }
                 point.writable &= !volume.is_read_only();
                 point.name = volume.name;
@@ -145,31 +138,46 @@ impl Engine {
         Ok(points)
     }
 
-    /// Copies what the image has at the place of an empty volume into it. Those of plugins are
-    /// mounted meanwhile.
+    /// Copies what the image has at the place of an empty volume into it.
     pub(crate) async fn fill_volumes(
         &self,
         record: &Record,
         mounts: isopod_images::Mounts,
     ) -> Result<()> {
-        let is_foreign = |point: &MountPoint| {
-            point.kind == MountKind::Volume && !matches!(point.driver.as_str(), "" | "local")
-        };
-        if !record.mounts.iter().any(is_foreign) {
-            return self.copy_into_volumes(record, mounts).await;
+        let mut points = self.fillable(record)?;
+        points.retain(|point| {
+            self.needs_mounting(point) || within_volume(point).as_ref().is_some_and(is_empty)
+        });
+        if points.is_empty() {
+            return Ok(());
         }
-        let container = super::Container::new(record.clone());
-        self.mount_plugin_volumes(&container).await?;
-        let outcome = self.copy_into_volumes(&container.record(), mounts).await;
-        self.unmount_plugin_volumes(record).await;
+        let (root, mut points) = blocking(move || {
+            let root = mounts.open(&isopod_images::MountOptions::default()).map_err(|source| {
+                Error::internal("mount the image for its volumes").because(source)
+            })?;
+            // A server need not be up for a volume that has nothing to get.
+            points
+                .retain(|point| crate::tree::open(&root, &point.destination, OFlags::PATH).is_ok());
+            Ok((root, points))
+        })
+        .await?;
+        self.mount_volumes(&mut points, &record.id).await?;
+        let targets = points.clone();
+        let outcome = blocking(move || {
+            for point in targets {
+                if let Some(directory) = within_volume(&point).filter(is_empty) {
+                    super::archive::copy_up(&root, &point.destination, &directory)?;
+                }
+            }
+            Ok(())
+        })
+        .await;
+        self.unmount_volumes(&points, &record.id).await;
         outcome
     }
 
-    async fn copy_into_volumes(
-        &self,
-        record: &Record,
-        mounts: isopod_images::Mounts,
-    ) -> Result<()> {
+    /// The volumes of a container that get the image's files if they are empty.
+    fn fillable(&self, record: &Record) -> Result<Vec<MountPoint>> {
         let no_copy = |destination: &str| {
             let bind_says = record.host.binds.iter().any(|bind| {
                 let parts: Vec<_> = bind.split(':').collect();
@@ -184,29 +192,28 @@ impl Engine {
         for from in &record.host.volumes_from {
             shared.extend(self.mounts_of(from)?.into_iter().map(|point| point.name));
         }
-        let targets: Vec<_> = record
+        Ok(record
             .mounts
             .iter()
             .filter(|point| point.kind == MountKind::Volume && !no_copy(&point.destination))
             .filter(|point| !shared.contains(&point.name))
             .filter(|point| !self.volumes.get(&point.name).is_some_and(|one| one.is_read_only()))
-            .filter_map(|point| Some((within_volume(point)?, point.destination.clone())))
-            .filter(|(directory, _)| is_empty(directory))
-            .collect();
-        if targets.is_empty() {
-            return Ok(());
-        }
-        blocking(move || {
-            let root = mounts.open(&isopod_images::MountOptions::default()).map_err(|source| {
-                Error::internal("mount the image for its volumes").because(source)
-            })?;
-            for (directory, destination) in targets {
-                super::archive::copy_up(&root, &destination, &directory)?;
-            }
-            Ok(())
-        })
-        .await
+            .cloned()
+            .collect())
     }
+}
+
+/// Makes the directories of `-v` again that are gone, as those in `/tmp` are after a reboot.
+pub(super) fn make_bind_sources(host: &HostConfig) -> Result<()> {
+    let binds = host.binds.iter().map(|bind| parse_bind(bind, &host.volume_driver));
+    let all = binds.chain(host.mounts.iter().map(from_mount)).flatten();
+    all.filter(|wanted| wanted.create && wanted.point.kind == MountKind::Bind)
+        .try_for_each(|wanted| make_source(&wanted.point))
+}
+
+fn make_source(point: &MountPoint) -> Result<()> {
+    let path = Path::new(&point.source);
+    if path.exists() { Ok(()) } else { crate::engine::make_directory(path, 0o755) }
 }
 
 /// The directory of a volume that is mounted, if there is one: links cannot lead out of it.

@@ -143,10 +143,14 @@ impl Engine {
     }
 
     async fn launch(self: &Arc<Self>, container: &Arc<Container>) -> Result<Started> {
-        self.mount_plugin_volumes(container).await?;
+        let mut points = container.look(|record| record.mounts.clone());
+        if points.iter().any(|point| self.needs_mounting(point)) {
+            self.mount_volumes(&mut points, &container.id).await?;
+            container.change(|record| record.mounts.clone_from(&points));
+        }
         let outcome = self.launch_mounted(container).await;
         if outcome.is_err() {
-            self.unmount_plugin_volumes(&container.record()).await;
+            self.unmount_volumes(&points, &container.id).await;
         }
         outcome
     }
@@ -193,6 +197,7 @@ impl Engine {
         make_directory(&directory, 0o700)?;
         crate::failpoint::reach("start.directory");
         self.write_files(record)?;
+        super::mounts::make_bind_sources(&record.host)?;
         // One that removes itself does so after a power cut, too.
         let options = isopod_images::MountOptions {
             volatile: record.host.auto_remove,

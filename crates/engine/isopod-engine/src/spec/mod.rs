@@ -13,7 +13,7 @@ mod seccomp;
 mod security;
 mod support;
 
-pub(crate) use mounts::INIT_PATH;
+pub(crate) use mounts::{INIT_PATH, view};
 pub(crate) use passwd::{owner, resolve as find_user};
 pub(crate) use process::{exec_process, exec_user};
 pub(crate) use resources::check as check_resources;

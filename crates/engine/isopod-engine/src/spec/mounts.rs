@@ -70,6 +70,31 @@ pub(crate) fn build(
     Ok((mounts, prepared))
 }
 
+/// The files of a container that does not run, as it would see them: `root` with its volumes and
+/// binds in their places, detached. They stay there as long as this very descriptor is open.
+pub(crate) fn view(engine: &Engine, record: &Record, root: &OwnedFd) -> Result<OwnedFd> {
+    // Files can be saved from one that could not start any more.
+    let has_files = |point: &&MountPoint| match point.kind {
+        MountKind::Tmpfs => false,
+        MountKind::Bind => Path::new(&point.source).exists(),
+        _ => true,
+    };
+    let mut mounts = Vec::new();
+    for file in engine_files(engine, record) {
+        if file.source.as_ref().is_some_and(|source| Path::new(source).exists()) {
+            mounts.push((file, None));
+        }
+    }
+    for point in record.mounts.iter().filter(has_files) {
+        let mut prepared = Prepared::new();
+        let mount = user_mount(engine, point, &mut prepared)?;
+        mounts.push((mount, prepared.pop().map(|(_, tree)| tree)));
+    }
+    mounts.sort_by_key(|(mount, _)| Path::new(&mount.destination).components().count());
+    prepared::assemble(root, mounts, record.host.readonly_rootfs)
+        .map_err(Error::io(format_args!("mount the files of container {}", record.id)))
+}
+
 /// The root's propagation: mounts of the host must be able to arrive where a bind asks for it.
 pub(crate) fn root_propagation(record: &Record) -> Option<String> {
     let has = |kinds: [&str; 2]| {
@@ -168,6 +193,7 @@ fn user_mounts(engine: &Engine, record: &Record, prepared: &mut Prepared) -> Res
 
 fn user_mount(engine: &Engine, point: &MountPoint, prepared: &mut Prepared) -> Result<Mount> {
     let mut options = Vec::new();
+    let mut recursive = !point.non_recursive;
     if point.kind == MountKind::Tmpfs {
         let mut mount = file_system("tmpfs", &point.destination, &["noexec", "nosuid", "nodev"]);
         mount.options.extend(point.tmpfs_options.iter().cloned());
@@ -183,13 +209,13 @@ fn user_mount(engine: &Engine, point: &MountPoint, prepared: &mut Prepared) -> R
     if point.kind == MountKind::Volume {
         let volume =
             engine.volumes.get(&point.name).ok_or_else(|| Error::no_volume(&point.name))?;
-        if !volume.is_of_plugin() {
-            if volume.options.contains_key("size") {
-                crate::volume_files::mount(&volume)?;
-            }
-            if let Some(mount) = foreign_volume(&volume, point) {
-                return Ok(mount);
-            }
+        if !volume.is_of_plugin() && volume.options.contains_key("size") {
+            crate::volume_files::mount(&volume)?;
+        }
+        if volume.bound_directory().is_some() {
+            options.extend(volume.mount_options().map(str::to_owned));
+            // Its own options say whether what is mounted below belongs to it.
+            recursive = false;
         }
     } else if std::fs::symlink_metadata(&point.source).is_err() {
         return Err(Error::invalid(format_args!(
@@ -203,7 +229,7 @@ fn user_mount(engine: &Engine, point: &MountPoint, prepared: &mut Prepared) -> R
         let tree = prepared::below(Path::new(&source), &point.subpath)?;
         prepared.push((point.destination.clone(), tree));
     }
-    options.push(if point.non_recursive { "bind" } else { "rbind" }.to_owned());
+    options.push(if recursive { "rbind" } else { "bind" }.to_owned());
     options.push(if point.propagation.is_empty() {
         "rprivate".into()
     } else {
@@ -266,26 +292,6 @@ fn image_mount(engine: &Engine, point: &MountPoint) -> Result<OwnedFd> {
         return Ok(tree);
     }
     prepared::below_detached(tree, &point.source, &point.subpath)
-}
-
-/// A volume with options of its own (`type`, `device`, `o`) is mounted in the container alone.
-fn foreign_volume(volume: &crate::Volume, point: &MountPoint) -> Option<Mount> {
-    let device = volume.options.get("device")?;
-    let mut options: Vec<String> = volume
-        .options
-        .get("o")
-        .map(|options| options.split(',').map(str::to_owned).collect())
-        .unwrap_or_default();
-    if !point.writable {
-        options.push("ro".into());
-    }
-    Some(Mount {
-        destination: point.destination.clone(),
-        kind: Some(volume.options.get("type").cloned().unwrap_or_else(|| "none".into())),
-        source: Some(device.clone()),
-        options,
-        ..Mount::default()
-    })
 }
 
 fn tmpfs_mounts(record: &Record) -> Vec<Mount> {

@@ -2,9 +2,12 @@
 //! or should not look for by a path that somebody may change meanwhile.
 
 use crate::error::{Error, Result};
+use isopod_oci::runtime::Mount;
+use isopod_runtime::mounts::{attach_below, open_bind};
+use isopod_sys::mount_attr::{MountAttr, RDONLY, mount_setattr};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
-use rustix::mount::{MountPropagationFlags, MoveMountFlags, OpenTreeFlags};
+use rustix::mount::{MountPropagationFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags};
 use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -36,22 +39,56 @@ pub(super) fn below(directory: &Path, path: &str) -> Result<OwnedFd> {
 
 /// The same for a mount that is not attached anywhere.
 pub(super) fn below_detached(mount: OwnedFd, shown: &str, path: &str) -> Result<OwnedFd> {
-    let path = path.to_owned();
-    let failed = format!("cannot access path {path} of {shown}");
-    aside(move || {
-        // Before Linux 6.15 only what is attached can be cloned: it is, where nobody sees it.
+    attached(&mount, |root| clone_below(root, path))
+        .map_err(Error::io(format_args!("cannot access path {path} of {shown}")))
+}
+
+/// A copy of the detached mount `root` with binds in it, each of its source or of what comes with it.
+pub(super) fn assemble(
+    root: &OwnedFd,
+    binds: Vec<(Mount, Option<OwnedFd>)>,
+    read_only: bool,
+) -> io::Result<OwnedFd> {
+    let mut trees = Vec::new();
+    for (mount, prepared) in binds {
+        trees.push((open_bind(&mount, prepared).map_err(io::Error::other)?, mount.destination));
+    }
+    attached(root, |root| {
+        for (tree, destination) in &trees {
+            attach_below(root, destination, tree.as_fd()).map_err(io::Error::other)?;
+        }
+        if read_only {
+            mount_setattr(
+                root,
+                c"",
+                false,
+                &MountAttr { set: RDONLY, ..MountAttr::default() },
+                None,
+            )?;
+        }
+        clone_below(root, ".")
+    })
+}
+
+/// Before Linux 6.15 only what is attached can be cloned or mounted upon: during `work` it is,
+/// where nobody sees it.
+fn attached(
+    mount: &OwnedFd,
+    work: impl FnOnce(BorrowedFd<'_>) -> io::Result<OwnedFd> + Send,
+) -> io::Result<OwnedFd> {
+    aside(|| {
         #[expect(deprecated, reason = "this flag does not touch the table of descriptors")]
         rustix::thread::unshare(UnshareFlags::NEWNS)?;
-        rustix::mount::mount_change(
-            "/",
-            MountPropagationFlags::PRIVATE | MountPropagationFlags::REC,
-        )?;
+        let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
+        rustix::mount::mount_change("/", private)?;
         let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
-        rustix::mount::move_mount(&mount, c"", CWD, c"/proc", flags)?;
-        let root = rustix::fs::open("/proc", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-        clone_below(root.as_fd(), &path)
+        rustix::mount::move_mount(mount, c"", CWD, c"/proc", flags)?;
+        rustix::mount::mount_change("/proc", private)?;
+        let outcome = work(mount.as_fd());
+        // The namespace lasts a moment longer than its thread is waited for.
+        rustix::mount::unmount("/proc", UnmountFlags::DETACH)?;
+        outcome
     })
-    .map_err(Error::io(failed))
 }
 
 fn clone_below(root: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {

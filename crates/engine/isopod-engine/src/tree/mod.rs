@@ -7,15 +7,28 @@ mod unpack;
 pub(crate) use pack::{Pack, pack, walk};
 pub(crate) use unpack::{unpack, unpack_owned};
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat};
+use rustix::fs::{
+    AtFlags, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, mkdirat, statx,
+};
 use rustix::io::Errno;
 use std::os::fd::{AsFd, OwnedFd};
 
 /// Opens a path below `root` as the processes in it would, links included.
-pub(crate) fn open(root: impl AsFd, path: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
-    let path = path.trim_start_matches('/');
-    let path = if path.is_empty() { "." } else { path };
+pub(crate) fn open(
+    root: impl AsFd,
+    path: &(impl AsRef<[u8]> + ?Sized),
+    flags: OFlags,
+) -> Result<OwnedFd, Errno> {
+    let path = path.as_ref();
+    let path = path.iter().position(|&byte| byte != b'/').map_or(&b"."[..], |at| &path[at..]);
     isopod_sys::rooted::open(root, path, flags, ResolveFlags::empty())
+}
+
+/// Whether something is mounted on a path; no server is asked.
+pub(crate) fn is_mount_point(directory: impl AsFd, path: impl rustix::path::Arg) -> bool {
+    let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::STATX_DONT_SYNC;
+    statx(directory, path, flags, StatxFlags::empty())
+        .is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// Makes a directory below `root` with those above it, unless something else is in the way.

@@ -64,7 +64,7 @@ impl Sink<'_> {
         &self,
         entry: &Entry,
         reader: &mut Reader<R>,
-        directories: &mut Vec<(String, (i64, u32))>,
+        directories: &mut Vec<(Vec<u8>, (i64, u32))>,
     ) -> Result<(), LayerError> {
         let shown = String::from_utf8_lossy(&entry.path).into_owned();
         let failed = |action: &'static str| {
@@ -99,7 +99,7 @@ impl Sink<'_> {
                     Ok(()) | Err(Errno::EXIST) => {}
                     Err(error) => return Err(failed("make the directory")(error.into())),
                 }
-                let path = format!("{}/{}", self.target, join(&parts));
+                let path = self.path(&parts);
                 directories.push((path, entry.mtime));
             }
             Kind::Symlink => {
@@ -190,22 +190,23 @@ impl Sink<'_> {
         }
     }
 
+    /// A path below the target; names need not be text.
+    fn path(&self, parts: &[&[u8]]) -> Vec<u8> {
+        [self.target.as_bytes(), &parts.join(&b'/')].join(&b'/')
+    }
+
     /// Opens a directory below the target, making what is missing.
     fn directory(&self, parts: &[&[u8]]) -> io::Result<OwnedFd> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
-        let path = format!("{}/{}", self.target, join(parts));
+        let path = self.path(parts);
         match open(self.root, &path, flags) {
             Err(Errno::NOENT) => {}
             other => return Ok(other?),
         }
         for end in 1..=parts.len() {
-            let path = format!("{}/{}", self.target, join(&parts[..end]));
+            let path = self.path(&parts[..end]);
             if let Err(Errno::NOENT) = open(self.root, &path, flags) {
-                let above = open(
-                    self.root,
-                    &format!("{}/{}", self.target, join(&parts[..end - 1])),
-                    flags,
-                )?;
+                let above = open(self.root, &self.path(&parts[..end - 1]), flags)?;
                 mkdirat(&above, OsStr::from_bytes(parts[end - 1]), Mode::from_raw_mode(0o755))?;
             }
         }
@@ -224,6 +225,8 @@ impl Sink<'_> {
             (true, true) => Ok(()),
             (true, false) if self.options.no_overwrite_dir_non_dir => Err(Errno::ISDIR),
             (false, true) if self.options.no_overwrite_dir_non_dir => Err(Errno::NOTDIR),
+            // From another namespace the kernel would allow it, and the new file be hidden at the next start.
+            _ if super::is_mount_point(parent, name) => Err(Errno::BUSY),
             (true, false) => unlinkat(parent, name, AtFlags::REMOVEDIR).map_err(|_| Errno::ISDIR),
             (false, _) => unlinkat(parent, name, AtFlags::empty()),
         }
@@ -241,10 +244,6 @@ fn parts(path: &[u8]) -> Option<Vec<&[u8]>> {
         }
     }
     Some(parts)
-}
-
-fn join(parts: &[&[u8]]) -> String {
-    String::from_utf8_lossy(&parts.join(&b'/')).into_owned()
 }
 
 fn times(mtime: (i64, u32)) -> Timestamps {

@@ -165,7 +165,7 @@ pub(super) fn open_tree_at(fd: BorrowedFd<'_>, recursive: bool) -> io::Result<Ow
 }
 
 /// Attaches a detached mount to what `target` refers to.
-pub(super) fn attach(tree: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
+pub(crate) fn attach(tree: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     Ok(rustix::mount::move_mount(tree, c"", target, c"", flags)?)
 }
@@ -230,7 +230,7 @@ fn bind(
     attach(tree.as_fd(), target.as_fd()).map_err(failed())
 }
 
-pub(super) fn set_attributes(tree: BorrowedFd<'_>, options: &MountOptions) -> io::Result<()> {
+pub(crate) fn set_attributes(tree: BorrowedFd<'_>, options: &MountOptions) -> io::Result<()> {
     for (attr, recursive) in [(&options.recursive_attr, true), (&options.attr, false)] {
         if attr.set | attr.clear != 0 {
             mount_setattr(tree, c"", recursive, attr, None)?;
@@ -350,7 +350,7 @@ fn in_one_call(
 }
 
 /// Attributes of a mount as `mount(2)` has them.
-fn mount_flags(attributes: u64) -> io::Result<MountFlags> {
+pub(crate) fn mount_flags(attributes: u64) -> io::Result<MountFlags> {
     use isopod_sys::mount_attr as attr;
     const KNOWN: [(u64, MountFlags); 7] = [
         (attr::RDONLY, MountFlags::RDONLY),
@@ -368,7 +368,7 @@ fn mount_flags(attributes: u64) -> io::Result<MountFlags> {
 }
 
 /// Options as `mount(2)` has them; a comma cannot be in one.
-fn joined(data: &[(String, Option<String>)]) -> io::Result<CString> {
+pub(crate) fn joined(data: &[(String, Option<String>)]) -> io::Result<CString> {
     let mut text = String::new();
     for (key, value) in data {
         if key.contains(',') || value.as_deref().is_some_and(|value| value.contains(',')) {
@@ -387,7 +387,7 @@ fn joined(data: &[(String, Option<String>)]) -> io::Result<CString> {
 }
 
 /// Makes a file system and mounts it, detached.
-pub(super) fn new_file_system(
+pub(crate) fn new_file_system(
     kind: &str,
     source: Option<&str>,
     data: &[(String, Option<String>)],

@@ -1,0 +1,59 @@
+//! Mounts outside of containers, with options that mean what they mean in a configuration.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::Path;
+
+use isopod_oci::runtime::Mount;
+use isopod_sys::mount_attr::{MountAttr, PRIVATE, mount_setattr};
+use rustix::fs::FileType;
+
+use crate::error::{Error, Result};
+use crate::init::attach;
+use crate::mount_options::MountOptions;
+use crate::resolve;
+
+/// Mounts a file system of type `kind` on the directory `target`; `options` are fstab's.
+pub fn mount(kind: &str, source: &str, options: &[String], target: &Path) -> io::Result<()> {
+    let MountOptions { attr, data, .. } = MountOptions::parse(options);
+    let in_one_call = || -> io::Result<()> {
+        let (flags, data) = (attach::mount_flags(attr.set)?, attach::joined(&data)?);
+        Ok(rustix::mount::mount(source, target, kind, flags, data.as_c_str())?)
+    };
+    match in_one_call() {
+        // This way takes no long values, but commas in them, and it says which option is wrong.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+            let tree = attach::new_file_system(kind, Some(source), &data, attr.set)?;
+            attach::attach(tree.as_fd(), std::fs::File::open(target)?.as_fd())
+        }
+        outcome => outcome,
+    }
+}
+
+/// A bind mount of a configuration, detached: of its source, or of `prepared`. Whatever it says of
+/// propagation, nothing that is mounted in it reaches the original.
+pub fn open_bind(mount: &Mount, prepared: Option<OwnedFd>) -> Result<OwnedFd> {
+    let options = MountOptions::parse(&mount.options);
+    let source = Path::new(mount.source.as_deref().unwrap_or_default());
+    let tree = match prepared {
+        Some(tree) => tree,
+        None => attach::open_tree(source, options.bind == Some(true))?,
+    };
+    let private = MountAttr { propagation: PRIVATE, ..MountAttr::default() };
+    mount_setattr(tree.as_fd(), c"", true, &private, None)
+        .and_then(|()| attach::set_attributes(tree.as_fd(), &options))
+        .map_err(Error::file("bind mount", source))?;
+    Ok(tree)
+}
+
+/// Attaches a detached mount at a path below `root`, which no link leads out of. A mount point
+/// that is missing is made.
+pub fn attach_below(root: BorrowedFd<'_>, path: &str, tree: BorrowedFd<'_>) -> Result<()> {
+    let target = resolve::file_type(tree).and_then(|kind| match kind {
+        FileType::Directory => resolve::make_directory(root, path),
+        _ => resolve::make_file(root, path),
+    });
+    target
+        .and_then(|target| attach::attach(tree, target.as_fd()))
+        .map_err(Error::file("mount", path))
+}
