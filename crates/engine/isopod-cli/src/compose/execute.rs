@@ -301,7 +301,7 @@ async fn wait(
                     state.exit_code
                 ),
                 Condition::Completed => {}
-                Condition::Healthy if health == Some("unhealthy") => {
+                Condition::Healthy if state.running && health == Some("unhealthy") => {
                     bail!("container {name} is unhealthy");
                 }
                 Condition::Healthy if state.running && matches!(health, None | Some("none")) => {

@@ -185,10 +185,11 @@ impl Engine {
         Ok(stream)
     }
 
-    /// The root directory of a container, whether it runs or not.
+    /// The root file system of a container, whether it runs or not, with what its mounts cover.
     fn root(&self, record: &Record) -> Result<OwnedFd> {
         if record.state.status.is_alive() {
-            return running_root(record);
+            // What mounts cover stays covered in one that has made a user namespace for itself.
+            return crate::spec::mount_of(record.state.pid, "/").or_else(|_| running_root(record));
         }
         let root = self
             .store
@@ -233,16 +234,10 @@ fn stat(place: &Place, asked: &str) -> Result<PathStat, Errno> {
     let flags = if follows { OFlags::PATH } else { OFlags::PATH | OFlags::NOFOLLOW };
     let fd = tree::open(&place.root, &place.path, flags)?;
     let stat = fstat(&fd)?;
-    let mut link_target = String::new();
-    if FileType::from_raw_mode(stat.st_mode) == FileType::Symlink {
-        let target = rustix::fs::readlinkat(&fd, "", Vec::new())?.to_string_lossy().into_owned();
-        link_target = if target.starts_with('/') {
-            target
-        } else {
-            let above = asked.trim_end_matches('/').rsplit_once('/').map_or("", |(above, _)| above);
-            format!("{above}/{target}")
-        };
-    }
+    let link_target = match FileType::from_raw_mode(stat.st_mode) {
+        FileType::Symlink => tree::resolve(&place.root, &place.path),
+        _ => String::new(),
+    };
     let trimmed = asked.trim_end_matches('/');
     let name = if trimmed.is_empty() { "/" } else { trimmed.rsplit('/').next().unwrap_or("/") };
     Ok(PathStat {

@@ -34,10 +34,10 @@ impl Engine {
             .collect())
     }
 
-    /// Places that exist only because something is mounted there.
+    /// Places that exist only because something is mounted there, or the engine made them.
     fn mount_points(&self, record: &super::Record) -> BTreeSet<PathBuf> {
-        let own = ["/dev", "/proc", "/sys", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
-        let own = own.into_iter().chain([crate::spec::INIT_PATH]).map(PathBuf::from);
+        let own = ["/dev", "/proc", "/sys", crate::spec::INIT_PATH];
+        let own = own.iter().chain(super::files::PROVIDED).map(PathBuf::from);
         let mounts = record.mounts.iter().map(|mount| PathBuf::from(&mount.destination));
         let tmpfs = record.host.tmpfs.keys().map(PathBuf::from);
         own.chain(mounts).chain(tmpfs).collect()

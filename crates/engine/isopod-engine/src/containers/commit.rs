@@ -31,6 +31,7 @@ impl Engine {
         let commit = move || {
             let options = CommitOptions {
                 snapshot: &id,
+                omit: super::files::PROVIDED,
                 parent: parent.as_deref(),
                 config,
                 changes: request.changes,

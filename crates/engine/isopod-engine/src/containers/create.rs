@@ -38,6 +38,7 @@ impl Engine {
             std::mem::take(&mut request.networks),
             &request.host.links,
         )?;
+        self.pin_joined(&mut request.host);
         let shallow_read_only = request.shallow_read_only;
         let id = isopod_base::id::full();
         let name = self.take_name(request.name.take(), &id)?;
@@ -63,6 +64,24 @@ impl Engine {
                 self.unbuild(&id).await;
                 Err(error)
             }
+        }
+    }
+
+    /// Names by their ids the containers whose namespaces are joined, since they may be renamed.
+    fn pin_joined(&self, host: &mut crate::HostConfig) {
+        let pin = |name: &mut String| {
+            if let Ok(other) = self.containers.find(name) {
+                name.clone_from(&other.id);
+            }
+        };
+        if let NetworkMode::Container(name) = &mut host.network_mode {
+            pin(name);
+        }
+        if let IpcMode::Container(name) = &mut host.ipc_mode {
+            pin(name);
+        }
+        if let PidMode::Container(name) = &mut host.pid_mode {
+            pin(name);
         }
     }
 

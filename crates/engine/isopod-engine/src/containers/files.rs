@@ -3,15 +3,65 @@
 use super::Record;
 use crate::error::{Error, Result};
 use crate::{Engine, NetworkMode};
+use rustix::fs::{FileType, Mode, OFlags, mknodat, symlinkat};
 use std::fmt::Write as _;
+use std::io::Read;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// What every container has, and no image that is made of one.
+pub(super) const PROVIDED: &[&str] =
+    &["/.dockerenv", "/etc/hostname", "/etc/hosts", "/etc/mtab", "/etc/resolv.conf"];
+
+/// The files in a container's directory that are mounted in its `/etc`.
+const NAMES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
+
+/// Beside them, what the engine last had to say in each: the rest is the container's own.
+const WRITTEN: &str = "names.json";
+
+/// Makes what programs expect of docker: by `/.dockerenv` they know that they are in a container.
+pub(super) fn furnish(root: &OwnedFd) {
+    // They are there from an earlier start, or the disk is full: neither is to stop this one.
+    let _ = mknodat(root, c".dockerenv", FileType::RegularFile, Mode::from_raw_mode(0o755), 0);
+    let _ = crate::tree::make_directory(root, "/etc")
+        .and_then(|()| crate::tree::open(root, "/etc", OFlags::PATH))
+        .and_then(|etc| symlinkat(c"/proc/mounts", etc, c"mtab"));
+}
+
+/// Writes in place, since the file may be mounted.
+fn write(path: &Path, content: &[u8]) -> Result<()> {
+    let same_size = path.metadata().is_ok_and(|present| present.len() == content.len() as u64);
+    if same_size && std::fs::read(path).is_ok_and(|present| present == content) {
+        return Ok(());
+    }
+    std::fs::write(path, content).map_err(Error::io(format_args!("write {}", path.display())))
+}
+
+/// The lines of a file that the engine did not write. A container can make it as large as it likes.
+fn added_lines(path: &Path, written: &str) -> String {
+    let mut present = Vec::new();
+    let _ =
+        std::fs::File::open(path).and_then(|file| file.take(16 << 20).read_to_end(&mut present));
+    let present = String::from_utf8_lossy(&present);
+    let added = present.lines().filter(|line| !written.lines().any(|own| own == *line));
+    added.flat_map(|line| [line, "\n"]).collect()
+}
 
 impl Engine {
     /// Writes hostname, hosts and resolv.conf, as the container's network has them.
     pub(crate) fn write_files(&self, record: &Record) -> Result<()> {
-        let directory = self.data_dir(&record.id);
-        if let NetworkMode::Container(other) = &record.host.network_mode {
-            return self.copy_files(&self.containers.find(other)?.id, &directory);
+        match &record.host.network_mode {
+            NetworkMode::Container(other) => {
+                self.share_files(&self.containers.find(other)?.id, &record.id)
+            }
+            _ => self.write_changes(record, None),
         }
+    }
+
+    /// Writes the files that would not be as `before`; what the container added to `hosts` stays.
+    fn write_changes(&self, record: &Record, before: Option<&[String; 3]>) -> Result<()> {
+        let directory = self.data_dir(&record.id);
         let hostname = self.hostname_of(record);
         let hosts = if record.host.network_mode == NetworkMode::Host {
             let mut hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
@@ -20,30 +70,26 @@ impl Engine {
         } else {
             self.hosts_file(record, &hostname)?
         };
-        for (name, content) in [
-            ("hostname", format!("{hostname}\n")),
-            ("hosts", hosts),
-            ("resolv.conf", self.resolver_file(record)),
-        ] {
+        let contents = [format!("{hostname}\n"), hosts, self.resolver_file(record)];
+        for (index, (name, content)) in NAMES.into_iter().zip(&contents).enumerate() {
             let path = directory.join(name);
-            if std::fs::read(&path).is_ok_and(|present| present == content.as_bytes()) {
-                continue;
-            }
-            std::fs::write(&path, content)
-                .map_err(Error::io(format_args!("write {}", path.display())))?;
+            let added = match before.map(|before| &before[index]) {
+                Some(before) if before == content => continue,
+                Some(before) if name == "hosts" => added_lines(&path, before),
+                _ => String::new(),
+            };
+            write(&path, format!("{content}{added}").as_bytes())?;
         }
-        Ok(())
+        write(&directory.join(WRITTEN), &serde_json::to_vec(&contents).expect("plain data"))
     }
 
-    /// Who shares a network shares its names.
-    fn copy_files(&self, other: &str, directory: &std::path::Path) -> Result<()> {
-        for name in ["hostname", "hosts", "resolv.conf"] {
-            let from = self.data_dir(other).join(name);
-            let content =
-                std::fs::read(&from).map_err(Error::io(format_args!("read {}", from.display())))?;
-            let to = directory.join(name);
-            std::fs::write(&to, content)
-                .map_err(Error::io(format_args!("write {}", to.display())))?;
+    /// Who shares a network has the very same files, and sees what their owner changes.
+    fn share_files(&self, owner: &str, id: &str) -> Result<()> {
+        for name in NAMES {
+            let (from, to) = (self.data_dir(owner).join(name), self.data_dir(id).join(name));
+            let _ = std::fs::remove_file(&to);
+            std::fs::hard_link(&from, to)
+                .map_err(Error::io(format_args!("share {}", from.display())))?;
         }
         Ok(())
     }
@@ -114,10 +160,34 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes the files of a running container anew, when its networks have changed.
-    pub(crate) async fn refresh_names(self: &std::sync::Arc<Self>, container: &super::Container) {
-        let (engine, record) = (std::sync::Arc::clone(self), container.record());
-        let written = crate::engine::blocking(move || engine.write_files(&record)).await;
+    /// Tells those that are linked to a container of the address that it has started with.
+    pub(super) async fn refresh_linked(self: &Arc<Self>, id: &str) {
+        let is_linked = |record: &Record| {
+            record.state.status.is_alive()
+                && record.host.links.iter().any(|link| link.starts_with(id))
+        };
+        for container in self.containers.all() {
+            if container.look(is_linked) {
+                self.refresh_names(&container).await;
+            }
+        }
+    }
+
+    /// Brings the files of a running container up to date, when its networks have changed.
+    pub(crate) async fn refresh_names(self: &Arc<Self>, container: &Arc<super::Container>) {
+        static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+        let (engine, target) = (Arc::clone(self), Arc::clone(container));
+        let written = crate::engine::blocking(move || {
+            let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+            let record = target.record();
+            if matches!(record.host.network_mode, NetworkMode::Container(_)) {
+                return Ok(());
+            }
+            let before =
+                std::fs::read(engine.data_dir(&record.id).join(WRITTEN)).unwrap_or_default();
+            engine.write_changes(&record, serde_json::from_slice(&before).ok().as_ref())
+        })
+        .await;
         if let Err(error) = written {
             tracing::warn!(container = %container.id, error = %error.full_message(), "its /etc/hosts is not up to date");
         }

@@ -99,10 +99,12 @@ impl Engine {
         }
     }
 
-    /// Ends the checks; the last verdict stays to be seen.
+    /// Ends the checks; their results stay to be seen, but what has ended is not healthy.
     pub(crate) fn end_health(&self, container: &Container) {
         let mut monitor = container.health.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(task) = monitor.as_mut().and_then(|monitor| monitor.task.take()) {
+        let Some(monitor) = monitor.as_mut() else { return };
+        monitor.health.status = HealthStatus::Unhealthy;
+        if let Some(task) = monitor.task.take() {
             task.abort();
         }
     }

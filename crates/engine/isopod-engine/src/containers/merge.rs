@@ -17,7 +17,9 @@ pub(crate) fn merge(config: &mut ContainerConfig, image: &ExecutionConfig) {
     if config.working_dir.is_empty() {
         config.working_dir.clone_from(&image.working_dir);
     }
-    config.volumes.extend(image.volumes.keys().cloned());
+    // `VOLUME data` builds, and images have it.
+    let absolute = |path: &String| format!("/{}", path.trim_start_matches('/'));
+    config.volumes.extend(image.volumes.keys().map(absolute));
     if config.stop_signal.is_empty() {
         config.stop_signal = image.stop_signal.clone().unwrap_or_default();
     }

@@ -179,13 +179,13 @@ impl Engine {
     /// The volumes of a container that get the image's files if they are empty.
     fn fillable(&self, record: &Record) -> Result<Vec<MountPoint>> {
         let no_copy = |destination: &str| {
+            let is_it = |target: &str| clean(target).is_ok_and(|target| target == destination);
             let bind_says = record.host.binds.iter().any(|bind| {
                 let parts: Vec<_> = bind.split(':').collect();
-                parts.get(1) == Some(&destination)
+                parts.get(1).is_some_and(|target| is_it(target))
                     && parts.get(2).is_some_and(|m| m.split(',').any(|o| o == "nocopy"))
             });
-            let mount_says =
-                record.host.mounts.iter().any(|m| m.no_copy && m.target == destination);
+            let mount_says = record.host.mounts.iter().any(|m| m.no_copy && is_it(&m.target));
             bind_says || mount_says
         };
         let mut shared = Vec::new();

@@ -103,6 +103,7 @@ impl Engine {
             started.control,
             Some(started.launched),
         ));
+        self.refresh_linked(&container.id).await;
         // It runs even so: the next engine learns it from the supervisor.
         committed
     }
@@ -212,6 +213,7 @@ impl Engine {
                 Error::internal(format_args!("mount the root file system of {}", record.id))
                     .because(source)
             })?;
+        super::files::furnish(&root);
         let (spec, prepared) = spec::build(self, record, root.as_fd())?;
         let (destinations, mounts): (Vec<_>, Vec<_>) = prepared.into_iter().unzip();
         let mut config = self.supervisor_config(record)?;

@@ -15,6 +15,7 @@ mod support;
 
 pub(crate) use mounts::{INIT_PATH, view};
 pub(crate) use passwd::{owner, resolve as find_user};
+pub(crate) use prepared::mount_of;
 pub(crate) use process::{exec_process, exec_user};
 pub(crate) use resources::check as check_resources;
 pub(crate) use security::Security;
@@ -81,7 +82,7 @@ pub(crate) fn build(
         hooks: None,
         annotations: record.host.annotations.clone(),
         linux: Some(Linux {
-            sysctl: record.host.sysctls.clone(),
+            sysctl: namespaces::sysctls(&record.host),
             resources: Some(limits),
             cgroups_path: cgroups_path(engine, record),
             namespaces: namespaces.list(),

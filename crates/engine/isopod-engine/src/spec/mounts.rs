@@ -40,7 +40,7 @@ pub(crate) fn build(
     if let Some(pid) = namespaces.ipc_of
         && !taken(SHARED_MEMORY)
     {
-        prepared.push((SHARED_MEMORY.to_owned(), prepared::shared_memory(pid)?));
+        prepared.push((SHARED_MEMORY.to_owned(), prepared::mount_of(pid, SHARED_MEMORY)?));
     }
     let mut mounts: Vec<_> = kernel_mounts(engine, record, namespaces, security)
         .into_iter()

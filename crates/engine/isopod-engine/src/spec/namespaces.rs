@@ -5,6 +5,7 @@ use crate::error::{Error, Result};
 use crate::{CgroupNamespace, Engine, IpcMode, NetworkMode, PidMode, UtsMode};
 use isopod_oci::runtime::{Namespace, NamespaceKind};
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// The namespaces of a container; a kind that is absent is the host's.
 #[derive(Debug)]
@@ -76,6 +77,24 @@ pub(crate) fn of(engine: &Engine, record: &Record) -> Result<Namespaces> {
         own.insert(NamespaceKind::Cgroup, None);
     }
     Ok(Namespaces { own, ipc_of })
+}
+
+/// The kernel's parameters. In a network of its own any user may listen on any port and ping, as
+/// with docker since 20.10.
+pub(super) fn sysctls(host: &crate::HostConfig) -> BTreeMap<String, String> {
+    // In a user namespace the kernel refuses groups that are not mapped.
+    static HAS_ALL_GROUPS: LazyLock<bool> = LazyLock::new(|| {
+        std::fs::read_to_string("/proc/self/gid_map").map_or(true, |map| map.contains("4294967295"))
+    });
+    let mut all = BTreeMap::new();
+    if !matches!(host.network_mode, NetworkMode::Host | NetworkMode::Container(_)) {
+        all.insert("net.ipv4.ip_unprivileged_port_start".into(), "0".into());
+        if *HAS_ALL_GROUPS {
+            all.insert("net.ipv4.ping_group_range".into(), "0 2147483647".into());
+        }
+    }
+    all.extend(host.sysctls.clone());
+    all
 }
 
 /// Checks what is asked for. Whether a container to join exists is seen at the start, as Docker

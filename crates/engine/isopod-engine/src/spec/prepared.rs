@@ -15,17 +15,17 @@ use std::path::Path;
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
-/// The `/dev/shm` of a process, as it has it.
-pub(super) fn shared_memory(pid: i32) -> Result<OwnedFd> {
+/// The mount that a process has at a path, without those below it.
+pub(crate) fn mount_of(pid: i32, path: &str) -> Result<OwnedFd> {
     let namespace = std::fs::File::open(format!("/proc/{pid}/ns/mnt"));
-    let failed = || format!("share /dev/shm of process {pid}");
+    let failed = || format!("share {path} of process {pid}");
     let namespace = namespace.map_err(Error::io(failed()))?;
     aside(move || {
         rustix::thread::move_into_link_name_space(
             namespace.as_fd(),
             Some(LinkNameSpaceType::Mount),
         )?;
-        Ok(rustix::mount::open_tree(CWD, c"/dev/shm", CLONE)?)
+        Ok(rustix::mount::open_tree(CWD, path, CLONE)?)
     })
     .map_err(Error::io(failed()))
 }

@@ -8,7 +8,7 @@ pub(crate) use pack::{Pack, pack, walk};
 pub(crate) use unpack::{unpack, unpack_owned};
 
 use rustix::fs::{
-    AtFlags, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, mkdirat, statx,
+    AtFlags, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, mkdirat, readlinkat, statx,
 };
 use rustix::io::Errno;
 use std::os::fd::{AsFd, OwnedFd};
@@ -22,6 +22,31 @@ pub(crate) fn open(
     let path = path.as_ref();
     let path = path.iter().position(|&byte| byte != b'/').map_or(&b"."[..], |at| &path[at..]);
     isopod_sys::rooted::open(root, path, flags, ResolveFlags::empty())
+}
+
+/// The absolute path without links that a path below `root` leads to; it need not exist.
+pub(crate) fn resolve(root: &OwnedFd, path: &str) -> String {
+    // As many as the kernel follows.
+    let mut links_left = 40;
+    let mut pending: Vec<String> = path.rsplit('/').map(str::to_owned).collect();
+    let mut found: Vec<String> = Vec::new();
+    while let Some(part) = pending.pop() {
+        match part.as_str() {
+            "" | "." => continue,
+            ".." => drop(found.pop()),
+            _ => found.push(part),
+        }
+        let link = open(root, &found.join("/"), OFlags::PATH | OFlags::NOFOLLOW);
+        if let Ok(target) = link.and_then(|link| readlinkat(link, c"", Vec::new()))
+            && links_left > 0
+        {
+            links_left -= 1;
+            let target = target.to_string_lossy();
+            found.truncate(if target.starts_with('/') { 0 } else { found.len() - 1 });
+            pending.extend(target.rsplit('/').map(str::to_owned));
+        }
+    }
+    format!("/{}", found.join("/"))
 }
 
 /// Whether something is mounted on a path; no server is asked.

@@ -28,6 +28,9 @@ pub(crate) struct Pack<'a> {
     pub(crate) one_mount: bool,
 }
 
+/// procfs and sysfs (`statfs(2)`), whose files have no sizes and are no part of a container's.
+const KERNEL_FILES: [rustix::fs::FsWord; 2] = [0x9fa0, 0x6265_6572];
+
 /// Writes the archive.
 pub(crate) fn pack(what: &Pack<'_>, out: &mut dyn Write) -> io::Result<()> {
     let mut writer = Writer::new(out);
@@ -114,6 +117,9 @@ impl Walker<'_> {
         }
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let directory = openat(parent, name, flags, Mode::empty())?;
+        if depth > 0 && KERNEL_FILES.contains(&rustix::fs::fstatfs(&directory)?.f_type) {
+            return Ok(());
+        }
         for child in names(&directory)? {
             let mut child_path = path.to_vec();
             if !matches!(child_path.as_slice(), b"" | b"/") {

@@ -20,6 +20,8 @@ use crate::tar::BLOCK;
 pub struct CommitOptions<'a> {
     /// The active snapshot of the container.
     pub snapshot: &'a str,
+    /// Absolute paths of files in it that are not the container's doing.
+    pub omit: &'static [&'static str],
     /// The image that the container was made of.
     pub parent: Option<&'a Image>,
     /// How containers of the new image are run.
@@ -53,7 +55,7 @@ impl Images {
             source,
         };
         let job = transaction.unpack(&incoming.incoming, None).map_err(layer_error)?;
-        let written = self.snapshots().write_diff(options.snapshot, &mut incoming);
+        let written = self.snapshots().write_diff(options.snapshot, options.omit, &mut incoming);
         if let Some(error) = incoming.error {
             return Err(error.into());
         }

@@ -40,7 +40,7 @@ impl Transaction {
     ) -> Result<Option<StepLayer>, ImageError> {
         let snapshots = self.images.snapshots();
         snapshots.drop_unchanged(key)?;
-        let Some(blob) = self.write_layer(|out| snapshots.write_diff(key, out))? else {
+        let Some(blob) = self.write_layer(|out| snapshots.write_diff(key, &[], out))? else {
             snapshots.remove(key)?;
             return Ok(None);
         };

@@ -329,7 +329,7 @@ fn a_diff_makes_the_same_tree(images: &Images) {
     let expected = listing(&m.path("."));
     drop(m);
     let mut diff = Vec::new();
-    snapshots.write_diff("tree-a", &mut diff).expect("diff");
+    snapshots.write_diff("tree-a", &[], &mut diff).expect("diff");
     snapshots.remove("tree-a").expect("removes");
     snapshots.remove("tree-1").expect("removes");
     stack(images, "tree", &[base, diff]);

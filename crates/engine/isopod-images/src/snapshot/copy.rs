@@ -80,9 +80,16 @@ impl Snapshotter for CopySnapshotter {
         changes::between(&old, &self.table.fs(&record), changes::differs)
     }
 
-    fn write_diff(&self, key: &str, out: &mut dyn io::Write) -> Result<(), SnapshotError> {
+    fn write_diff(
+        &self,
+        key: &str,
+        omit: &'static [&'static str],
+        out: &mut dyn io::Write,
+    ) -> Result<(), SnapshotError> {
         let record = self.table.get_kind(key, SnapshotKind::Active)?;
-        changes::write(&self.table.fs(&record), &self.changes(key)?, out)
+        let mut changes = self.changes(key)?;
+        changes.retain(|change| omit.iter().all(|omitted| change.path != Path::new(omitted)));
+        changes::write(&self.table.fs(&record), &changes, out)
     }
 }
 

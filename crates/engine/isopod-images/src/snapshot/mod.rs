@@ -122,8 +122,14 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
     /// What an active snapshot changed in its parent, in order of the paths.
     fn changes(&self, key: &str) -> Result<Vec<Change>, SnapshotError>;
 
-    /// Writes what an active snapshot changed in its parent as a layer.
-    fn write_diff(&self, key: &str, out: &mut dyn Write) -> Result<(), SnapshotError>;
+    /// Writes what an active snapshot changed in its parent as a layer, but for the files at the
+    /// absolute paths in `omit`.
+    fn write_diff(
+        &self,
+        key: &str,
+        omit: &'static [&'static str],
+        out: &mut dyn Write,
+    ) -> Result<(), SnapshotError>;
 
     /// What is known of a snapshot, if there is one of that name.
     fn stat(&self, key: &str) -> Result<Option<SnapshotInfo>, SnapshotError> {

@@ -224,11 +224,16 @@ impl Snapshotter for OverlaySnapshotter {
         changes::of_upper(&self.table.fs(&record), &self.table.lower(&record)?)
     }
 
-    fn write_diff(&self, key: &str, out: &mut dyn io::Write) -> Result<(), SnapshotError> {
+    fn write_diff(
+        &self,
+        key: &str,
+        omit: &'static [&'static str],
+        out: &mut dyn io::Write,
+    ) -> Result<(), SnapshotError> {
         let record = self.table.get_kind(key, SnapshotKind::Active)?;
         let fs = self.table.fs(&record);
         let mut writer = tar::Writer::new(out);
-        let options = TreeOptions { whiteouts: true, ..TreeOptions::default() };
+        let options = TreeOptions { whiteouts: true, omit, ..TreeOptions::default() };
         tar::write_tree(&mut writer, &fs, options).map_err(|error| {
             let path = fs.join(OsStr::from_bytes(&error.path));
             SnapshotError::tree("archive", &path)(error.source)

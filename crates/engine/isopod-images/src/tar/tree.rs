@@ -20,6 +20,8 @@ pub(crate) struct TreeOptions {
     pub(crate) whiteouts: bool,
     /// Do not go into directories on which something else is mounted.
     pub(crate) one_file_system: bool,
+    /// Absolute paths in the tree that are left out.
+    pub(crate) omit: &'static [&'static str],
 }
 
 /// Appends everything under `root`, by name within each directory.
@@ -96,6 +98,14 @@ impl<'a, W: Write> Walk<'a, W> {
                 continue;
             };
             let path = [&level.path[..], name.to_bytes()].concat();
+            if self
+                .options
+                .omit
+                .iter()
+                .any(|omitted| omitted.trim_start_matches('/').as_bytes() == path)
+            {
+                continue;
+            }
             let below = self
                 .one(&level.fd, &name, &path)
                 .map_err(|source| TreeError::new(&path, source))?;

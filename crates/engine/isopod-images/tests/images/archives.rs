@@ -244,6 +244,7 @@ fn a_container_is_committed() {
         let parent = load_one(&store.images, &docker_archive("two:1", &two_layers()));
         let commit = |key: &str| {
             let options = CommitOptions {
+                omit: &[],
                 snapshot: key,
                 parent: Some(&parent),
                 config: ExecutionConfig::default(),
