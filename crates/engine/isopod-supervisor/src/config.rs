@@ -22,8 +22,6 @@ pub mod file {
     /// Output on its way from the FIFOs to the log.
     pub const SPOOL: &str = "spool";
     /// The FIFOs of the container.
-    pub const STDIN: &str = "stdin";
-    /// See above.
     pub const STDOUT: &str = "stdout";
     /// See above.
     pub const STDERR: &str = "stderr";

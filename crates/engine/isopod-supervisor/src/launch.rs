@@ -32,8 +32,8 @@ pub enum Mode {
     StartOnMount,
     /// To take over a running container.
     Adopt,
-    /// Likewise, and standard output is its terminal's master.
-    AdoptTerminal,
+    /// Likewise, and standard output is its terminal's master or the writing end of its stdin.
+    AdoptInput,
 }
 
 impl Mode {
@@ -44,12 +44,12 @@ impl Mode {
             Self::Start => "start",
             Self::StartOnMount => "start-on-mount",
             Self::Adopt => "adopt",
-            Self::AdoptTerminal => "adopt-terminal",
+            Self::AdoptInput => "adopt-input",
         }
     }
 
     fn parse(word: &OsStr) -> Option<Self> {
-        [Self::Start, Self::StartOnMount, Self::Adopt, Self::AdoptTerminal]
+        [Self::Start, Self::StartOnMount, Self::Adopt, Self::AdoptInput]
             .into_iter()
             .find(|mode| word == mode.as_str())
     }
@@ -74,7 +74,7 @@ pub(crate) fn main(args: &[OsString]) -> i32 {
 fn usage() -> i32 {
     let _ = writeln!(
         io::stderr(),
-        "Usage: isopod supervisor {{start|start-on-mount|adopt|adopt-terminal}} DIRECTORY\n\
+        "Usage: isopod supervisor {{start|start-on-mount|adopt|adopt-input}} DIRECTORY\n\
          The engine starts supervisors; there is no use for them by hand."
     );
     2
@@ -84,22 +84,20 @@ fn supervise(mode: Mode, directory: &Path) -> io::Result<()> {
     let listener = io::stdin().as_fd().try_clone_to_owned()?;
     let passed = match mode {
         Mode::Start | Mode::Adopt => None,
-        Mode::StartOnMount | Mode::AdoptTerminal => {
-            Some(io::stdout().as_fd().try_clone_to_owned()?)
-        }
+        Mode::StartOnMount | Mode::AdoptInput => Some(io::stdout().as_fd().try_clone_to_owned()?),
     };
     let mounts = received_mounts(io::stderr().as_fd())?;
     detach()?;
     rustix::process::chdir(directory)?;
     let _lock = lock()?;
     let config = read_config()?;
-    let (rootfs, terminal) = match mode {
+    let (rootfs, input) = match mode {
         Mode::Start | Mode::StartOnMount => (passed, None),
-        Mode::Adopt | Mode::AdoptTerminal => (None, passed),
+        Mode::Adopt | Mode::AdoptInput => (None, passed),
     };
     let mut server = Server::new(config, listener, Passed { rootfs, mounts })?;
-    if matches!(mode, Mode::Adopt | Mode::AdoptTerminal) {
-        server.adopt(terminal)?;
+    if matches!(mode, Mode::Adopt | Mode::AdoptInput) {
+        server.adopt(input)?;
     }
     server.run()
 }

@@ -25,10 +25,10 @@ pub const STREAM_FRAME_LIMIT_BYTES: usize = 1 << 20;
 /// What an engine asks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// Start the container. Answered by `Started`; for a terminal its master comes with the reply
+    /// Start the container. Answered by `Started`; a terminal's master or stdin's pipe comes with the reply
     /// as a file descriptor, so that the engine can keep it open should the supervisor die.
     Start,
-    /// Tell the state, and from then on events. Answered by `State`; a terminal's master comes
+    /// Tell the state, and from then on events. Answered by `State`; that descriptor comes
     /// along as with `Start`.
     Subscribe,
     /// Attach streams of the container or of an exec session. Answered by `Attached`; the
@@ -262,6 +262,12 @@ pub fn parse_stream_header(header: [u8; 8]) -> Option<(u8, usize)> {
     let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]) as usize;
     (header[0] <= 2 && header[1..4] == [0; 3] && length <= STREAM_FRAME_LIMIT_BYTES)
         .then_some((header[0], length))
+}
+
+/// Whether the descriptor that came with a reply is stdin's pipe, not a terminal's master.
+pub fn is_pipe(input: impl std::os::fd::AsFd) -> bool {
+    use rustix::fs::{FileType, fstat};
+    fstat(input).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo)
 }
 
 #[cfg(test)]

@@ -57,11 +57,11 @@ impl Server {
             Request::Start => {
                 self.clients[index].mode = Mode::Control { subscribed: true };
                 let running = self.start()?;
-                Ok((Reply::Started(running), self.terminal_to_pass()))
+                Ok((Reply::Started(running), self.sessions[0].input_to_pass()))
             }
             Request::Subscribe => {
                 self.clients[index].mode = Mode::Control { subscribed: true };
-                Ok((Reply::State(self.state()), self.terminal_to_pass()))
+                Ok((Reply::State(self.state()), self.sessions[0].input_to_pass()))
             }
             Request::Attach(attach) => {
                 let streams = self.attach(attach)?;
@@ -186,10 +186,6 @@ impl Server {
                 .collect(),
             ended_execs: self.ended_execs.clone(),
         }
-    }
-
-    pub(crate) fn terminal_to_pass(&self) -> Option<OwnedFd> {
-        self.sessions[0].terminal.as_ref()?.try_clone().ok()
     }
 
     pub(crate) fn tell(&mut self, event: Event) {

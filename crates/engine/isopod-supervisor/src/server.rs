@@ -81,21 +81,23 @@ impl Server {
     }
 
     /// Takes over a container whose supervisor died.
-    pub(crate) fn adopt(&mut self, terminal: Option<OwnedFd>) -> io::Result<()> {
+    pub(crate) fn adopt(&mut self, input: Option<OwnedFd>) -> io::Result<()> {
         let running: Running = read_json(file::RUNNING)?;
         self.container = Some(Container::existing(&self.config));
         let watched = Watched::open(running.pid).ok();
         let alive = start_ticks(running.pid) == Some(running.start_ticks);
         self.running = Some(running);
         let main = &mut self.sessions[0];
-        match terminal {
-            Some(master) => main.set_terminal(master, self.config.open_stdin)?,
-            None => {
+        match input {
+            Some(master) if !crate::protocol::is_pipe(&master) => {
+                main.set_terminal(master, self.config.open_stdin)?
+            }
+            pipe => {
                 for (lane, name) in [file::STDOUT, file::STDERR].into_iter().enumerate() {
                     main.outputs[lane] = stdio::reopen_output(name).ok();
                 }
                 main.input = None;
-                if let Ok(fd) = stdio::reopen_input(file::STDIN) {
+                if let Some(fd) = pipe {
                     main.set_input(fd);
                 }
             }

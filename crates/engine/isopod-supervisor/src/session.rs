@@ -65,6 +65,11 @@ impl Session {
         self.input.get_or_insert_with(Input::before_start).fd = Some(fd);
     }
 
+    /// A copy of what no successor could open by a name: the terminal's master, or our end of stdin.
+    pub(crate) fn input_to_pass(&self) -> Option<OwnedFd> {
+        self.terminal.as_ref().or_else(|| self.input.as_ref()?.fd.as_ref())?.try_clone().ok()
+    }
+
     /// Whether nothing can happen to it any more.
     pub(crate) fn is_over(&self) -> bool {
         self.process.is_none() && self.outputs.iter().all(Option::is_none)
@@ -202,7 +207,7 @@ pub fn start_ticks(pid: i32) -> Option<u64> {
 
 /// Drops the FIFOs of an exec session.
 pub(crate) fn remove_fifos(key: &Key) {
-    for stream in ["stdin", "stdout", "stderr"] {
+    for stream in ["stdout", "stderr"] {
         stdio::remove(&Session::fifo(key, stream));
     }
 }

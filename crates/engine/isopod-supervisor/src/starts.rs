@@ -75,7 +75,7 @@ impl Server {
         let key = session.key.clone();
         let name = |stream| Session::fifo(&key, stream);
         let stdin = if wanted[0] {
-            let ends = stdio::input(&name(file::STDIN), owner)?;
+            let ends = stdio::input(owner)?;
             session.set_input(ends.ours);
             ends.theirs
         } else {

@@ -3,7 +3,7 @@
 //! A process of the container gets its output FIFOs opened for reading and writing. So it never
 //! sees a broken pipe, whoever of ours dies, and a new supervisor opens them again by name.
 
-use rustix::fs::{CWD, FileType, Mode, OFlags, fcntl_getfl, fcntl_setfl};
+use rustix::fs::{CWD, FileType, Mode, OFlags};
 use rustix::fs::{Gid, Uid};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -38,19 +38,13 @@ pub(crate) fn reopen_output(name: &str) -> io::Result<OwnedFd> {
     open(name, OFlags::RDWR | OFlags::NONBLOCK)
 }
 
-/// Makes and opens a FIFO that a process reads from.
-pub(crate) fn input(name: &str, owner: Owner) -> io::Result<Ends> {
-    make(name)?;
-    let theirs = open(name, OFlags::RDONLY | OFlags::NONBLOCK)?;
+/// Makes a pipe that a process reads from. It has no name: opening a FIFO waits for a writer, so
+/// that `cat /dev/stdin` would hang once the input has ended.
+pub(crate) fn input(owner: Owner) -> io::Result<Ends> {
+    let (theirs, ours) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     chown(&theirs, owner)?;
-    let ours = reopen_input(name)?;
-    fcntl_setfl(&theirs, fcntl_getfl(&theirs)? - OFlags::NONBLOCK)?;
+    rustix::io::ioctl_fionbio(&ours, true)?;
     Ok(Ends { theirs, ours })
-}
-
-/// Opens our end of an input FIFO; fails with `ENXIO` when nobody reads from it any more.
-pub(crate) fn reopen_input(name: &str) -> io::Result<OwnedFd> {
-    open(name, OFlags::WRONLY | OFlags::NONBLOCK)
 }
 
 /// `/dev/null` for one who gets no stream.

@@ -1,11 +1,9 @@
 //! Output of processes on its way to the log and to clients, and stdin on its way to them.
 
 use crate::client::Mode;
-use crate::config::file;
 use crate::protocol::Event;
 use crate::server::{Server, note};
-use crate::session::{Key, Session};
-use crate::stdio;
+use crate::session::Key;
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -77,9 +75,7 @@ impl Server {
             return;
         }
         session.input = None;
-        let key = session.key.clone();
-        stdio::remove(&Session::fifo(&key, file::STDIN));
-        if key.is_none() {
+        if session.key.is_none() {
             self.tell(Event::StdinClosed);
         }
     }

@@ -272,7 +272,8 @@ impl Target<'_> {
         };
         let (to, made) = make_dirs(self.root, &path, self.make)?;
         self.copier.contents(from.as_fd(), to.as_fd())?;
-        if made {
+        // Only the contents are copied: a private source makes no private destination.
+        if made && (self.copy.parents || self.copy.chmod.is_some()) {
             self.copier.attributes(&to, from.as_fd(), stat)?;
         }
         Ok(())

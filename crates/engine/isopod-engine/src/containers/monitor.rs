@@ -64,7 +64,7 @@ impl Engine {
                 Ok(Some(Message::Event(Event::ExecExited { id, exit_code }))) => {
                     self.exec_ended(&id, exit_code)
                 }
-                Ok(Some(Message::Event(Event::StdinClosed))) => link.keep_stdin(false),
+                Ok(Some(Message::Event(Event::StdinClosed))) => link.close_stdin(),
                 Ok(Some(Message::Reply(_))) => {}
                 Ok(None) | Err(_) => return None,
             }
@@ -80,12 +80,12 @@ impl Engine {
             return Ok(Replaced::Ended(exited));
         }
         tracing::warn!(container = %container.id, "its supervisor died: starting another");
-        let terminal = link.terminal();
-        let mode = if terminal.is_some() { Mode::AdoptTerminal } else { Mode::Adopt };
+        let input = link.input();
+        let mode = if input.is_some() { Mode::AdoptInput } else { Mode::Adopt };
         let (engine, path) = (Arc::clone(self), link.path().to_path_buf());
         let launched = blocking(move || {
             end_supervisor(&path);
-            engine.launcher.launch(&path, mode, terminal)
+            engine.launcher.launch(&path, mode, input)
         })
         .await?;
         tokio::spawn(reap(launched));
@@ -199,13 +199,7 @@ pub(crate) async fn subscribe(link: &Link) -> Result<(Control, State)> {
         let (mut control, reply) = link.request(&Request::Subscribe).await?;
         match reply {
             Reply::State(state) => {
-                let terminal = control.take_fd();
-                if state.stdin_open && terminal.is_none() {
-                    link.keep_stdin(true);
-                }
-                if terminal.is_some() {
-                    link.keep_terminal(terminal);
-                }
+                link.keep_input(control.take_fd());
                 Ok((control, state))
             }
             _ => Err(Error::internal("the supervisor answered something else")),

@@ -158,9 +158,8 @@ impl Engine {
 
     async fn launch_mounted(self: &Arc<Self>, container: &Arc<Container>) -> Result<Started> {
         self.prepare_network(container).await?;
-        let record = &container.record();
         let engine = Arc::clone(self);
-        let prepared = record.clone();
+        let prepared = container.record();
         // The interfaces are made while the supervisor starts, which waits for us to go on.
         let (launched, plumbed) = tokio::join!(
             blocking(move || engine.launch_supervisor(&prepared)),
@@ -174,7 +173,7 @@ impl Engine {
         }
         crate::failpoint::reach("start.spawned");
         let child = launched.child.id();
-        match self.start_process(container, record, launched).await {
+        match self.start_process(container, launched).await {
             Ok(started) => {
                 crate::failpoint::reach("start.started");
                 Ok(started)
@@ -239,7 +238,6 @@ impl Engine {
     async fn start_process(
         &self,
         container: &Container,
-        record: &Record,
         mut launched: Launched,
     ) -> Result<Started> {
         let link = Arc::new(Link::open(&self.exec_dir(&container.id))?);
@@ -256,8 +254,7 @@ impl Engine {
         .await;
         match outcome {
             Ok((mut control, Reply::Started(running))) => {
-                link.keep_terminal(control.take_fd());
-                link.keep_stdin(record.config.open_stdin && !record.config.tty);
+                link.keep_input(control.take_fd());
                 Ok(Started { link, control, launched, running })
             }
             outcome => {

@@ -24,10 +24,8 @@ pub(crate) struct Link {
 /// What would be lost with a supervisor that dies, were it not held here as well.
 #[derive(Debug, Default)]
 struct Kept {
-    /// The terminal's master.
-    terminal: Option<OwnedFd>,
-    /// The writing end of stdin, whose loss the container would take for its end.
-    stdin: Option<OwnedFd>,
+    /// The terminal's master, or the writing end of stdin, whose loss the container would take for its end.
+    input: Option<OwnedFd>,
 }
 
 impl Link {
@@ -67,23 +65,18 @@ impl Link {
         Ok((control, reply))
     }
 
-    pub(crate) fn keep_terminal(&self, terminal: Option<OwnedFd>) {
-        self.lock().terminal = terminal;
+    pub(crate) fn keep_input(&self, input: Option<OwnedFd>) {
+        self.lock().input = input;
     }
 
-    /// A copy of the terminal's master, for a new supervisor.
-    pub(crate) fn terminal(&self) -> Option<OwnedFd> {
-        self.lock().terminal.as_ref()?.try_clone().ok()
+    /// A copy of it, for a new supervisor.
+    pub(crate) fn input(&self) -> Option<OwnedFd> {
+        self.lock().input.as_ref()?.try_clone().ok()
     }
 
-    /// Holds stdin open as long as the supervisor does.
-    pub(crate) fn keep_stdin(&self, open: bool) {
-        use rustix::fs::{Mode, OFlags};
-        let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let fd = open
-            .then(|| rustix::fs::openat(&self.directory, file::STDIN, flags, Mode::empty()).ok())
-            .flatten();
-        self.lock().stdin = fd;
+    /// Lets go of stdin, as the supervisor has; a terminal stays.
+    pub(crate) fn close_stdin(&self) {
+        self.lock().input.take_if(|input| isopod_supervisor::protocol::is_pipe(input));
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Kept> {
