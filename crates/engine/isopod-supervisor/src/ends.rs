@@ -4,7 +4,8 @@ use crate::client::Mode;
 use crate::config::file;
 use crate::protocol::{Event, Exited};
 use crate::server::{Server, note};
-use crate::session::{Key, remove_fifos};
+use crate::session::Key;
+use crate::stdio;
 use isopod_base::times::Timestamp;
 use std::path::Path;
 
@@ -22,7 +23,6 @@ impl Server {
         }
         let exit_code = self.reap(index).unwrap_or(255);
         let key = self.sessions[index].key.clone();
-        remove_fifos(&key);
         let id = key.clone().unwrap_or_default();
         self.ended_execs.push((id.clone(), exit_code));
         if self.ended_execs.len() > ENDED_EXECS {
@@ -72,7 +72,7 @@ impl Server {
         {
             note(&self.config.id, &failure.message);
         }
-        remove_fifos(&None);
+        stdio::remove_fifos();
         self.exited = Some(exited.clone());
         self.end_leftover_execs();
         self.finish_streams(&None);

@@ -1,6 +1,5 @@
 //! A process of the container that is watched: its own one, or an exec session's.
 
-use crate::stdio;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, WaitId, WaitIdOptions, pidfd_open, waitid};
 use std::collections::VecDeque;
@@ -82,14 +81,6 @@ impl Session {
         let size =
             rustix::termios::Winsize { ws_row: height, ws_col: width, ws_xpixel: 0, ws_ypixel: 0 };
         Ok(rustix::termios::tcsetwinsize(terminal, size)?)
-    }
-
-    /// Name of the FIFO of `stream` in the run-time directory.
-    pub(crate) fn fifo(key: &Key, stream: &str) -> String {
-        match key {
-            None => stream.to_owned(),
-            Some(id) => format!("exec-{id}-{stream}"),
-        }
     }
 }
 
@@ -203,13 +194,6 @@ pub fn start_ticks(pid: i32) -> Option<u64> {
         return None;
     }
     fields.nth(18)?.parse().ok()
-}
-
-/// Drops the FIFOs of an exec session.
-pub(crate) fn remove_fifos(key: &Key) {
-    for stream in ["stdout", "stderr"] {
-        stdio::remove(&Session::fifo(key, stream));
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::container::{Container, Spawned};
 use crate::ends::now_ns;
 use crate::protocol::{Exec, Failure, FailureKind, Running};
 use crate::server::Server;
-use crate::session::{Session, Watched, remove_fifos, start_ticks};
+use crate::session::{Session, Watched, start_ticks};
 use crate::stdio::{self, Owner};
 use isopod_oci::runtime::Spec;
 use isopod_runtime::Stdio;
@@ -53,14 +53,14 @@ impl Server {
             let _ = container.delete();
         }
         self.sessions.truncate(1);
-        remove_fifos(&None);
+        stdio::remove_fifos();
         self.done = true;
         for client in &mut self.clients {
             client.finish();
         }
     }
 
-    /// Makes the FIFOs of a process: for each stream whether it is wanted.
+    /// Makes the pipes of a process: for each stream whether it is wanted.
     pub(crate) fn stdio_for(
         &mut self,
         index: usize,
@@ -72,8 +72,6 @@ impl Server {
             return Ok(Stdio::Terminal { console_socket: None, raw_output: false });
         }
         let session = &mut self.sessions[index];
-        let key = session.key.clone();
-        let name = |stream| Session::fifo(&key, stream);
         let stdin = if wanted[0] {
             let ends = stdio::input(owner)?;
             session.set_input(ends.ours);
@@ -84,7 +82,10 @@ impl Server {
         let mut theirs = Vec::with_capacity(2);
         for (lane, stream) in [file::STDOUT, file::STDERR].into_iter().enumerate() {
             if wanted[lane + 1] {
-                let ends = stdio::output(&name(stream), owner)?;
+                let ends = match session.key {
+                    None => stdio::output(stream, owner)?,
+                    Some(_) => stdio::exec_output(owner)?,
+                };
                 session.outputs[lane] = Some(ends.ours);
                 theirs.push(ends.theirs);
             } else {
@@ -157,7 +158,6 @@ impl Server {
             )),
             Err(failure) => {
                 self.sessions.truncate(index);
-                remove_fifos(&key);
                 Err(failure)
             }
         }

@@ -1,8 +1,9 @@
-//! The FIFOs of a container's processes.
+//! The FIFOs and pipes of a container's processes.
 //!
-//! A process of the container gets its output FIFOs opened for reading and writing. So it never
+//! The container's own process gets its output FIFOs opened for reading and writing. So it never
 //! sees a broken pipe, whoever of ours dies, and a new supervisor opens them again by name.
 
+use crate::config::file;
 use rustix::fs::{CWD, FileType, Mode, OFlags};
 use rustix::fs::{Gid, Uid};
 use std::io;
@@ -47,13 +48,27 @@ pub(crate) fn input(owner: Owner) -> io::Result<Ends> {
     Ok(Ends { theirs, ours })
 }
 
+/// Makes a pipe that an exec's process writes to. Nobody reads it after that process's end: what it
+/// leaves behind finds the pipe broken, as with docker, and does not wait for room for ever.
+pub(crate) fn exec_output(owner: Owner) -> io::Result<Ends> {
+    let (ours, theirs) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
+    chown(&theirs, owner)?;
+    rustix::io::ioctl_fionbio(&ours, true)?;
+    Ok(Ends { theirs, ours })
+}
+
 /// `/dev/null` for one who gets no stream.
 pub(crate) fn null() -> io::Result<OwnedFd> {
     open("/dev/null", OFlags::RDWR)
 }
 
-/// Removes a FIFO; that it is gone already is fine.
-pub(crate) fn remove(name: &str) {
+/// Removes the container's FIFOs; that they are gone already is fine.
+pub(crate) fn remove_fifos() {
+    remove(file::STDOUT);
+    remove(file::STDERR);
+}
+
+fn remove(name: &str) {
     let _ = rustix::fs::unlink(name);
 }
 

@@ -31,7 +31,7 @@ fn a_user_s_containers_are_root_s_to_her() {
             Some(1)
         );
         for network in ["host", "none", "bridge"] {
-            let arguments = ["run", "--rm", "--network", network, "demo", "echo", network];
+            let arguments = ["run", "--rm", "--net", network, "demo", "echo", network];
             assert_eq!(ann.isopod(&arguments), network);
         }
         let home = ann.home().join("shared");
@@ -46,6 +46,9 @@ fn a_user_s_containers_are_root_s_to_her() {
         ann.isopod(&["volume", "create", "kept"]);
         ann.isopod(&["run", "--rm", "-v", "kept:/v", "demo", "sh", "-c", "echo text > /v/file"]);
         assert_eq!(ann.isopod(&["run", "--rm", "-v", "kept:/v", "demo", "cat", "/v/file"]), "text");
+        ann.isopod(&["create", "--name", "still", "-v", "kept:/a/v", "demo", "true"]);
+        ann.isopod(&["cp", "still:/a", &home.display().to_string()]);
+        assert!(home.join("a/v/file").exists());
         assert!(ann.isopod(&["info", "-f", "{{.SecurityOptions}}"]).contains("rootless"));
     });
 }

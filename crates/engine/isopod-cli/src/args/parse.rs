@@ -68,7 +68,14 @@ impl Parser<'_> {
         if name.is_empty() || name.starts_with('-') {
             return Err(Problem::Wrong(format!("bad flag syntax: --{text}")));
         }
-        let Some(flag) = self.find(|flag| flag.long == name) else {
+        // Names that docker still takes, and shows in no help.
+        let newer = match name {
+            "net" => "network",
+            "net-alias" => "network-alias",
+            "dns-opt" => "dns-option",
+            _ => name,
+        };
+        let Some(flag) = self.find(|flag| flag.long == name || flag.long == newer) else {
             return Err(match name {
                 "help" => Problem::Help,
                 _ => Problem::Wrong(format!("unknown flag: --{name}")),
