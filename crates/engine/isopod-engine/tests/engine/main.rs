@@ -6,6 +6,6 @@ mod bench;
 mod crashes;
 mod images;
 mod lifecycle;
-#[path = "../../../isopod-registry/tests/registry/peer.rs"]
+#[path = "../../../../images/isopod-registry/tests/registry/peer.rs"]
 mod peer;
 mod pull_crashes;
