@@ -2,6 +2,9 @@
 
 use crate::header::Piece;
 
+/// Uninterpreted records kept for one entry.
+const OTHER_RECORDS: usize = 16;
+
 /// What the extended headers before an entry say about it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pax {
@@ -16,6 +19,8 @@ pub(super) struct Pax {
     pub(super) atime: Option<(i64, u32)>,
     pub(super) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     pub(super) sparse: SparseKeys,
+    /// Records with keys that this crate does not interpret.
+    pub(super) other: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 /// The keys of GNU's sparse files.
@@ -110,6 +115,8 @@ impl Pax {
                 if let Some(name) = key.strip_prefix(b"SCHILY.xattr.") {
                     self.xattrs.retain(|(known, _)| known != name);
                     self.xattrs.push((name.to_vec(), value.to_vec()));
+                } else if self.other.len() < OTHER_RECORDS {
+                    self.other.push((key.to_vec(), value.to_vec()));
                 }
             }
         }

@@ -56,6 +56,8 @@ pub struct Reader<R> {
     /// Where the entries end.
     end_of_entries: u64,
     skip: Option<Skip<R>>,
+    /// Uninterpreted pax records of the current entry.
+    records: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 /// Passes over bytes of the input without reading them; tells how many it passed over.
@@ -82,6 +84,7 @@ impl<R: Read> Reader<R> {
             ignore_zeros: false,
             end_of_entries: 0,
             skip: None,
+            records: Vec::new(),
         }
     }
 
@@ -177,10 +180,17 @@ impl<R: Read> Reader<R> {
                 _ => {
                     pax.path = pax.path.or(long_path);
                     pax.link = pax.link.or(long_link);
+                    self.records = std::mem::take(&mut pax.other);
                     return self.entry(&block, pax, at).map(Some);
                 }
             }
         }
+    }
+
+    /// Returns the value of a vendor's pax record of the current entry, such as
+    /// `APK-TOOLS.checksum.SHA1`.
+    pub fn pax_record(&self, key: &str) -> Option<&[u8]> {
+        self.records.iter().rfind(|(known, _)| known == key.as_bytes()).map(|(_, value)| &value[..])
     }
 
     /// The next chunk of the present entry's stored data; empty at its end.

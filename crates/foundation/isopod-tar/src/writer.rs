@@ -88,6 +88,22 @@ impl<W: Write> Writer<W> {
         }
     }
 
+    /// Appends the pax header of an entry without holes, with a vendor's records added.
+    pub fn header_with(&mut self, entry: &Entry, records: &[(&str, &[u8])]) -> io::Result<()> {
+        self.data = 0;
+        let mut extended = extension(entry);
+        for (key, value) in records {
+            record(&mut extended, key.as_bytes(), value);
+        }
+        self.extended(&entry.path, &extended)?;
+        self.block(&seal(header(entry, Format::Pax, entry.size)))
+    }
+
+    /// Returns the output without ending the archive, so that more entries can be concatenated.
+    pub fn into_inner(self) -> W {
+        self.output
+    }
+
     /// Appends data of the entry.
     pub fn data(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.data += bytes.len() as u64;

@@ -3,17 +3,19 @@
 //! Every path is looked up under a root that the caller holds open, following links as if that
 //! root were `/`: what a container put there cannot lead out of it.
 
+use std::ffi::CString;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use isopod_archive::{Packer, tar_visitor};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 
 use crate::error::LayerError;
 use crate::layer::{Flat, decompress, unpack_flat};
 use crate::limits::Limits;
-use crate::tar::{Reader, TreeOptions, Writer, write_named};
+use crate::tar::{Reader, TreeOptions, Writer};
 
 /// How to unpack.
 #[derive(Debug, Clone, Default)]
@@ -41,13 +43,16 @@ pub fn pack(
     let (dir, last) = open_parent(root, path)?;
     let mut writer = Writer::new(out);
     let options = TreeOptions { one_file_system, ..TreeOptions::default() };
-    write_named(&mut writer, &dir, &last, name.as_bytes(), options).map_err(|error| {
-        LayerError::EntryIo {
-            entry: String::from_utf8_lossy(&error.path).into_owned(),
-            action: "archive",
-            source: error.source,
+    let last = CString::new(last).map_err(|error| LayerError::io("archive")(error.into()))?;
+    {
+        let mut visit = tar_visitor(&mut writer);
+        let mut packer = Packer::new(options, &mut visit);
+        if name != "." {
+            packer.tree(dir.as_fd(), &last, name.as_bytes())?;
+        } else if let Some(directory) = packer.entry(dir.as_fd(), &last, b".")? {
+            packer.contents(directory, b"")?;
         }
-    })?;
+    }
     writer.finish().map_err(LayerError::io("write the archive"))?;
     Ok(())
 }

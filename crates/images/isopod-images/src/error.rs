@@ -164,6 +164,33 @@ impl From<isopod_tar::Error> for LayerError {
     }
 }
 
+impl From<isopod_archive::Error> for LayerError {
+    fn from(error: isopod_archive::Error) -> Self {
+        use isopod_archive::Action;
+        use rustix::io::Errno;
+
+        let entry = crate::layer::entry_name(&error.path);
+        if let Some(reason) = error.type_conflict() {
+            return Self::Entry { entry, reason: reason.to_owned() };
+        }
+        let action = match &error.action {
+            Action::Read => {
+                return error.source.downcast().unwrap_or_else(isopod_tar::Error::Io).into();
+            }
+            Action::OpenParent if error.is(Errno::EXIST) => {
+                let reason = "a symbolic link that leads nowhere is used as a directory".to_owned();
+                return Self::Entry { entry, reason };
+            }
+            // A rootless engine has only the subordinate ids that root gave it.
+            Action::SetOwner if error.is(Errno::INVAL) => {
+                "change owner to an id beyond those of /etc/subuid and /etc/subgid"
+            }
+            action => action.verb(),
+        };
+        Self::EntryIo { entry, action, source: error.source }
+    }
+}
+
 impl LayerError {
     pub(crate) fn io(action: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { action, source }

@@ -3,21 +3,23 @@
 //! Unpacking trusts nothing: no entry leaves the directory, and no symbolic link in it is
 //! followed, whether the archive brought it or not.
 
-use std::collections::HashMap;
-use std::fs::{File, Metadata};
+use std::ffi::CString;
+use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::path::{Component, Path, PathBuf};
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use hyper::body::Incoming;
-use rustix::fs::{AtFlags, Mode, OFlags, Timespec, Timestamps};
-use rustix::io::Errno;
-use tar::EntryType;
+use isopod_archive::{
+    Action, Entry, Extractor, Kind, PackOptions, PackXattrs, Packer, Policy, Resolve, Root,
+    TypeConflict, path, tar_visitor,
+};
+use isopod_tar::{Limits, Reader, Writer};
 use tokio::sync::mpsc;
 
 use isopod_client::{Payload, next_piece};
@@ -25,24 +27,13 @@ use isopod_client::{Payload, next_piece};
 /// Size of the pieces that an archive is sent in.
 const PIECE: usize = 256 * 1024;
 
-/// Deepest directory in an archive.
-const DEPTH_MAX: usize = 512;
-
 /// Packs a file or directory under a name, on a thread; also gives the count of bytes packed.
 pub(super) fn pack(source: PathBuf, name: String) -> Result<(Payload, Arc<AtomicU64>)> {
     let (sender, receiver) = mpsc::channel(4);
     let size = Arc::new(AtomicU64::new(0));
     let counted = size.clone();
     std::thread::spawn(move || {
-        let out = Pieces::new(sender.clone());
-        let mut builder = tar::Builder::new(out);
-        builder.follow_symlinks(false);
-        let mut packer = Packer { builder, links: HashMap::new(), size: counted };
-        let packed = packer
-            .add(&source, Path::new(&name))
-            .and_then(|()| packer.builder.into_inner())
-            .and_then(|mut out| out.flush());
-        if let Err(error) = packed {
+        if let Err(error) = write_archive(&source, &name, Pieces::new(sender.clone()), &counted) {
             // The receiver is gone if the engine already refused.
             let _ = sender.blocking_send(Err(error));
         }
@@ -50,62 +41,24 @@ pub(super) fn pack(source: PathBuf, name: String) -> Result<(Payload, Arc<Atomic
     Ok((Payload::Stream(receiver), size))
 }
 
-struct Packer {
-    builder: tar::Builder<Pieces>,
-    /// Names by device and inode of files that have several.
-    links: HashMap<(u64, u64), PathBuf>,
-    size: Arc<AtomicU64>,
-}
-
-impl Packer {
-    fn add(&mut self, path: &Path, name: &Path) -> io::Result<()> {
-        let at =
-            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-        let data = path.symlink_metadata().map_err(at)?;
-        let mut header = tar::Header::new_gnu();
-        header.set_metadata(&data);
-        header.set_size(0);
-        if data.is_dir() {
-            self.builder.append_data(&mut header, name.join(""), io::empty()).map_err(at)?;
-            let mut entries =
-                std::fs::read_dir(path).map_err(at)?.collect::<io::Result<Vec<_>>>().map_err(at)?;
-            entries.sort_by_key(std::fs::DirEntry::file_name);
-            for entry in entries {
-                self.add(&entry.path(), &name.join(entry.file_name()))?;
-            }
-            return Ok(());
-        }
-        if data.is_symlink() {
-            let target = std::fs::read_link(path).map_err(at)?;
-            return self.builder.append_link(&mut header, name, target).map_err(at);
-        }
-        if data.file_type().is_socket() {
-            return Ok(());
-        }
-        if data.nlink() > 1 {
-            if let Some(first) = self.links.get(&(data.dev(), data.ino())) {
-                header.set_entry_type(EntryType::Link);
-                return self.builder.append_link(&mut header, name, first).map_err(at);
-            }
-            self.links.insert((data.dev(), data.ino()), name.to_owned());
-        }
-        if data.is_file() {
-            self.size.fetch_add(data.len(), Ordering::Relaxed);
-            header.set_size(data.len());
-            let file = File::open(path).map_err(at)?;
-            // A file that grows meanwhile is cut; one that shrinks is an error.
-            return self.builder.append_data(&mut header, name, file.take(data.len())).map_err(at);
-        }
-        device(&mut header, &data);
-        self.builder.append_data(&mut header, name, io::empty()).map_err(at)
-    }
-}
-
-fn device(header: &mut tar::Header, data: &Metadata) {
-    let device = data.rdev();
-    // Cannot fail: a GNU header has these fields.
-    let _ = header.set_device_major(rustix::fs::major(device));
-    let _ = header.set_device_minor(rustix::fs::minor(device));
+fn write_archive(source: &Path, name: &str, out: Pieces, size: &AtomicU64) -> io::Result<()> {
+    let mut writer = Writer::new(out);
+    let mut append = tar_visitor(&mut writer);
+    let mut visit = move |entry: Entry, file| {
+        size.fetch_add(entry.size, Ordering::Relaxed);
+        append(entry, file)
+    };
+    let options = PackOptions { xattrs: PackXattrs::None, ..PackOptions::default() };
+    let source_name = CString::new(source.as_os_str().as_bytes())?;
+    Packer::new(options, &mut visit)
+        .tree(rustix::fs::CWD.as_fd(), &source_name, name.as_bytes())
+        .map_err(|error| {
+        let below = String::from_utf8_lossy(error.path.get(name.len()..).unwrap_or_default());
+        let message = format!("{}{below}: {}", source.display(), error.source);
+        io::Error::new(error.source.kind(), message)
+    })?;
+    drop(visit);
+    writer.finish()?.flush()
 }
 
 /// Sends what is written in pieces.
@@ -192,194 +145,62 @@ impl Read for Received {
 
 impl Unpack {
     fn run(&self, archive: impl Read) -> Result<u64> {
-        let root = rustix::fs::open(
-            &self.directory,
-            OFlags::DIRECTORY | OFlags::RDONLY | OFlags::CLOEXEC,
-            Mode::empty(),
-        )
-        .with_context(|| format!("open {}", self.directory.display()))?;
-        let mut archive = tar::Archive::new(archive);
+        let root = File::open(&self.directory)
+            .with_context(|| format!("open {}", self.directory.display()))?;
+        let policy = Policy {
+            type_conflict: TypeConflict::Refuse,
+            permissions: true,
+            umask: 0o022,
+            times: true,
+            ..Policy::default()
+        };
+        let mut extractor = Extractor::new(Root::new(root.into(), Resolve::NoSymlinks), policy);
+        let mut reader = Reader::new(archive, &Limits::default());
         let mut size = 0;
-        // Times and modes of directories are set last, as their contents change them.
-        let mut directories = vec![];
-        for entry in archive.entries().context("read the archive")? {
-            let mut entry = entry.context("read the archive")?;
-            let packed = entry.path().context("read a name in the archive")?.into_owned();
-            let path = self.renamed(&packed)?;
-            size += self
-                .entry(&root, &path, &mut entry, &mut directories)
-                .with_context(|| format!("unpack {}", self.directory.join(&path).display()))?;
+        while let Some(mut entry) = reader.next_entry().context("read the archive")? {
+            entry.path = self.renamed(&entry.path)?;
+            if entry.kind == Kind::HardLink {
+                entry.link = self.renamed(&entry.link)?;
+            }
+            if !entry.path.is_empty() {
+                extractor.entry(&entry, &mut reader).map_err(|error| self.failure(error))?;
+                size += entry.size;
+            }
         }
-        for (path, mode, time) in directories.into_iter().rev() {
-            let directory = parent(&root, &path.join("x"))?.0;
-            rustix::fs::fchmod(&directory, mode).context("set the mode of a directory")?;
-            rustix::fs::futimens(&directory, &time).context("set the time of a directory")?;
-        }
-        Ok(size)
+        extractor.finish().pop().map_or(Ok(size), |error| Err(self.failure(error)))
     }
 
     /// The path of an entry below the directory, under its new name.
-    fn renamed(&self, packed: &Path) -> Result<PathBuf> {
-        let mut parts = vec![];
-        for component in packed.components() {
-            match component {
-                Component::Normal(part) => parts.push(part),
-                Component::CurDir | Component::RootDir => {}
-                _ => bail!("the archive has an entry outside of it: {}", packed.display()),
-            }
-        }
-        if parts.len() > DEPTH_MAX {
-            bail!("the archive has an entry of more than {DEPTH_MAX} levels");
-        }
-        let mut path = PathBuf::new();
-        // Entries of "DIR/." have no common name to take off.
-        if !matches!(self.packed_as.as_str(), "" | "." | "/") && !parts.is_empty() {
-            parts.remove(0);
-        }
-        if !matches!(self.name.as_str(), "" | ".") {
-            path.push(&self.name);
-        }
-        path.extend(parts);
-        Ok(path)
-    }
-
-    fn entry<R: Read>(
-        &self,
-        root: &OwnedFd,
-        path: &Path,
-        entry: &mut tar::Entry<'_, R>,
-        directories: &mut Vec<(PathBuf, Mode, Timestamps)>,
-    ) -> Result<u64> {
-        if path.as_os_str().is_empty() {
-            return Ok(0);
-        }
-        let header = entry.header().clone();
-        let mode = Mode::from_raw_mode(header.mode().context("read its mode")? & 0o7777);
-        let time = times(&header)?;
-        let (parent, name) = parent(root, path)?;
-        match header.entry_type() {
-            EntryType::Directory => {
-                match rustix::fs::mkdirat(&parent, name, Mode::RWXU) {
-                    Ok(()) => {}
-                    Err(Errno::EXIST) => {
-                        let data = rustix::fs::statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
-                        if rustix::fs::FileType::from_raw_mode(data.st_mode)
-                            != rustix::fs::FileType::Directory
-                        {
-                            bail!("cannot overwrite non-directory with directory");
-                        }
-                    }
-                    Err(error) => return Err(error).context("make the directory"),
-                }
-                directories.push((path.to_owned(), mode, time));
-                return Ok(0);
-            }
-            EntryType::XGlobalHeader => return Ok(0),
-            _ => remove(&parent, name)?,
-        }
-        match header.entry_type() {
-            EntryType::Symlink => {
-                let target = link_name(entry)?;
-                rustix::fs::symlinkat(&target, &parent, name).context("make the symbolic link")?;
-            }
-            EntryType::Link => {
-                let target = self.renamed(&link_name(entry)?)?;
-                let (directory, target) = self::parent(root, &target)?;
-                rustix::fs::linkat(&directory, target, &parent, name, AtFlags::empty())
-                    .context("make the hard link")?;
-                return Ok(0);
-            }
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                let flags = OFlags::WRONLY
-                    | OFlags::CREATE
-                    | OFlags::EXCL
-                    | OFlags::NOFOLLOW
-                    | OFlags::CLOEXEC;
-                let file = rustix::fs::openat(&parent, name, flags, Mode::RUSR | Mode::WUSR)
-                    .context("make the file")?;
-                let mut file = File::from(file);
-                let size = io::copy(entry, &mut file).context("write the file")?;
-                let expected = entry.size();
-                if size != expected {
-                    bail!("the archive ends after {size} of the file's {expected} bytes");
-                }
-                rustix::fs::fchmod(&file, mode).context("set the file's mode")?;
-                rustix::fs::futimens(&file, &time).context("set the file's time")?;
-                return Ok(size);
-            }
-            EntryType::Fifo | EntryType::Char | EntryType::Block => {
-                make_device(&parent, name, &header, mode)?;
-            }
-            other => bail!("an entry of a kind that is not known: {other:?}"),
-        }
-        // Of a symbolic link only the time can be set.
-        let _ = rustix::fs::utimensat(&parent, name, &time, AtFlags::SYMLINK_NOFOLLOW);
-        Ok(0)
-    }
-}
-
-fn link_name<R: Read>(entry: &tar::Entry<'_, R>) -> Result<PathBuf> {
-    entry
-        .link_name()
-        .context("read where it leads")?
-        .map(std::borrow::Cow::into_owned)
-        .ok_or_else(|| anyhow!("a link that leads nowhere"))
-}
-
-fn make_device(parent: &OwnedFd, name: &Path, header: &tar::Header, mode: Mode) -> Result<()> {
-    use rustix::fs::FileType;
-    let kind = match header.entry_type() {
-        EntryType::Fifo => FileType::Fifo,
-        EntryType::Char => FileType::CharacterDevice,
-        _ => FileType::BlockDevice,
-    };
-    let number = |part: io::Result<Option<u32>>| part.ok().flatten().unwrap_or(0);
-    let device = rustix::fs::makedev(number(header.device_major()), number(header.device_minor()));
-    rustix::fs::mknodat(parent, name, kind, mode, device).context("make the device or pipe")
-}
-
-fn times(header: &tar::Header) -> Result<Timestamps> {
-    let seconds = i64::try_from(header.mtime().context("read its time")?).unwrap_or(0);
-    let time = Timespec { tv_sec: seconds, tv_nsec: 0 };
-    Ok(Timestamps { last_access: time, last_modification: time })
-}
-
-/// Takes away what is in the way of a new file; a directory stays.
-fn remove(parent: &OwnedFd, name: &Path) -> Result<()> {
-    match rustix::fs::unlinkat(parent, name, AtFlags::empty()) {
-        Ok(()) | Err(Errno::NOENT) => Ok(()),
-        Err(Errno::ISDIR | Errno::PERM) => bail!("cannot overwrite directory with non-directory"),
-        Err(error) => Err(error).context("take away the old file"),
-    }
-}
-
-/// Opens the directory that a path lies in, following no symbolic link, and gives the last part.
-fn parent<'a>(root: &OwnedFd, path: &'a Path) -> Result<(OwnedFd, &'a Path)> {
-    let mut directory = root.try_clone().context("share the directory")?;
-    let name = path.file_name().map(Path::new).context("an entry without a name")?;
-    for part in path.parent().into_iter().flat_map(Path::components) {
-        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        directory = match rustix::fs::openat(&directory, part.as_os_str(), flags, Mode::empty()) {
-            Ok(next) => next,
-            Err(Errno::NOENT) => {
-                rustix::fs::mkdirat(&directory, part.as_os_str(), Mode::from_raw_mode(0o755))
-                    .context("make the directory above it")?;
-                rustix::fs::openat(&directory, part.as_os_str(), flags, Mode::empty())
-                    .context("open the directory above it")?
-            }
-            Err(Errno::NOTDIR | Errno::LOOP) => {
-                bail!("{} is no directory", Path::new(part.as_os_str()).display())
-            }
-            Err(error) => return Err(error).context("open the directory above it"),
+    fn renamed(&self, packed: &[u8]) -> Result<Vec<u8>> {
+        let clean = path::clean(packed).with_context(|| {
+            format!("the archive has an entry outside of it: {}", String::from_utf8_lossy(packed))
+        })?;
+        let below = match self.packed_as.as_str() {
+            // Entries of "DIR/." have no common name to take off.
+            "" | "." | "/" => &clean[..],
+            _ => clean.splitn(2, |&byte| byte == b'/').nth(1).unwrap_or_default(),
         };
+        Ok(path::join(if self.name == "." { b"" } else { self.name.as_bytes() }, below))
     }
-    Ok((directory, name))
+
+    fn failure(&self, error: isopod_archive::Error) -> anyhow::Error {
+        let path = self.directory.join(std::ffi::OsStr::from_bytes(&error.path));
+        match error.type_conflict() {
+            Some(reason) => anyhow!(reason),
+            None if error.action == Action::OpenParent && error.is(rustix::io::Errno::LOOP) => {
+                anyhow!("a symbolic link is not followed as a directory")
+            }
+            None => anyhow::Error::new(error.source).context(error.action),
+        }
+        .context(format!("unpack {}", path.display()))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{MetadataExt, symlink};
+    use tar::EntryType;
 
     fn archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
         let mut builder = tar::Builder::new(vec![]);

@@ -4,12 +4,11 @@
 mod pack;
 mod unpack;
 
+pub(crate) use isopod_archive::is_mount_point;
 pub(crate) use pack::{Pack, pack, walk};
 pub(crate) use unpack::{unpack, unpack_owned};
 
-use rustix::fs::{
-    AtFlags, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, mkdirat, readlinkat, statx,
-};
+use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, readlinkat};
 use rustix::io::Errno;
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -47,13 +46,6 @@ pub(crate) fn resolve(root: &OwnedFd, path: &str) -> String {
         }
     }
     format!("/{}", found.join("/"))
-}
-
-/// Whether something is mounted on a path; no server is asked.
-pub(crate) fn is_mount_point(directory: impl AsFd, path: impl rustix::path::Arg) -> bool {
-    let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::STATX_DONT_SYNC;
-    statx(directory, path, flags, StatxFlags::empty())
-        .is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// Makes a directory below `root` with those above it, unless something else is in the way.

@@ -2,7 +2,6 @@
 
 mod compression;
 mod job;
-mod owner;
 mod path;
 mod sink;
 mod unpack;
@@ -10,6 +9,7 @@ mod unpack;
 pub use compression::{Compression, decompress};
 pub(crate) use job::Slots;
 pub use job::{LayerJob, UnpackedLayer};
+pub(crate) use path::name as entry_name;
 pub(crate) use sink::Flat;
 pub(crate) use unpack::unpack_flat;
 pub use unpack::{Outcome, unpack};

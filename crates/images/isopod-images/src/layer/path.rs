@@ -18,38 +18,13 @@ pub(super) fn clean(path: &[u8], limits: &Limits) -> Result<Vec<u8>, String> {
             limits.path_bytes
         ));
     }
-    let mut clean: Vec<u8> = Vec::with_capacity(path.len());
-    let mut ends: Vec<usize> = Vec::new();
-    for part in path.split(|&byte| byte == b'/') {
-        match part {
-            b"" | b"." => {}
-            b".." => {
-                let end = ends.pop().ok_or("the path leads out of the layer")?;
-                clean.truncate(end);
-            }
-            _ if part.len() > NAME_BYTES => {
-                return Err(format!(
-                    "a name in the path has {} bytes, over the limit of {NAME_BYTES}",
-                    part.len()
-                ));
-            }
-            _ => {
-                ends.push(clean.len());
-                if !clean.is_empty() {
-                    clean.push(b'/');
-                }
-                clean.extend_from_slice(part);
-            }
-        }
-    }
-    Ok(clean)
-}
-
-/// Parent and name of a clean path.
-pub(super) fn split(path: &[u8]) -> (&[u8], &[u8]) {
-    match memchr::memrchr(b'/', path) {
-        Some(slash) => (&path[..slash], &path[slash + 1..]),
-        None => (&[], path),
+    let clean = isopod_archive::path::normalize(path).ok_or("the path leads out of the layer")?;
+    match clean.split(|&byte| byte == b'/').find(|name| name.len() > NAME_BYTES) {
+        Some(name) => Err(format!(
+            "a name in the path has {} bytes, over the limit of {NAME_BYTES}",
+            name.len()
+        )),
+        None => Ok(clean),
     }
 }
 
@@ -59,7 +34,7 @@ pub(super) fn refuse(entry: &[u8], reason: impl Into<String>) -> LayerError {
 }
 
 /// An entry's name for people, cut to a bearable length.
-pub(super) fn name(entry: &[u8]) -> String {
+pub(crate) fn name(entry: &[u8]) -> String {
     let text = String::from_utf8_lossy(entry);
     if text.chars().count() <= 200 {
         return text.into_owned();

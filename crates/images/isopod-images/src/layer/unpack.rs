@@ -72,7 +72,7 @@ pub(super) fn unpack_hashed<R: Read + Send>(
     let mut sink = Sink::layer(fd, layer.style(), limits)?;
     let mut reader = Reader::new(measured, &limits.archive());
     while let Some(entry) = reader.next_entry()? {
-        sink.entry(&entry, &mut reader)?;
+        sink.entry(entry, &mut reader)?;
     }
     reader.drain()?;
     let measure = sink.must_measure();
@@ -100,7 +100,7 @@ pub(crate) fn unpack_flat<R: Read>(
 ) -> Result<(), LayerError> {
     let mut sink = Sink::flat(dir, flat, limits);
     while let Some(entry) = reader.next_entry()? {
-        sink.entry(&entry, reader)?;
+        sink.entry(entry, reader)?;
     }
     reader.drain()?;
     let (_, _, skipped) = sink.finish()?;

@@ -13,7 +13,8 @@ mod staged;
 mod table;
 mod tree;
 mod unchanged;
-pub(crate) mod xattr;
+
+pub(crate) use isopod_archive::xattr;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

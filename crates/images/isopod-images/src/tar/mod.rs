@@ -3,10 +3,7 @@
 
 mod tree;
 
+pub(crate) use isopod_archive::{PackOptions as TreeOptions, list as list_names};
+pub use isopod_archive::{WHITEOUT_OPAQUE, WHITEOUT_PREFIX};
 pub use isopod_tar::{BLOCK, Entry, Kind, Piece, Reader, Writer};
-pub(crate) use tree::{TreeOptions, list as list_names, write_changes, write_named, write_tree};
-
-/// Prefix of a whiteout: the rest of the name is hidden from the layers below.
-pub const WHITEOUT_PREFIX: &[u8] = b".wh.";
-/// Name of the entry that hides all that the layers below have in its directory.
-pub const WHITEOUT_OPAQUE: &[u8] = b".wh..wh..opq";
+pub(crate) use tree::{write_changes, write_tree};

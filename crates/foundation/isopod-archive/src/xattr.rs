@@ -8,7 +8,7 @@ use rustix::fs::{XattrFlags, fgetxattr, lgetxattr, llistxattr, lsetxattr};
 use rustix::io::Errno;
 
 /// Names of overlayfs' own attributes, as root and with `userxattr`.
-pub(crate) const OVERLAY_PREFIXES: [&[u8]; 2] = [b"trusted.overlay.", b"user.overlay."];
+const OVERLAY_PREFIXES: [&[u8]; 2] = [b"trusted.overlay.", b"user.overlay."];
 
 const OPAQUE: [&CStr; 2] = [c"trusted.overlay.opaque", c"user.overlay.opaque"];
 
@@ -19,14 +19,14 @@ const LARGEST: usize = 64 << 10;
 ///
 /// The last component is never followed by the `l…xattr` calls, and the descriptor pins the
 /// directory, so that nobody can lead such a path astray.
-pub(crate) fn path_at(dir: impl AsFd, name: &CStr) -> CString {
+pub fn path_at(dir: impl AsFd, name: &CStr) -> CString {
     let fd = dir.as_fd().as_raw_fd();
     let path = [format!("/proc/self/fd/{fd}/").as_bytes(), name.to_bytes()].concat();
     CString::new(path).expect("neither part has a NUL")
 }
 
 /// Whether a directory of an overlay's layer hides what is below it.
-pub(crate) fn is_opaque(dir: &OwnedFd) -> io::Result<bool> {
+pub fn is_opaque(dir: &OwnedFd) -> io::Result<bool> {
     for name in OPAQUE {
         let mut value = [0; 2];
         match fgetxattr(dir, name, &mut value[..]) {
@@ -39,26 +39,26 @@ pub(crate) fn is_opaque(dir: &OwnedFd) -> io::Result<bool> {
 }
 
 /// Marks a directory opaque.
-pub(crate) fn set_opaque(dir: impl AsFd, userxattr: bool) -> io::Result<()> {
+pub fn set_opaque(dir: impl AsFd, userxattr: bool) -> io::Result<()> {
     let path = path_at(dir, c".");
     let name = OPAQUE[usize::from(userxattr)];
     Ok(lsetxattr(&path, name, b"y", XattrFlags::empty())?)
 }
 
 /// The attributes that belong into an archive: those of users, and file capabilities.
-pub(crate) fn archived(dir: impl AsFd, name: &CStr) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+pub fn archived(dir: impl AsFd, name: &CStr) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     read(dir, name, |attribute| {
         attribute == b"security.capability" || attribute.starts_with(b"user.")
     })
 }
 
 /// All attributes but overlayfs' own.
-pub(crate) fn all(dir: impl AsFd, name: &CStr) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+pub fn all(dir: impl AsFd, name: &CStr) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     read(dir, name, |_| true)
 }
 
 /// Whether an attribute is one of overlayfs' own, which no archive may bring or take.
-pub(crate) fn is_overlay(attribute: &[u8]) -> bool {
+pub fn is_overlay(attribute: &[u8]) -> bool {
     OVERLAY_PREFIXES.iter().any(|prefix| attribute.starts_with(prefix))
 }
 
@@ -101,7 +101,7 @@ fn read(
 
 /// Sets one attribute of `name` in `dir`; false if the file system or our rights do not allow
 /// for it.
-pub(crate) fn set(dir: impl AsFd, name: &CStr, key: &[u8], value: &[u8]) -> io::Result<bool> {
+pub fn set(dir: impl AsFd, name: &CStr, key: &[u8], value: &[u8]) -> io::Result<bool> {
     let Ok(key) = CString::new(key) else {
         return Ok(false);
     };
