@@ -1,6 +1,7 @@
 //! Errors in a registry's own words: the JSON of distribution-spec, "Error Codes".
 
 use http::{HeaderMap, StatusCode};
+use isopod_http::is_transient_status;
 use serde::Deserialize;
 
 use crate::challenge;
@@ -83,11 +84,6 @@ impl Answer {
     pub(crate) fn is_transient(&self) -> bool {
         is_transient_status(self.status)
     }
-}
-
-/// Statuses that a server means to be temporary.
-pub(crate) fn is_transient_status(status: u16) -> bool {
-    matches!(status, 408 | 425 | 429 | 500 | 502 | 503 | 504)
 }
 
 fn words(code: &str, message: &str) -> String {

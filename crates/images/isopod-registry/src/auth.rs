@@ -9,15 +9,16 @@ use std::time::{Duration, Instant};
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Method, StatusCode};
+use isopod_http::{
+    Client as Transport, Downgrade, Payload, Request, RequestError, Scheme, Trust, Url,
+    basic_authorization, encode,
+};
 use serde::Deserialize;
 
 use crate::answer::{self, Answer};
-use crate::body::Payload;
 use crate::challenge::Challenge;
 use crate::credentials::Credentials;
-use crate::error::{Error, RequestError};
-use crate::transport::{Request, Transport};
-use crate::url::{Scheme, Url, encode};
+use crate::error::Error;
 
 /// Longest answer of a token server.
 const MAX_TOKEN_BYTES: usize = 64 << 10;
@@ -39,6 +40,8 @@ pub(crate) enum Scope {
     Delete(String),
     /// List repositories.
     Catalog,
+    /// A scope as a challenge spells it.
+    Verbatim(String),
 }
 
 impl Scope {
@@ -48,6 +51,7 @@ impl Scope {
             Self::Push(path) => format!("repository:{path}:pull,push"),
             Self::Delete(path) => format!("repository:{path}:delete"),
             Self::Catalog => "registry:catalog:*".to_owned(),
+            Self::Verbatim(text) => text.clone(),
         }
     }
 }
@@ -59,7 +63,7 @@ pub(crate) struct TokenRequest<'a> {
     pub(crate) credentials: Option<&'a Credentials>,
     /// The registry's server; a token server may not be less secure than it.
     pub(crate) server: &'a Url,
-    pub(crate) insecure: bool,
+    pub(crate) trust: &'a Trust,
     /// Ask for a refresh token too.
     pub(crate) offline: bool,
 }
@@ -124,7 +128,8 @@ pub(crate) async fn fetch(
     let url = message.url.clone();
     let method = if message.method == Method::POST { "Post" } else { "Get" };
     let fail = |source| Error::Request { method, url: url.to_string(), source };
-    let mut response = transport.send(&message).await.map_err(fail)?;
+    let downgrade = if request.trust.insecure { Downgrade::Allow } else { Downgrade::Refuse };
+    let mut response = transport.fetch(message, downgrade).await?;
     if response.status != StatusCode::OK {
         let body = response.body.read_beginning(answer::MAX_BYTES).await;
         return Err(Answer::read(response.status, &response.headers, &body).into());
@@ -140,7 +145,9 @@ pub(crate) async fn fetch(
 fn message(request: &TokenRequest<'_>) -> Result<Request, Error> {
     let realm = request.challenge.parameter("realm").unwrap_or_default();
     let url = request.server.join(realm)?;
-    if url.scheme() == Scheme::Http && request.server.scheme() == Scheme::Https && !request.insecure
+    if url.scheme() == Scheme::Http
+        && request.server.scheme() == Scheme::Https
+        && !request.trust.insecure
     {
         return Err(Error::Protocol {
             url: request.server.to_string(),
@@ -163,13 +170,13 @@ fn message(request: &TokenRequest<'_>) -> Result<Request, Error> {
         let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
         headers.insert(CONTENT_TYPE, kind);
         let payload = Payload::Bytes(form.join("&").into());
-        let (method, insecure) = (Method::POST, request.insecure);
-        return Ok(Request { method, url, headers, payload, insecure });
+        let (method, trust) = (Method::POST, request.trust.clone());
+        return Ok(Request { method, url, headers, payload, trust });
     }
     fields.extend(scopes.into_iter().map(|scope| ("scope", scope)));
     if let Some(Credentials::Basic { username, password }) = request.credentials {
         fields.push(("account", username.clone()));
-        let value = Credentials::basic_header(username, password);
+        let value = basic_authorization(username, password);
         headers.insert(AUTHORIZATION, value.parse().expect("base64 is a header value"));
     }
     if request.offline {
@@ -177,8 +184,8 @@ fn message(request: &TokenRequest<'_>) -> Result<Request, Error> {
         fields.push(("client_id", CLIENT_ID.to_owned()));
     }
     let url = fields.iter().fold(url, |url, (name, value)| url.with_query(name, value));
-    let (method, payload, insecure) = (Method::GET, Payload::Empty, request.insecure);
-    Ok(Request { method, url, headers, payload, insecure })
+    let (method, payload, trust) = (Method::GET, Payload::Empty, request.trust.clone());
+    Ok(Request { method, url, headers, payload, trust })
 }
 
 /// The scopes that the request needs, and what else the server said that it wants.
@@ -252,7 +259,7 @@ pub(crate) async fn authorization(
     }
     match request.credentials {
         Some(Credentials::Basic { username, password }) => {
-            sensitive(Credentials::basic_header(username, password)).map(Some)
+            sensitive(basic_authorization(username, password)).map(Some)
         }
         _ => Err(Refusal::Local(RequestError::NoBasicCredentials)),
     }
@@ -289,7 +296,7 @@ mod tests {
             scopes: &[Scope::Push("a/b".into()), Scope::Pull("c".into())],
             credentials,
             server: &server,
-            insecure: false,
+            trust: &Trust::default(),
             offline: false,
         })
     }

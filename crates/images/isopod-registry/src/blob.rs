@@ -9,12 +9,13 @@ use bytes::Bytes;
 use http::header::RANGE;
 use http::{Method, StatusCode};
 use isopod_base::{Digest, Hasher};
+use isopod_http::RequestError;
 use isopod_oci::image::Descriptor;
 use tokio::task::JoinHandle;
 
 use crate::call::{Call, Reply, Retries};
 use crate::client::Repository;
-use crate::error::{Error, RequestError};
+use crate::error::Error;
 
 /// A blob that is being fetched.
 pub struct BlobReader {

@@ -6,19 +6,18 @@ use http::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION, RETRY_AFTER}
 use http::{Method, StatusCode};
 use isopod_base::Backoff;
 use isopod_base::id::random_bytes;
+use isopod_http::{
+    MAX_REDIRECTS, Payload, Request, RequestError, Response, Scheme, Url, is_transient_status,
+    method_name,
+};
 
 use crate::answer::{self, Answer};
 use crate::auth::{Refusal, Scope, TokenRequest, authorization};
-use crate::body::Payload;
-use crate::challenge::Challenge;
+use crate::challenge::{self, Challenge};
 use crate::client::Shared;
 use crate::config::RetryPolicy;
 use crate::endpoint::{Endpoint, Server};
-use crate::error::{Error, RequestError};
-use crate::transport::{Request, Response};
-use crate::url::{Scheme, Url};
-
-const MAX_REDIRECTS: usize = 10;
+use crate::error::Error;
 
 /// Where a call goes.
 #[derive(Debug, Clone)]
@@ -136,7 +135,8 @@ impl Retries {
 
     /// Waits and says whether to try again.
     pub(crate) async fn again(&mut self, asked: Option<Duration>) -> bool {
-        if self.left == 0 {
+        // A quota that returns in hours is better reported than waited for.
+        if self.left == 0 || asked.is_some_and(|asked| asked > self.policy.longest_wait) {
             return false;
         }
         self.left -= 1;
@@ -154,7 +154,7 @@ impl Shared {
         loop {
             let result = self.call_once(endpoint, call).await;
             let asked = match &result {
-                Ok(reply) if !answer::is_transient_status(reply.response.status.as_u16()) => {
+                Ok(reply) if !is_transient_status(reply.response.status.as_u16()) => {
                     return result;
                 }
                 Ok(reply) => retry_after(&reply.response),
@@ -169,15 +169,15 @@ impl Shared {
     }
 
     async fn call_once(&self, endpoint: &Endpoint, call: &Call) -> Result<Reply, Error> {
-        let server = self.servers.find(endpoint, &self.transport).await?;
+        let server = self.servers.find(endpoint, self).await?;
         let url = match &call.target {
-            Target::Path(path) => server.base.with_target(path.clone()),
+            Target::Path(path) => server.base.with_target(format!("{}{path}", endpoint.prefix)),
             Target::Url(url) => url.clone(),
         };
         let mut refused = None;
         loop {
             let header = self.authorize(endpoint, &server, call, refused.as_ref(), &url).await?;
-            let reply = self.follow(endpoint, &server, call, url.clone(), header.clone()).await?;
+            let reply = self.follow(&server, call, url.clone(), header.clone()).await?;
             if reply.response.status != StatusCode::UNAUTHORIZED
                 || refused.is_some()
                 || !reply.url.same_origin(&server.base)
@@ -214,45 +214,77 @@ impl Shared {
             scopes: &call.scopes,
             credentials: credentials.as_deref(),
             server: &server.base,
-            insecure: endpoint.insecure,
+            trust: &server.trust,
             offline: false,
         };
         authorization(&self.tokens, &self.transport, &challenges, request, refused).await.map_err(
             |refusal| match refusal {
                 Refusal::Token(error) => error,
-                Refusal::Local(source) => {
-                    Error::Request { method: go_name(&call.method), url: url.to_string(), source }
-                }
+                Refusal::Local(source) => Error::Request {
+                    method: method_name(&call.method),
+                    url: url.to_string(),
+                    source,
+                },
             },
         )
+    }
+
+    /// Answers the bearer challenge of a host that a read was redirected to. That host is not the
+    /// one the user logged in to, so it sees no credentials.
+    async fn anonymous_token(
+        &self,
+        server: &Server,
+        call: &Call,
+        response: &Response,
+    ) -> Result<Option<HeaderValue>, Error> {
+        if response.status != StatusCode::UNAUTHORIZED || !call.method.is_safe() {
+            return Ok(None);
+        }
+        let challenges = challenge::from_headers(&response.headers);
+        let Some(challenge) = bearer(&challenges) else { return Ok(None) };
+        // The repository may have another name there.
+        let asked = challenge.parameter("scope").unwrap_or_default().split_whitespace();
+        let asked: Vec<Scope> = asked.map(|text| Scope::Verbatim(text.to_owned())).collect();
+        let request = TokenRequest {
+            challenge,
+            scopes: if asked.is_empty() { &call.scopes } else { &asked },
+            credentials: None,
+            server: &response.url,
+            trust: &server.trust,
+            offline: false,
+        };
+        self.tokens.get(&self.transport, &request, None).await.map(Some)
     }
 
     /// Sends the request and goes where redirects lead. `Authorization` is for the registry
     /// alone and does not follow to another server.
     async fn follow(
         &self,
-        endpoint: &Endpoint,
         server: &Server,
         call: &Call,
         mut url: Url,
         authorization: Option<HeaderValue>,
     ) -> Result<Reply, Error> {
-        let method = go_name(&call.method);
+        let method = method_name(&call.method);
         for _ in 0..=MAX_REDIRECTS {
             let mut headers = call.headers.clone();
             let own = url.same_origin(&server.base);
             if let Some(value) = authorization.as_ref().filter(|_| own) {
                 headers.insert(AUTHORIZATION, value.clone());
             }
-            let request = Request {
+            let mut request = Request {
                 method: call.method.clone(),
                 url: url.clone(),
                 headers,
                 payload: call.payload.clone(),
-                insecure: endpoint.insecure && own,
+                trust: server.trust.clone(),
             };
             let fail = |source| Error::Request { method, url: shown(&url, own), source };
             let mut response = self.transport.send(&request).await.map_err(fail)?;
+            if !own && let Some(token) = self.anonymous_token(server, call, &response).await? {
+                request.headers.insert(AUTHORIZATION, token);
+                response = self.transport.send(&request).await.map_err(fail)?;
+            }
             if !is_redirect(response.status, &call.method) {
                 return Ok(Reply { response, url, method });
             }
@@ -260,7 +292,9 @@ impl Shared {
                 .header(LOCATION.as_str())
                 .ok_or_else(|| fail(RequestError::Redirect("redirect without Location".to_owned())))
                 .and_then(|location| Ok(url.join(location)?))?;
-            if next.scheme() == Scheme::Http && url.scheme() == Scheme::Https && !endpoint.insecure
+            if next.scheme() == Scheme::Http
+                && url.scheme() == Scheme::Https
+                && !server.trust.insecure
             {
                 let words =
                     format!("refused to follow a redirect from TLS to {}", shown(&next, false));
@@ -297,18 +331,6 @@ fn is_redirect(status: StatusCode, method: &Method) -> bool {
 fn retry_after(response: &Response) -> Option<Duration> {
     let value = response.header(RETRY_AFTER.as_str())?;
     Some(Duration::from_secs(value.trim().parse().unwrap_or(1)))
-}
-
-/// Go prints methods so in errors of its client, and docker passes them on.
-fn go_name(method: &Method) -> &'static str {
-    match *method {
-        Method::HEAD => "Head",
-        Method::POST => "Post",
-        Method::PUT => "Put",
-        Method::PATCH => "Patch",
-        Method::DELETE => "Delete",
-        _ => "Get",
-    }
 }
 
 /// Whether a server offers to be authenticated to by bearer tokens.

@@ -11,7 +11,6 @@ use crate::credentials::Credentials;
 use crate::endpoint::{Endpoint, Servers, server_of};
 use crate::error::Error;
 use crate::reference::Reference;
-use crate::transport::Transport;
 
 /// Speaks to registries. Cheap to clone; clones share connections and tokens.
 #[derive(Clone)]
@@ -22,7 +21,7 @@ pub struct Client {
 /// What all operations use.
 pub(crate) struct Shared {
     pub(crate) config: Config,
-    pub(crate) transport: Transport,
+    pub(crate) transport: isopod_http::Client,
     pub(crate) servers: Servers,
     pub(crate) tokens: Tokens,
 }
@@ -38,7 +37,7 @@ impl Client {
     /// Checks the settings. Connects to nothing. Its methods must run within a tokio runtime
     /// with timers and IO.
     pub fn new(config: Config) -> Result<Self, Error> {
-        let transport = Transport::new(&config)?;
+        let transport = isopod_http::Client::new(&config.http_options())?;
         let (servers, tokens) = (Servers::default(), Tokens::default());
         Ok(Self { shared: Arc::new(Shared { config, transport, servers, tokens }) })
     }
@@ -61,7 +60,7 @@ impl Client {
                 Endpoint {
                     domain: authority.clone(),
                     scheme: Some(mirror.url.scheme()),
-                    insecure: self.shared.config.is_insecure(&authority),
+                    prefix: mirror.prefix().to_owned(),
                     authority,
                     credentials: None,
                     mirror: true,
@@ -83,7 +82,7 @@ impl Client {
         credentials: Option<Credentials>,
     ) -> Result<Login, Error> {
         let endpoint = self.endpoint(domain, credentials);
-        let server = self.shared.servers.find(&endpoint, &self.shared.transport).await?;
+        let server = self.shared.servers.find(&endpoint, &self.shared).await?;
         let credentials = self.shared.credentials(&endpoint).await?;
         if let Some(challenge) = bearer(&server.challenges()) {
             let request = TokenRequest {
@@ -91,7 +90,7 @@ impl Client {
                 scopes: &[],
                 credentials: credentials.as_deref(),
                 server: &server.base,
-                insecure: endpoint.insecure,
+                trust: &server.trust,
                 offline: true,
             };
             let token = auth::fetch(&self.shared.transport, &request).await?;
@@ -109,7 +108,7 @@ impl Client {
         Endpoint {
             domain: domain.to_owned(),
             scheme: None,
-            insecure: self.shared.config.is_insecure(&authority),
+            prefix: String::new(),
             authority,
             credentials: credentials.map(Arc::new),
             mirror: false,

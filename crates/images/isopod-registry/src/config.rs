@@ -5,20 +5,12 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::docker_config::DockerConfig;
-use crate::proxy::{Cidr, ProxySettings};
-use crate::reference::DEFAULT_DOMAIN;
-use crate::url::{Scheme, Url, split_authority};
+use isopod_http::{
+    Cidr, ConfigError, Options, ProxySettings, Scheme, Timeouts, Url, split_authority,
+};
 
-/// A setting cannot be used.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("{what}: {reason}")]
-pub struct ConfigError {
-    /// The setting or file, with its value.
-    pub what: String,
-    /// What is wrong and what was expected.
-    pub reason: String,
-}
+use crate::docker_config::DockerConfig;
+use crate::reference::DEFAULT_DOMAIN;
 
 /// Settings of a [`crate::Client`].
 #[derive(Debug, Clone)]
@@ -76,6 +68,38 @@ impl Config {
     pub(crate) fn is_insecure(&self, authority: &str) -> bool {
         is_loopback(authority) || self.insecure.iter().any(|entry| entry.covers(authority))
     }
+
+    /// Like [`Self::is_insecure`], but also true for a name whose addresses are all on loopback or
+    /// in an insecure network. dockerd is content with one such address.
+    pub(crate) async fn resolves_to_insecure(&self, authority: &str) -> bool {
+        if self.is_insecure(authority) {
+            return true;
+        }
+        let Ok(url) = Url::from_authority(Scheme::Https, authority, "/") else { return false };
+        let has_networks =
+            self.insecure.iter().any(|it| matches!(it, InsecureRegistry::Network(_)));
+        // Behind a proxy the local resolver says nothing of where a request ends up.
+        if self.proxies.is_proxied(&url) && !has_networks {
+            return false;
+        }
+        let insecure = |address: &IpAddr| {
+            let local = address.is_loopback() && !self.proxies.is_proxied(&url);
+            local || self.insecure.iter().any(|entry| entry.contains(*address))
+        };
+        isopod_http::lookup(url.host()).await.is_ok_and(|found| found.iter().all(insecure))
+    }
+
+    /// Returns the options of the HTTP client.
+    pub(crate) fn http_options(&self) -> Options {
+        Options {
+            user_agent: self.user_agent.clone(),
+            certificate_directories: self.certificate_directories.clone(),
+            authority_files: self.authority_files.clone(),
+            proxies: self.proxies.clone(),
+            timeouts: self.timeouts.clone(),
+            ..Options::default()
+        }
+    }
 }
 
 /// Whether the host is this machine; such registries need no TLS.
@@ -90,7 +114,7 @@ pub(crate) fn is_loopback(authority: &str) -> bool {
 pub struct Mirror {
     /// The registry that is mirrored: `docker.io`.
     pub registry: String,
-    /// Where: scheme, host and port.
+    /// Where: scheme, host, port, and the path that `/v2/` is below.
     pub url: Url,
 }
 
@@ -105,10 +129,16 @@ impl Mirror {
         let fail =
             |reason: String| ConfigError { what: format!("registry mirror {url:?}"), reason };
         let parsed = Url::parse(url).map_err(|error| fail(error.reason.to_owned()))?;
-        if parsed.target() != "/" {
-            return Err(fail("expected scheme, host and port without a path".to_owned()));
+        if parsed.target().contains('?') {
+            return Err(fail("expected a URL without a query".to_owned()));
         }
         Ok(Self { registry: registry.to_owned(), url: parsed })
+    }
+
+    /// Returns the path that `/v2/` is below, without a final slash.
+    pub(crate) fn prefix(&self) -> &str {
+        let path = self.url.target().trim_end_matches('/');
+        path.strip_suffix("/v2").unwrap_or(path)
     }
 }
 
@@ -117,7 +147,7 @@ impl Mirror {
 pub enum InsecureRegistry {
     /// `host:port`, or `host` for each of its ports.
     Host(String),
-    /// All addresses of a network, where the registry is named by address.
+    /// All addresses of a network, and the names that resolve to them.
     Network(Cidr),
 }
 
@@ -128,8 +158,12 @@ impl InsecureRegistry {
             Self::Host(entry) => {
                 entry.eq_ignore_ascii_case(authority) || entry.eq_ignore_ascii_case(&host)
             }
-            Self::Network(network) => host.parse().is_ok_and(|address| network.contains(address)),
+            Self::Network(_) => host.parse().is_ok_and(|address| self.contains(address)),
         }
+    }
+
+    fn contains(&self, address: IpAddr) -> bool {
+        matches!(self, Self::Network(network) if network.contains(address))
     }
 }
 
@@ -141,36 +175,23 @@ impl FromStr for InsecureRegistry {
             what: format!("insecure registry {text:?}"),
             reason: reason.to_owned(),
         };
-        if text.contains("://") {
-            return Err(fail("expected host, host:port or a network without a scheme"));
-        }
+        let text = match text.split_once("://") {
+            None => text,
+            Some((scheme, rest)) if ["http", "https"].contains(&&*scheme.to_ascii_lowercase()) => {
+                tracing::warn!(
+                    registry = text,
+                    "an insecure registry needs no scheme; ignoring it"
+                );
+                rest.trim_end_matches('/')
+            }
+            Some(_) => return Err(fail("expected host, host:port or a network without a scheme")),
+        };
         if text.contains('/') {
             return text.parse().map(Self::Network).map_err(|_| fail("expected address/length"));
         }
         Url::from_authority(Scheme::Http, text, "/")
             .map_err(|_| fail("expected host or host:port"))?;
         Ok(Self::Host(text.to_owned()))
-    }
-}
-
-/// Limits on waiting.
-#[derive(Debug, Clone)]
-pub struct Timeouts {
-    /// For a connection, TLS included.
-    pub connect: Duration,
-    /// Between a request and the head of its answer.
-    pub response: Duration,
-    /// Without a single byte of a body.
-    pub idle: Duration,
-}
-
-impl Default for Timeouts {
-    fn default() -> Self {
-        Self {
-            connect: Duration::from_secs(30),
-            response: Duration::from_secs(60),
-            idle: Duration::from_secs(60),
-        }
     }
 }
 
@@ -181,7 +202,7 @@ pub struct RetryPolicy {
     pub attempts: u32,
     /// The first wait; the next ones double.
     pub first_wait: Duration,
-    /// The longest wait, also when a server asks for a longer one.
+    /// The longest wait. If `Retry-After` asks for more, the failure is reported at once.
     pub longest_wait: Duration,
 }
 
@@ -222,7 +243,7 @@ mod tests {
     #[test]
     fn knows_insecure_registries() {
         let config = Config {
-            insecure: ["reg.example:5000", "plain.example", "10.1.0.0/16"]
+            insecure: ["HTTP://reg.example:5000/", "plain.example", "10.1.0.0/16"]
                 .map(|text| text.parse().unwrap())
                 .to_vec(),
             ..Config::default()
@@ -244,14 +265,19 @@ mod tests {
         {
             assert!(!config.is_insecure(authority), "{authority}");
         }
-        assert!("http://a".parse::<InsecureRegistry>().is_err());
+        assert!("ftp://a".parse::<InsecureRegistry>().is_err());
         assert!("10.1.0.0/33".parse::<InsecureRegistry>().is_err());
     }
 
     #[test]
-    fn mirrors_have_no_path() {
-        assert!(Mirror::of_docker_hub("https://mirror.example:5000/").is_ok());
-        let error = Mirror::of_docker_hub("https://mirror.example/v2").unwrap_err();
-        assert!(error.to_string().contains("without a path"), "{error}");
+    fn mirrors_may_have_a_path() {
+        for (url, prefix) in [
+            ("https://m.example:5000/", ""),
+            ("https://m.example/v2/", ""),
+            ("https://m.example/repository/hub/", "/repository/hub"),
+        ] {
+            assert_eq!(Mirror::of_docker_hub(url).unwrap().prefix(), prefix, "{url}");
+        }
+        assert!(Mirror::of_docker_hub("https://m.example/?a=b").is_err());
     }
 }

@@ -46,11 +46,6 @@ impl Credentials {
         };
         Digest::sha256(format!("{kind}\0{name}\0{secret}").as_bytes()).hex().to_owned()
     }
-
-    /// The value of an `Authorization` header with a user name and a password.
-    pub(crate) fn basic_header(username: &str, password: &str) -> String {
-        format!("Basic {}", STANDARD.encode(format!("{username}:{password}")))
-    }
 }
 
 impl fmt::Debug for Credentials {

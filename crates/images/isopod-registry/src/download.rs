@@ -1,15 +1,11 @@
-//! Files at any address, for builds: no authentication, redirects followed.
+//! Files at any address, for builds: redirects are followed.
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, StatusCode};
+use http::StatusCode;
+use isopod_http::{Downgrade, Request, ResponseBody, Url};
 
-use crate::body::{Payload, ResponseBody};
 use crate::client::Client;
-use crate::error::{Error, RequestError};
-use crate::transport::Request;
-use crate::url::Url;
-
-const MAX_REDIRECTS: usize = 10;
+use crate::error::Error;
 
 /// A file on its way.
 #[derive(Debug)]
@@ -25,38 +21,20 @@ pub struct Download {
 impl Client {
     /// Begins to fetch a file.
     pub async fn download(&self, url: &str) -> Result<Download, Error> {
-        let mut url = Url::parse(url)?;
-        for _ in 0..=MAX_REDIRECTS {
-            let insecure = self.shared().config.is_insecure(&url.authority());
-            let request = Request {
-                method: Method::GET,
-                url: url.clone(),
-                headers: HeaderMap::new(),
-                payload: Payload::Empty,
-                insecure,
-            };
-            let failed = |source| Error::Request { method: "Get", url: url.to_string(), source };
-            let response = self.shared().transport.send(&request).await.map_err(failed)?;
-            let status = response.status;
-            if status.is_redirection()
-                && let Some(location) = response.header("location")
-            {
-                url = url.join(location)?;
-                continue;
-            }
-            if status == StatusCode::NOT_FOUND {
-                return Err(Error::NoFile { url: url.to_string() });
-            }
-            if status != StatusCode::OK {
-                let reason = format!("unexpected status {status}, expected 200 OK");
-                return Err(Error::Protocol { url: url.to_string(), reason });
-            }
-            let name = response.header("content-disposition").and_then(file_name);
-            let modified = response.header("last-modified").map(str::to_owned);
-            return Ok(Download { body: response.body, url, name, modified });
+        let mut request = Request::get(url)?;
+        request.trust.insecure = self.shared().config.is_insecure(&request.url.authority());
+        let response = self.shared().transport.fetch(request, Downgrade::Allow).await?;
+        let (status, url) = (response.status, response.url.clone());
+        if status == StatusCode::NOT_FOUND {
+            return Err(Error::NoFile { url: url.to_string() });
         }
-        let source = RequestError::Redirect(format!("more than {MAX_REDIRECTS} redirects"));
-        Err(Error::Request { method: "Get", url: url.to_string(), source })
+        if status != StatusCode::OK {
+            let reason = format!("unexpected status {status}, expected 200 OK");
+            return Err(Error::Protocol { url: url.to_string(), reason });
+        }
+        let name = response.header("content-disposition").and_then(file_name);
+        let modified = response.header("last-modified").map(str::to_owned);
+        Ok(Download { body: response.body, url, name, modified })
     }
 }
 

@@ -5,14 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, Method, StatusCode};
+use isopod_http::{Request, RequestError, Scheme, Trust, Url};
 
-use crate::body::Payload;
 use crate::challenge::{self, Challenge};
+use crate::client::Shared;
 use crate::credentials::Credentials;
-use crate::error::{Error, RequestError};
+use crate::error::Error;
 use crate::reference::DEFAULT_DOMAIN;
-use crate::transport::{Request, Transport};
-use crate::url::{Scheme, Url};
 
 /// How long knowledge of a server is used.
 const FRESH: Duration = Duration::from_secs(300);
@@ -29,12 +28,18 @@ pub(crate) struct Endpoint {
     pub(crate) authority: String,
     /// The protocol, where it is not to be found out.
     pub(crate) scheme: Option<Scheme>,
-    /// Whether TLS is optional and any certificate will do.
-    pub(crate) insecure: bool,
+    /// The path that `/v2/` is below; empty but for some mirrors.
+    pub(crate) prefix: String,
     /// Credentials that the caller gave.
     pub(crate) credentials: Option<Arc<Credentials>>,
     /// Whether this is a mirror, whose failures are passed over.
     pub(crate) mirror: bool,
+}
+
+impl Endpoint {
+    fn key(&self) -> (String, Option<Scheme>) {
+        (format!("{}{}", self.authority, self.prefix), self.scheme)
+    }
 }
 
 /// The host that serves a registry's API.
@@ -45,8 +50,10 @@ pub(crate) fn server_of(domain: &str) -> &str {
 /// A server as it showed itself.
 #[derive(Debug)]
 pub(crate) struct Server {
-    /// Scheme, host and port; the target is `/v2/`.
+    /// The URL of `/v2/`.
     pub(crate) base: Url,
+    /// TLS rules for this server, its token server and the hosts that it redirects to.
+    pub(crate) trust: Trust,
     challenges: Mutex<Arc<[Challenge]>>,
 }
 
@@ -82,16 +89,16 @@ impl Servers {
     pub(crate) async fn find(
         &self,
         endpoint: &Endpoint,
-        transport: &Transport,
+        shared: &Shared,
     ) -> Result<Arc<Server>, Error> {
-        let key = (endpoint.authority.clone(), endpoint.scheme);
+        let key = endpoint.key();
         let known = self.lock().get(&key).cloned();
         if let Some(Known::Up(server, since)) = known
             && since.elapsed() < FRESH
         {
             return Ok(server);
         }
-        match discover(endpoint, transport).await {
+        match discover(endpoint, shared).await {
             Ok(server) => {
                 let server = Arc::new(server);
                 self.remember(key, Known::Up(server.clone(), Instant::now()));
@@ -106,7 +113,7 @@ impl Servers {
 
     /// Whether the endpoint did not answer a moment ago.
     pub(crate) fn is_down(&self, endpoint: &Endpoint) -> bool {
-        let key = (endpoint.authority.clone(), endpoint.scheme);
+        let key = endpoint.key();
         matches!(self.lock().get(&key), Some(Known::Down(since)) if since.elapsed() < DOWN)
     }
 
@@ -125,18 +132,23 @@ impl Servers {
 
 /// Asks `/v2/`: by HTTPS, and where that is optional then by HTTP, as docker does. The error is
 /// the last one.
-async fn discover(endpoint: &Endpoint, transport: &Transport) -> Result<Server, Error> {
-    let schemes: &[Scheme] = match (endpoint.scheme, endpoint.insecure) {
+async fn discover(endpoint: &Endpoint, shared: &Shared) -> Result<Server, Error> {
+    let trust = Trust {
+        insecure: shared.config.resolves_to_insecure(&endpoint.authority).await,
+        on_behalf_of: Some(endpoint.authority.clone()),
+    };
+    let schemes: &[Scheme] = match (endpoint.scheme, trust.insecure) {
         (Some(Scheme::Http), _) => &[Scheme::Http],
         (Some(Scheme::Https), _) | (None, false) => &[Scheme::Https],
         (None, true) => &[Scheme::Https, Scheme::Http],
     };
     let mut last = None;
     for &scheme in schemes {
-        let base = Url::from_authority(scheme, &endpoint.authority, "/v2/")?;
-        match ping(&base, endpoint.insecure, transport).await {
+        let base =
+            Url::from_authority(scheme, &endpoint.authority, &format!("{}/v2/", endpoint.prefix))?;
+        match ping(&base, &trust, shared).await {
             Ok(challenges) => {
-                return Ok(Server { base, challenges: Mutex::new(challenges.into()) });
+                return Ok(Server { base, trust, challenges: Mutex::new(challenges.into()) });
             }
             Err(source) => last = Some((base, source)),
         }
@@ -145,19 +157,9 @@ async fn discover(endpoint: &Endpoint, transport: &Transport) -> Result<Server, 
     Err(Error::Request { method: "Get", url: base.to_string(), source })
 }
 
-async fn ping(
-    base: &Url,
-    insecure: bool,
-    transport: &Transport,
-) -> Result<Vec<Challenge>, RequestError> {
-    let request = Request {
-        method: Method::GET,
-        url: base.clone(),
-        headers: HeaderMap::new(),
-        payload: Payload::Empty,
-        insecure,
-    };
-    let mut response = transport.send(&request).await?;
+async fn ping(base: &Url, trust: &Trust, shared: &Shared) -> Result<Vec<Challenge>, RequestError> {
+    let request = Request { trust: trust.clone(), ..Request::to(Method::GET, base.clone()) };
+    let mut response = shared.transport.send(&request).await?;
     // Read, so that the connection can be used again.
     response.body.read_beginning(crate::answer::MAX_BYTES).await;
     // Other statuses say nothing of authentication; the request itself will meet the fault.

@@ -3,13 +3,11 @@
 //! Printed with its chain of sources joined by `: `, an error reads as docker's does.
 
 use std::io;
-use std::time::Duration;
 
 use isopod_base::Digest;
+use isopod_http::{ConfigError, RequestError, UrlError};
 
 use crate::answer::Answer;
-use crate::dns::LookupError;
-use crate::url::UrlError;
 
 /// An operation on a registry failed.
 #[derive(Debug, thiserror::Error)]
@@ -122,7 +120,7 @@ pub enum Error {
     Url(#[from] UrlError),
     /// The client's configuration cannot be used.
     #[error(transparent)]
-    Config(#[from] crate::config::ConfigError),
+    Config(#[from] ConfigError),
     /// Credentials could not be read.
     #[error("credentials for {registry}")]
     Credentials {
@@ -141,6 +139,19 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
+}
+
+impl From<isopod_http::Error> for Error {
+    fn from(error: isopod_http::Error) -> Self {
+        match error {
+            isopod_http::Error::Url(error) => error.into(),
+            isopod_http::Error::Config(error) => error.into(),
+            isopod_http::Error::Request { method, url, source } => {
+                Self::Request { method, url, source }
+            }
+            other => Self::Protocol { url: "the server".to_owned(), reason: other.to_string() },
+        }
+    }
 }
 
 impl Error {
@@ -180,115 +191,4 @@ impl Error {
             _ => false,
         }
     }
-}
-
-/// Why a request got no answer.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum RequestError {
-    /// The host's name has no address.
-    #[error("dial tcp")]
-    Lookup(#[source] LookupError),
-    /// The connection was not accepted.
-    #[error("dial tcp {address}")]
-    Dial {
-        /// Address and port.
-        address: String,
-        /// Why, in the words of connect(2).
-        #[source]
-        source: ConnectError,
-    },
-    /// The proxy refused to connect.
-    #[error("proxyconnect tcp: {proxy} answered {status:?}")]
-    Proxy {
-        /// The proxy's address.
-        proxy: String,
-        /// Its status line.
-        status: String,
-    },
-    /// TLS could not be agreed upon.
-    #[error("tls: {0}")]
-    Tls(String),
-    /// The server does not speak TLS.
-    #[error("http: server gave HTTP response to HTTPS client")]
-    PlainHttp,
-    /// Nothing came for too long.
-    #[error("timeout after {} s {phase}", after.as_secs_f32())]
-    Timeout {
-        /// During what: `awaiting response headers`.
-        phase: &'static str,
-        /// The limit.
-        after: Duration,
-    },
-    /// The connection broke.
-    #[error("{}", connection_words(.0))]
-    Connection(hyper::Error),
-    /// The connection broke before HTTP was spoken.
-    #[error("{}", io_words(.0))]
-    Io(io::Error),
-    /// The server wants a user name and a password, and there are none.
-    #[error("no basic auth credentials")]
-    NoBasicCredentials,
-    /// The server demands a way of authentication that isopod does not speak.
-    #[error("unsupported authentication scheme {0:?}: expected Basic or Bearer")]
-    UnsupportedScheme(String),
-    /// The token server's answer cannot be used.
-    #[error("{0}")]
-    Token(String),
-    /// More redirects than allowed, or one that would drop TLS.
-    #[error("{0}")]
-    Redirect(String),
-    /// The server's certificates or keys configured for this host cannot be used.
-    #[error(transparent)]
-    Config(#[from] crate::config::ConfigError),
-    /// The server ended the body early.
-    #[error("unexpected EOF")]
-    UnexpectedEof,
-}
-
-impl RequestError {
-    pub(crate) fn is_transient(&self) -> bool {
-        match self {
-            Self::Lookup(error) => error.is_transient(),
-            Self::Dial { source, .. } => source.0.kind() != io::ErrorKind::ConnectionRefused,
-            Self::Timeout { .. } | Self::Connection(_) | Self::Io(_) | Self::UnexpectedEof => true,
-            _ => false,
-        }
-    }
-}
-
-/// A connect(2) that failed, printed as Go prints it.
-#[derive(Debug, thiserror::Error)]
-#[error("connect: {}", io_words(.0))]
-pub struct ConnectError(pub io::Error);
-
-/// The words of a system error as strerror(3) has them in lower case, without Rust's number.
-pub(crate) fn io_words(error: &io::Error) -> String {
-    let text = match error.kind() {
-        io::ErrorKind::UnexpectedEof => return "EOF".to_owned(),
-        _ => error.to_string(),
-    };
-    let text = match text.find(" (os error") {
-        Some(end) => &text[..end],
-        None => &text,
-    };
-    let mut chars = text.chars();
-    match (error.raw_os_error(), chars.next()) {
-        (Some(_), Some(first)) => first.to_lowercase().chain(chars).collect(),
-        _ => text.to_owned(),
-    }
-}
-
-fn connection_words(error: &hyper::Error) -> String {
-    if error.is_incomplete_message() {
-        return "EOF".to_owned();
-    }
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        if let Some(io) = cause.downcast_ref::<io::Error>() {
-            return io_words(io);
-        }
-        source = cause.source();
-    }
-    error.to_string()
 }

@@ -1,7 +1,7 @@
 //! A client of the OCI distribution protocol: resolve, pull, push, authentication, mirrors.
 //!
-//! Speaks distribution-spec 1.1 and what docker's registries did before it, over HTTP/1.1 with
-//! its own small connection pool. It knows nothing of where content is stored: blobs leave it
+//! Speaks distribution-spec 1.1 and what docker's registries did before it, through
+//! `isopod-http`. It knows nothing of where content is stored: blobs leave it
 //! as chunks ([`BlobReader`]) and enter it through [`BlobSource`].
 //!
 //! ```no_run
@@ -24,14 +24,11 @@
 mod answer;
 mod auth;
 mod blob;
-mod body;
 mod call;
 mod challenge;
 mod client;
 mod config;
 mod credentials;
-mod dial;
-mod dns;
 mod docker_config;
 mod download;
 mod endpoint;
@@ -39,30 +36,22 @@ mod error;
 mod helper;
 mod list;
 mod manifest;
-mod pool;
-mod proxy;
 mod reference;
 mod referrers;
-mod source;
-mod tls;
-mod transport;
 mod upload;
-mod url;
 
 pub use answer::Answer;
 pub use blob::BlobReader;
 pub use client::{Client, Login, Repository};
-pub use config::{
-    Config, ConfigError, InsecureRegistry, Mirror, ParallelDownload, RetryPolicy, Timeouts,
-};
+pub use config::{Config, InsecureRegistry, Mirror, ParallelDownload, RetryPolicy};
 pub use credentials::{AuthConfig, Credentials};
 pub use docker_config::{DockerConfig, DockerConfigError};
 pub use download::Download;
-pub use error::{Error, RequestError};
+pub use error::Error;
 pub use helper::HelperError;
+pub use isopod_http::{
+    BlobSource, ConfigError, ProxySettings, RequestError, Scheme, Timeouts, Url, UrlError,
+};
 pub use manifest::Document;
-pub use proxy::ProxySettings;
 pub use reference::{DEFAULT_DOMAIN, DEFAULT_TAG, Reference, ReferenceError};
-pub use source::BlobSource;
 pub use upload::{PushProgress, Pushed};
-pub use url::{Scheme, Url, UrlError};

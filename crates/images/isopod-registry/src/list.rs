@@ -1,6 +1,7 @@
 //! Lists: tags of a repository, repositories of a registry; page by page.
 
 use http::{Method, StatusCode};
+use isopod_http::Url;
 use serde::Deserialize;
 
 use crate::answer::Answer;
@@ -10,7 +11,6 @@ use crate::client::{Client, Repository, Shared};
 use crate::credentials::Credentials;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::url::Url;
 
 /// Most entries that a list may have, and most pages that are followed.
 const MAX_ENTRIES: usize = 1_000_000;

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use isopod_base::{Digest, Hasher};
+use isopod_http::Payload;
 use isopod_oci::image::{Descriptor, media_type};
 use serde::Deserialize;
 
 use crate::answer::Answer;
 use crate::auth::Scope;
-use crate::body::Payload;
 use crate::call::{Call, Reply};
 use crate::client::Repository;
 use crate::error::Error;

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use http::Method;
 use isopod_base::Digest;
+use isopod_http::encode;
 use isopod_oci::image::{Descriptor, Index, Manifest, media_type};
 
 use crate::call::Call;
@@ -14,7 +15,6 @@ use crate::error::Error;
 use crate::list::follow_pages;
 use crate::manifest::{Document, MAX_MANIFEST_BYTES};
 use crate::reference::Reference;
-use crate::url::encode;
 
 /// Most referrers that are read.
 const MAX_REFERRERS: usize = 10_000;

@@ -6,16 +6,14 @@ use std::sync::atomic::AtomicU64;
 
 use http::header::{CONTENT_RANGE, CONTENT_TYPE};
 use http::{HeaderMap, Method, StatusCode};
+use isopod_http::{BlobPart, BlobSource, Payload, RequestError, Url, encode};
 use isopod_oci::image::Descriptor;
 
 use crate::auth::Scope;
-use crate::body::{BlobPart, Payload};
 use crate::call::{Call, Reply, Retries, Target};
 use crate::client::Repository;
 use crate::config::is_loopback;
-use crate::error::{Error, RequestError};
-use crate::source::BlobSource;
-use crate::url::{Url, encode};
+use crate::error::Error;
 
 /// Blobs up to this size go in the closing request.
 const MONOLITHIC_BYTES: u64 = 1 << 20;
@@ -79,7 +77,7 @@ impl Repository {
             }
             match upload.mount(from).await? {
                 Ok(()) => return Ok(Pushed::Mounted(from.clone())),
-                Err(opened) => session = Some(opened),
+                Err(opened) => session = opened,
             }
         }
         // A registry on this machine may share the store that the blob is in.
@@ -146,20 +144,14 @@ impl Upload<'_> {
     }
 
     /// Asks for the blob to be taken from another repository. A server that cannot do it
-    /// opens an upload instead.
-    async fn mount(&self, from: &str) -> Result<Result<(), Session>, Error> {
+    /// opens an upload instead, or refuses: the user may have no right to read that repository.
+    async fn mount(&self, from: &str) -> Result<Result<(), Option<Session>>, Error> {
         let digest = self.blob.digest.to_string();
         let query = format!("mount={}&from={}", encode(&digest), encode(from));
         let path = self.repository.path(&format!("blobs/uploads/?{query}"));
         let mut call = self.call_to(Method::POST, Target::Path(path));
         call.scopes.push(Scope::Pull(from.to_owned()));
-        let reply = self.repository.call(&call).await?;
-        let statuses = [StatusCode::CREATED, StatusCode::ACCEPTED];
-        let reply = reply.expect(&statuses).await?;
-        match reply.response.status {
-            StatusCode::CREATED => Ok(Ok(())),
-            _ => Ok(Err(session_of(&reply, 0)?)),
-        }
+        self.try_mount(&call).await
     }
 
     /// Asks for the blob to be taken from wherever the registry has it (distribution-spec 1.1,
@@ -169,7 +161,16 @@ impl Upload<'_> {
         let query = format!("mount={}", encode(&self.blob.digest.to_string()));
         let path = self.repository.path(&format!("blobs/uploads/?{query}"));
         let call = self.call_to(Method::POST, Target::Path(path));
-        let reply = self.repository.call(&call).await?;
+        self.try_mount(&call).await
+    }
+
+    async fn try_mount(&self, call: &Call) -> Result<Result<(), Option<Session>>, Error> {
+        let reply = match self.repository.call(&Call { retry: false, ..call.clone() }).await {
+            Ok(reply) => reply,
+            // A token server may refuse the whole request for the one scope that it denies.
+            Err(error) if error.answer().is_some() || error.is_transient() => return Ok(Err(None)),
+            Err(error) => return Err(error),
+        };
         match reply.response.status {
             StatusCode::CREATED => Ok(Ok(())),
             StatusCode::ACCEPTED => Ok(Err(Some(session_of(&reply, 0)?))),

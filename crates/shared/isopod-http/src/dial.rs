@@ -15,7 +15,8 @@ use tokio_rustls::TlsConnector;
 use crate::dns;
 use crate::error::{ConnectError, RequestError};
 use crate::proxy::Proxy;
-use crate::tls::{TlsSettings, handshake_error};
+use crate::socks;
+use crate::tls::{TlsSettings, Trust, handshake_error};
 use crate::url::{Scheme, Url, bracketed};
 
 /// How long one address is waited for before the next is tried beside it (RFC 8305).
@@ -27,15 +28,15 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects to the server of `url`, through `proxy` if there is one. For plain HTTP a proxy is
-/// connected to only: it takes requests for other servers.
+/// Connects to the server of `url`, through `proxy` if there is one. For plain HTTP an HTTP
+/// proxy is connected to only: it takes requests for other servers.
 pub(crate) async fn dial(
     url: &Url,
     proxy: Option<&Proxy>,
     tls: &TlsSettings,
-    insecure: bool,
+    trust: &Trust,
 ) -> Result<Box<dyn Stream>, RequestError> {
-    let target = || tls.for_host(&url.authority(), insecure);
+    let target = || tls.for_host(&url.authority(), trust);
     let Some(proxy) = proxy else {
         let stream = connect(url.host(), url.port()).await?;
         return match url.scheme() {
@@ -45,11 +46,15 @@ pub(crate) async fn dial(
     };
     let mut stream: Box<dyn Stream> = Box::new(connect(proxy.url.host(), proxy.url.port()).await?);
     if proxy.url.scheme() == Scheme::Https {
-        let settings = tls.for_host(&proxy.url.authority(), false)?;
+        let settings = tls.for_host(&proxy.url.authority(), &Trust::default())?;
         stream = secure(stream, &proxy.url, settings).await?;
     }
-    if url.scheme() == Scheme::Https {
+    if proxy.socks {
+        socks::connect(&mut stream, url, proxy).await?;
+    } else if url.scheme() == Scheme::Https {
         tunnel(&mut stream, url, proxy).await?;
+    }
+    if url.scheme() == Scheme::Https {
         stream = secure(stream, url, target()?).await?;
     }
     Ok(stream)
@@ -113,7 +118,7 @@ async fn tunnel(
 ) -> Result<(), RequestError> {
     let target = format!("{}:{}", bracketed(url.host()), url.port());
     let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
-    if let Some(authorization) = &proxy.authorization {
+    if let Some(authorization) = proxy.authorization() {
         request.push_str(&format!("Proxy-Authorization: {authorization}\r\n"));
     }
     request.push_str("\r\n");

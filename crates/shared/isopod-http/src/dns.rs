@@ -4,13 +4,17 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use isopod_dns::{
     Answer, Failure, MAX_ADDRESSES, MAX_UDP_BYTES, Query, Settings, addresses, kinds,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
+
+/// Time for the IPv6 answer once IPv4 addresses are known: some servers drop `AAAA` queries.
+const IPV6_GRACE: Duration = Duration::from_millis(300);
 
 /// A name has no address.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +32,7 @@ impl LookupError {
 }
 
 /// The addresses of a host, in the order in which to try them.
-pub(crate) async fn lookup(host: &str) -> Result<Vec<IpAddr>, LookupError> {
+pub async fn lookup(host: &str) -> Result<Vec<IpAddr>, LookupError> {
     let known = isopod_dns::known_address(host);
     if !known.is_empty() {
         return Ok(known);
@@ -50,19 +54,22 @@ async fn ask(settings: &Settings, name: &str) -> Result<Vec<IpAddr>, Failure> {
     let mut reason = Failure::Timeout;
     for _ in 0..settings.attempts {
         for server in &settings.servers {
-            match timeout(settings.timeout, ask_server(*server, name)).await {
-                Ok(Ok(addresses)) => return Ok(addresses),
-                Ok(Err(error @ (Failure::NoSuchHost | Failure::Malformed))) => return Err(error),
-                Ok(Err(error)) => reason = error,
-                Err(_) => reason = Failure::Timeout,
+            match ask_server(*server, name, Instant::now() + settings.timeout).await {
+                Ok(addresses) => return Ok(addresses),
+                Err(error @ (Failure::NoSuchHost | Failure::Malformed)) => return Err(error),
+                Err(error) => reason = error,
             }
         }
     }
     Err(reason)
 }
 
-/// Asks one server for IPv4 and IPv6 addresses at once.
-async fn ask_server(server: SocketAddr, name: &str) -> Result<Vec<IpAddr>, Failure> {
+/// Asks one server for IPv4 and IPv6 addresses at once. One answer with addresses is enough.
+async fn ask_server(
+    server: SocketAddr,
+    name: &str,
+    mut deadline: Instant,
+) -> Result<Vec<IpAddr>, Failure> {
     let io = |error: io::Error| Failure::Io(crate::error::io_words(&error));
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -80,28 +87,31 @@ async fn ask_server(server: SocketAddr, name: &str) -> Result<Vec<IpAddr>, Failu
     let mut failure = None;
     let mut buffer = vec![0; MAX_UDP_BYTES];
     while !open.is_empty() {
-        let length = socket.recv(&mut buffer).await.map_err(io)?;
-        let message = &buffer[..length];
+        let Ok(received) = timeout_at(deadline, socket.recv(&mut buffer)).await else {
+            failure.get_or_insert(Failure::Timeout);
+            break;
+        };
+        let message = &buffer[..received.map_err(io)?];
         // What does not belong to an open query is ignored: it may be forged or late.
         let Some(at) = open.iter().position(|query| query.is_answered_by(message)) else {
             continue;
         };
         let query = open.swap_remove(at);
         let slot = usize::from(query.kind == kinds::AAAA);
-        let answer =
-            match addresses(message, query.kind) {
-                Ok(Answer::Truncated) => ask_by_tcp(server, &query).await.map_err(io).and_then(
-                    |message| match addresses(&message, query.kind)? {
-                        Answer::Addresses(addresses) => Ok(addresses),
-                        Answer::Truncated => Err(Failure::ServerFailed),
-                    },
-                ),
-                Ok(Answer::Addresses(addresses)) => Ok(addresses),
-                Err(reason) => Err(reason),
-            };
+        let answer = match addresses(message, query.kind) {
+            Ok(Answer::Truncated) => match timeout_at(deadline, ask_by_tcp(server, &query)).await {
+                Ok(message) => message.map_err(io).and_then(|it| whole_answer(&it, query.kind)),
+                Err(_) => Err(Failure::Timeout),
+            },
+            Ok(Answer::Addresses(addresses)) => Ok(addresses),
+            Err(reason) => Err(reason),
+        };
         match answer {
             Ok(addresses) => answers[slot] = addresses,
             Err(reason) => failure = Some(reason),
+        }
+        if !answers[0].is_empty() {
+            deadline = deadline.min(Instant::now() + IPV6_GRACE);
         }
     }
     let [v4, v6] = answers;
@@ -111,6 +121,13 @@ async fn ask_server(server: SocketAddr, name: &str) -> Result<Vec<IpAddr>, Failu
     match failure {
         Some(reason) if found.is_empty() => Err(reason),
         _ => Ok(found),
+    }
+}
+
+fn whole_answer(message: &[u8], kind: u16) -> Result<Vec<IpAddr>, Failure> {
+    match addresses(message, kind)? {
+        Answer::Addresses(addresses) => Ok(addresses),
+        Answer::Truncated => Err(Failure::ServerFailed),
     }
 }
 
@@ -134,6 +151,15 @@ mod tests {
 
     #[tokio::test]
     async fn asks_a_server() {
+        check_lookup(true).await;
+    }
+
+    #[tokio::test]
+    async fn a_dropped_ipv6_query_does_not_fail_the_lookup() {
+        check_lookup(false).await;
+    }
+
+    async fn check_lookup(answers_ipv6: bool) {
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = server.local_addr().unwrap();
         tokio::spawn(async move {
@@ -145,11 +171,18 @@ mod tests {
                 if buffer[length - 3] == 1 {
                     answer[7] = 1;
                     answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 192, 0, 2, 1]);
+                } else if !answers_ipv6 {
+                    continue;
                 }
                 server.send_to(b"noise", peer).await.unwrap();
                 server.send_to(&answer, peer).await.unwrap();
             }
+            std::future::pending::<()>().await;
         });
-        assert_eq!(ask_server(address, "x.example").await, Ok(vec![[192, 0, 2, 1].into()]));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        assert_eq!(
+            ask_server(address, "x.example", deadline).await,
+            Ok(vec![[192, 0, 2, 1].into()])
+        );
     }
 }

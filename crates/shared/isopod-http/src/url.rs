@@ -1,8 +1,12 @@
-//! Absolute `http` and `https` addresses, and the resolution of `Location` and `Link` against them.
+//! Absolute `http` and `https` URLs that a request can be sent to.
 //!
-//! A subset of RFC 3986 that is enough for registries: no fragments, no user information.
+//! The `url` crate parses and resolves them. This type narrows the result to two schemes without
+//! user information, and remembers a default port that was spelled out, because `certs.d` and
+//! `insecure-registries` tell `host:443` from `host`.
 
 use std::fmt;
+
+use url::Position;
 
 /// Longest address accepted from a registry. Signed storage addresses run to a few kilobytes.
 const MAX_URL_BYTES: usize = 16 << 10;
@@ -56,29 +60,37 @@ pub struct UrlError {
 }
 
 impl Url {
-    /// Parses an absolute address.
+    /// Parses an absolute URL. User information is refused: see [`crate::Request::new`].
     pub fn parse(text: &str) -> Result<Self, UrlError> {
-        let fail = |reason| UrlError { url: shorten(text), reason };
-        if text.len() > MAX_URL_BYTES {
-            return Err(fail("it is longer than 16 KiB"));
+        match Self::parse_with_login(text)? {
+            (url, None) => Ok(url),
+            (_, Some(_)) => Err(invalid(text, "user information is not accepted")),
         }
-        if text.bytes().any(|b| b <= b' ' || b == 0x7f || !b.is_ascii()) {
-            return Err(fail("it contains a blank, a control or a non-ASCII character"));
-        }
-        let (scheme, rest) = match text.split_once("://") {
-            Some((s, rest)) if s.eq_ignore_ascii_case("https") => (Scheme::Https, rest),
-            Some((s, rest)) if s.eq_ignore_ascii_case("http") => (Scheme::Http, rest),
-            _ => return Err(fail("expected it to begin with http:// or https://")),
+    }
+
+    /// Parses an absolute URL, and returns its decoded user name and password apart.
+    pub fn parse_with_login(text: &str) -> Result<(Self, Option<(String, String)>), UrlError> {
+        check_text(text)?;
+        let scheme = match text.split_once("://") {
+            Some((scheme, _)) if scheme.eq_ignore_ascii_case("https") => Scheme::Https,
+            Some((scheme, _)) if scheme.eq_ignore_ascii_case("http") => Scheme::Http,
+            _ => return Err(invalid(text, "expected it to begin with http:// or https://")),
         };
-        let rest = rest.split('#').next().unwrap_or_default();
-        let end = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (authority, target) = rest.split_at(end);
-        if authority.contains('@') {
-            return Err(fail("user information is not accepted"));
-        }
-        let (host, port) = split_authority(authority).ok_or_else(|| fail("bad host or port"))?;
-        let target = if target.starts_with('/') { target.to_owned() } else { format!("/{target}") };
-        Ok(Self { scheme, host, port, target })
+        let parsed = url::Url::parse(text).map_err(|_| invalid(text, "bad host or port"))?;
+        let (host, _) = split_authority(parsed.host_str().unwrap_or_default())
+            .filter(|_| !written_authority(text).is_empty())
+            .ok_or_else(|| invalid(text, "bad host or port"))?;
+        let port = split_authority(written_authority(text)).and_then(|(_, port)| port);
+        let target = parsed[Position::BeforePath..Position::AfterQuery].to_owned();
+        let login = match (parsed.username(), parsed.password()) {
+            ("", None) => None,
+            (user, password) => Some(
+                decode(user)
+                    .zip(decode(password.unwrap_or_default()))
+                    .ok_or_else(|| invalid(text, "bad percent-encoding"))?,
+            ),
+        };
+        Ok((Self { scheme, host, port: port.or(parsed.port()), target }, login))
     }
 
     /// An address from a scheme and a `host[:port]` as image references have it.
@@ -88,26 +100,23 @@ impl Url {
 
     /// The address that a reference found in an answer from `self` stands for.
     pub fn join(&self, reference: &str) -> Result<Self, UrlError> {
-        if reference.len() > MAX_URL_BYTES {
-            return Err(UrlError { url: shorten(reference), reason: "it is longer than 16 KiB" });
-        }
+        check_text(reference)?;
         if reference.starts_with("//") {
             return Self::parse(&format!("{}:{reference}", self.scheme.as_str()));
         }
-        let head = reference.find(['/', '?', '#']).unwrap_or(reference.len());
-        if reference[..head].contains(':') {
+        if url::Url::parse(reference) != Err(url::ParseError::RelativeUrlWithoutBase) {
             return Self::parse(reference);
         }
-        let path = self.target.split('?').next().unwrap_or("/");
-        let target = if reference.starts_with('/') {
-            reference.to_owned()
-        } else if reference.starts_with('?') {
-            format!("{path}{reference}")
-        } else {
-            let parent = path.rfind('/').map_or("/", |slash| &path[..=slash]);
-            format!("{parent}{reference}")
-        };
-        Self::from_authority(self.scheme, &self.authority(), &target)
+        let joined = url::Url::parse(&self.to_string()).and_then(|base| base.join(reference));
+        let joined = joined.map_err(|_| invalid(reference, "malformed reference"))?;
+        Ok(self.with_target(joined[Position::BeforePath..Position::AfterQuery].to_owned()))
+    }
+
+    /// Returns the URL for messages: a query may hold a signature that grants access.
+    pub fn without_query(&self) -> String {
+        let mut text = self.to_string();
+        text.truncate(text.find('?').unwrap_or(text.len()));
+        text
     }
 
     /// The same address with `name=value` added to its query.
@@ -169,7 +178,7 @@ impl fmt::Display for Url {
 }
 
 /// Splits `host[:port]`, taking the brackets off an IPv6 address.
-pub(crate) fn split_authority(authority: &str) -> Option<(String, Option<u16>)> {
+pub fn split_authority(authority: &str) -> Option<(String, Option<u16>)> {
     let (host, port) = match authority.strip_prefix('[') {
         Some(rest) => {
             let (host, after) = rest.split_once(']')?;
@@ -202,7 +211,7 @@ pub(crate) fn bracketed(host: &str) -> String {
 }
 
 /// Percent-encodes a query name or value.
-pub(crate) fn encode(text: &str) -> String {
+pub fn encode(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
@@ -214,8 +223,49 @@ pub(crate) fn encode(text: &str) -> String {
     out
 }
 
-fn shorten(text: &str) -> String {
-    text.chars().take(200).collect()
+fn decode(text: &str) -> Option<String> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.bytes();
+    while let Some(byte) = rest.next() {
+        if byte != b'%' {
+            bytes.push(byte);
+            continue;
+        }
+        let high = char::from(rest.next()?).to_digit(16)?;
+        let low = char::from(rest.next()?).to_digit(16)?;
+        bytes.push(u8::try_from(high * 16 + low).ok()?);
+    }
+    String::from_utf8(bytes).ok()
+}
+
+/// Refuses what the `url` crate would silently strip or reinterpret.
+fn check_text(text: &str) -> Result<(), UrlError> {
+    if text.len() > MAX_URL_BYTES {
+        return Err(invalid(text, "it is longer than 16 KiB"));
+    }
+    if text.bytes().any(|byte| byte.is_ascii_control()) {
+        return Err(invalid(text, "it contains a control character"));
+    }
+    if text.split(['?', '#']).next().is_some_and(|head| head.contains('\\')) {
+        return Err(invalid(text, "it contains a backslash"));
+    }
+    Ok(())
+}
+
+/// Returns `host[:port]` as an absolute URL spells it.
+fn written_authority(text: &str) -> &str {
+    let rest = text.split_once("://").map_or("", |(_, rest)| rest);
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    authority.rsplit('@').next().unwrap_or_default()
+}
+
+/// Builds the error, with any password masked.
+fn invalid(text: &str, reason: &'static str) -> UrlError {
+    let shown = match (text.split_once("://"), text.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://***@{rest}"),
+        _ => text.to_owned(),
+    };
+    UrlError { url: shown.chars().take(200).collect(), reason }
 }
 
 #[cfg(test)]
@@ -234,6 +284,8 @@ mod tests {
         check_join(base, "http://b/c?d=e#f", "http://b/c?d=e");
         check_join(base, "//cdn.example/z", "https://cdn.example/z");
         check_join(base, "7?state=a:b", "https://reg.example:5000/v2/a/blobs/uploads/7?state=a:b");
+        check_join(base, "../x y", "https://reg.example:5000/v2/a/blobs/x%20y");
+        check_join("https://a:443/b/c", "d", "https://a:443/b/d");
         check_join(base, "?n=2", "https://reg.example:5000/v2/a/blobs/uploads/?n=2");
     }
 
@@ -262,9 +314,20 @@ mod tests {
             "http://a/\r\nX: y",
             "http://[::g]/",
             "http://a]/",
+            "http:///a",
+            "http://a\\@b/",
         ] {
             assert!(Url::parse(text).is_err(), "{text:?}");
         }
+    }
+
+    #[test]
+    fn logins_are_split_off_and_never_shown() {
+        let (url, login) = Url::parse_with_login("https://ann:p%40ss@h:443/x?y").unwrap();
+        assert_eq!(url.to_string(), "https://h:443/x?y");
+        assert_eq!(login, Some(("ann".to_owned(), "p@ss".to_owned())));
+        let error = Url::parse("https://ann:hunter2@h/").unwrap_err();
+        assert!(!error.to_string().contains("hunter2"), "{error}");
     }
 
     #[test]

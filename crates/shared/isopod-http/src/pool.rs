@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use hyper::client::conn::http1::SendRequest;
 
 use crate::body::RequestBody;
+use crate::tls::Trust;
 use crate::url::Scheme;
 
 /// Idle connections kept for one server, and in all.
@@ -21,7 +22,7 @@ pub(crate) struct Key {
     pub(crate) scheme: Scheme,
     pub(crate) host: String,
     pub(crate) port: u16,
-    pub(crate) insecure: bool,
+    pub(crate) trust: Trust,
     pub(crate) proxied: bool,
 }
 

@@ -5,66 +5,90 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::SystemTime;
 
 use isopod_tls::{Identity, TlsError};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 
-use crate::config::{Config, ConfigError};
-use crate::error::{RequestError, io_words};
+use crate::error::{ConfigError, RequestError, io_words};
+use crate::options::Options;
 
 /// Most files of one directory that are read.
 const MAX_FILES: usize = 64;
 /// Hosts whose settings are kept; redirects to storage may name many.
 const MAX_HOSTS: usize = 256;
 
+/// Rules for verifying the server of a request.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Trust {
+    /// Accept any certificate.
+    pub insecure: bool,
+    /// Also use the certificate directory of this `host[:port]`: a registry's settings apply to
+    /// its token server and its blob storage.
+    pub on_behalf_of: Option<String>,
+}
+
+/// A host's settings, with the files that they were made from.
+type Cached = (HostFiles, Arc<ClientConfig>);
+
 /// Makes and keeps the settings.
 #[derive(Debug)]
 pub(crate) struct TlsSettings {
     directories: Vec<PathBuf>,
     authority_files: Vec<PathBuf>,
+    client_certificate: Option<(PathBuf, PathBuf)>,
     system: OnceLock<Result<Arc<RootCertStore>, ConfigError>>,
-    hosts: Mutex<HashMap<(String, bool), Arc<ClientConfig>>>,
+    hosts: Mutex<HashMap<(String, Trust), Cached>>,
 }
 
 impl TlsSettings {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Options) -> Self {
         Self {
             directories: config.certificate_directories.clone(),
             authority_files: config.authority_files.clone(),
+            client_certificate: config.client_certificate.clone(),
             system: OnceLock::new(),
             hosts: Mutex::default(),
         }
     }
 
-    /// The settings for `authority` (`host[:port]`); `insecure` trusts any certificate.
+    /// Returns the settings for `authority` (`host[:port]`). Its directories are listed for each
+    /// connection, so a certificate that is added later needs no restart.
     pub(crate) fn for_host(
         &self,
         authority: &str,
-        insecure: bool,
+        trust: &Trust,
     ) -> Result<Arc<ClientConfig>, ConfigError> {
-        let key = (authority.to_owned(), insecure);
-        if let Some(found) = self.lock().get(&key) {
+        let mut files = HostFiles::default();
+        files.add(&self.directories, authority)?;
+        if let Some(other) = trust.on_behalf_of.as_deref().filter(|other| *other != authority) {
+            files.add(&self.directories, other)?;
+        }
+        let key = (authority.to_owned(), trust.clone());
+        if let Some((_, found)) = self.lock().get(&key).filter(|(known, _)| *known == files) {
             return Ok(found.clone());
         }
-        let made = Arc::new(self.make(authority, insecure)?);
+        let made = Arc::new(self.make(&files, trust.insecure)?);
         let mut hosts = self.lock();
         if hosts.len() >= MAX_HOSTS {
             hosts.clear();
         }
-        hosts.insert(key, made.clone());
+        hosts.insert(key, (files, made.clone()));
         Ok(made)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(String, bool), Arc<ClientConfig>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(String, Trust), Cached>> {
         self.hosts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn make(&self, authority: &str, insecure: bool) -> Result<ClientConfig, ConfigError> {
-        let files = HostFiles::find(&self.directories, authority)?;
-        let identity = files.identity()?;
+    fn make(&self, files: &HostFiles, insecure: bool) -> Result<ClientConfig, ConfigError> {
+        let identity = match (files.identity()?, &self.client_certificate) {
+            (None, Some((certificate, key))) => Some(isopod_tls::read_identity(certificate, key)?),
+            (identity, _) => identity,
+        };
         let mut config = match insecure {
             true => isopod_tls::client_of_any(identity)?,
-            false => isopod_tls::client(self.roots(&files)?, identity)?,
+            false => isopod_tls::client(self.roots(files)?, identity)?,
         };
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(config)
@@ -94,15 +118,16 @@ impl TlsSettings {
 }
 
 /// The files in `DIRECTORY/HOST[:PORT]/`.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 struct HostFiles {
     authorities: Vec<PathBuf>,
     certificate: Option<PathBuf>,
+    /// Length and modification time of every file, to notice a replacement.
+    stamps: Vec<Option<(u64, SystemTime)>>,
 }
 
 impl HostFiles {
-    fn find(directories: &[PathBuf], authority: &str) -> Result<Self, ConfigError> {
-        let mut files = Self::default();
+    fn add(&mut self, directories: &[PathBuf], authority: &str) -> Result<(), ConfigError> {
         for directory in directories.iter().map(|directory| directory.join(authority)) {
             let entries = match fs::read_dir(&directory) {
                 Ok(entries) => entries,
@@ -113,14 +138,16 @@ impl HostFiles {
                 entries.flatten().map(|entry| entry.path()).take(MAX_FILES).collect();
             paths.sort();
             for path in paths {
+                let metadata = fs::metadata(&path).ok();
+                self.stamps.push(metadata.and_then(|it| Some((it.len(), it.modified().ok()?))));
                 match path.extension().and_then(|extension| extension.to_str()) {
-                    Some("crt") => files.authorities.push(path),
-                    Some("cert") if files.certificate.is_none() => files.certificate = Some(path),
+                    Some("crt") => self.authorities.push(path),
+                    Some("cert") if self.certificate.is_none() => self.certificate = Some(path),
                     _ => {}
                 }
             }
         }
-        Ok(files)
+        Ok(())
     }
 
     fn identity(&self) -> Result<Option<Identity>, ConfigError> {
@@ -220,10 +247,9 @@ mod tests {
         url
     }
 
-    async fn greet(url: &Url, config: &Config, insecure: bool) -> Result<String, String> {
-        let tls = TlsSettings::new(config);
-        let mut stream =
-            dial(url, None, &tls, insecure).await.map_err(|error| error.to_string())?;
+    async fn greet(url: &Url, tls: &TlsSettings, insecure: bool) -> Result<String, String> {
+        let trust = Trust { insecure, on_behalf_of: Some("registry.test".to_owned()) };
+        let mut stream = dial(url, None, tls, &trust).await.map_err(|error| error.to_string())?;
         let mut text = String::new();
         tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut text)
             .await
@@ -242,10 +268,11 @@ mod tests {
         let url = serve(directory.path()).await;
         let host = directory.path().join("certs.d").join(url.authority());
         fs::create_dir_all(&host).unwrap();
-        let config = Config {
+        // One value throughout: files are added and removed while it is in use.
+        let config = TlsSettings::new(&Options {
             certificate_directories: vec![directory.path().join("certs.d")],
-            ..Config::default()
-        };
+            ..Options::default()
+        });
         let untrusted = greet(&url, &config, false).await.unwrap_err();
         assert_eq!(
             untrusted,
@@ -267,6 +294,11 @@ mod tests {
         assert_eq!(greet(&url, &config, false).await.unwrap(), "hello");
         fs::remove_file(host.join("ca.crt")).unwrap();
         assert_eq!(greet(&url, &config, true).await.unwrap(), "hello", "insecure trusts any");
+        assert!(greet(&url, &config, false).await.is_err(), "the CA is gone");
+        let registry = host.with_file_name("registry.test");
+        fs::create_dir(&registry).unwrap();
+        fs::copy(directory.path().join("ca.crt"), registry.join("ca.crt")).unwrap();
+        assert_eq!(greet(&url, &config, false).await.unwrap(), "hello", "the registry's CA");
 
         fs::write(host.join("bad.crt"), "nonsense").unwrap();
         let garbage = greet(&url, &config, false).await.unwrap_err();
@@ -282,7 +314,7 @@ mod tests {
             let answer = b"HTTP/1.0 400 Bad Request\r\n\r\n";
             let _ = tokio::io::AsyncWriteExt::write_all(&mut stream, answer).await;
         });
-        let error = greet(&url, &Config::default(), true).await.unwrap_err();
+        let error = greet(&url, &TlsSettings::new(&Options::default()), true).await.unwrap_err();
         assert_eq!(error, "http: server gave HTTP response to HTTPS client");
     }
 }

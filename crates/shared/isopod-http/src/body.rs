@@ -27,7 +27,7 @@ const QUEUED_CHUNKS: usize = 4;
 
 /// Something that can be sent more than once.
 #[derive(Clone)]
-pub(crate) enum Payload {
+pub enum Payload {
     /// Nothing.
     Empty,
     /// A document.
@@ -38,14 +38,17 @@ pub(crate) enum Payload {
 
 /// A part of a blob that is sent.
 #[derive(Clone)]
-pub(crate) struct BlobPart {
-    pub(crate) source: Arc<dyn BlobSource>,
-    pub(crate) offset: u64,
-    pub(crate) length: u64,
+pub struct BlobPart {
+    /// The content.
+    pub source: Arc<dyn BlobSource>,
+    /// The first byte to send.
+    pub offset: u64,
+    /// The number of bytes to send.
+    pub length: u64,
     /// Bytes that were handed to the connection, over all tries.
-    pub(crate) sent: Arc<AtomicU64>,
+    pub sent: Arc<AtomicU64>,
     /// Hears of the position within the blob as it is sent.
-    pub(crate) observer: Option<Arc<dyn Fn(u64) + Send + Sync>>,
+    pub observer: Option<Arc<dyn Fn(u64) + Send + Sync>>,
 }
 
 impl Payload {
@@ -145,7 +148,7 @@ impl Body for BlobBody {
 
 /// The body of an answer. Gives its connection back once it was read to the end.
 #[derive(Debug)]
-pub(crate) struct ResponseBody {
+pub struct ResponseBody {
     incoming: Incoming,
     lease: Option<Lease>,
     idle: Duration,
@@ -161,7 +164,7 @@ impl ResponseBody {
     }
 
     /// The next bytes, or none at the end.
-    pub(crate) async fn chunk(&mut self) -> Result<Option<Bytes>, RequestError> {
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>, RequestError> {
         loop {
             let frame = match timeout(self.idle, self.incoming.frame()).await {
                 Ok(frame) => frame,
@@ -190,7 +193,7 @@ impl ResponseBody {
     }
 
     /// Everything, or none when it is longer than `limit`.
-    pub(crate) async fn read(&mut self, limit: usize) -> Result<Option<Bytes>, RequestError> {
+    pub async fn read(&mut self, limit: usize) -> Result<Option<Bytes>, RequestError> {
         let Some(first) = self.chunk().await? else { return Ok(Some(Bytes::new())) };
         let mut whole = Vec::from(first);
         while let Some(chunk) = self.chunk().await? {
@@ -203,7 +206,7 @@ impl ResponseBody {
     }
 
     /// The beginning, for messages; what follows is not read.
-    pub(crate) async fn read_beginning(&mut self, limit: usize) -> Bytes {
+    pub async fn read_beginning(&mut self, limit: usize) -> Bytes {
         let mut beginning = Vec::new();
         while beginning.len() < limit {
             match self.chunk().await {

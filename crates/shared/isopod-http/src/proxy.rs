@@ -4,8 +4,8 @@ use std::env;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use crate::config::ConfigError;
-use crate::credentials::Credentials;
+use crate::error::ConfigError;
+use crate::message::basic_authorization;
 use crate::url::{Scheme, Url, split_authority};
 
 /// A network: an address and the length of its prefix.
@@ -52,8 +52,17 @@ impl FromStr for Cidr {
 pub(crate) struct Proxy {
     /// Where it listens.
     pub(crate) url: Url,
-    /// The value of `Proxy-Authorization`.
-    pub(crate) authorization: Option<String>,
+    /// Whether it speaks SOCKS5 instead of HTTP.
+    pub(crate) socks: bool,
+    /// User name and password.
+    pub(crate) login: Option<(String, String)>,
+}
+
+impl Proxy {
+    /// Returns the value of `Proxy-Authorization`.
+    pub(crate) fn authorization(&self) -> Option<String> {
+        self.login.as_ref().map(|(user, password)| basic_authorization(user, password))
+    }
 }
 
 impl std::fmt::Debug for Proxy {
@@ -65,8 +74,8 @@ impl std::fmt::Debug for Proxy {
 /// The proxies in use.
 #[derive(Debug, Clone, Default)]
 pub struct ProxySettings {
-    http: Option<Proxy>,
-    https: Option<Proxy>,
+    http: Option<Result<Proxy, ConfigError>>,
+    https: Option<Result<Proxy, ConfigError>>,
     exceptions: Vec<Exception>,
 }
 
@@ -80,13 +89,18 @@ enum Exception {
 impl ProxySettings {
     /// Reads the environment; the lower-case names count when the upper-case ones are unset.
     pub fn from_environment() -> Result<Self, ConfigError> {
+        Self::lenient_from_environment().checked()
+    }
+
+    /// Reads the environment. An unusable value fails only the requests that would use it.
+    pub fn lenient_from_environment() -> Self {
         let read = |name: &str| {
             env::var(name)
                 .or_else(|_| env::var(name.to_lowercase()))
                 .ok()
                 .filter(|value| !value.trim().is_empty())
         };
-        Self::new(
+        Self::lenient(
             read("HTTP_PROXY").as_deref(),
             read("HTTPS_PROXY").as_deref(),
             read("NO_PROXY").as_deref(),
@@ -99,26 +113,41 @@ impl ProxySettings {
         https: Option<&str>,
         no_proxy: Option<&str>,
     ) -> Result<Self, ConfigError> {
-        Ok(Self {
-            http: http.map(|text| parse_proxy("HTTP_PROXY", text)).transpose()?,
-            https: https.map(|text| parse_proxy("HTTPS_PROXY", text)).transpose()?,
-            exceptions: no_proxy
-                .unwrap_or_default()
-                .split(',')
-                .filter_map(parse_exception)
-                .collect(),
-        })
+        Self::lenient(http, https, no_proxy).checked()
+    }
+
+    /// Like [`Self::new`], but an unusable value fails only the requests that would use it.
+    pub fn lenient(http: Option<&str>, https: Option<&str>, no_proxy: Option<&str>) -> Self {
+        let exceptions = no_proxy.unwrap_or_default().split(',').filter_map(parse_exception);
+        Self {
+            http: http.map(|text| parse_proxy("HTTP_PROXY", text)),
+            https: https.map(|text| parse_proxy("HTTPS_PROXY", text)),
+            exceptions: exceptions.collect(),
+        }
+    }
+
+    fn checked(self) -> Result<Self, ConfigError> {
+        for proxy in [&self.http, &self.https].into_iter().flatten() {
+            proxy.as_ref().map_err(Clone::clone)?;
+        }
+        Ok(self)
+    }
+
+    /// Returns whether requests for `url` go through a proxy.
+    pub fn is_proxied(&self, url: &Url) -> bool {
+        self.proxy_for(url).is_some()
     }
 
     /// The proxy for an address, if there is to be one. Loopback is always reached directly.
-    pub(crate) fn proxy_for(&self, url: &Url) -> Option<&Proxy> {
+    pub(crate) fn proxy_for(&self, url: &Url) -> Option<Result<&Proxy, ConfigError>> {
         let proxy = match url.scheme() {
             Scheme::Http => self.http.as_ref(),
             Scheme::Https => self.https.as_ref(),
         }?;
         let host = url.host().to_ascii_lowercase();
         let address: Option<IpAddr> = host.parse().ok();
-        if host == "localhost" || address.is_some_and(|address| address.is_loopback()) {
+        let local = host == "localhost" || host.ends_with(".localhost");
+        if local || address.is_some_and(|address| address.is_loopback()) {
             return None;
         }
         let excepted = self.exceptions.iter().any(|exception| match exception {
@@ -134,32 +163,39 @@ impl ProxySettings {
                     }
             }
         });
-        (!excepted).then_some(proxy)
+        (!excepted).then(|| proxy.as_ref().map_err(Clone::clone))
     }
 }
 
 fn parse_proxy(variable: &str, text: &str) -> Result<Proxy, ConfigError> {
     let text = text.trim();
     let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-    let (login, rest) = match rest.rsplit_once('@') {
-        Some((login, rest)) => (Some(login), rest),
-        None => (None, rest),
-    };
+    // Go resolves names at the proxy for both spellings, and so does this client.
+    let socks = ["socks5", "socks5h"].iter().any(|name| scheme.eq_ignore_ascii_case(name));
     // The value may hold a password: it is not repeated.
     let fail = |reason: &str| ConfigError {
         what: variable.to_owned(),
-        reason: format!("{reason}: expected http://[user:password@]host[:port]"),
+        reason: format!("{reason}: expected (http|https|socks5)://[user:password@]host[:port]"),
     };
-    let url = Url::parse(&format!("{scheme}://{rest}")).map_err(|error| fail(error.reason))?;
-    let authorization = login
-        .map(|login| {
-            let (user, password) = login.split_once(':').unwrap_or((login, ""));
-            let user = decode(user).ok_or_else(|| fail("bad percent-encoding"))?;
-            let password = decode(password).ok_or_else(|| fail("bad percent-encoding"))?;
-            Ok::<_, ConfigError>(Credentials::basic_header(&user, &password))
-        })
-        .transpose()?;
-    Ok(Proxy { url, authorization })
+    let scheme = if socks { "http".to_owned() } else { scheme.to_ascii_lowercase() };
+    if scheme != "http" && scheme != "https" {
+        return Err(fail("unsupported proxy scheme"));
+    }
+    // Passwords are often pasted with reserved characters unescaped.
+    let rest = match rest.rsplit_once('@') {
+        Some((login, host)) => {
+            let login = login.replace('/', "%2F").replace('?', "%3F").replace('#', "%23");
+            format!("{}@{host}", login.replace('\\', "%5C"))
+        }
+        None => rest.to_owned(),
+    };
+    let (mut url, login) =
+        Url::parse_with_login(&format!("{scheme}://{rest}")).map_err(|error| fail(error.reason))?;
+    if socks && split_authority(&url.authority()).is_some_and(|(_, port)| port.is_none()) {
+        url = Url::from_authority(Scheme::Http, &format!("{}:1080", url.authority()), "/")
+            .map_err(|error| fail(error.reason))?;
+    }
+    Ok(Proxy { url, socks, login })
 }
 
 fn parse_exception(text: &str) -> Option<Exception> {
@@ -184,21 +220,6 @@ fn parse_exception(text: &str) -> Option<Exception> {
     let subdomains_only = name.starts_with('.');
     let (name, port) = split_authority(name.trim_start_matches('.'))?;
     Some(Exception::Host { name, port, subdomains_only })
-}
-
-fn decode(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let high = char::from(rest.next()?).to_digit(16)?;
-        let low = char::from(rest.next()?).to_digit(16)?;
-        bytes.push(u8::try_from(high * 16 + low).ok()?);
-    }
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]
@@ -240,10 +261,30 @@ mod tests {
         ] {
             assert!(!proxied(url), "{url}");
         }
-        let proxy = settings.proxy_for(&Url::parse("https://x").unwrap()).unwrap();
-        assert_eq!(proxy.authorization.as_deref(), Some("Basic dTpwQA=="));
-        let http = settings.proxy_for(&Url::parse("http://x").unwrap()).unwrap();
+        let proxy = settings.proxy_for(&Url::parse("https://x").unwrap()).unwrap().unwrap();
+        assert_eq!(proxy.authorization().as_deref(), Some("Basic dTpwQA=="));
+        let http = settings.proxy_for(&Url::parse("http://x").unwrap()).unwrap().unwrap();
         assert_eq!(http.url.to_string(), "http://proxy:3128/");
+    }
+
+    #[test]
+    fn reads_proxy_urls() {
+        for (text, address, socks, login) in [
+            ("socks5://h", "h:1080", true, None),
+            ("SOCKS5H://u:p@h:80/", "h:80", true, Some(("u", "p"))),
+            ("corp\\ann:a/b#c@d@h:3128", "h:3128", false, Some(("corp\\ann", "a/b#c@d"))),
+        ] {
+            let proxy = parse_proxy("HTTP_PROXY", text).unwrap();
+            let found = proxy.login.as_ref().map(|(user, password)| (&**user, &**password));
+            assert_eq!((&*proxy.url.authority(), proxy.socks, found), (address, socks, login));
+        }
+    }
+
+    #[test]
+    fn an_unusable_proxy_fails_only_the_requests_that_need_it() {
+        let settings = ProxySettings::lenient(None, Some("socks4://h"), None);
+        assert!(settings.proxy_for(&Url::parse("https://localhost").unwrap()).is_none());
+        assert!(settings.proxy_for(&Url::parse("https://x").unwrap()).unwrap().is_err());
     }
 
     #[test]

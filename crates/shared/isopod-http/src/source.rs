@@ -1,4 +1,4 @@
-//! Where blobs to push come from.
+//! Sources of large request bodies.
 
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek, SeekFrom};

@@ -1,0 +1,150 @@
+//! The client for synchronous programs. It runs on the calling thread, and must not be used or
+//! dropped inside an async runtime.
+//!
+//! ```no_run
+//! use isopod_http::blocking::Client;
+//! let client = Client::from_environment()?;
+//! let index = client.get("https://example.org/index.json")?.bytes(1 << 20)?;
+//! let mut package = client.get("https://example.org/package.apk")?;
+//! std::io::copy(&mut package, &mut std::fs::File::create("package.apk")?)?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use http::{HeaderMap, Method, StatusCode};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::{ConfigError, Downgrade, Error, Options, Request, RequestError, Url};
+
+/// Sends requests and follows redirects. Clones share connections, also across threads.
+#[derive(Debug, Clone)]
+pub struct Client {
+    inner: Arc<crate::Client>,
+    runtime: Arc<Runtime>,
+    downgrade: Downgrade,
+}
+
+impl Client {
+    /// Checks the options. Connects to nothing.
+    pub fn new(options: &Options) -> Result<Self, Error> {
+        let runtime =
+            Builder::new_current_thread().enable_io().enable_time().build().map_err(|error| {
+                ConfigError { what: "HTTP client".to_owned(), reason: error.to_string() }
+            })?;
+        let inner = Arc::new(crate::Client::new(options)?);
+        Ok(Self { inner, runtime: Arc::new(runtime), downgrade: Downgrade::default() })
+    }
+
+    /// Builds a client with the system's CAs and the environment's proxies.
+    pub fn from_environment() -> Result<Self, Error> {
+        Self::new(&Options::from_environment())
+    }
+
+    /// Sets the policy for redirects from `https` to `http`.
+    #[must_use]
+    pub fn with_downgrade(self, downgrade: Downgrade) -> Self {
+        Self { downgrade, ..self }
+    }
+
+    /// Begins a download. Any status but 2xx is an [`Error::Status`].
+    pub fn get(&self, url: &str) -> Result<Response, Error> {
+        self.send(Request::get(url)?)?.error_for_status()
+    }
+
+    /// Sends a request and returns the response, whatever its status.
+    pub fn send(&self, request: Request) -> Result<Response, Error> {
+        let method = request.method.clone();
+        let inner = self.runtime.block_on(async {
+            // Nothing runs between calls: let pooled connections notice that they were closed.
+            for _ in 0..2 {
+                tokio::task::yield_now().await;
+            }
+            match self.inner.fetch(request.clone(), self.downgrade).await {
+                // A server may close an idle connection just as a request is sent on it.
+                Err(Error::Request { source: RequestError::Connection(_), .. })
+                    if method.is_safe() =>
+                {
+                    self.inner.fetch(request, self.downgrade).await
+                }
+                result => result,
+            }
+        })?;
+        Ok(Response { inner, method, pending: Bytes::new(), runtime: self.runtime.clone() })
+    }
+}
+
+/// A response. [`Read`] yields its body, and fails if the body is cut short.
+#[derive(Debug)]
+pub struct Response {
+    inner: crate::Response,
+    method: Method,
+    pending: Bytes,
+    runtime: Arc<Runtime>,
+}
+
+impl Response {
+    /// Returns the status.
+    pub fn status(&self) -> StatusCode {
+        self.inner.status
+    }
+
+    /// Returns all headers.
+    pub fn headers(&self) -> &HeaderMap {
+        &self.inner.headers
+    }
+
+    /// Returns a header's value, if it is there and is text.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.inner.header(name)
+    }
+
+    /// Returns the length that the server states.
+    pub fn content_length(&self) -> Option<u64> {
+        self.inner.content_length()
+    }
+
+    /// Returns the URL that responded, after any redirects.
+    pub fn url(&self) -> &Url {
+        &self.inner.url
+    }
+
+    /// Turns any status but 2xx into an error.
+    pub fn error_for_status(self) -> Result<Self, Error> {
+        Ok(Self { inner: self.inner.error_for_status()?, ..self })
+    }
+
+    /// Reads the rest of the body, which may be at most `limit_bytes` long.
+    pub fn bytes(mut self, limit_bytes: usize) -> Result<Vec<u8>, Error> {
+        let mut body = Vec::new();
+        while let Some(chunk) = self.chunk()? {
+            if body.len() + chunk.len() > limit_bytes {
+                return Err(Error::TooLarge { url: self.url().without_query(), limit_bytes });
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok(body)
+    }
+
+    /// Returns the next bytes of the body, or `None` at its end.
+    pub fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
+        if !self.pending.is_empty() {
+            return Ok(Some(std::mem::take(&mut self.pending)));
+        }
+        let chunk = self.runtime.block_on(self.inner.body.chunk());
+        chunk.map_err(|source| Error::request(&self.method, &self.inner.url, source))
+    }
+}
+
+impl Read for Response {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let chunk = self.chunk();
+        let chunk = chunk.map_err(|error| io::Error::other(isopod_base::chain(&error).to_string()));
+        self.pending = chunk?.unwrap_or_default();
+        let length = buffer.len().min(self.pending.len());
+        self.pending.copy_to_slice(&mut buffer[..length]);
+        Ok(length)
+    }
+}
