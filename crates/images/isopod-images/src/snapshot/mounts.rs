@@ -8,20 +8,25 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use isopod_sys::mount_attr::{self, MountAttr, mount_setattr};
 use rustix::fs::CWD;
 use rustix::io::Errno;
 use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MoveMountFlags, OpenTreeFlags,
-    UnmountFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, mount,
-    move_mount, open_tree, unmount,
+    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, MoveMountFlags,
+    OpenTreeFlags, UnmountFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string, fsmount,
+    fsopen, mount, mount_change, move_mount, open_tree, unmount,
 };
 
 use crate::error::SnapshotError;
 
 /// Longest string that `fsconfig` takes, without its NUL.
 const FSCONFIG_STRING: usize = 255;
+
+/// Set once `mount(2)` has made an overlay that `fsconfig(2)` refused. Kernels before 6.8 do not
+/// know `lowerdir+`, and log every attempt.
+static NEEDS_LEGACY_MOUNT: AtomicBool = AtomicBool::new(false);
 
 /// How to mount a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,6 +86,8 @@ impl Mounts {
                 let fd = clone_tree(path).map_err(at("directory"))?;
                 let attributes = MountAttr {
                     set: if *read_only || options.read_only { mount_attr::RDONLY } else { 0 },
+                    // A clone of a shared mount would pass what is mounted in it to the host.
+                    propagation: mount_attr::PRIVATE,
                     ..MountAttr::default()
                 };
                 mount_setattr(fd.as_fd(), c"", false, &attributes, options.idmap)
@@ -117,115 +124,122 @@ impl Mounts {
 
 impl OverlayMount {
     fn open(&self, options: &MountOptions<'_>) -> Result<OwnedFd, SnapshotError> {
-        let at = |what: &str| {
-            let what = what.to_owned();
-            |source: io::Error| SnapshotError::Mount { key: self.key.clone(), what, source }
+        let failed = |source: io::Error| SnapshotError::Mount {
+            key: self.key.clone(),
+            what: "overlay".to_owned(),
+            source,
         };
-        // Descriptors behind the paths below, open until the mount is made.
-        let mut pins = Vec::new();
-        let lower = self
-            .lower
-            .iter()
-            .map(|path| short_path(path, options.idmap, &mut pins))
-            .collect::<io::Result<Vec<_>>>()
-            .map_err(at("lower directories"))?;
-        let upper = self
-            .writable
-            .as_ref()
-            .map(|path| short_path(path, options.idmap, &mut pins))
-            .transpose()
-            .map_err(at("upper directory"))?;
-        let read_only = options.read_only || upper.is_none();
-        match self.by_fsopen(&lower, upper.as_deref(), read_only, options) {
-            Err(Errno::INVAL | Errno::NOSYS) if options.idmap.is_none() => self
-                .by_mount(&lower, upper.as_deref(), read_only, options.label)
-                .map_err(at("overlay")),
-            other => other.map_err(|error| at("overlay")(error.into())),
+        if let Some(upper) = &self.writable {
+            // By this mark the kernel refuses what a volatile mount has left, in case of a power
+            // cut in between. After one, nobody asks for that snapshot any more.
+            let _ = std::fs::remove_dir_all(upper.join("work/work/incompat"));
         }
-    }
-
-    fn by_fsopen(
-        &self,
-        lower: &[String],
-        upper: Option<&str>,
-        read_only: bool,
-        options: &MountOptions<'_>,
-    ) -> Result<OwnedFd, Errno> {
-        let fs = fsopen(c"overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
-        fsconfig_set_string(&fs, c"source", c"overlay")?;
-        for path in lower {
-            // Linux 6.5; before, the call fails and `by_mount` takes over.
-            fsconfig_set_string(&fs, c"lowerdir+", path)?;
+        if options.idmap.is_some() {
+            return self.by_fsopen(options).map_err(failed);
         }
-        if let Some(upper) = upper {
-            fsconfig_set_string(&fs, c"upperdir", format!("{upper}/fs"))?;
-            let scratch = format!("{upper}/work");
-            fsconfig_set_string(&fs, c"workdir", &scratch)?;
-            // The kernel's own directory in there. By this mark it refuses what a volatile mount has
-            // left, in case that a power cut came in between: then nobody asks for it any more.
-            let _ = std::fs::remove_dir_all(Path::new(&scratch).join("work").join("incompat"));
-            if options.volatile && !read_only {
-                fsconfig_set_flag(&fs, c"volatile")?;
+        if !NEEDS_LEGACY_MOUNT.load(Ordering::Relaxed) {
+            match self.by_fsopen(options) {
+                Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => {}
+                outcome => return outcome.map_err(failed),
             }
         }
-        for (key, value) in OPTIONS {
-            fsconfig_set_string(&fs, key, value)?;
-        }
+        let tree = in_private_namespace(|| self.by_mount(options)).map_err(failed)?;
+        NEEDS_LEGACY_MOUNT.store(true, Ordering::Relaxed);
+        Ok(tree)
+    }
+
+    fn is_read_only(&self, options: &MountOptions<'_>) -> bool {
+        options.read_only || self.writable.is_none()
+    }
+
+    /// Mount options other than the layers and the label.
+    ///
+    /// Features that would make the layers unreadable as plain trees are off: a renamed directory
+    /// is copied, and so is a file whose owner changes.
+    fn features(&self, options: &MountOptions<'_>) -> Vec<&'static str> {
+        let mut features = vec!["index=off", "metacopy=off"];
         if self.userxattr {
-            fsconfig_set_flag(&fs, c"userxattr")?;
+            // With `redirect_always_follow`, which distributions set, `off` means "follow", and
+            // the kernel refuses that together with `userxattr`.
+            features.extend(["redirect_dir=nofollow", "userxattr"]);
+        } else {
+            features.push("redirect_dir=off");
+        }
+        if options.volatile && !self.is_read_only(options) {
+            features.push("volatile");
+        }
+        features
+    }
+
+    fn by_fsopen(&self, options: &MountOptions<'_>) -> io::Result<OwnedFd> {
+        // Descriptors behind the paths below, open until the mount is made.
+        let mut pins = Vec::new();
+        let fs = fsopen(c"overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
+        fsconfig_set_string(&fs, c"source", c"overlay")?;
+        for path in &self.lower {
+            fsconfig_set_string(&fs, c"lowerdir+", short_path(path, options.idmap, &mut pins)?)?;
+        }
+        if let Some(upper) = &self.writable {
+            let upper = short_path(upper, options.idmap, &mut pins)?;
+            fsconfig_set_string(&fs, c"upperdir", format!("{upper}/fs"))?;
+            fsconfig_set_string(&fs, c"workdir", format!("{upper}/work"))?;
+        }
+        for feature in self.features(options) {
+            match feature.split_once('=') {
+                Some((key, value)) => fsconfig_set_string(&fs, key, value)?,
+                None => fsconfig_set_flag(&fs, feature)?,
+            }
         }
         if let Some(label) = options.label {
             fsconfig_set_string(&fs, c"context", label)?;
         }
         fsconfig_create(&fs)?;
-        let attributes =
-            if read_only { MountAttrFlags::MOUNT_ATTR_RDONLY } else { MountAttrFlags::empty() };
-        fsmount(&fs, FsMountFlags::FSMOUNT_CLOEXEC, attributes)
+        let mut attributes = MountAttrFlags::empty();
+        attributes.set(MountAttrFlags::MOUNT_ATTR_RDONLY, self.is_read_only(options));
+        Ok(fsmount(&fs, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?)
     }
 
-    /// For kernels before 6.5: `mount(2)` on a scratch directory, from which the mount is taken.
-    fn by_mount(
-        &self,
-        lower: &[String],
-        upper: Option<&str>,
-        read_only: bool,
-        label: Option<&str>,
-    ) -> io::Result<OwnedFd> {
-        // A page holds all options: stand-ins by descriptor keep each path under 25 bytes.
-        let pins = lower.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
-        let lower: Vec<String> = pins.iter().map(fd_path).collect();
-        let mut data = format!("lowerdir={}", lower.join(":"));
-        if let Some(upper) = upper {
-            data += &format!(",upperdir={upper}/fs,workdir={upper}/work");
+    /// Mounts the overlay with `mount(2)` over its own top layer, and clones it from there.
+    fn by_mount(&self, options: &MountOptions<'_>) -> io::Result<OwnedFd> {
+        // One page holds all options, with commas and colons as separators. Paths by descriptor
+        // are short and contain neither.
+        let lower = self.lower.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
+        let upper = self.writable.as_ref().map(File::open).transpose()?;
+        let paths: Vec<String> = lower.iter().map(fd_path).collect();
+        let mut data = vec![format!("lowerdir={}", paths.join(":"))];
+        if let Some(upper) = upper.as_ref().map(fd_path) {
+            data.push(format!("upperdir={upper}/fs,workdir={upper}/work"));
         }
-        for (key, value) in OPTIONS {
-            data += &format!(",{}={}", key.to_string_lossy(), value.to_string_lossy());
+        data.extend(self.features(options).into_iter().map(str::to_owned));
+        data.extend(options.label.map(|label| format!("context=\"{label}\"")));
+        let data = data.join(",");
+        if data.len() >= rustix::param::page_size() {
+            let layers = lower.len();
+            return Err(io::Error::other(format!("{layers} layers need Linux 6.8 or newer")));
         }
-        if self.userxattr {
-            data += ",userxattr";
-        }
-        if let Some(label) = label {
-            data += &format!(",context=\"{label}\"");
-        }
-        let data = CString::new(data)?;
-        let scratch = tempdir_beside(&self.lower[0])?;
-        let flags = if read_only { MountFlags::RDONLY } else { MountFlags::empty() };
-        let result = mount(c"overlay", &scratch, c"overlay", flags, &*data)
-            .map_err(io::Error::from)
-            .and_then(|()| {
-                let tree = clone_tree(&scratch);
-                unmount(&scratch, UnmountFlags::DETACH)?;
-                tree
-            });
-        std::fs::remove_dir(&scratch)?;
-        result
+        let mut flags = MountFlags::empty();
+        flags.set(MountFlags::RDONLY, self.is_read_only(options));
+        let target = self.lower.first().ok_or(io::ErrorKind::InvalidInput)?;
+        mount(c"overlay", target, c"overlay", flags, &*CString::new(data)?)?;
+        let tree = clone_tree(target);
+        // The namespace outlives the wait for its thread by a moment.
+        unmount(target, UnmountFlags::DETACH)?;
+        tree
     }
 }
 
-/// No features that would make the layers unreadable as plain trees: a renamed directory is
-/// copied, a changed owner copies the file.
-const OPTIONS: [(&std::ffi::CStr, &std::ffi::CStr); 3] =
-    [(c"index", c"off"), (c"redirect_dir", c"off"), (c"metacopy", c"off")];
+/// Runs `work` on a thread with a private mount namespace: its mounts never appear on the host,
+/// and a crash leaves none behind.
+fn in_private_namespace<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, || {
+            isopod_sys::clone::unshare(isopod_sys::clone::NEW_MOUNT)?;
+            mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
+            work()
+        })?;
+        thread.join().map_err(|_| io::Error::other("the mounting thread panicked"))?
+    })
+}
 
 /// The path as `fsconfig` takes it: itself if it is short, else by a descriptor; with an id
 /// mapping, by the descriptor of a mapped mount of it.
@@ -260,14 +274,6 @@ fn fd_path(fd: &impl AsRawFd) -> String {
 fn clone_tree(path: &Path) -> io::Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     Ok(open_tree(CWD, path, flags)?)
-}
-
-fn tempdir_beside(layer: &Path) -> io::Result<PathBuf> {
-    let root = layer.parent().unwrap_or(layer);
-    let name = format!("mount-{}", isopod_base::id::full());
-    let path = root.join(name);
-    std::fs::create_dir(&path)?;
-    Ok(path)
 }
 
 /// A mount that is undone when this is dropped.

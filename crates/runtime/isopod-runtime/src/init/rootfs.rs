@@ -4,7 +4,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 use isopod_oci::runtime::{NamespaceKind, Status};
-use isopod_sys::mount_attr::{MountAttr, RDONLY, mount_setattr};
+use isopod_sys::mount_attr::{MountAttr, RDONLY, SLAVE, mount_setattr};
 use rustix::fs::{Mode, OFlags};
 use rustix::mount::{MountPropagationFlags, UnmountFlags};
 
@@ -82,7 +82,7 @@ fn sets_up_dev(plan: &Plan) -> bool {
 
 /// What is mounted in the container must not appear on the host unless it was asked for.
 fn set_propagation(plan: &Plan) -> Result<()> {
-    let (kind, recursive) = plan.propagation.unwrap_or((isopod_sys::mount_attr::SLAVE, true));
+    let (kind, recursive) = plan.propagation.unwrap_or((SLAVE, true));
     let attr = MountAttr { propagation: kind, ..MountAttr::default() };
     mount_setattr(rustix::fs::CWD, c"/", recursive, &attr, None)
         .map_err(Error::system("set the propagation of the mounts"))
@@ -94,7 +94,14 @@ fn attach_root(plan: &Plan, given: Option<OwnedFd>) -> Result<OwnedFd> {
         make_parent_private(&plan.rootfs)?;
     }
     let tree = match given {
-        Some(tree) => tree,
+        Some(tree) => {
+            // Cloned on a host with shared mounts, it is a peer of the original: `pivot_root(2)`
+            // would refuse it, and the container's mounts would appear on the host.
+            let attr = MountAttr { propagation: SLAVE, ..MountAttr::default() };
+            mount_setattr(tree.as_fd(), c"", true, &attr, None)
+                .map_err(Error::system("set the propagation of the root file system"))?;
+            tree
+        }
         None => attach::open_tree(&plan.rootfs, true)?,
     };
     let target = rustix::fs::open(&plan.rootfs, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
