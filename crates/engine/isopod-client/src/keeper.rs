@@ -13,6 +13,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use rustix::fs::FlockOperation;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::start::{beside, open_lock};
 
@@ -28,6 +29,9 @@ const ATTEMPTS: u32 = 20;
 /// How long a new engine may take until it answers.
 const READY: Duration = Duration::from_secs(30);
 
+/// The open-file limit of the packaged service.
+const OPEN_FILES: u64 = 1 << 20;
+
 /// `isopod engine-keeper SOCKET`: runs an engine there. Returns the exit code of an engine that
 /// ended by itself.
 pub fn keeper_main(arguments: Vec<OsString>) -> i32 {
@@ -35,12 +39,26 @@ pub fn keeper_main(arguments: Vec<OsString>) -> i32 {
         say("engine-keeper is started by isopod itself; see isopod engine --help");
         return 125;
     };
+    leave_callers_limits();
     match keep(&socket) {
         Ok(code) => code,
         Err(error) => {
             say(&format!("keep the engine at {}: {error}", socket.display()));
             1
         }
+    }
+}
+
+/// Leaves the cgroup and, where permitted, the hard open-file limit of the command that happened
+/// to come first.
+fn leave_callers_limits() {
+    if let Err(error) = crate::systemd::enter_own_scope() {
+        say(&format!("the engine stays in its caller's cgroup: {}", isopod_base::chain(&error)));
+    }
+    let limit = getrlimit(Resource::Nofile);
+    if limit.maximum.is_some_and(|hard| hard < OPEN_FILES) {
+        // Needs CAP_SYS_RESOURCE. The engine raises its soft limit itself.
+        let _ = setrlimit(Resource::Nofile, Rlimit { maximum: Some(OPEN_FILES), ..limit });
     }
 }
 

@@ -10,6 +10,7 @@ mod endpoint;
 mod error;
 mod keeper;
 mod start;
+mod systemd;
 
 use std::cell::RefCell;
 use std::io;

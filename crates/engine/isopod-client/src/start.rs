@@ -16,7 +16,7 @@ use tokio::net::UnixStream;
 use crate::error::StartError;
 
 /// How long a new engine may take until it answers.
-const START_MAX: Duration = Duration::from_secs(30);
+const START_MAX: Duration = Duration::from_secs(90);
 
 /// How much of the engine's log an error shows.
 const LOG_TAIL: u64 = 4096;
@@ -34,6 +34,13 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
     }
     let _lock = lock(&beside(socket, "start.lock"), deadline).await?;
     if let Ok(stream) = UnixStream::connect(socket).await {
+        return Ok(stream);
+    }
+    let path = socket.to_owned();
+    let by_systemd = tokio::task::spawn_blocking(move || crate::systemd::start_service(&path));
+    if by_systemd.await.unwrap_or(false)
+        && let Ok(stream) = UnixStream::connect(socket).await
+    {
         return Ok(stream);
     }
     let log_path = beside(socket, "log");

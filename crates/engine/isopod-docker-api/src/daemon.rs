@@ -5,6 +5,7 @@ mod directives;
 mod error;
 mod file;
 mod flags;
+mod host;
 mod instance;
 mod live;
 mod networks;
@@ -13,7 +14,7 @@ pub(crate) mod settings;
 mod tls;
 
 use crate::extension::Extension;
-use crate::listen::{Listener, Owner};
+use crate::listen::{ListenError, Listener, Owner};
 use crate::server::serve;
 use error::DaemonError;
 use flags::{Command, Given};
@@ -64,6 +65,10 @@ pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32
         let _ = writeln!(std::io::stderr(), "configuration OK");
         return 0;
     }
+    if let Err(error) = isopod_runtime::host::kernel::check() {
+        return fail(&DaemonError::Kernel(error));
+    }
+    host::reset_inherited_settings();
     if settings.engine.rootless
         && let Err(error) = isopod_engine::rootless::enter(&settings.engine.exec_root)
     {
@@ -145,6 +150,7 @@ async fn daemon(
     extensions: &'static [Extension],
     reload: Reload,
 ) -> Result<(), DaemonError> {
+    isopod_engine::check_data_root(&settings.engine.data_root).map_err(DaemonError::Open)?;
     // The lock comes first: only its holder may touch the data, the sockets and the pid file.
     let _instance = Instance::lock(&settings.engine.data_root)?;
     let (hangups, hung_up) = tokio::sync::mpsc::channel(1);
@@ -159,6 +165,7 @@ async fn daemon(
         version = env!("CARGO_PKG_VERSION"),
         "starting up"
     );
+    host::log_warnings();
     let engine = Engine::open(settings.engine).await.map_err(DaemonError::Open)?;
     for name in &names {
         tracing::info!("API listen on {name}");
@@ -167,23 +174,37 @@ async fn daemon(
     notify::send("READY=1");
     serve(engine.clone(), listeners, extensions, stop).await;
     notify::send("STOPPING=1");
+    if host::is_shutting_down(engine.config().rootless).await {
+        tracing::info!("the host is shutting down: stopping containers");
+        engine.stop_containers_for_shutdown().await;
+    } else {
+        tracing::info!("containers keep running");
+    }
     engine.shutdown().await;
-    tracing::info!("stopped; containers keep running");
+    tracing::info!("stopped");
     Ok(())
 }
 
+/// Binds the configured addresses. A socket passed by systemd is always served, and takes the
+/// place of a configured one with the same path: the unit needs no `--host` that would conflict
+/// with `hosts` in the configuration file.
 async fn bind(settings: &Settings) -> Result<Vec<Listener>, DaemonError> {
-    let mut listeners = Vec::new();
+    let required = settings.hosts.iter().any(|host| matches!(host, Host::Activated));
+    let mut listeners = match Listener::activated() {
+        Err(ListenError::NoneActivated) if !required => Vec::new(),
+        activated => activated?,
+    };
+    let owner = Owner { user: None, group: settings.group };
     for host in &settings.hosts {
         match host {
-            Host::Unix(path) => {
-                let owner = Owner { user: None, group: settings.group };
-                listeners.push(Listener::bind(path, owner)?);
+            Host::Unix(path) if listeners.iter().any(|passed| passed.is_bound_to(path)) => {
+                crate::listen::share_private_socket(path, owner)?;
             }
+            Host::Unix(path) => listeners.push(Listener::bind(path, owner)?),
             Host::Tcp { address, tls } => {
                 listeners.push(Listener::bind_tls(*address, tls.clone()).await?);
             }
-            Host::Activated => listeners.extend(Listener::activated()?),
+            Host::Activated => {}
         }
     }
     Ok(listeners)

@@ -136,14 +136,7 @@ impl Listener {
             .map_err(os("make a socket"))?;
         bind(&socket, &address).map_err(os("bind"))?;
         // Nobody can connect before `listen`, so that there is no moment of looser rights.
-        let mode = if owner.group.is_some() { 0o660 } else { 0o600 };
-        chmodat(CWD, path, Mode::from_raw_mode(mode), AtFlags::empty())
-            .map_err(os("set its mode"))?;
-        if owner != Owner::default() {
-            let user = owner.user.map(Uid::from_raw);
-            chownat(CWD, path, user, owner.group.map(Gid::from_raw), AtFlags::empty())
-                .map_err(os("set its owner"))?;
-        }
+        set_access(path, owner)?;
         listen(&socket, BACKLOG).map_err(os("listen"))?;
         let socket = adopt(socket).map_err(fail("register with the event loop"))?;
         let metadata = std::fs::symlink_metadata(path).map_err(fail("look at it"))?;
@@ -174,9 +167,19 @@ impl Listener {
             .map(|(index, fd)| {
                 let socket =
                     adopt(fd).map_err(|source| ListenError::BadActivated { index, source })?;
+                // Clients see the last caller of `listen(2)` as their peer, which is to be the
+                // engine and not systemd. The kernel caps the backlog.
+                let _ = listen(&socket, i32::MAX);
                 Ok(Self { socket: Socket::Unix(socket), place: None })
             })
             .collect()
+    }
+
+    /// Returns whether this is the Unix socket at `path`, also by way of a link such as `/var/run`.
+    pub(crate) fn is_bound_to(&self, path: &Path) -> bool {
+        let Socket::Unix(socket) = &self.socket else { return false };
+        let own = socket.local_addr().ok().and_then(|own| own.as_pathname()?.canonicalize().ok());
+        own.is_some() && own == path.canonicalize().ok()
     }
 
     pub(crate) async fn accept(&self) -> io::Result<Accepted> {
@@ -187,6 +190,29 @@ impl Listener {
             }
         }
     }
+}
+
+/// Opens a socket that systemd made to the owner's group, unless its unit has chosen a group.
+pub(crate) fn share_private_socket(path: &Path, owner: Owner) -> Result<(), ListenError> {
+    let is_private = std::fs::metadata(path).is_ok_and(|socket| socket.mode() & 0o077 == 0);
+    if is_private && owner.group.is_some() { set_access(path, owner) } else { Ok(()) }
+}
+
+fn set_access(path: &Path, owner: Owner) -> Result<(), ListenError> {
+    let fail = |action| {
+        move |errno: rustix::io::Errno| ListenError::Io {
+            path: path.to_owned(),
+            action,
+            source: errno.into(),
+        }
+    };
+    if owner != Owner::default() {
+        let user = owner.user.map(Uid::from_raw);
+        chownat(CWD, path, user, owner.group.map(Gid::from_raw), AtFlags::empty())
+            .map_err(fail("set its owner"))?;
+    }
+    let mode = if owner.group.is_some() { 0o660 } else { 0o600 };
+    chmodat(CWD, path, Mode::from_raw_mode(mode), AtFlags::empty()).map_err(fail("set its mode"))
 }
 
 /// Makes a listening socket one of the event loop's.

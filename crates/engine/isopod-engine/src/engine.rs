@@ -11,7 +11,7 @@ use crate::plugins::Plugins;
 use crate::supervision::Launcher;
 use crate::system::Host;
 use crate::volumes::Volumes;
-use crate::{EventType, recovery};
+use crate::{EventType, data_root, recovery};
 use isopod_base::times::Timestamp;
 use isopod_images::Images;
 use isopod_journal::{Batch, Journal};
@@ -46,6 +46,8 @@ pub struct Engine {
     pub(crate) runtime: Runtime,
     pub(crate) launcher: Launcher,
     pub(crate) host: Host,
+    /// Set when the host goes down.
+    pub(crate) host_is_stopping: std::sync::atomic::AtomicBool,
     /// An id that stays with the data directory.
     pub(crate) id: String,
     pub(crate) started_at: Timestamp,
@@ -63,6 +65,7 @@ impl Engine {
     }
 
     fn assemble(config: Config) -> Result<Self> {
+        data_root::check_data_root(&config.data_root)?;
         make_directory(&config.data_root, 0o711)?;
         make_directory(&config.exec_root, 0o711)?;
         for (path, mode) in [
@@ -74,6 +77,11 @@ impl Engine {
             make_directory(&path, mode)?;
         }
         let journal = open_journal(&config)?;
+        data_root::declare_formats(&journal)?;
+        let volumes = Volumes::load(&journal, config.data_root.join("volumes"))?;
+        let containers = Containers::load(&journal, &volumes)?;
+        let is_known = |id: &str| containers.find(id).is_ok();
+        data_root::claim_exec_root(&config.exec_root, &config.data_root, is_known)?;
         let journal = Arc::new(journal);
         let store = Images::open(isopod_images::Options::new(config.data_root.join("images")))
             .map_err(|source| Error::internal("open the image store").because(source))?;
@@ -86,14 +94,15 @@ impl Engine {
             live: crate::live::Live::new(&config)?,
             budget_turn: Arc::default(),
             builds: crate::builds::Service::open(&config, &store)?,
-            containers: Containers::load(&journal)?,
-            volumes: Volumes::load(&journal, config.data_root.join("volumes"))?,
+            containers,
+            volumes,
             plugins: Plugins::default(),
             sockets: Sockets::load(&journal)?,
             execs: Execs::default(),
             events: Events::default(),
             launcher: Launcher::new(&config)?,
             host: Host::detect(config.rootless)?,
+            host_is_stopping: false.into(),
             id,
             started_at: Timestamp::now(),
             store: Arc::new(store),
@@ -181,7 +190,10 @@ fn open_journal(config: &Config) -> Result<Journal> {
                     format_args!("another engine uses {}", config.data_root.display()),
                 ));
             }
-            opened => return Ok(opened?),
+            opened => {
+                return opened
+                    .map_err(|source| Error::internal("open the data root").because(source));
+            }
         }
     }
 }

@@ -156,7 +156,7 @@ impl Engine {
             warnings.push("WARNING: daemon is not using the default seccomp profile".into());
         }
         let mut security_options = vec![format!("name=seccomp,profile={profile}")];
-        if Path::new("/sys/kernel/security/apparmor/profiles").exists() {
+        if crate::spec::has_apparmor() {
             security_options.push("apparmor".into());
         }
         if self.config.rootless {
@@ -168,7 +168,6 @@ impl Engine {
         if self.config.no_new_privileges {
             security_options.push("no-new-privileges".into());
         }
-        let forwards = read_to_string("/proc/sys/net/ipv4/ip_forward");
         // Those that everybody has are not told, as in docker.
         let own_pools = self.networks.options.pools != isopod_network::pools::default_pools();
         let pools = self.networks.options.pools.iter().filter(|_| own_pools);
@@ -190,7 +189,7 @@ impl Engine {
             cpu_shares: self.host.cpu,
             cpuset: self.host.cpuset,
             pids_limit: self.host.pids,
-            ipv4_forwarding: forwards.is_ok_and(|value| value.trim() == "1"),
+            ipv4_forwarding: isopod_network::forwards_ipv4(),
             cgroup_driver: match (self.host.has_groups, self.config.systemd_cgroups) {
                 (_, true) => "systemd",
                 (true, false) => "cgroupfs",

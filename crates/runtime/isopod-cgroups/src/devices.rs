@@ -25,6 +25,8 @@ pub(crate) fn default_rules() -> impl Iterator<Item = LinuxDeviceCgroup> {
         ("c", Some(5), Some(1), ALL), // console
         ("c", Some(5), Some(2), ALL), // ptmx
         ("c", Some(136), None, ALL),  // pts/*
+        // net/tun, as in runc: VPN images create the node themselves. Using it needs NET_ADMIN.
+        ("c", Some(10), Some(200), ALL),
     ]
     .into_iter()
     .map(|(kind, major, minor, access)| LinuxDeviceCgroup {

@@ -64,4 +64,4 @@ pub use stats::{
     BlkioEntry, BlkioStats, CpuStats, CpusetStats, HugetlbStats, MemoryData, MemoryStats,
     NumaPages, PidsStats, Pressure, PressureShare, RdmaStats, Stats,
 };
-pub use systemd::{Error as SystemdError, Unit};
+pub use systemd::{Error as SystemdError, ServiceManager, Unit};

@@ -8,6 +8,7 @@ mod annotation;
 mod dbus;
 mod device_properties;
 mod properties;
+mod service_manager;
 mod unit;
 
 use std::io;
@@ -20,6 +21,7 @@ use crate::config::Paths;
 use dbus::{Connection, Value};
 
 pub(crate) use annotation::parse as annotated;
+pub use service_manager::ServiceManager;
 pub use unit::Unit;
 
 const MANAGER: &str = "org.freedesktop.systemd1.Manager";
@@ -151,7 +153,7 @@ pub(crate) fn start(
         }
         other => other?,
     };
-    let result = wait(&mut connection, unit, &job.object_path()?)?;
+    let result = wait(&mut connection, unit.name(), &job.object_path()?)?;
     if result != "done" {
         reset_failed(&mut connection, unit);
         return Err(Error::Job { unit: unit.name().to_owned(), result }.into());
@@ -180,7 +182,7 @@ pub(crate) fn stop(unit: &Unit, rootless: bool) -> Result<()> {
     match connection.call(MANAGER, "StopUnit", &args) {
         Ok(job) => {
             // Whatever became of the job, what is left of the groups is removed afterwards.
-            wait(&mut connection, unit, &job.object_path()?)?;
+            wait(&mut connection, unit.name(), &job.object_path()?)?;
         }
         Err(Error::Refused { name, .. }) if name == NO_SUCH_UNIT => {}
         Err(error) => return Err(error),
@@ -218,11 +220,11 @@ fn reset_failed(connection: &mut Connection, unit: &Unit) {
 }
 
 /// Waits for `JobRemoved(id, job, unit, result)`.
-fn wait(connection: &mut Connection, unit: &Unit, job: &str) -> Result<String> {
+fn wait(connection: &mut Connection, unit: &str, job: &str) -> Result<String> {
     let deadline = Instant::now() + JOB_TIMEOUT;
     loop {
         let Some(signal) = connection.next_signal("JobRemoved", deadline)? else {
-            return Err(Error::Timeout { unit: unit.name().to_owned() });
+            return Err(Error::Timeout { unit: unit.to_owned() });
         };
         let (finished, result) = signal.job_removed()?;
         if finished == job {

@@ -28,6 +28,7 @@ mod error;
 mod exec;
 mod features;
 mod hooks;
+pub mod host;
 mod init;
 mod lifecycle;
 mod mapping;

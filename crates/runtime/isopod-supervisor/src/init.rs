@@ -7,9 +7,16 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Runs `PROGRAM [ARGUMENT…]` (after an optional `--`) and returns its exit code; 127 when the
+/// Runs `[--env NAME=VALUE]… [--] PROGRAM [ARGUMENT…]` and returns its exit code; 127 when the
 /// program does not exist, 126 when it cannot be run.
-pub(crate) fn run(args: &[OsString]) -> i32 {
+pub(crate) fn run(mut args: &[OsString]) -> i32 {
+    let mut env = Vec::new();
+    while let [flag, variable, rest @ ..] = args
+        && flag == "--env"
+    {
+        env.extend(variable.to_str().and_then(|variable| variable.split_once('=')));
+        args = rest;
+    }
     let args = match args {
         [first, rest @ ..] if first == "--" => rest,
         other => other,
@@ -17,7 +24,7 @@ pub(crate) fn run(args: &[OsString]) -> i32 {
     let Some((program, rest)) = args.split_first() else {
         return complain("nothing to run", &io::ErrorKind::InvalidInput.into(), 127);
     };
-    match run_program(program, rest) {
+    match run_program(program, rest, &env) {
         Ok(code) => code,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             complain(&program.to_string_lossy(), &error, 127)
@@ -26,10 +33,10 @@ pub(crate) fn run(args: &[OsString]) -> i32 {
     }
 }
 
-fn run_program(program: &OsString, args: &[OsString]) -> io::Result<i32> {
+fn run_program(program: &OsString, args: &[OsString], env: &[(&str, &str)]) -> io::Result<i32> {
     let mask = hold_signals()?;
     let mut command = Command::new(program);
-    command.args(args).process_group(0);
+    command.args(args).envs(env.iter().copied()).process_group(0);
     let child = spawn_with_mask(&mut command, mask)?;
     let pid =
         i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?;

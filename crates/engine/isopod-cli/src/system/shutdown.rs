@@ -53,9 +53,11 @@ async fn shutdown(session: Rc<Session>, _flags: Parsed) -> Result<i32> {
         }
         Err(error) => return Err(error).with_context(|| format!("connect to {endpoint}")),
     };
-    let peer = stream.peer_cred().context("ask who listens")?.pid();
     drop(stream);
     let running: Running = session.client.get("/info").await?;
+    // Asked only now: until an activated engine has started, the peer is systemd.
+    let stream = tokio::net::UnixStream::connect(path).await;
+    let peer = stream.and_then(|stream| stream.peer_cred()).context("ask who listens")?.pid();
     if running.engine_pid <= 0 {
         bail!("the engine at {endpoint} does not say which process it is: it is not isopod's");
     }

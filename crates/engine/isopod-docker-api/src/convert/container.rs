@@ -42,7 +42,7 @@ pub(crate) fn inspect(
         image_manifest_descriptor: None,
         mount_label: String::new(),
         process_label: String::new(),
-        app_armor_profile: String::new(),
+        app_armor_profile: domain::apparmor_profile(&details.host),
         exec_ids: details.exec_ids,
         host_config: host::to_wire(&details.host),
         size_rw: size.map(|size| signed(size.written_bytes)),

@@ -14,7 +14,7 @@ pub(crate) enum DaemonError {
     #[error("unable to configure the engine with file {}", path.display())]
     File { path: PathBuf, source: io::Error },
     /// The configuration file is no JSON object.
-    #[error("unable to configure the engine with file {}: it is no valid JSON", path.display())]
+    #[error("unable to configure the engine with file {}: invalid JSON", path.display())]
     Json { path: PathBuf, source: serde_json::Error },
     /// The configuration file says something wrong.
     #[error("unable to configure the engine with file {}: {message}", path.display())]
@@ -33,20 +33,23 @@ pub(crate) enum DaemonError {
     Io { path: PathBuf, action: &'static str, source: io::Error },
     /// The certificates are not fit for use.
     #[error(
-        "the engine cannot serve {host} without its certificates ('isopod cert create' makes them)"
+        "cannot load the TLS certificates for {host} (generate them with 'isopod cert create')"
     )]
     Tls { host: String, source: isopod_tls::TlsError },
     /// A socket cannot be had.
     #[error(transparent)]
     Listen(#[from] ListenError),
+    /// The kernel is too old.
+    #[error(transparent)]
+    Kernel(isopod_runtime::host::kernel::Unsupported),
     /// The engine does not open.
-    #[error("the engine could not be opened")]
+    #[error("failed to start the engine")]
     Open(#[source] isopod_engine::Error),
     /// Something is missing that an engine without root's rights needs.
-    #[error("an ordinary user cannot have an engine on this machine yet")]
+    #[error("rootless mode is not available on this host")]
     Rootless(#[source] isopod_engine::Error),
     /// Threads or signals could not be set up.
-    #[error("the runtime could not be set up")]
+    #[error("failed to initialize the engine process")]
     Runtime(#[source] io::Error),
 }
 

@@ -36,7 +36,7 @@ impl Engine {
 
     /// Places that exist only because something is mounted there, or the engine made them.
     fn mount_points(&self, record: &super::Record) -> BTreeSet<PathBuf> {
-        let own = ["/dev", "/proc", "/sys", crate::spec::INIT_PATH];
+        let own = ["/dev", "/proc", "/sys", crate::spec::INIT_PATH, crate::spec::INIT_LIBRARIES];
         let own = own.iter().chain(super::files::PROVIDED).map(PathBuf::from);
         let mounts = record.mounts.iter().map(|mount| PathBuf::from(&mount.destination));
         let tmpfs = record.host.tmpfs.keys().map(PathBuf::from);

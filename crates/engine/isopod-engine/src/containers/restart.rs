@@ -4,13 +4,16 @@ use super::Container;
 use crate::error::Result;
 use crate::{Engine, RestartPolicy, Status};
 use std::sync::{Arc, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// A container that ran so long begins anew with the shortest wait.
 const GOOD_RUN: Duration = Duration::from_secs(10);
+/// Longest wait for dependencies: more than their own longest back-off.
+const DEPENDENCY_WAIT: Duration = Duration::from_secs(120);
+const DEPENDENCY_POLL: Duration = Duration::from_millis(20);
 
 /// How the restarts of a container go on.
 #[derive(Debug, Default)]
@@ -60,12 +63,14 @@ impl Engine {
         let record = container.record();
         let state = &record.state;
         let mut restarts = container.restart.lock().unwrap_or_else(PoisonError::into_inner);
-        if wants_restart(
-            record.host.restart_policy,
-            exit_code,
-            state.stopped_by_user,
-            state.restart_count,
-        ) {
+        if !self.is_host_stopping()
+            && wants_restart(
+                record.host.restart_policy,
+                exit_code,
+                state.stopped_by_user,
+                state.restart_count,
+            )
+        {
             Some(restarts.next_wait(lived))
         } else {
             restarts.last_wait = None;
@@ -77,7 +82,8 @@ impl Engine {
         let (engine, target) = (Arc::clone(self), Arc::clone(container));
         let task = tokio::spawn(async move {
             tokio::time::sleep(wait).await;
-            if target.status() != Status::Restarting {
+            engine.await_dependencies(&target).await;
+            if target.status() != Status::Restarting || engine.is_host_stopping() {
                 return;
             }
             // From here on it is a start like any other and is not to be aborted half-way.
@@ -88,6 +94,17 @@ impl Engine {
         });
         container.restart.lock().unwrap_or_else(PoisonError::into_inner).timer =
             Some(task.abort_handle());
+    }
+
+    /// Waits while a container that this one joins or links to is still restarting.
+    async fn await_dependencies(&self, container: &Container) {
+        let deadline = Instant::now() + DEPENDENCY_WAIT;
+        for name in container.look(super::Record::dependencies) {
+            let Ok(dependency) = self.containers.find(&name) else { continue };
+            while dependency.status() == Status::Restarting && Instant::now() < deadline {
+                tokio::time::sleep(DEPENDENCY_POLL).await;
+            }
+        }
     }
 
     /// Ends a wait for a restart without changing the state.

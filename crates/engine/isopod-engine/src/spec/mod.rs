@@ -1,8 +1,10 @@
 //! From a container's record to the configuration that the OCI runtime takes, with the defaults
 //! that users of Docker expect.
 
+mod apparmor;
 mod capabilities;
 mod devices;
+mod init;
 mod mounts;
 mod namespaces;
 mod passwd;
@@ -13,7 +15,10 @@ mod seccomp;
 mod security;
 mod support;
 
-pub(crate) use mounts::{INIT_PATH, view};
+pub use apparmor::apparmor_profile;
+pub(crate) use apparmor::is_available as has_apparmor;
+pub(crate) use init::{INIT_LIBRARIES, INIT_PATH};
+pub(crate) use mounts::view;
 pub(crate) use passwd::{owner, resolve as find_user};
 pub(crate) use prepared::mount_of;
 pub(crate) use process::{exec_process, exec_user};
@@ -23,7 +28,7 @@ pub(crate) use support::discard_unsupported;
 
 use crate::containers::Record;
 use crate::error::Result;
-use crate::{Engine, HostConfig, Resources};
+use crate::{Engine, HostConfig, PidMode, Resources};
 use isopod_oci::runtime::{Linux, LinuxPids, LinuxResources, Root, Spec, VERSION};
 use std::os::fd::{BorrowedFd, OwnedFd};
 
@@ -58,9 +63,14 @@ pub(crate) fn build(
     let security = Security::of(&engine.config, &record.host)?;
     let capabilities = capabilities::of(&record.host)?;
     let namespaces = namespaces::of(engine, record)?;
-    let init = record.host.init.unwrap_or(engine.config.init);
-    let process = process::build(engine, record, root, &security, &capabilities, init)?;
-    let (mounts, prepared) = mounts::build(engine, record, &namespaces, &security, init)?;
+    let wants_init =
+        record.host.init.unwrap_or(engine.config.init) && record.host.pid_mode == PidMode::Private;
+    let init = wants_init.then(|| init::Init::prepare(engine)).transpose()?;
+    let mut process = process::build(engine, record, root, &security, &capabilities)?;
+    if let Some(init) = &init {
+        init.wrap(&mut process.args, &mut process.env);
+    }
+    let (mounts, prepared) = mounts::build(engine, record, &namespaces, &security, init.as_ref())?;
     let devices = devices::of(record)?;
     let mut limits = limits(engine, record)?;
     limits.devices.extend(devices.rules);
@@ -173,5 +183,10 @@ fn cgroups_path(engine: &Engine, record: &Record) -> Option<String> {
         return Some(format!("{slice}:isopod:{}", record.id));
     }
     let parent = if own.is_empty() { engine.config.cgroup_parent.as_str() } else { own };
+    if parent.is_empty() && engine.config.rootless && engine.host.has_groups {
+        // Beside the engine's own group. systemd takes controllers that it does not need away
+        // from the children of its slices, but cannot while a child passes them on.
+        return Some(format!("isopod/{}", record.id));
+    }
     (!parent.is_empty()).then(|| format!("/{}/{}", parent.trim_matches('/'), record.id))
 }

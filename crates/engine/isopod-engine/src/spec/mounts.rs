@@ -1,5 +1,6 @@
 //! The mounts of a container: the kernel's file systems, the engine's small files, the user's own.
 
+use super::init::Init;
 use super::namespaces::Namespaces;
 use super::{Security, prepared};
 use crate::containers::Record;
@@ -8,9 +9,6 @@ use crate::{Engine, IpcMode, MountKind, MountPoint};
 use isopod_oci::runtime::{Mount, NamespaceKind};
 use std::os::fd::OwnedFd;
 use std::path::Path;
-
-/// Where the init of `--init` is in a container.
-pub(crate) const INIT_PATH: &str = "/sbin/docker-init";
 
 const SHARED_MEMORY: &str = "/dev/shm";
 
@@ -23,7 +21,7 @@ pub(crate) fn build(
     record: &Record,
     namespaces: &Namespaces,
     security: &Security,
-    init: bool,
+    init: Option<&Init>,
 ) -> Result<(Vec<Mount>, Prepared)> {
     let mut prepared = Prepared::new();
     let mut own = user_mounts(engine, record, &mut prepared)?;
@@ -46,13 +44,9 @@ pub(crate) fn build(
         .into_iter()
         .filter(|mount| !taken(&mount.destination))
         .collect();
-    if init && !namespaces.shares(NamespaceKind::Pid) {
-        let program = engine.init_program()?;
-        mounts.push(bind(
-            &program.to_string_lossy(),
-            INIT_PATH,
-            &["bind", "ro", "nosuid", "nodev"],
-        ));
+    for (source, destination) in init.into_iter().flat_map(Init::binds) {
+        let options = ["bind", "ro", "nosuid", "nodev"];
+        mounts.push(bind(&source.to_string_lossy(), destination, &options));
     }
     if record.host.readonly_rootfs {
         for mount in &mut mounts {

@@ -1,10 +1,9 @@
 //! The process of a container, and those of exec sessions.
 
-use super::mounts::INIT_PATH;
-use super::{Security, passwd};
+use super::{Security, apparmor, passwd};
 use crate::containers::Record;
 use crate::error::{Error, Result};
-use crate::{CreateExec, Engine, PidMode, Ulimit};
+use crate::{CreateExec, Engine, Ulimit};
 use isopod_oci::runtime::{ConsoleSize, LinuxCapabilities, Process, Rlimit, User};
 use std::os::fd::BorrowedFd;
 
@@ -16,29 +15,33 @@ pub(crate) fn build(
     root: BorrowedFd<'_>,
     security: &Security,
     capabilities: &[String],
-    init: bool,
 ) -> Result<Process> {
     let user = passwd::resolve(root, &record.config.user, &record.host.group_add)?;
-    let mut args = record.command_line();
-    if init && record.host.pid_mode == PidMode::Private {
-        let before = [INIT_PATH, "container-init", "--"];
-        args.splice(..0, before.map(str::to_owned));
-    }
     Ok(Process {
         terminal: record.config.tty,
         console_size: console_size(record.host.console_size),
         capabilities: Some(sets(capabilities, &user)),
         user,
-        args,
+        args: record.command_line(),
         env: environment(engine, record, record.config.tty),
         cwd: directory(&record.config.working_dir),
         rlimits: rlimits(&engine.config.ulimits, &record.host.resources.ulimits)?,
         no_new_privileges: security.no_new_privileges,
-        apparmor_profile: security.apparmor_profile.clone(),
+        apparmor_profile: apparmor::prepare(security, record.host.privileged)?,
         selinux_label: security.process_label.clone(),
-        oom_score_adj: Some(record.host.oom_score_adj),
+        oom_score_adj: Some(oom_score_adj(record.host.oom_score_adj)),
         ..Process::default()
     })
+}
+
+/// Only the host's root may lower the score, and a user's systemd starts all it runs at 100 or
+/// more. In a user namespace the engine's own score is therefore the floor.
+fn oom_score_adj(requested: i32) -> i32 {
+    if !isopod_cgroups::in_user_namespace() {
+        return requested;
+    }
+    let own = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
+    own.trim().parse().map_or(requested, |own: i32| own.max(requested))
 }
 
 /// Checks what needs no root file system.
@@ -95,9 +98,10 @@ pub(crate) fn exec_process(
         cwd: directory(cwd),
         rlimits: rlimits(&engine.config.ulimits, &record.host.resources.ulimits)?,
         no_new_privileges: security.no_new_privileges,
-        apparmor_profile: security.apparmor_profile,
+        // The runtime gives it the profile that the container was started with.
+        apparmor_profile: None,
         selinux_label: security.process_label,
-        oom_score_adj: Some(record.host.oom_score_adj),
+        oom_score_adj: Some(oom_score_adj(record.host.oom_score_adj)),
         ..Process::default()
     })
 }

@@ -8,6 +8,7 @@ use crate::{Config, HostConfig};
 pub(crate) struct Security {
     pub(crate) no_new_privileges: bool,
     pub(crate) seccomp: Seccomp,
+    /// The profile that was asked for, which may be `unconfined`.
     pub(crate) apparmor_profile: Option<String>,
     pub(crate) process_label: Option<String>,
     pub(crate) mount_label: Option<String>,
@@ -39,7 +40,7 @@ impl Security {
         Self { no_new_privileges, seccomp, ..Self::default() }.parse(host)
     }
 
-    fn parse(self, host: &HostConfig) -> Result<Self> {
+    pub(super) fn parse(self, host: &HostConfig) -> Result<Self> {
         let mut security = self;
         if host.privileged {
             security.seccomp = Seccomp::Unconfined;
@@ -75,7 +76,7 @@ impl Security {
             ("seccomp", "unconfined") => self.seccomp = Seccomp::Unconfined,
             ("seccomp", "builtin") => self.seccomp = Seccomp::Default,
             ("seccomp", profile) => self.seccomp = Seccomp::Profile(profile.to_owned()),
-            ("apparmor", "unconfined") => self.apparmor_profile = None,
+            ("apparmor", "") => self.apparmor_profile = None,
             ("apparmor", profile) => self.apparmor_profile = Some(profile.to_owned()),
             ("systempaths", "unconfined") => self.system_paths_unconfined = true,
             ("label", "disable") => {

@@ -184,7 +184,7 @@ fn a_unit_is_started_and_its_job_awaited() {
     let job = connection.call(MANAGER, "StartTransientUnit", &[]).expect("answered");
     let unit = Unit::parse("", "c1", false).expect("valid");
     assert_eq!(
-        wait(&mut connection, &unit, &job.object_path().expect("o")).expect("in time"),
+        wait(&mut connection, unit.name(), &job.object_path().expect("o")).expect("in time"),
         "done"
     );
     peer.join().expect("the peer is content");

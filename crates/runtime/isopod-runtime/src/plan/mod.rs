@@ -18,7 +18,7 @@ use crate::options::Config;
 
 pub(crate) use memory_policy::MemoryPolicy;
 pub(crate) use mounts::{MountKind, MountPlan};
-pub(crate) use process::{Execution, ProcessPlan, every_cpu};
+pub(crate) use process::{Execution, ProcessPlan, every_cpu, lsm_is_enabled};
 pub(crate) use sysctl::Sysctl;
 
 /// How the container gets its user namespace.

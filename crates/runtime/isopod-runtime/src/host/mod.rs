@@ -1,0 +1,7 @@
+//! What containers need from the host: a recent kernel, subordinate ids, an AppArmor profile.
+//!
+//! The engine checks these when it starts, and `isopod doctor` reports on them.
+
+pub mod apparmor;
+pub mod kernel;
+pub mod subordinate;
