@@ -5,28 +5,15 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use anyhow::Result;
+pub(crate) use isopod_command::Operands;
+use isopod_command::{Completer, Group, Part, Program};
 
-use crate::args::{Flag, Parsed};
+use crate::args;
 use crate::session::Session;
 use crate::{build, cert, compose, container, image, network, socket, system, volume};
 
 /// A command at work; its result is the exit code.
 pub(crate) type Running = Pin<Box<dyn Future<Output = Result<i32>>>>;
-
-/// Which operands a command takes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Operands {
-    /// None.
-    None,
-    /// This many.
-    Exactly(usize),
-    /// This many or more.
-    AtLeast(usize),
-    /// This many or fewer.
-    AtMost(usize),
-    /// Between these.
-    Between(usize, usize),
-}
 
 /// What completion offers for operands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,69 +32,39 @@ pub(crate) enum Names {
     Networks,
 }
 
-/// A command.
-pub(crate) struct Command {
-    /// Every way to call it, the one within a group first: `container ls`, `ps`.
-    pub(crate) names: &'static [&'static str],
-    /// What follows the name in its usage line; further lines are further forms.
-    pub(crate) usage: &'static str,
-    /// What it does, in one line.
-    pub(crate) summary: &'static str,
-    /// What else there is to know.
-    pub(crate) details: &'static str,
-    /// Examples: the line without the program's name, and what it does.
-    pub(crate) examples: &'static [(&'static str, &'static str)],
-    /// Flags, in several tables where commands share some.
-    pub(crate) flags: &'static [&'static [Flag]],
-    /// Operands.
-    pub(crate) operands: Operands,
-    /// What completion offers.
-    pub(crate) complete: Names,
-    /// Whether the first operand ends the flags.
-    pub(crate) operand_ends_flags: bool,
-    /// Does it.
-    pub(crate) run: fn(Rc<Session>, Parsed) -> Running,
+impl Completer for Names {
+    const FILES: Self = Self::Files;
+
+    fn lister(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Files => return None,
+            Self::Containers => "ps -a --format '{{.Names}}'",
+            Self::Running => "ps --format '{{.Names}}'",
+            Self::Images => "images --format '{{.Repository}}:{{.Tag}}'",
+            Self::Volumes => "volume ls -q",
+            Self::Networks => "network ls --format '{{.Name}}'",
+        })
+    }
 }
 
-impl Command {
-    /// What fields are where nothing is said.
-    pub(crate) const DEFAULT: Command = Command {
-        names: &[],
-        usage: "[OPTIONS]",
-        summary: "",
-        details: "",
-        examples: &[],
-        flags: &[],
-        operands: Operands::None,
-        complete: Names::Files,
-        operand_ends_flags: false,
-        run: |_, _| Box::pin(async { Ok(0) }),
-    };
-}
-
-/// A group of commands, such as `container`.
-pub(crate) struct Group {
-    /// Its name.
-    pub(crate) name: &'static str,
-    /// What it is about.
-    pub(crate) summary: &'static str,
-}
+/// A command that talks to the engine.
+pub(crate) type Command = isopod_command::Command<Rc<Session>, Running, Names>;
 
 /// The groups.
-pub(crate) const GROUPS: &[Group] = &[
+const GROUPS: &[Group] = &[
     Group { name: "builder", summary: "Manage builds" },
-    Group { name: "cert", summary: "Manage certificates of an engine behind TCP" },
-    Group { name: "compose", summary: "Manage what compose files describe" },
+    Group { name: "cert", summary: "Manage the TLS certificates of a remote engine" },
+    Group { name: "compose", summary: "Manage compose projects" },
     Group { name: "container", summary: "Manage containers" },
     Group { name: "image", summary: "Manage images" },
     Group { name: "network", summary: "Manage networks" },
-    Group { name: "socket", summary: "Manage sockets that permit some operations only" },
+    Group { name: "socket", summary: "Manage restricted API sockets" },
     Group { name: "system", summary: "Manage the engine" },
     Group { name: "volume", summary: "Manage volumes" },
 ];
 
 /// Titles of the overview, and the commands under them; the rest is found in the groups.
-pub(crate) const OVERVIEW: &[(&str, &[&str])] = &[
+const OVERVIEW: &[(&str, &[&str])] = &[
     ("Run projects", &["up", "down", "watch"]),
     ("Run containers", &["run", "exec", "ps", "logs", "stop", "rm"]),
     (
@@ -121,18 +78,31 @@ pub(crate) const OVERVIEW: &[(&str, &[&str])] = &[
         "Images",
         &["build", "history", "images", "import", "load", "pull", "push", "rmi", "save", "tag"],
     ),
-    (
-        "Engine and registries",
-        &["completion", "df", "events", "info", "login", "logout", "prune", "version"],
-    ),
+    ("Engine and registries", &["df", "events", "info", "login", "logout", "prune", "version"]),
+    ("Shell integration", &["completion", "man"]),
 ];
 
-/// Commands that are not ours but of the same program, for the overview.
-pub(crate) const ELSEWHERE: &[(&str, &str)] = &[
-    ("engine", "Run the engine that owns containers (started by itself on first use)"),
-    ("registry", "Serve images to docker, podman and others from the engine's store"),
-    ("runtime", "OCI runtime: create, start and delete containers from bundles"),
+const EXAMPLES: &[(&str, &str)] = &[
+    ("run --rm debian:12 echo hello", "Run a command in a new container"),
+    ("run -d --name web -p 8080:80 nginx", "Start a web server in the background"),
+    ("up", "Build and start the compose project in the current directory"),
 ];
+
+/// Describes the whole command line. Its commands are in the order of [`all`].
+pub(crate) fn program(name: &str, parts: &'static [Part]) -> Program {
+    let program = Program {
+        syntax: args::SYNTAX,
+        global: crate::GLOBAL,
+        commands: all().map(Command::spec).collect(),
+        groups: GROUPS,
+        sections: OVERVIEW,
+        parts,
+        examples: EXAMPLES,
+        usage_code: crate::WRONG_FLAGS,
+        ..Program::new(name, "From ISO to pod in one binary")
+    };
+    program.with_builtins()
+}
 
 /// All commands.
 pub(crate) fn all() -> impl Iterator<Item = &'static Command> {
@@ -160,6 +130,7 @@ pub(crate) fn find(name: &str) -> Option<&'static Command> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use isopod_command::Request;
     use std::collections::HashSet;
 
     #[test]
@@ -186,7 +157,7 @@ mod tests {
     #[test]
     fn the_overview_names_every_command_once() {
         let listed: Vec<&str> = OVERVIEW.iter().flat_map(|(_, names)| *names).copied().collect();
-        for name in &listed {
+        for name in listed.iter().filter(|name| !["completion", "man"].contains(name)) {
             assert!(find(name).is_some(), "{name} is in the overview only");
         }
         for command in all() {
@@ -198,16 +169,14 @@ mod tests {
 
     #[test]
     fn examples_parse() {
-        for command in all() {
+        let program = program("isopod", &[]);
+        for (position, command) in all().enumerate() {
             for (line, _) in command.examples {
                 let (first, _) = line.split_once(" | ").unwrap_or((line, ""));
-                let words = shell_words(first);
-                let (found, rest) = crate::split_name(&words).expect("the example's command");
-                assert!(std::ptr::eq(found, command), "{line} is an example of another command");
-                let parsed = crate::args::parse(command.flags, rest, !command.operand_ends_flags)
-                    .unwrap_or_else(|problem| panic!("{line}: {problem:?}"));
-                crate::check_operands(command, "isopod", line, &parsed.operands)
-                    .unwrap_or_else(|problem| panic!("{line}: {problem}"));
+                match program.select(&shell_words(first)) {
+                    Ok(Request::Command { index, .. }) => assert_eq!(index, position, "{line}"),
+                    other => panic!("{line}: {other:?}"),
+                }
             }
         }
     }

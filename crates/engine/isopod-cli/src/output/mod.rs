@@ -1,15 +1,27 @@
-//! What the command line prints: tables, templates, progress, and writing it out.
+//! Output: the command-line kit's tables and streams, and the engine's documents and progress.
 
-mod columns;
-mod format;
 mod inspect;
 mod progress;
-mod text;
-mod writer;
 
-pub(crate) use columns::{align, align_from};
-pub(crate) use format::{Columns, Listing, check_rows, format_flags, print_rows};
 pub(crate) use inspect::{Found, print_found};
-pub(crate) use progress::{Progress, show_progress};
-pub(crate) use text::{ago, ellipsis, go_quote, local_time, sanitize, short_id};
-pub(crate) use writer::{Out, is_broken_pipe, stderr, stdout};
+pub(crate) use isopod_command::output::{
+    Columns, Listing, Out, Progress, ago, align, align_from, check_rows, ellipsis, format_flags,
+    go_quote, local_time, sanitize, short_id, stderr, stdout,
+};
+pub(crate) use progress::show_progress;
+
+use crate::template::Value;
+
+/// Prints rows as `listing` says.
+pub(crate) fn print_rows(
+    columns: &Columns,
+    listing: &Listing,
+    rows: &[Value],
+) -> anyhow::Result<()> {
+    Ok(isopod_command::output::print_rows(columns, listing, rows)?)
+}
+
+/// Whether the reader of our output went away (`isopod ps | head -1`), which is no error.
+pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
+    isopod_command::output::is_broken_pipe(error.as_ref())
+}

@@ -26,5 +26,4 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &shutdown::SHUTDOWN,
     &login::LOGIN,
     &login::LOGOUT,
-    &crate::completion::COMPLETION,
 ];

@@ -7,28 +7,33 @@ use rustix::event::{PollFd, PollFlags};
 
 /// A standard stream.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Out(BorrowedFd<'static>);
+pub struct Out(BorrowedFd<'static>);
 
 /// Standard output.
-pub(crate) fn stdout() -> Out {
+pub fn stdout() -> Out {
     Out(rustix::stdio::stdout())
 }
 
 /// Standard error.
-pub(crate) fn stderr() -> Out {
+pub fn stderr() -> Out {
     Out(rustix::stdio::stderr())
 }
 
 impl Out {
     /// Whether it is a terminal.
-    pub(crate) fn is_terminal(self) -> bool {
+    pub fn is_terminal(self) -> bool {
         rustix::termios::isatty(self.0)
     }
 
     /// The terminal's height and width.
-    pub(crate) fn size(self) -> Option<(u32, u32)> {
+    pub fn size(self) -> Option<(u32, u32)> {
         let size = rustix::termios::tcgetwinsize(self.0).ok()?;
         Some((u32::from(size.ws_row), u32::from(size.ws_col)))
+    }
+
+    /// Returns the terminal's width, or 80 if it has none.
+    pub fn columns(self) -> usize {
+        self.size().filter(|(_, columns)| *columns > 0).map_or(80, |(_, columns)| columns as usize)
     }
 }
 
@@ -62,9 +67,8 @@ impl Write for Out {
 }
 
 /// Whether the reader of our output went away (`isopod ps | head -1`), which is no error.
-pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error
-        .chain()
+pub fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |error| error.source())
         .filter_map(|cause| cause.downcast_ref::<io::Error>())
         .any(|cause| cause.kind() == io::ErrorKind::BrokenPipe)
 }

@@ -15,12 +15,12 @@ const NAMES: &[&str] = &[
 const PAD_MAX: i64 = 10_000;
 
 /// Whether there is such a function.
-pub(super) fn exists(name: &str) -> bool {
+pub(crate) fn exists(name: &str) -> bool {
     NAMES.contains(&name)
 }
 
 /// Calls a function.
-pub(super) fn call(name: &str, arguments: &[Value], mode: Mode) -> Result<Value, String> {
+pub(crate) fn call(name: &str, arguments: &[Value], mode: Mode) -> Result<Value, String> {
     if mode == Mode::Titles
         && matches!(
             name,
@@ -250,7 +250,16 @@ fn js(text: &str) -> String {
 }
 
 fn url_query(text: &str) -> String {
-    isopod_client::segment(text).replace("%20", "+")
+    let mut out = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        match byte {
+            b' ' => out.push('+'),
+            b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),
+            _ if byte.is_ascii_alphanumeric() => out.push(char::from(byte)),
+            _ => out.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    out
 }
 
 /// Go's `Printf` for the verbs that make sense here: `%s %v %d %q %x %X %f %t %c %%`, with the

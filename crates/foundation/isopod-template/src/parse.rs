@@ -6,7 +6,7 @@ use super::lex::{Placed, Token};
 
 /// A piece of the tree, with its offset in the source.
 #[derive(Debug, Clone)]
-pub(super) enum Node {
+pub(crate) enum Node {
     /// Text.
     Text(String),
     /// `{{pipeline}}`, which prints its value unless it declares a variable.
@@ -29,49 +29,49 @@ pub(super) enum Node {
 
 /// A pipeline with two bodies.
 #[derive(Debug, Clone)]
-pub(super) struct Branch {
+pub(crate) struct Branch {
     /// What decides.
-    pub(super) pipe: Pipe,
+    pub(crate) pipe: Pipe,
     /// Body if so.
-    pub(super) body: Vec<Node>,
+    pub(crate) body: Vec<Node>,
     /// Body of `{{else}}`.
-    pub(super) otherwise: Vec<Node>,
+    pub(crate) otherwise: Vec<Node>,
 }
 
 /// A pipeline: commands whose results feed the next, and variables that get the last.
 #[derive(Debug, Clone)]
-pub(super) struct Pipe {
+pub(crate) struct Pipe {
     /// Variables; a range may have two.
-    pub(super) variables: Vec<String>,
+    pub(crate) variables: Vec<String>,
     /// `:=` rather than `=`.
-    pub(super) declares: bool,
+    pub(crate) declares: bool,
     /// The commands.
-    pub(super) commands: Vec<Command>,
+    pub(crate) commands: Vec<Command>,
 }
 
 /// A command: an operand, or a function or method with arguments.
 #[derive(Debug, Clone)]
-pub(super) struct Command {
+pub(crate) struct Command {
     /// Its words.
-    pub(super) words: Vec<Operand>,
+    pub(crate) words: Vec<Operand>,
     /// Offsets of its text, for errors.
-    pub(super) span: (usize, usize),
+    pub(crate) span: (usize, usize),
 }
 
 /// One word of a command.
 #[derive(Debug, Clone)]
-pub(super) struct Operand {
+pub(crate) struct Operand {
     /// What it is.
-    pub(super) base: Base,
+    pub(crate) base: Base,
     /// Fields that are taken from it: name and offset.
-    pub(super) fields: Vec<(String, usize)>,
+    pub(crate) fields: Vec<(String, usize)>,
     /// Offsets of its text.
-    pub(super) span: (usize, usize),
+    pub(crate) span: (usize, usize),
 }
 
 /// What an operand begins with.
 #[derive(Debug, Clone)]
-pub(super) enum Base {
+pub(crate) enum Base {
     /// The current value.
     Dot,
     /// A variable.
@@ -95,7 +95,7 @@ enum Ended {
 const DEPTH_MAX: usize = 100;
 
 /// Builds the tree.
-pub(super) fn parse(tokens: Vec<Placed>) -> Result<Vec<Node>, TemplateError> {
+pub(crate) fn parse(tokens: Vec<Placed>) -> Result<Vec<Node>, TemplateError> {
     let mut parser =
         Parser { tokens, next: 0, variables: vec!["$".to_owned()], depth: 0, ranges: 0, line: 1 };
     let (nodes, end) = parser.nodes()?;

@@ -4,7 +4,7 @@
 use isopod_base::units;
 
 /// Go's booleans.
-pub(super) fn boolean(text: &str) -> Result<bool, String> {
+pub(crate) fn boolean(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -30,24 +30,24 @@ fn check_number<T: std::str::FromStr<Err = std::num::ParseIntError>>(
     }
 }
 
-pub(super) fn check_int(text: &str) -> Result<(), String> {
+pub(crate) fn check_int(text: &str) -> Result<(), String> {
     check_number::<i64>("ParseInt", text)
 }
 
-pub(super) fn check_uint(text: &str) -> Result<(), String> {
+pub(crate) fn check_uint(text: &str) -> Result<(), String> {
     check_number::<u64>("ParseUint", text)
 }
 
-pub(super) fn check_uint16(text: &str) -> Result<(), String> {
+pub(crate) fn check_uint16(text: &str) -> Result<(), String> {
     check_number::<u16>("ParseUint", text)
 }
 
-pub(super) fn check_duration(text: &str) -> Result<(), String> {
+pub(crate) fn check_duration(text: &str) -> Result<(), String> {
     duration_ns(text).map(|_| ())
 }
 
 /// A duration in nanoseconds, which may be negative.
-pub(super) fn duration_ns(text: &str) -> Result<i64, String> {
+pub(crate) fn duration_ns(text: &str) -> Result<i64, String> {
     let (negative, rest) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text),
@@ -59,12 +59,12 @@ pub(super) fn duration_ns(text: &str) -> Result<i64, String> {
     Ok(if negative { -nanos } else { nanos })
 }
 
-pub(super) fn check_bytes(text: &str) -> Result<(), String> {
+pub(crate) fn check_bytes(text: &str) -> Result<(), String> {
     signed_bytes(text).map(|_| ())
 }
 
 /// A size in bytes, or -1 for "unlimited" where a flag allows it.
-pub(crate) fn signed_bytes(text: &str) -> Result<i64, String> {
+pub fn signed_bytes(text: &str) -> Result<i64, String> {
     if text == "-1" {
         return Ok(-1);
     }
@@ -72,12 +72,12 @@ pub(crate) fn signed_bytes(text: &str) -> Result<i64, String> {
     i64::try_from(bytes).map_err(|_| units::InvalidSize(text.to_owned()).to_string())
 }
 
-pub(super) fn check_decimal(text: &str) -> Result<(), String> {
+pub(crate) fn check_decimal(text: &str) -> Result<(), String> {
     nano_cpus(text).map(|_| ())
 }
 
 /// A number of CPUs in units of 10⁻⁹: `1.5` is 1,500,000,000.
-pub(crate) fn nano_cpus(text: &str) -> Result<i64, String> {
+pub fn nano_cpus(text: &str) -> Result<i64, String> {
     let failed = || format!("failed to parse {text} as a rational number");
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
@@ -93,7 +93,7 @@ pub(crate) fn nano_cpus(text: &str) -> Result<i64, String> {
         .map_err(|_| failed())
 }
 
-pub(super) fn check_filter(text: &str) -> Result<(), String> {
+pub(crate) fn check_filter(text: &str) -> Result<(), String> {
     if text.is_empty() || text.contains('=') {
         return Ok(());
     }
@@ -101,7 +101,7 @@ pub(super) fn check_filter(text: &str) -> Result<(), String> {
 }
 
 /// The fields of one line of comma-separated values with RFC 4180 quotes.
-pub(crate) fn unquote(line: &str) -> Result<Vec<String>, String> {
+pub fn unquote(line: &str) -> Result<Vec<String>, String> {
     let mut fields = vec![];
     let mut rest = line;
     loop {

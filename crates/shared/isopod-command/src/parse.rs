@@ -7,36 +7,68 @@ use super::value;
 
 /// What was given on the command line.
 #[derive(Debug, Default)]
-pub(crate) struct Parsed {
+pub struct Parsed {
     values: HashMap<&'static str, Vec<String>>,
     /// What is not a flag, in order.
-    pub(crate) operands: Vec<String>,
+    pub operands: Vec<String>,
 }
 
 /// Why parsing ended without a command to run.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Problem {
+pub enum Problem {
     /// `--help` was given.
     Help,
     /// The arguments are wrong.
     Wrong(String),
 }
 
+/// The convention by which an imitated tool spells its flags.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// Go's pflag, as in docker and kubectl: `--name value`, `--name=value`, `-it`, `-ePATH`.
+    Pflag,
+    /// `getopt_long`, as in apk: pflag's forms, and any unique prefix of a long name.
+    GetoptLong,
+    /// Go's flag package, as in terraform and etcd: `-name` equals `--name`, and short flags
+    /// cannot be combined.
+    GoFlag,
+}
+
+/// The rules for reading one program's flags.
+#[derive(Debug, Clone, Copy)]
+pub struct Syntax {
+    /// The spelling convention.
+    pub dialect: Dialect,
+    /// Hidden long names, each with the flag that it stands for.
+    pub aliases: &'static [(&'static str, &'static str)],
+}
+
+impl Syntax {
+    /// Returns a dialect without aliases.
+    pub const fn new(dialect: Dialect) -> Self {
+        Self { dialect, aliases: &[] }
+    }
+}
+
 /// Reads `arguments` against `flags`. With `interspersed` off, the first operand ends the flags
 /// (`isopod run -it IMAGE ls -l`).
-pub(crate) fn parse(
+pub fn parse(
+    syntax: Syntax,
     flags: &[&'static [Flag]],
     arguments: &[String],
     interspersed: bool,
 ) -> Result<Parsed, Problem> {
-    let mut parser = Parser { flags, parsed: Parsed::default(), rest: arguments.iter() };
+    let mut parser = Parser { syntax, flags, parsed: Parsed::default(), rest: arguments.iter() };
     while let Some(argument) = parser.rest.next() {
         if argument == "--" {
             break;
         } else if let Some(long) = argument.strip_prefix("--") {
-            parser.long(long)?;
+            parser.long("--", long)?;
         } else if argument.len() > 1 && argument.starts_with('-') {
-            parser.shorts(argument)?;
+            match syntax.dialect {
+                Dialect::GoFlag => parser.long("-", &argument[1..])?,
+                Dialect::Pflag | Dialect::GetoptLong => parser.shorts(argument)?,
+            }
         } else {
             parser.parsed.operands.push(argument.clone());
             if !interspersed {
@@ -50,6 +82,7 @@ pub(crate) fn parse(
 }
 
 struct Parser<'a> {
+    syntax: Syntax,
     flags: &'a [&'static [Flag]],
     parsed: Parsed,
     rest: std::slice::Iter<'a, String>,
@@ -60,36 +93,48 @@ impl Parser<'_> {
         self.flags.iter().flat_map(|flags| flags.iter()).find(|flag| is_it(flag))
     }
 
-    fn long(&mut self, text: &str) -> Result<(), Problem> {
+    fn find_long(&self, dashes: &str, name: &str) -> Result<&'static Flag, Problem> {
+        let alias = self.syntax.aliases.iter().find(|(alias, _)| *alias == name);
+        let target = alias.map_or(name, |(_, target)| target);
+        let is_letter =
+            |flag: &Flag| self.syntax.dialect == Dialect::GoFlag && name.chars().eq(flag.short);
+        if let Some(flag) =
+            self.find(|flag| flag.long == name || flag.long == target || is_letter(flag))
+        {
+            return Ok(flag);
+        }
+        if name == "help" || (name == "h" && self.syntax.dialect == Dialect::GoFlag) {
+            return Err(Problem::Help);
+        }
+        let all = self.flags.iter().flat_map(|flags| flags.iter());
+        let prefixed: Vec<&Flag> = all.filter(|flag| flag.long.starts_with(name)).collect();
+        Err(Problem::Wrong(match (self.syntax.dialect, prefixed.as_slice()) {
+            (Dialect::GetoptLong, [flag]) => return Ok(flag),
+            (Dialect::GetoptLong, [first, second, ..]) => {
+                format!("ambiguous flag: --{name} matches --{} and --{}", first.long, second.long)
+            }
+            (Dialect::GoFlag, _) => format!("flag provided but not defined: -{name}"),
+            _ => format!("unknown flag: {dashes}{name}"),
+        }))
+    }
+
+    fn long(&mut self, dashes: &str, text: &str) -> Result<(), Problem> {
         let (name, inline) = match text.split_once('=') {
             Some((name, value)) => (name, Some(value)),
             None => (text, None),
         };
         if name.is_empty() || name.starts_with('-') {
-            return Err(Problem::Wrong(format!("bad flag syntax: --{text}")));
+            return Err(Problem::Wrong(format!("bad flag syntax: {dashes}{text}")));
         }
-        // Names that docker still takes, and shows in no help.
-        let newer = match name {
-            "net" => "network",
-            "net-alias" => "network-alias",
-            "dns-opt" => "dns-option",
-            _ => name,
-        };
-        let Some(flag) = self.find(|flag| flag.long == name || flag.long == newer) else {
-            return Err(match name {
-                "help" => Problem::Help,
-                _ => Problem::Wrong(format!("unknown flag: --{name}")),
-            });
-        };
-        let value = match (inline, flag.kind) {
-            (Some(value), _) => value.to_owned(),
-            (None, Kind::Bool) => "true".to_owned(),
-            (None, _) => self
-                .rest
-                .next()
-                .cloned()
-                .ok_or_else(|| Problem::Wrong(format!("flag needs an argument: --{name}")))?,
-        };
+        let flag = self.find_long(dashes, name)?;
+        let value =
+            match (inline, flag.kind) {
+                (Some(value), _) => value.to_owned(),
+                (None, Kind::Bool) => "true".to_owned(),
+                (None, _) => self.rest.next().cloned().ok_or_else(|| {
+                    Problem::Wrong(format!("flag needs an argument: {dashes}{name}"))
+                })?,
+            };
         self.set(flag, &value)
     }
 
@@ -146,52 +191,52 @@ impl Parser<'_> {
 
 impl Parsed {
     /// The same flags with other operands.
-    pub(crate) fn with_operands(other: &Self, operands: Vec<String>) -> Self {
+    pub fn with_operands(other: &Self, operands: Vec<String>) -> Self {
         Self { values: other.values.clone(), operands }
     }
 
     /// Whether the flag was given at all.
-    pub(crate) fn given(&self, name: &str) -> bool {
+    pub fn given(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
 
     /// The last value given.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).and_then(|values| values.last()).map(String::as_str)
     }
 
     /// The last value given, or the empty text.
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn text(&self, name: &str) -> String {
         self.get(name).unwrap_or_default().to_owned()
     }
 
     /// Every value given.
-    pub(crate) fn list(&self, name: &str) -> &[String] {
+    pub fn list(&self, name: &str) -> &[String] {
         self.values.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Whether a switch that is off by default is on.
-    pub(crate) fn on(&self, name: &str) -> bool {
+    pub fn on(&self, name: &str) -> bool {
         self.get(name) == Some("true")
     }
 
     /// Whether a switch that is on by default was turned off.
-    pub(crate) fn off(&self, name: &str) -> bool {
+    pub fn off(&self, name: &str) -> bool {
         self.get(name) == Some("false")
     }
 
     /// A number.
-    pub(crate) fn int(&self, name: &str) -> Option<i64> {
+    pub fn int(&self, name: &str) -> Option<i64> {
         self.get(name)?.parse().ok()
     }
 
     /// A duration in nanoseconds, 0 if not given.
-    pub(crate) fn duration_ns(&self, name: &str) -> i64 {
+    pub fn duration_ns(&self, name: &str) -> i64 {
         self.get(name).and_then(|text| value::duration_ns(text).ok()).unwrap_or(0)
     }
 
     /// A size, 0 if not given.
-    pub(crate) fn bytes(&self, name: &str) -> i64 {
+    pub fn bytes(&self, name: &str) -> i64 {
         self.get(name).and_then(|text| value::signed_bytes(text).ok()).unwrap_or(0)
     }
 }
@@ -211,7 +256,25 @@ mod tests {
 
     fn read(line: &str, interspersed: bool) -> Result<Parsed, Problem> {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        parse(&[FLAGS], &words, interspersed)
+        parse(Syntax::new(Dialect::Pflag), &[FLAGS], &words, interspersed)
+    }
+
+    #[test]
+    fn dialects_and_aliases() {
+        let name = |syntax, line: &str| {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            parse(syntax, &[FLAGS], &words, true).map(|parsed| parsed.text("name"))
+        };
+        let wrong = |message: &str| Err(Problem::Wrong(message.to_owned()));
+        let (go, getopt) = (Syntax::new(Dialect::GoFlag), Syntax::new(Dialect::GetoptLong));
+        assert_eq!(name(go, "-name x -i -tty=false"), Ok("x".into()));
+        assert_eq!(name(go, "--name=x"), Ok("x".into()));
+        assert_eq!(name(go, "-it"), wrong("flag provided but not defined: -it"));
+        assert_eq!(name(go, "-h"), Err(Problem::Help));
+        assert_eq!(name(getopt, "--na x -it"), Ok("x".into()));
+        assert_eq!(name(Syntax::new(Dialect::Pflag), "--na x"), wrong("unknown flag: --na"));
+        let aliased = Syntax { dialect: Dialect::Pflag, aliases: &[("title", "name")] };
+        assert_eq!(name(aliased, "--title x"), Ok("x".into()));
     }
 
     #[test]

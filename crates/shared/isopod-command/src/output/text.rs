@@ -5,12 +5,12 @@ use isopod_base::units::human_duration;
 use isopod_sys::local_time::{Zone, zone_at};
 
 /// `3 minutes ago`.
-pub(crate) fn ago(then: Timestamp) -> String {
+pub fn ago(then: Timestamp) -> String {
     format!("{} ago", human_duration(then.elapsed_at(Timestamp::now())))
 }
 
 /// Cuts a text to `width` columns, the last of them an ellipsis.
-pub(crate) fn ellipsis(text: &str, width: usize) -> String {
+pub fn ellipsis(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
     }
@@ -20,13 +20,13 @@ pub(crate) fn ellipsis(text: &str, width: usize) -> String {
 }
 
 /// The first twelve digits of an id, without `sha256:`.
-pub(crate) fn short_id(id: &str) -> String {
+pub fn short_id(id: &str) -> String {
     let id = id.split_once(':').map_or(id, |(_, id)| id);
     id.chars().take(12).collect()
 }
 
 /// A text in quotes, as Go's `strconv.Quote` writes it.
-pub(crate) fn go_quote(text: &str) -> String {
+pub fn go_quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
     for c in text.chars() {
@@ -52,12 +52,12 @@ pub(crate) fn go_quote(text: &str) -> String {
 }
 
 /// Text from an image or container without what could steer the terminal.
-pub(crate) fn sanitize(text: &str) -> String {
+pub fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() && c != '\n' && c != '\t' { '?' } else { c }).collect()
 }
 
 /// `2026-11-24 13:12:53 +0100 CET`: a time in the user's zone, as Go prints one.
-pub(crate) fn local_time(seconds: i64) -> String {
+pub fn local_time(seconds: i64) -> String {
     in_zone(seconds, &zone_at(seconds))
 }
 

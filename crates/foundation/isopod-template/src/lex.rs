@@ -4,7 +4,7 @@ use super::TemplateError;
 
 /// A piece of a template.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Token {
+pub(crate) enum Token {
     /// Text outside of actions.
     Text(String),
     /// `{{`, with the offset of what follows it.
@@ -35,15 +35,15 @@ pub(super) enum Token {
 
 /// A token and where it stands in the source.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Placed {
+pub(crate) struct Placed {
     /// The token.
-    pub(super) token: Token,
+    pub(crate) token: Token,
     /// Offset of its first byte.
-    pub(super) at: usize,
+    pub(crate) at: usize,
 }
 
 /// Line of `at`, for errors.
-pub(super) fn line(source: &str, at: usize) -> usize {
+pub(crate) fn line(source: &str, at: usize) -> usize {
     source[..at.min(source.len())].matches('\n').count() + 1
 }
 
@@ -52,7 +52,7 @@ fn error(source: &str, at: usize, problem: &str) -> TemplateError {
 }
 
 /// Cuts `source`.
-pub(super) fn lex(source: &str) -> Result<Vec<Placed>, TemplateError> {
+pub(crate) fn lex(source: &str) -> Result<Vec<Placed>, TemplateError> {
     let mut tokens = vec![];
     let mut at = 0;
     let mut trim_next = false;

@@ -2,38 +2,60 @@
 
 use std::io::Write;
 
-use anyhow::{Context, Result, anyhow, bail};
+use isopod_template::{Mode, Template, TemplateError, Value};
+use serde::Serialize;
 
 use super::{align, stdout};
-use crate::args::{Flag, Parsed, text};
-use crate::template::{Mode, Template, Value};
+use crate::{Flag, Parsed, text};
+
+/// A failure to format or print output.
+#[derive(Debug, thiserror::Error)]
+pub enum OutputError {
+    /// `-o` names an unknown format.
+    #[error("invalid output {0:?}: expected json or table")]
+    Format(String),
+    /// The template has a syntax error.
+    #[error("failed to parse template: {0}")]
+    Parse(TemplateError),
+    /// The template does not fit the data.
+    #[error("failed to execute template: {0}")]
+    Execute(TemplateError),
+    /// A value has no JSON form.
+    #[error("encode as JSON")]
+    Encode(#[source] serde_json::Error),
+    /// Standard output is closed or full.
+    #[error("write to standard output")]
+    Write(#[source] std::io::Error),
+}
+
+type Result<T> = std::result::Result<T, OutputError>;
 
 /// The flags of every list.
-pub(crate) const fn format_flags() -> [Flag; 2] {
+pub const fn format_flags() -> [Flag; 2] {
     [
         text(
             "format",
             ' ',
-            "How to print:\n'table': a table with titles (default)\n'table TEMPLATE': a table of \
-             the given Go template\n'json': one JSON document a line\n'TEMPLATE': the given Go \
+            "Output format:\n'table': a table with column headers (default)\n'table TEMPLATE': a \
+             table from a Go template\n'json': one JSON document per line\n'TEMPLATE': a Go \
              template",
         ),
-        text("output", 'o', "Short for --format: json or table"),
+        text("output", 'o', "Output format: json or table"),
     ]
 }
 
 /// A kind of list: its columns and how it looks when nothing is said.
-pub(crate) struct Columns {
+pub struct Columns {
     /// What errors call a row.
-    pub(crate) type_name: &'static str,
+    pub type_name: &'static str,
     /// Names of the columns in templates, and their titles.
-    pub(crate) titles: &'static [(&'static str, &'static str)],
+    pub titles: &'static [(&'static str, &'static str)],
     /// The template of the table when none is given.
-    pub(crate) table: &'static str,
+    pub table: &'static str,
 }
 
 /// How a list is to be printed.
-pub(crate) enum Listing {
+pub enum Listing {
     /// A table of this template.
     Table(String),
     /// JSON documents.
@@ -44,11 +66,11 @@ pub(crate) enum Listing {
 
 impl Listing {
     /// From the flags; `table` is the table's template when none is given.
-    pub(crate) fn from_flags(flags: &Parsed, table: &str) -> Result<Self> {
+    pub fn from_flags(flags: &Parsed, table: &str) -> Result<Self> {
         let format = match (flags.get("format"), flags.get("output")) {
             (Some(format), _) => format,
             (None, Some(format @ ("json" | "table"))) => format,
-            (None, Some(other)) => bail!("invalid output {other:?}: expected json or table"),
+            (None, Some(other)) => return Err(OutputError::Format(other.to_owned())),
             (None, None) => "table",
         };
         // In a shell's single quotes, these are two characters each.
@@ -66,7 +88,7 @@ impl Listing {
     }
 
     /// Whether its template shows `field`, by itself or with all others.
-    pub(crate) fn uses(&self, field: &str) -> bool {
+    pub fn uses(&self, field: &str) -> bool {
         match self {
             Self::Table(template) | Self::Template(template) => {
                 template.contains(field) || template.contains("json .")
@@ -77,26 +99,30 @@ impl Listing {
 }
 
 fn parse(template: &str) -> Result<Template> {
-    Template::parse(template).map_err(|error| anyhow!("failed to parse template: {error}"))
+    Template::parse(template).map_err(OutputError::Parse)
 }
 
 /// Prints rows in a given way.
-pub(crate) fn print_rows(columns: &Columns, listing: &Listing, rows: &[Value]) -> Result<()> {
+pub fn print_rows(columns: &Columns, listing: &Listing, rows: &[Value]) -> Result<()> {
     let text = render(columns, listing, rows)?;
-    stdout().write_all(text.as_bytes()).context("write to standard output")
+    stdout().write_all(text.as_bytes()).map_err(OutputError::Write)
+}
+
+/// Prints one indented JSON document, for `-o json`.
+pub fn print_json(value: &impl Serialize) -> Result<()> {
+    let text = serde_json::to_string_pretty(value).map_err(OutputError::Encode)?;
+    writeln!(stdout(), "{text}").map_err(OutputError::Write)
 }
 
 /// Tries a listing on one row without printing it.
-pub(crate) fn check_rows(columns: &Columns, listing: &Listing, row: &Value) -> Result<()> {
+pub fn check_rows(columns: &Columns, listing: &Listing, row: &Value) -> Result<()> {
     render(columns, listing, std::slice::from_ref(row)).map(|_| ())
 }
 
 /// Renders rows in a given way.
-pub(crate) fn render(columns: &Columns, listing: &Listing, rows: &[Value]) -> Result<String> {
+fn render(columns: &Columns, listing: &Listing, rows: &[Value]) -> Result<String> {
     let run = |template: &Template, row: &Value, mode| {
-        template
-            .render(row, columns.type_name, mode)
-            .map_err(|error| anyhow!("failed to execute template: {error}"))
+        template.render(row, columns.type_name, mode).map_err(OutputError::Execute)
     };
     let mut out = String::new();
     match listing {
@@ -110,7 +136,7 @@ pub(crate) fn render(columns: &Columns, listing: &Listing, rows: &[Value]) -> Re
                         .map(|(key, value)| (key.to_owned(), value.clone()))
                         .collect(),
                 );
-                let text = serde_json::to_string(&sorted).context("encode a row")?;
+                let text = serde_json::to_string(&sorted).map_err(OutputError::Encode)?;
                 for c in text.chars() {
                     match c {
                         '<' => out.push_str("\\u003c"),

@@ -2,6 +2,15 @@
 //! `with`, and the functions that docker adds (`json`, `join`, `upper`, `table` columns ...).
 //!
 //! Sans-IO: a template is parsed once and rendered against [`Value`]s.
+//!
+//! ```
+//! use isopod_template::{Mode, Template, Value};
+//!
+//! let data: Value = serde_json::from_str(r#"{"Name": "web"}"#)?;
+//! let text = Template::parse("{{upper .Name}}")?.render(&data, "Container", Mode::Data)?;
+//! assert_eq!(text, "WEB");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 mod eval;
 mod functions;
@@ -9,13 +18,13 @@ mod lex;
 mod parse;
 mod value;
 
-pub(crate) use value::Value;
+pub use value::Value;
 
 use parse::Node;
 
 /// A parsed template.
 #[derive(Debug)]
-pub(crate) struct Template {
+pub struct Template {
     nodes: Vec<Node>,
     source: String,
 }
@@ -23,11 +32,11 @@ pub(crate) struct Template {
 /// Why a template cannot be parsed or rendered, in the words of Go's package.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("template: :{0}")]
-pub(crate) struct TemplateError(String);
+pub struct TemplateError(String);
 
 /// How values are looked at while rendering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     /// As they are; a field that does not exist is an error.
     Data,
     /// The values are column titles: functions such as `json` and `upper` leave them alone.
@@ -36,14 +45,14 @@ pub(crate) enum Mode {
 
 impl Template {
     /// Parses `source`.
-    pub(crate) fn parse(source: &str) -> Result<Self, TemplateError> {
+    pub fn parse(source: &str) -> Result<Self, TemplateError> {
         let tokens = lex::lex(source)?;
         let nodes = parse::parse(tokens)?;
         Ok(Self { nodes, source: source.to_owned() })
     }
 
     /// Renders it against `data`, which `type_name` names in errors.
-    pub(crate) fn render(
+    pub fn render(
         &self,
         data: &Value,
         type_name: &str,

@@ -8,12 +8,12 @@ const PADDING: usize = 3;
 
 /// Aligns the cells of `text`. A cell ends with a tab; what follows the last tab of a line is in
 /// no column. A column is a block of adjacent lines that have a cell in it.
-pub(crate) fn align(text: &str) -> String {
+pub fn align(text: &str) -> String {
     align_from(text, WIDTH_MIN)
 }
 
 /// [`align`] with another narrowest column.
-pub(crate) fn align_from(text: &str, narrowest: usize) -> String {
+pub fn align_from(text: &str, narrowest: usize) -> String {
     let lines: Vec<Vec<&str>> = text.split('\n').map(|line| line.split('\t').collect()).collect();
     let mut widths: Vec<Vec<usize>> = lines.iter().map(|cells| vec![0; cells.len()]).collect();
     let columns = lines.iter().map(|cells| cells.len() - 1).max().unwrap_or(0);

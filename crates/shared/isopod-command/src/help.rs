@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::flag::{Flag, Kind};
-use crate::commands::Command;
+use crate::command::Spec;
 
 /// A titled block of a help page: pairs of a name and what it is.
 pub(crate) struct Section<'a> {
@@ -26,7 +26,7 @@ impl Section<'_> {
 
 /// The help page of `command`, called as `path` (`isopod container ls`), for a terminal of
 /// `columns` columns.
-pub(crate) fn command_help(program: &str, path: &str, command: &Command, columns: usize) -> String {
+pub(crate) fn command_help(program: &str, path: &str, command: &Spec, columns: usize) -> String {
     let mut out = format!("{}\n\n{}\n", usage_line(path, command), command.summary);
     if !command.details.is_empty() {
         let _ = write!(out, "\n{}\n", command.details);
@@ -50,7 +50,7 @@ pub(crate) fn command_help(program: &str, path: &str, command: &Command, columns
 }
 
 /// `Usage:  isopod run [OPTIONS] IMAGE [COMMAND] [ARG...]`.
-pub(crate) fn usage_line(path: &str, command: &Command) -> String {
+pub(crate) fn usage_line(path: &str, command: &Spec) -> String {
     let mut lines = command.usage.lines();
     let mut out = format!("Usage:  {path} {}", lines.next().unwrap_or_default());
     for line in lines {
@@ -87,7 +87,7 @@ pub(crate) fn flag_lines(flags: &[&'static [Flag]], columns: usize, out: &mut St
 }
 
 /// Breaks text at blanks into lines of at most `width` characters; line ends in it stay.
-pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
+fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![];
     for paragraph in text.lines() {
         let mut line = String::new();

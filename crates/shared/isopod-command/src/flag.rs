@@ -4,7 +4,7 @@ use super::value;
 
 /// What a flag's value must look like.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// On or off; `--flag` alone means on.
     Bool,
     /// Any text; the last one given counts.
@@ -19,19 +19,19 @@ pub(crate) enum Kind {
 
 /// A flag of a command.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Flag {
+pub struct Flag {
     /// Name after `--`.
-    pub(crate) long: &'static str,
+    pub long: &'static str,
     /// Letter after `-`.
-    pub(crate) short: Option<char>,
+    pub short: Option<char>,
     /// What its value must look like.
-    pub(crate) kind: Kind,
+    pub kind: Kind,
     /// What help calls the value; empty for switches.
-    pub(crate) value: &'static str,
+    pub value: &'static str,
     /// Value when it is not given, as help shows it; empty if there is nothing to show.
-    pub(crate) default: &'static str,
+    pub default: &'static str,
     /// What it does.
-    pub(crate) help: &'static str,
+    pub help: &'static str,
 }
 
 const fn flag(long: &'static str, short: char, kind: Kind, help: &'static str) -> Flag {
@@ -46,26 +46,26 @@ const fn flag(long: &'static str, short: char, kind: Kind, help: &'static str) -
 }
 
 /// A switch that is off by default. A blank `short` means none (here and below).
-pub(crate) const fn boolean(long: &'static str, short: char, help: &'static str) -> Flag {
+pub const fn boolean(long: &'static str, short: char, help: &'static str) -> Flag {
     flag(long, short, Kind::Bool, help)
 }
 
 /// A switch that is on by default.
-pub(crate) const fn switch_on(long: &'static str, short: char, help: &'static str) -> Flag {
+pub const fn switch_on(long: &'static str, short: char, help: &'static str) -> Flag {
     let mut flag = flag(long, short, Kind::Bool, help);
     flag.default = "true";
     flag
 }
 
 /// A flag with any text as its value.
-pub(crate) const fn text(long: &'static str, short: char, help: &'static str) -> Flag {
+pub const fn text(long: &'static str, short: char, help: &'static str) -> Flag {
     let mut flag = flag(long, short, Kind::Text, help);
     flag.value = "string";
     flag
 }
 
 /// A flag that may be given several times.
-pub(crate) const fn list(long: &'static str, short: char, help: &'static str) -> Flag {
+pub const fn list(long: &'static str, short: char, help: &'static str) -> Flag {
     let mut flag = flag(long, short, Kind::List, help);
     flag.value = "list";
     flag
@@ -73,7 +73,7 @@ pub(crate) const fn list(long: &'static str, short: char, help: &'static str) ->
 
 /// A flag whose value is checked according to what help calls it: `int`, `uint16`, `duration`,
 /// `bytes`, `decimal`, `filter`.
-pub(crate) const fn typed(
+pub const fn typed(
     long: &'static str,
     short: char,
     value: &'static str,
@@ -96,7 +96,7 @@ pub(crate) const fn typed(
 
 impl Flag {
     /// With a check of each value (of a list) or of the value.
-    pub(crate) const fn check(mut self, check: fn(&str) -> Result<(), String>) -> Flag {
+    pub const fn check(mut self, check: fn(&str) -> Result<(), String>) -> Flag {
         self.kind = match self.kind {
             Kind::List | Kind::CheckedList(_) => Kind::CheckedList(check),
             _ => Kind::Checked(check),
@@ -105,19 +105,19 @@ impl Flag {
     }
 
     /// With another word for its value in help.
-    pub(crate) const fn named(mut self, value: &'static str) -> Flag {
+    pub const fn named(mut self, value: &'static str) -> Flag {
         self.value = value;
         self
     }
 
     /// With the default that help shows.
-    pub(crate) const fn default(mut self, default: &'static str) -> Flag {
+    pub const fn default(mut self, default: &'static str) -> Flag {
         self.default = default;
         self
     }
 
     /// As error messages call it: `-m, --memory` or `--name`.
-    pub(crate) fn display(&self) -> String {
+    pub fn display(&self) -> String {
         match self.short {
             Some(short) => format!("-{short}, --{}", self.long),
             None => format!("--{}", self.long),

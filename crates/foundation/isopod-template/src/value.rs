@@ -7,7 +7,7 @@ use serde::ser::{Serialize, SerializeMap, SerializeSeq, Serializer};
 
 /// A value.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Value {
+pub enum Value {
     /// Nothing.
     Null,
     /// A boolean.
@@ -30,13 +30,13 @@ pub(crate) enum Value {
 
 impl Value {
     /// A text.
-    pub(crate) fn text(text: impl Into<String>) -> Self {
+    pub fn text(text: impl Into<String>) -> Self {
         Self::Text(text.into())
     }
 
     /// A member of a map, if it has it. `ID` and `Id` stand for each other, as documents say
     /// `Id` where Go's types, and with them docker's templates, say `ID`.
-    pub(crate) fn member(&self, name: &str) -> Option<&Value> {
+    pub fn member(&self, name: &str) -> Option<&Value> {
         let Self::Map(members) = self else { return None };
         let find = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| value);
         find(name).or_else(|| match name {
@@ -48,7 +48,7 @@ impl Value {
     }
 
     /// What `if`, `and` and `or` take for true.
-    pub(crate) fn is_true(&self) -> bool {
+    pub fn is_true(&self) -> bool {
         match self {
             Self::Null => false,
             Self::Bool(on) => *on,
@@ -62,7 +62,7 @@ impl Value {
     }
 
     /// Go's name for its type.
-    pub(crate) fn type_name(&self) -> &'static str {
+    pub fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "nil",
             Self::Bool(_) => "bool",
@@ -76,7 +76,7 @@ impl Value {
     }
 
     /// Members sorted by name, as Go walks maps.
-    pub(crate) fn sorted_members(&self) -> Vec<(&str, &Value)> {
+    pub fn sorted_members(&self) -> Vec<(&str, &Value)> {
         let Self::Map(members) = self else { return vec![] };
         let mut members: Vec<_> =
             members.iter().map(|(key, value)| (key.as_str(), value)).collect();
@@ -91,7 +91,7 @@ fn small_initial(name: &str) -> Option<String> {
 }
 
 /// What Go prints for a member that is `null`: its documents know the type, ours the name only.
-pub(super) fn null_text(member: Option<&str>) -> &'static str {
+pub(crate) fn null_text(member: Option<&str>) -> &'static str {
     match member {
         Some(
             "Labels" | "Volumes" | "ExposedPorts" | "Options" | "Ports" | "PortBindings"

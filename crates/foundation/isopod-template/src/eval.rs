@@ -15,7 +15,7 @@ const CALLS_MAX: usize = 200;
 const OUTPUT_MAX: usize = 64 << 20;
 
 /// Renders `nodes`.
-pub(super) fn render(
+pub(crate) fn render(
     nodes: &[Node],
     source: &str,
     data: &Value,

@@ -1,0 +1,61 @@
+//! The table of parts. It feeds dispatch, `--help`, completion and the man pages.
+
+use isopod_command::Part;
+
+/// The parts that the enabled cargo features include, in the order of `--help`.
+pub(crate) const PARTS: &[Part] = &[
+    #[cfg(feature = "engine")]
+    Part::new("engine", "Run the container engine (it starts by itself on first use)", engine)
+        .links(&["dockerd"]),
+    #[cfg(feature = "images")]
+    Part::new("registry", "Run an OCI image registry", isopod_registry_server::main),
+    #[cfg(feature = "runtime")]
+    Part::new("runtime", "Run OCI bundles, as runc does", isopod_runtime_cli::main)
+        .links(&["isopod-runtime"]),
+    #[cfg(feature = "store")]
+    Part::new("store", "Run an etcd-compatible key-value store", isopod_etcd_api::main)
+        .links(&["etcd"]),
+    #[cfg(feature = "store")]
+    Part::new("kv", "Query and manage a store, as etcdctl does", isopod_etcd_cli::main)
+        .links(&["etcdctl"]),
+    #[cfg(feature = "store")]
+    Part::new("kv-admin", "Work on a store's files, as etcdutl does", isopod_etcd_cli::admin_main)
+        .links(&["etcdutl"]),
+    #[cfg(feature = "toolbox")]
+    Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
+    #[cfg(feature = "engine")]
+    Part::internal("engine-keeper", isopod_client::keeper_main),
+    #[cfg(feature = "engine")]
+    Part::internal("supervisor", isopod_supervisor::main),
+    #[cfg(feature = "engine")]
+    Part::internal("container-init", isopod_supervisor::init_main),
+    #[cfg(feature = "engine")]
+    Part::internal("build-step", isopod_build::step_main),
+    #[cfg(feature = "engine")]
+    Part::internal("port-forwarder", isopod_network::forwarder_main),
+];
+
+/// Runs the engine. The registry runs inside its process, because it shares the engine's store.
+#[cfg(feature = "engine")]
+fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
+    use isopod_docker_api::Extension;
+
+    const EXTENSIONS: &[Extension] =
+        &[Extension { name: "registry", serve: isopod_registry_server::ride }];
+    isopod_docker_api::engine_main(arguments, EXTENSIONS)
+}
+
+/// Executes the toolbox, which is a small binary of its own, beside this one or on `PATH`.
+#[cfg(feature = "toolbox")]
+fn toolbox(arguments: Vec<std::ffi::OsString>) -> i32 {
+    use std::io::Write;
+    use std::os::unix::process::CommandExt;
+    use std::process::Command;
+
+    let beside = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.join("isobox")));
+    let program = beside.filter(|file| file.is_file()).unwrap_or_else(|| "isobox".into());
+    let failure = Command::new(&program).arg0("isobox").args(arguments.into_iter().skip(1)).exec();
+    let text = format!("isopod: cannot run the toolbox {}: {failure}\n", program.display());
+    std::io::stderr().write_all(text.as_bytes()).ok();
+    if failure.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 }
+}
