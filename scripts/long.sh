@@ -1,4 +1,28 @@
-# Sourced by scripts/test --long: what takes longer than every change can wait for.
+# Sourced by scripts/test --long, after the tests: fuzzing, soaks and the release build.
+
+passed=0
+failed=0
+
+# step NAME COMMAND...: one run that passes or fails as a whole.
+step() {
+    name=$1
+    shift
+    say "$name"
+    started=$(date +%s)
+    if "$@"; then
+        passed=$((passed + 1))
+    else
+        failed=$((failed + 1))
+        note "FAILED: $name"
+    fi
+    note "$(($(date +%s) - started)) s"
+}
+
+# Soaks and kills run on the build that users get.
+build
+export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox"
+step "The release build passes the end-to-end tests" cargo xtask test e2e
+step "The release build passes the toolbox's tests" cargo xtask test toolbox
 
 # Minutes for each fuzz target.
 minutes=${FUZZ_MINUTES:-10}
@@ -15,27 +39,24 @@ for name in $(sed -n 's/^name = "\([a-z_]*\)"$/\1/p' fuzz/Cargo.toml); do
 done
 
 # 1,000 kills of engine and supervisor while a container counts; a seed reproduces a run.
-counted "1,000 random kills" env ISOPOD_TEST_KILLS=1000 ISOPOD_TEST_SEED="${SEED:-1}" \
+step "1,000 random kills" env ISOPOD_TEST_KILLS=1000 ISOPOD_TEST_SEED="${SEED:-1}" \
     cargo test --locked --package isopod-engine --test engine -- killed_supervisors_and_engines
 
 # The engine is killed while 50 containers run, start, log, serve and are built.
-counted "200 kills of the engine under load" env ISOPOD_TEST_KILLS=200 ISOPOD_TEST_CONTAINERS=50 \
+step "200 kills of the engine under load" env ISOPOD_TEST_KILLS=200 ISOPOD_TEST_CONTAINERS=50 \
     ISOPOD_TEST_SEED="${SEED:-1}" cargo test --locked --package isopod --test e2e -- killed_under_load
 
-counted "The cases of builds and networks on dockerd" env ISOPOD_CLIENT_PEER=dockerd \
-    cargo test --locked --package isopod-docker-api --test client -- builds::cases_of networks::scenarios rust:: python::
-
-counted "A soak of 100,000 containers" env ISOPOD_TEST_CYCLES="${CYCLES:-100000}" \
+step "A soak of 100,000 containers" env ISOPOD_TEST_CYCLES="${CYCLES:-100000}" \
     cargo test --locked --package isopod --test e2e -- --nocapture the_engine_does_not_grow
 
-counted "Random programs for the toolbox, beside two other implementations" env ISOPOD_TEST_SEED="${SEED:-2}" \
+step "Random programs for the toolbox, beside two other implementations" env ISOPOD_TEST_SEED="${SEED:-2}" \
     ISOPOD_TEST_CASES="${PROGRAMS:-20000}" cargo test --locked --package isobox --test differential
 
-counted "Clusters of the store under 10,000 seeds of faults" env ISOPOD_TEST_SEEDS=10000 \
+step "Clusters of the store under 10,000 seeds of faults" env ISOPOD_TEST_SEEDS=10000 \
     cargo test --locked --release --package isopod-store --test store -- clusters_lose_nothing
 
-counted "The store's members killed 500 times and cut off 167 times" env ISOPOD_TEST_KILLS=167 \
+step "The store's members killed 500 times and cut off 167 times" env ISOPOD_TEST_KILLS=167 \
     cargo test --locked --package isopod-etcd-api --test cluster -- members_killed_and_cut_off
 
-counted "The runtime's suite on runc with cgroup v2" \
-    cargo test --locked --package isopod-runtime-suite --test suite -- --ignored runc_passes_with_cgroup_v2
+printf '%s passed, %s failed\n' "$passed" "$failed"
+[ "$failed" = 0 ]

@@ -13,17 +13,34 @@ use serde_json::Value;
 /// What a crate may depend on when the graph alone would allow more.
 const PURE_LAYERS: [u64; 2] = [0, 1];
 
-struct Package {
+/// A crate of the workspace.
+pub(crate) struct Package {
     layer: u64,
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Crates of the workspace that it needs to be built, without those for its tests.
-    needs: Vec<String>,
+    pub(crate) needs: Vec<String>,
     /// Crates from elsewhere that it names.
     foreign: Vec<String>,
+    /// The same, with those for its tests.
+    pub(crate) all_foreign: Vec<String>,
+    features: Vec<String>,
 }
 
-/// Every crate of the workspace by name.
-pub(crate) struct Graph(BTreeMap<String, Package>);
+impl Package {
+    /// Returns the name of the folder that holds the crate's directory.
+    pub(crate) fn folder(&self) -> &str {
+        let folder = self.directory.parent().and_then(Path::file_name);
+        folder.and_then(|name| name.to_str()).unwrap_or_default()
+    }
+
+    /// Whether it is `isopod`, `xtask` or a test tool, which belong to no area of the product.
+    pub(crate) fn is_top_level(&self) -> bool {
+        self.directory.ends_with("xtask") || ["crates", "testkit"].contains(&self.folder())
+    }
+}
+
+/// Every crate of the workspace by name, and the folder of its builds.
+pub(crate) struct Graph(BTreeMap<String, Package>, PathBuf);
 
 impl Graph {
     /// Asks cargo.
@@ -41,7 +58,39 @@ impl Graph {
         let packages = metadata["packages"].as_array().context("cargo metadata has no packages")?;
         let names: Vec<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
         let parsed = packages.iter().map(|package| parse(package, &names));
-        Ok(Self(parsed.collect::<Result<_>>()?))
+        let target = metadata["target_directory"].as_str().context("no target directory")?;
+        Ok(Self(parsed.collect::<Result<_>>()?, target.into()))
+    }
+
+    pub(crate) fn packages(&self) -> impl Iterator<Item = (&str, &Package)> {
+        self.0.iter().map(|(name, package)| (name.as_str(), package))
+    }
+
+    pub(crate) fn target_directory(&self) -> &Path {
+        &self.1
+    }
+
+    /// Whether `isopod` has a cargo feature of this name.
+    pub(crate) fn is_feature(&self, name: &str) -> bool {
+        self.0.get("isopod").is_some_and(|isopod| isopod.features.iter().any(|f| f == name))
+    }
+
+    /// Returns the crates that `scripts/test AREA` tests. An area's suite in `testkit/` counts as
+    /// part of it, `e2e` is the `isopod` crate, and `tools` are the remaining test tools.
+    pub(crate) fn packages_of(&self, area: &str) -> Result<Vec<&str>> {
+        let mut areas: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (name, package) in self.packages() {
+            let suite = name.strip_prefix("isopod-").and_then(|name| name.strip_suffix("-suite"));
+            let area = match suite {
+                Some(area) => area,
+                None if name == "isopod" => "e2e",
+                None if package.is_top_level() => "tools",
+                None => package.folder(),
+            };
+            areas.entry(area).or_default().push(name);
+        }
+        let known = areas.keys().copied().collect::<Vec<_>>().join(", ");
+        areas.remove(area).with_context(|| format!("unknown area {area}: choose one of {known}"))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -125,7 +174,11 @@ fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
     let (needs, foreign) =
         used.into_iter().map(str::to_owned).partition(|n| names.contains(&n.as_str()));
     let directory = manifest.parent().unwrap_or(manifest).to_path_buf();
-    Ok((name, Package { layer, directory, needs, foreign }))
+    let all = dependencies.iter().filter_map(|d| d["name"].as_str());
+    let all_foreign = all.filter(|name| !names.contains(name)).map(str::to_owned).collect();
+    let features = package["features"].as_object().into_iter().flat_map(|f| f.keys().cloned());
+    let features = features.collect();
+    Ok((name, Package { layer, directory, needs, foreign, all_foreign, features }))
 }
 
 fn first_difference(golden: &str, text: &str) -> Option<String> {

@@ -1,8 +1,10 @@
-//! Repository chores: `cargo xtask tidy`, `cargo xtask size`.
+//! Repository chores: `cargo xtask test`, `cargo xtask tidy`, `cargo xtask size`.
 
+mod areas;
 mod graph;
 mod size;
 mod sources;
+mod test;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -13,14 +15,21 @@ const USAGE: &str = "\
 Usage: cargo xtask COMMAND
 
 Commands:
-  tidy    Check what the compiler does not: layers, the dependency graph, unsafe code,
-          module documentation, sizes of files. UPDATE_EXPECT=1 rewrites the golden graph.
+  test    Build, check and test the workspace or one area. scripts/test installs what it
+          needs first, and its --help lists the arguments.
+  tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
+          unsafe code, module documentation, file sizes.
+          UPDATE_EXPECT=1 rewrites the golden graph.
   size    Build the toolbox and print what each of its parts adds to the binary.
 ";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let outcome = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["test", ref rest @ ..] => match test::run(&root(), rest) {
+            Ok(false) => return ExitCode::FAILURE,
+            other => other.map(|_| ()),
+        },
         ["tidy"] => tidy(),
         ["size"] => size::report(&root()).map(|text| print(&text)),
         ["help" | "--help" | "-h"] => {
@@ -45,6 +54,8 @@ fn tidy() -> Result<()> {
     let files = sources::rust_files(&root)?;
     let mut findings = graph.check_layers();
     findings.extend(graph.check_names());
+    findings.extend(areas::check_dependencies(&graph));
+    findings.extend(areas::check_features(&graph)?);
     findings.extend(graph.check_golden(&root)?);
     for file in &files {
         findings.extend(file.check());

@@ -14,7 +14,7 @@ mod users;
 
 use std::path::PathBuf;
 
-/// The binary under test: the release build if the test command made one, else cargo's own.
+/// The binary under test: the one that `ISOPOD_BIN` names, else cargo's own.
 fn isopod() -> PathBuf {
     std::env::var_os("ISOPOD_BIN")
         .map_or_else(|| env!("CARGO_BIN_EXE_isopod").into(), PathBuf::from)

@@ -51,10 +51,10 @@ impl Engine {
         Self::start(command, directory, network, false).map(Some)
     }
 
-    /// isopod's own, if the product's binary is named.
+    /// isopod's own.
     pub(crate) fn isopod() -> Result<Option<Self>> {
-        let binary = std::env::var_os("ISOPOD_BIN");
-        let (Some(binary), Some(_), true) = (binary, peer("busybox"), is_root()) else {
+        let binary = isopod_testkit::isopod();
+        let (Some(_), true) = (peer("busybox"), is_root()) else {
             return Ok(None);
         };
         let directory = temp_dir("cli-isopod")?;
@@ -142,9 +142,10 @@ impl Drop for Engine {
 
 /// Without an engine, several commands at once start one, and one only, and it outlives them.
 pub(crate) fn first_use() -> Result<bool> {
-    let (Some(binary), true) = (std::env::var_os("ISOPOD_BIN"), is_root()) else {
+    if !is_root() {
         return Ok(false);
-    };
+    }
+    let binary = isopod_testkit::isopod();
     let directory = temp_dir("cli-first-use")?;
     let state = directory.path().display().to_string();
     // The default socket is in /run: a mount namespace of its own keeps the machine's apart.

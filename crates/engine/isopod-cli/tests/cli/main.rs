@@ -1,5 +1,5 @@
 //! The command line against real engines: Debian's dockerd, which shows that the command line is
-//! right, and isopod's own (`$ISOPOD_BIN`, the product's binary), which shows that both are.
+//! right, and isopod's own, which shows that both are.
 //!
 //! Each scenario has names of its own and cleans up; an engine serves them all and goes with its
 //! sandbox.
@@ -46,7 +46,7 @@ fn against_isopod() {
     match Engine::isopod() {
         Ok(Some(engine)) => run_all(&engine),
         Ok(None) => {
-            isopod_testkit::skip("cli against isopod", "needs root, busybox and $ISOPOD_BIN");
+            isopod_testkit::skip("cli against isopod", "needs root and busybox");
         }
         Err(error) => panic!("the engine did not start: {error:?}"),
     }
@@ -56,7 +56,7 @@ fn against_isopod() {
 fn an_engine_is_started_once_on_first_use() {
     match engines::first_use() {
         Ok(true) => {}
-        Ok(false) => isopod_testkit::skip("start on first use", "needs root and $ISOPOD_BIN"),
+        Ok(false) => isopod_testkit::skip("start on first use", "needs root"),
         Err(error) => panic!("{error:?}"),
     }
 }

@@ -29,16 +29,6 @@ pub(crate) struct Printed {
     line: String,
 }
 
-/// The product if it is named, else the client alone, which cargo builds beside the tests.
-fn executable() -> PathBuf {
-    if let Some(path) = std::env::var_os("ISOPOD_BIN") {
-        return PathBuf::from(path);
-    }
-    let tests = std::env::current_exe().expect("the test's own path");
-    let target = tests.parent().and_then(|deps| deps.parent()).expect("target/debug/deps");
-    target.join("examples/client")
-}
-
 impl Program {
     /// For the engine on `socket`, with a home directory of its own.
     pub(crate) fn new(socket: &str, home: PathBuf) -> Self {
@@ -52,7 +42,7 @@ impl Program {
 
     /// A command with arguments.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(executable());
+        let mut command = Command::new(isopod_testkit::isopod());
         command
             .args(["--host", &self.host])
             .args(arguments)

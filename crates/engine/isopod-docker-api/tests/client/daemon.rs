@@ -340,10 +340,7 @@ fn unshare(network: Option<&NetworkSandbox>) -> Command {
 
 /// The engine under test, in mount and network namespaces of its own.
 fn isopod(directory: &Path, network: Option<&NetworkSandbox>) -> Option<Command> {
-    let Some(binary) = std::env::var_os("ISOPOD_BIN") else {
-        skip("ISOPOD_BIN does not name the isopod binary");
-        return None;
-    };
+    let binary = isopod_testkit::isopod();
     let mut command = unshare(network);
     command
         .args(["sh", "-c", "ip link set lo up; exec \"$0\" \"$@\""])

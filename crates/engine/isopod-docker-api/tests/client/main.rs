@@ -1,7 +1,7 @@
 //! The unmodified `docker` client against a running engine: what a user types, and what it
 //! prints.
 //!
-//! The engine is the `isopod` binary that `ISOPOD_BIN` names; with `ISOPOD_CLIENT_PEER=dockerd`
+//! The engine is the `isopod` binary of this tree; with `ISOPOD_CLIENT_PEER=dockerd`
 //! the same tests run against Debian's dockerd instead, to know that the tests are right. They
 //! need root, the `docker` command and a static busybox, and are skipped without.
 

@@ -205,7 +205,7 @@ fn run_step(world: &World, daemon: &mut Daemon, step: &Step) -> Result<(), Strin
                 daemon.docker(&words.iter().map(String::as_str).collect::<Vec<_>>())
             }
             "isopod" => {
-                let program = std::env::var("ISOPOD_BIN").expect("the engine is this program");
+                let program = isopod_testkit::isopod().display().to_string();
                 outcome(daemon.command_of(&program, &[]).args(words(rest)))
             }
             "host" => shell(&world.host, rest),

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 /// Runs the program under test, on the daemon's own socket.
 fn isopod(daemon: &Daemon, arguments: &[&str]) -> Outcome {
-    let binary = std::env::var_os("ISOPOD_BIN").expect("the daemon needed it too");
+    let binary = isopod_testkit::isopod();
     let output = Command::new(binary)
         .args(["-H", &format!("unix://{}", daemon.socket().display())])
         .args(arguments)
@@ -108,7 +108,7 @@ fn nothing_is_permitted_but_what_is_named() {
     watch.fails(&["swarm", "init"], "not permitted on a limited socket");
     let own = isopod(&daemon, &["socket", "ls", "-q"]);
     assert_eq!(own.stdout, "watch\n");
-    let through = Command::new(std::env::var_os("ISOPOD_BIN").expect("the daemon needed it too"))
+    let through = Command::new(isopod_testkit::isopod())
         .args(["-H", &watch.path.display().to_string(), "socket", "ls"])
         .output();
     let through = outcome(through.expect("runs"));

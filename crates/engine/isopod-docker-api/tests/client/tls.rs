@@ -10,7 +10,7 @@ const HOST: &str = "tcp://127.0.0.1:2376";
 
 /// Runs the program under test.
 fn isopod(arguments: &[&OsStr]) -> Output {
-    let binary = std::env::var_os("ISOPOD_BIN").expect("the daemon needed it too");
+    let binary = isopod_testkit::isopod();
     Command::new(binary).args(arguments).stdin(Stdio::null()).output().expect("runs")
 }
 
@@ -23,10 +23,6 @@ fn certify(words: &[&str], directory: &Path, clients: &Path) -> Output {
 
 /// A daemon behind TCP with certificates in `tls/` and a client's in `client/`.
 fn start(network: &NetworkSandbox) -> Option<Daemon> {
-    if std::env::var_os("ISOPOD_BIN").is_none() {
-        skip("ISOPOD_BIN does not name the isopod binary");
-        return None;
-    }
     Daemon::start_configured(network, |directory| {
         let (tls, client) = (directory.join("tls"), directory.join("client"));
         let made = outcome(certify(&["cert", "create"], &tls, &client));
@@ -88,7 +84,7 @@ fn fed(command: &mut Command, input: &str) -> String {
 fn clients_with_certificates_use_all_of_it() {
     let Ok(network) = NetworkSandbox::new() else { return skip("needs network namespaces") };
     let Some(daemon) = start(&network) else { return };
-    let own = std::env::var("ISOPOD_BIN").expect("the daemon needed it too");
+    let own = isopod_testkit::isopod().display().to_string();
     for program in ["docker", own.as_str()] {
         let client = || client(&network, &daemon, program);
         assert_eq!(ok(client().args(["run", "--rm", "bb", "echo", "hi"])), "hi", "{program}");
@@ -111,7 +107,7 @@ fn clients_with_certificates_use_all_of_it() {
 fn nobody_else_gets_in() {
     let Ok(network) = NetworkSandbox::new() else { return skip("needs network namespaces") };
     let Some(daemon) = start(&network) else { return };
-    let own = std::env::var("ISOPOD_BIN").expect("the daemon needed it too");
+    let own = isopod_testkit::isopod().display().to_string();
     let other = certify(&["cert", "create"], &daemon.path("other"), &daemon.path("stranger"));
     assert!(other.status.success());
     for program in ["docker", own.as_str()] {

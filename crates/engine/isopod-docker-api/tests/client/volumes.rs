@@ -88,7 +88,7 @@ fn a_copy_that_a_crash_cuts_is_whole_or_gone() {
         daemon.ok(&["run", "-d", "--network", "none", "-v", "first:/v", "bb", "sleep", "1000"]);
     daemon.kill();
     let runtime = daemon.path("run/runtime").display().to_string();
-    let program = std::env::var("ISOPOD_BIN").expect("the engine is this program");
+    let program = isopod_testkit::isopod().display().to_string();
     let paused = daemon
         .command_of(&program, &["runtime", "--root", &runtime, "pause", writer.trim()])
         .status();

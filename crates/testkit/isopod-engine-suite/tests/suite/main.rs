@@ -1,11 +1,11 @@
 //! The suite against Debian's dockerd, to know that the suite is right, and against isopod.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use isopod_engine_suite::{Kind, Options, run};
 use isopod_testkit::suite::{Exceptions, Selection};
-use isopod_testkit::{is_root, peer, peer_version, skip};
+use isopod_testkit::{is_root, isopod, peer, peer_version, skip};
 
 /// One engine at a time: both use the machine as if it were theirs.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -33,23 +33,12 @@ fn missing() -> Option<String> {
         .map(|program| format!("{program} is not installed"))
 }
 
-/// The program under test: what `ISOPOD_BIN` names, or what was built next to this test.
-fn isopod() -> Option<PathBuf> {
-    if let Some(path) = std::env::var_os("ISOPOD_BIN") {
-        return Some(PathBuf::from(path));
-    }
-    let test = std::env::current_exe().expect("a test has a path");
-    let built = test.parent().and_then(Path::parent)?.join("isopod");
-    built.is_file().then_some(built)
-}
-
 #[test]
 fn isopod_passes() {
     let name = "engine suite on isopod";
-    match (missing(), isopod()) {
-        (Some(reason), _) => skip(name, &reason),
-        (None, Some(program)) => judge(name, &Kind::Isopod(program), ""),
-        (None, None) => skip(name, "no isopod is built; set ISOPOD_BIN"),
+    match missing() {
+        Some(reason) => skip(name, &reason),
+        None => judge(name, &Kind::Isopod(isopod()), ""),
     }
 }
 

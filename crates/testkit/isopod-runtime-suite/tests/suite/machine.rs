@@ -67,7 +67,6 @@ fn in_a_machine(name: &str, runtime: &Path, filters: &[&str], exceptions: Option
 }
 
 #[test]
-#[ignore = "takes minutes: scripts/test --long runs it"]
 fn runc_passes_with_cgroup_v2() {
     let name = "suite on runc with cgroup v2";
     match peer("runc") {
@@ -79,8 +78,6 @@ fn runc_passes_with_cgroup_v2() {
 #[test]
 fn isopod_passes_with_cgroup_v2() {
     let name = "suite on isopod with cgroup v2";
-    match isopod::runtime() {
-        Some((path, _dir)) => in_a_machine(name, &path, FILTERS, None),
-        None => skip(name, "no isopod-runtime is built; set ISOPOD_RUNTIME"),
-    }
+    let (path, _dir) = isopod::runtime();
+    in_a_machine(name, &path, FILTERS, None);
 }

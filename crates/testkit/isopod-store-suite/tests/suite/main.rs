@@ -8,8 +8,8 @@ use std::sync::{Mutex, PoisonError};
 
 use isopod_store_suite::{Kind, Options, migrate, run};
 use isopod_testkit::suite::{Exceptions, Selection};
-use isopod_testkit::{peer, skip};
-use programs::{isopod, newer_etcd, own_etcdctl};
+use isopod_testkit::{isopod, peer, skip};
+use programs::{newer_etcd, own_etcdctl};
 
 /// One run at a time: each starts many servers and waits for them.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -61,36 +61,23 @@ fn a_newer_etcd_passes() {
 #[test]
 fn isopod_passes() {
     let name = "store suite on isopod";
-    match isopod() {
-        Some(program) => {
-            let exceptions = include_str!("../../exceptions-isopod.txt");
-            judge(name, &Kind::Isopod(program), None, exceptions);
-        }
-        None => skip(name, "no isopod is built; set ISOPOD_BIN"),
-    }
+    judge(name, &Kind::Isopod(isopod()), None, include_str!("../../exceptions-isopod.txt"));
 }
 
 /// The command line is isopod's too, under the names of etcd's.
 #[test]
 fn isopod_passes_with_its_own_command_line() {
     let name = "store suite on isopod with its own command line";
-    match isopod() {
-        Some(program) => {
-            let tools = own_etcdctl(&program);
-            let exceptions = include_str!("../../exceptions-isopod.txt");
-            let etcdctl = Some(tools.path().join("etcdctl"));
-            judge(name, &Kind::Isopod(program), etcdctl, exceptions);
-        }
-        None => skip(name, "no isopod is built; set ISOPOD_BIN"),
-    }
+    let tools = own_etcdctl(&isopod());
+    let etcdctl = Some(tools.path().join("etcdctl"));
+    judge(name, &Kind::Isopod(isopod()), etcdctl, include_str!("../../exceptions-isopod.txt"));
 }
 
 /// With Debian's etcd, and with a newer one where it can be had.
 #[test]
 fn a_snapshot_moves_a_store_from_etcd_and_back() {
     let name = "moving between etcd and isopod";
-    let Some(program) = isopod() else { return skip(name, "no isopod is built; set ISOPOD_BIN") };
-    let isopod = Kind::Isopod(program);
+    let isopod = Kind::Isopod(isopod());
     let peers = [peer("etcd"), newer_etcd()];
     if peers.iter().all(Option::is_none) || peer("etcdctl").is_none() {
         return skip(name, "etcd or etcdctl is not installed");

@@ -7,16 +7,6 @@ use std::sync::OnceLock;
 
 use isopod_testkit::{TempDir, temp_dir};
 
-/// The program under test: what `ISOPOD_BIN` names, or what was built next to this test.
-pub(crate) fn isopod() -> Option<PathBuf> {
-    if let Some(path) = std::env::var_os("ISOPOD_BIN") {
-        return Some(PathBuf::from(path));
-    }
-    let test = std::env::current_exe().expect("a test has a path");
-    let built = test.parent().and_then(Path::parent)?.join("isopod");
-    built.is_file().then_some(built)
-}
-
 /// A folder in which isopod has the names of etcd's command lines.
 pub(crate) fn own_etcdctl(program: &Path) -> TempDir {
     let folder = temp_dir("store-suite").expect("a folder");

@@ -1,0 +1,101 @@
+//! Rules between areas, and for the features of third-party crates.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use crate::graph::Graph;
+
+/// Areas that every other area may use.
+const COMMON: [&str; 2] = ["foundation", "shared"];
+
+/// The service crates that an area may use besides. `isopod` and the test tools may use any crate.
+const SERVICES: &[(&str, &[&str])] = &[
+    (
+        "engine",
+        &[
+            "isopod-cgroups",
+            "isopod-images",
+            "isopod-registry",
+            "isopod-runtime",
+            "isopod-seccomp",
+            "isopod-supervisor",
+            "isopod-transfer",
+        ],
+    ),
+    // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.
+    ("images", &["isopod-client", "isopod-dockerfile"]),
+];
+
+/// Checks that each area depends only on the common areas and on its listed services.
+pub(crate) fn check_dependencies(graph: &Graph) -> Vec<String> {
+    let mut findings = Vec::new();
+    for (name, package) in graph.packages().filter(|(_, package)| !package.is_top_level()) {
+        let area = package.folder();
+        for need in &package.needs {
+            let Some((_, other)) = graph.packages().find(|(name, _)| name == need) else {
+                continue;
+            };
+            if !may_use(area, other.folder(), need) {
+                findings.push(format!(
+                    "{name} ({area}/) must not depend on {need} ({}/): see xtask/src/areas.rs",
+                    other.folder()
+                ));
+            }
+        }
+    }
+    findings
+}
+
+fn may_use(area: &str, other_area: &str, name: &str) -> bool {
+    let listed = SERVICES.iter().any(|(user, services)| *user == area && services.contains(&name));
+    match area {
+        "foundation" => other_area == area,
+        _ => other_area == area || COMMON.contains(&other_area) || listed,
+    }
+}
+
+/// Checks that every build of tests enables the same features: see `isopod-features`.
+pub(crate) fn check_features(graph: &Graph) -> Result<Vec<String>> {
+    let read = |directory: &Path| {
+        let path = directory.join("Cargo.toml");
+        std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
+    };
+    let (_, unifier) = (graph.packages().find(|(name, _)| *name == "isopod-features"))
+        .context("isopod-features is missing")?;
+    let mut findings = Vec::new();
+    for (name, package) in graph.packages().filter(|(name, _)| *name != "isopod-features") {
+        let manifest = read(&package.directory)?;
+        if !manifest.contains("\nisopod-features.workspace = true\n") {
+            findings.push(format!("{name}: add isopod-features to [dev-dependencies]"));
+        }
+        for foreign in &package.all_foreign {
+            let inherits = |line: &str| {
+                line == format!("{foreign}.workspace = true")
+                    || line == format!("{foreign} = {{ workspace = true, optional = true }}")
+            };
+            let declares = |line: &&str| line.split([' ', '.']).next() == Some(foreign);
+            if !manifest.lines().filter(declares).all(inherits) {
+                findings.push(format!("{name}: declare {foreign} only in the root Cargo.toml"));
+            }
+            if !unifier.all_foreign.contains(foreign) {
+                findings.push(format!("{name}: add {foreign} to isopod-features too"));
+            }
+        }
+    }
+    Ok(findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::may_use;
+
+    #[test]
+    fn an_area_uses_common_crates_and_its_listed_services() {
+        assert!(may_use("store", "shared", "isopod-command"));
+        assert!(may_use("engine", "runtime", "isopod-runtime"));
+        assert!(!may_use("engine", "runtime", "isopod-runtime-cli"));
+        assert!(!may_use("store", "engine", "isopod-client"));
+        assert!(!may_use("foundation", "shared", "isopod-command"));
+    }
+}

@@ -1,0 +1,86 @@
+//! The test plan, `xtask/test-plan.txt`: tiers, exclusive groups and the allow-list of skips.
+
+use anyhow::{Result, bail};
+
+/// The kind of run that includes a test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tier {
+    Default,
+    Long,
+    Peers,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    tiers: Vec<(Tier, String)>,
+    groups: Vec<(String, String)>,
+    whole: Vec<String>,
+    skips: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        let mut plan = Self::default();
+        for (index, line) in text.lines().enumerate() {
+            let (keyword, rest) = line.split_once(' ').unwrap_or((line, ""));
+            match (keyword, rest.split_once(' ')) {
+                ("" | "#", _) => {}
+                ("peers", None) => plan.tiers.push((Tier::Peers, rest.to_owned())),
+                ("long", None) => plan.tiers.push((Tier::Long, rest.to_owned())),
+                ("group", Some((name, pattern))) => plan.groups.push((name.into(), pattern.into())),
+                ("whole", None) => plan.whole.push(rest.to_owned()),
+                ("skip", _) => plan.skips.push(rest.to_owned()),
+                _ => bail!("xtask/test-plan.txt:{}: cannot read {line:?}", index + 1),
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Module names count only in integration tests: the product has modules named `peers` too.
+    pub(super) fn tier(&self, id: &str, is_integration: bool) -> Tier {
+        let name = id.splitn(3, '/').nth(2).unwrap_or_default();
+        let in_module = |module| is_integration && name.rsplit("::").skip(1).any(|m| m == module);
+        match self.tiers.iter().find(|(_, pattern)| matches(pattern, id)) {
+            Some((tier, _)) => *tier,
+            None if in_module("long") => Tier::Long,
+            None if in_module("peers") => Tier::Peers,
+            None => Tier::Default,
+        }
+    }
+
+    pub(super) fn group(&self, id: &str) -> Option<String> {
+        self.groups.iter().find(|(_, pattern)| matches(pattern, id)).map(|(name, _)| name.clone())
+    }
+
+    pub(super) fn runs_whole(&self, binary: &str) -> bool {
+        self.whole.iter().any(|pattern| matches(pattern, binary))
+    }
+
+    pub(super) fn allows_skip(&self, message: &str) -> bool {
+        self.skips.iter().any(|pattern| matches(pattern, message))
+    }
+}
+
+fn matches(pattern: &str, text: &str) -> bool {
+    let Some((head, tail)) = pattern.split_once('*') else { return pattern == text };
+    let Some(rest) = text.strip_prefix(head) else { return false };
+    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|rest| matches(tail, rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_and_module_names_choose_the_tier() {
+        let plan = Plan::parse("# Comment.\n\nlong a/*/soak*\ngroup vm a/t/*\nskip * needs KVM\n");
+        let plan = plan.expect("a plan");
+        assert_eq!(plan.tier("a/t/soak_of_days", true), Tier::Long);
+        assert_eq!(plan.tier("a/t/x::peers::y", true), Tier::Peers);
+        assert_eq!(plan.tier("a/lib/peers::tests::y", false), Tier::Default);
+        assert_eq!(plan.tier("a/peers/long", true), Tier::Default);
+        assert_eq!(plan.group("a/t/x").as_deref(), Some("vm"));
+        assert!(plan.allows_skip("boot: needs KVM") && !plan.allows_skip("boot: needs root"));
+        assert!(Plan::parse("gruop vm x").is_err());
+    }
+}

@@ -1,0 +1,116 @@
+//! The summary of a run: failures, grouped skips, the slowest tests and the totals.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::plan::Plan;
+
+const SLOWEST: usize = 20;
+const FAILURE_LINES: usize = 60;
+
+/// The result of one job.
+pub(super) struct Outcome {
+    pub(super) id: String,
+    pub(super) success: bool,
+    pub(super) time: Duration,
+    pub(super) output: String,
+    /// Messages of the form `NAME: REASON`.
+    pub(super) skips: Vec<String>,
+    pub(super) log: PathBuf,
+}
+
+/// Counts of tests. A skipped test never counts as passed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Totals {
+    pub(super) passed: usize,
+    pub(super) failed: usize,
+    pub(super) skipped: usize,
+}
+
+impl Outcome {
+    /// Sums a count over the harness's `test result:` lines.
+    fn reported(&self, word: &str) -> Option<usize> {
+        let results = self.output.lines().filter_map(|line| line.strip_prefix("test result:"));
+        let count = |line: &str| line.split_once(word)?.0.rsplit(' ').next()?.parse::<usize>().ok();
+        results.filter_map(count).reduce(|sum, count| sum + count)
+    }
+
+    fn totals(&self) -> Totals {
+        // A suite skips single cases as `SUITE: GROUP/CASE: REASON`, and still ran the others.
+        let is_case = |skip: &&String| {
+            skip.split(": ").nth(1).is_some_and(|case| case.contains('/') && !case.contains(' '))
+        };
+        let whole_skips = self.skips.iter().filter(|skip| !is_case(skip)).count();
+        let passed = self.reported(" passed").unwrap_or(usize::from(self.success));
+        let failed = self.reported(" failed").unwrap_or(0).max(usize::from(!self.success));
+        Totals { passed: passed.saturating_sub(whole_skips), failed, skipped: self.skips.len() }
+    }
+}
+
+/// Returns the summary and the totals. With `strict`, a skip that the plan does not list fails.
+pub(super) fn summarize(outcomes: &[Outcome], plan: &Plan, strict: bool) -> (String, Totals) {
+    let (mut text, mut totals) = (String::new(), Totals::default());
+    let mut reasons: BTreeMap<(bool, &str), Vec<&str>> = BTreeMap::new();
+    for outcome in outcomes {
+        let own = outcome.totals();
+        totals.passed += own.passed;
+        totals.failed += own.failed;
+        totals.skipped += own.skipped;
+        for skip in &outcome.skips {
+            let (name, reason) = skip.rsplit_once(": ").unwrap_or((&outcome.id, skip));
+            reasons.entry((!plan.allows_skip(skip), reason)).or_default().push(name);
+        }
+    }
+    let mut slowest: Vec<&Outcome> = outcomes.iter().collect();
+    slowest.sort_by_key(|outcome| std::cmp::Reverse(outcome.time));
+    text.push_str("\nSlowest:\n");
+    for outcome in slowest.iter().take(SLOWEST) {
+        let _ = writeln!(text, "  {:>7.1} s  {}", outcome.time.as_secs_f64(), outcome.id);
+    }
+    if !reasons.is_empty() {
+        text.push_str("\nSkipped:\n");
+    }
+    for ((unlisted, reason), names) in reasons {
+        let verdict = if unlisted && strict { "FAILED, not in xtask/test-plan.txt: " } else { "" };
+        totals.failed += if unlisted && strict { names.len() } else { 0 };
+        let _ = writeln!(text, "  {:>4} x {verdict}{reason} ({})", names.len(), names[0]);
+    }
+    for outcome in outcomes.iter().filter(|outcome| !outcome.success) {
+        let _ = writeln!(text, "\nFAILED {} (all output: {})", outcome.id, outcome.log.display());
+        let lines: Vec<&str> = outcome.output.lines().collect();
+        for line in &lines[lines.len().saturating_sub(FAILURE_LINES)..] {
+            let _ = writeln!(text, "  | {}", line.chars().take(2000).collect::<String>());
+        }
+    }
+    (text, totals)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ONE_PASSED: &str = "test result: ok. 1 passed; 0 failed; 0 ignored";
+
+    fn outcome(success: bool, output: &str, skips: &[&str]) -> Outcome {
+        let skips = skips.iter().map(|skip| (*skip).to_owned()).collect();
+        let (id, log) = ("a/t/x".to_owned(), PathBuf::new());
+        Outcome { id, success, time: Duration::ZERO, output: output.into(), skips, log }
+    }
+
+    #[test]
+    fn skips_are_not_passes_and_unlisted_ones_fail_a_strict_run() {
+        let plan = Plan::parse("skip *: no cgroup v2").expect("a plan");
+        let outcomes = [
+            outcome(true, ONE_PASSED, &["suite: limits/io: no cgroup v2"]),
+            outcome(true, ONE_PASSED, &["boot: needs root"]),
+            outcome(false, "test result: 7 passed; 2 failed; 0 excepted", &[]),
+            outcome(false, "killed before any result", &[]),
+            outcome(true, "a check without counts", &[]),
+        ];
+        let totals = |strict| summarize(&outcomes, &plan, strict).1;
+        assert_eq!(totals(false), Totals { passed: 9, failed: 3, skipped: 2 });
+        assert_eq!(totals(true), Totals { passed: 9, failed: 4, skipped: 2 });
+    }
+}
