@@ -3,18 +3,22 @@
 //! Everything is compared with what there is before it is made, so that a call that was cut off
 //! by a crash can be made again, and what somebody else removed comes back.
 
+use crate::conntrack::{self, Change};
 use crate::error::{Error, Result};
 use crate::firewall::{Firewall, Zone};
+use crate::forwarding::{Forwarding, Guard};
 use crate::home::Home;
+use crate::host_firewall::{FirewallMode, HostFirewall, legacy};
 use crate::links::{Link, Links, Pair};
 use crate::mac::Mac;
 use crate::namespace::{Namespace, Pool};
 use crate::ports::{Ports, Publication};
+use crate::proxy::Proxy;
 use crate::subnet::Subnet;
 use crate::sysctl;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Largest packet of a bridge unless it is said.
@@ -73,8 +77,12 @@ pub struct Fabric {
     pub ports: Ports,
     /// Prepared namespaces.
     pub pool: Pool,
-    /// Tells the next engine that this machine forwards for our sake only.
-    guard_mark: PathBuf,
+    /// Holds the state that need not survive a reboot.
+    state_directory: PathBuf,
+    forwarding: Forwarding,
+    /// Locked before `state` where both are needed.
+    host_firewall: Mutex<HostFirewall>,
+    proxy: Mutex<Proxy>,
     /// The namespace in the host's place, for an engine without root's rights.
     home: Option<Home>,
 }
@@ -98,7 +106,16 @@ impl State {
         let published = Vec::from_iter(self.published.iter().copied());
         self.firewall.rebuild(&self.zone_list(), &published)?;
         self.built = true;
+        conntrack::flush(&published, Change::Published);
         Ok(())
+    }
+
+    /// Applies changed zones or a changed guard.
+    fn update_rules(&mut self) -> Result<()> {
+        if self.built && self.firewall.set_zones(&self.zone_list()).is_ok() {
+            return Ok(());
+        }
+        self.rebuild()
     }
 }
 
@@ -107,9 +124,7 @@ impl Fabric {
     /// `state_directory` is what need not survive the machine.
     #[must_use]
     pub fn new(owner: &str, table: &str, state_directory: PathBuf) -> Self {
-        let guard_mark = state_directory.join("forwarding");
-        let mut firewall = Firewall::new(table.to_owned());
-        firewall.guard_forwarding = guard_mark.exists();
+        let firewall = Firewall::new(table.to_owned());
         let state =
             State { firewall, built: false, zones: BTreeMap::new(), published: BTreeSet::new() };
         Self {
@@ -117,16 +132,29 @@ impl Fabric {
             state: Mutex::new(state),
             ports: Ports::default(),
             pool: Pool::default(),
-            guard_mark,
+            forwarding: Forwarding::new(state_directory.join("forwarding")),
+            state_directory,
+            host_firewall: Mutex::default(),
+            proxy: Mutex::default(),
             home: None,
         }
+    }
+
+    /// Chooses how the host's firewall is treated. It has no effect in rootless mode.
+    #[must_use]
+    pub fn with_firewall_mode(mut self, mode: FirewallMode) -> Self {
+        if self.home.is_none() {
+            self.forwarding.mode = mode;
+        }
+        self
     }
 
     /// The same for an engine without root's rights: everything is in a network namespace of its
     /// own. `program` is what has [`crate::forwarder_main`].
     pub fn without_root(mut self, program: PathBuf) -> Result<Self> {
-        let directory = self.guard_mark.parent().unwrap_or(Path::new("/")).to_owned();
-        self.home = Some(Home::open(directory, program)?);
+        self.home = Some(Home::open(self.state_directory.clone(), program)?);
+        // No other software forwards in that namespace.
+        self.forwarding.mode = FirewallMode::Strict;
         Ok(self)
     }
 
@@ -138,12 +166,29 @@ impl Fabric {
         }
     }
 
-    /// Ends the processes that link containers to the outside. To be called when none runs; the
-    /// next one that starts is linked again.
+    /// Undoes what only running containers need: the rootless uplink, and forwarding that was
+    /// enabled for them alone. To be called when none runs.
     pub fn close(&self) {
         if let Some(home) = &self.home {
             home.unlink();
+        } else if let Err(error) = self.restore_forwarding() {
+            tracing::warn!(error = %isopod_base::chain(&error), "cannot restore IP forwarding");
         }
+    }
+
+    /// Removes the guard, which no engine would be there to lift.
+    fn restore_forwarding(&self) -> Result<()> {
+        let mut state = self.lock();
+        let Guard::Ipv4 { except } = &state.firewall.guard else { return Ok(()) };
+        if Links::open()?.has_other_engine(&self.alias(""))? {
+            return Ok(());
+        }
+        self.forwarding.restore(except)?;
+        state.firewall.guard = Guard::Off;
+        state.update_rules()?;
+        // This keeps `repair` from enabling it again; the next container does.
+        state.built = false;
+        Ok(())
     }
 
     /// What the user should install for containers to reach the outside; told once.
@@ -155,7 +200,7 @@ impl Fabric {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The networks that this machine has routes to, which containers' must not overlap.
+    /// The networks that this machine has addresses in or routes to.
     pub fn host_routes() -> Result<Vec<Subnet>> {
         let links = Links::open()?;
         let mut taken: Vec<_> = links.routes()?.into_iter().map(|(_, subnet)| subnet).collect();
@@ -184,22 +229,48 @@ impl Fabric {
             && link.is_up
             && known(&self.lock())
         {
+            if legacy::families().next().is_some() {
+                // These rules are polled, and may have changed a moment ago.
+                self.update_host_firewall();
+            }
             return Ok(link);
         }
         // One at a time from here: several containers may be the first ones of a network.
         let mut state = self.lock();
         let link = self.make_bridge(links, bridge)?;
-        self.prepare_host(&mut state, bridge)?;
         if !known(&state) {
             state.zones.insert(name.clone(), bridge.zone.clone());
-            if state.built {
-                let zones = state.zone_list();
-                state.firewall.set_zones(&zones)?;
-            } else {
-                state.rebuild()?;
+            state.firewall.guard = self.forwarding.guard()?;
+            if let Err(error) = state.update_rules() {
+                state.built = false;
+                return Err(error);
             }
         }
+        Forwarding::enable(&state.firewall.guard)?;
+        drop(state);
+        self.update_host_firewall();
         Ok(link)
+    }
+
+    /// Exempts our bridges from the default policy of the host's firewall.
+    fn update_host_firewall(&self) {
+        if self.home.is_none() {
+            let mut host = self.host_firewall.lock().unwrap_or_else(PoisonError::into_inner);
+            let zones = self.lock().zone_list();
+            host.update(&zones, self.forwarding.mode);
+        }
+    }
+
+    fn proxy(&self) -> MutexGuard<'_, Proxy> {
+        self.proxy.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts the user-space relays of ports that need one.
+    fn relay(&self, published: &[Publication]) -> Result<()> {
+        match &self.home {
+            Some(home) => home.forward(published, &self.ports),
+            None => self.proxy().serve(published, &self.ports),
+        }
     }
 
     fn make_bridge(&self, links: &Links, bridge: &Bridge) -> Result<Link> {
@@ -208,7 +279,7 @@ impl Fabric {
             Some(link) if link.kind == "bridge" => link,
             Some(_) => {
                 return Err(Error::Conflict(format!(
-                    "the interface {name} exists and is no bridge: choose another name for the network's bridge"
+                    "the interface {name} exists and is not a bridge: choose another name for the network's bridge"
                 )));
             }
             None => {
@@ -216,7 +287,9 @@ impl Fabric {
                 let mtu = bridge.mtu.unwrap_or(USUAL_MTU);
                 links.add_bridge(name, mac, mtu, &self.alias(&bridge.network_id))?;
                 links.find(name)?.ok_or_else(|| {
-                    Error::NotFound(format!("the bridge {name} was removed at once"))
+                    Error::NotFound(format!(
+                        "the bridge {name} was deleted right after it was created"
+                    ))
                 })?
             }
         };
@@ -227,6 +300,7 @@ impl Fabric {
         let v6 = bridge.addresses.iter().any(Subnet::is_v6);
         if v6 {
             sysctl::set(&["ipv6", "conf", name, "disable_ipv6"], "0")?;
+            sysctl::set(&["ipv6", "conf", "all", "forwarding"], "1")?;
         }
         if sysctl::read(&["ipv6", "conf", name, "accept_ra"]).is_some() {
             sysctl::set(&["ipv6", "conf", name, "accept_ra"], "0")?;
@@ -235,28 +309,6 @@ impl Fabric {
             links.add_address(link.index, *address)?;
         }
         Ok(link)
-    }
-
-    /// Lets this machine forward. If it did not before, then for our networks only.
-    fn prepare_host(&self, state: &mut State, bridge: &Bridge) -> Result<()> {
-        if sysctl::read(&["ipv4", "ip_forward"]).as_deref() == Some("0") {
-            if let Some(directory) = self.guard_mark.parent() {
-                std::fs::create_dir_all(directory)
-                    .map_err(Error::system(format!("make {}", directory.display())))?;
-            }
-            std::fs::write(&self.guard_mark, "")
-                .map_err(Error::system(format!("write {}", self.guard_mark.display())))?;
-            state.firewall.guard_forwarding = true;
-            state.built = false;
-            // The rules first: there is no moment in which anything else is forwarded.
-            state.zones.insert(bridge.zone.bridge.clone(), bridge.zone.clone());
-            state.rebuild()?;
-            sysctl::set(&["ipv4", "ip_forward"], "1")?;
-        }
-        if bridge.addresses.iter().any(Subnet::is_v6) {
-            sysctl::set(&["ipv6", "conf", "all", "forwarding"], "1")?;
-        }
-        Ok(())
     }
 
     /// Removes a network's bridge, if it is ours, and its rules.
@@ -269,13 +321,14 @@ impl Fabric {
         let links = Links::open()?;
         let mut state = self.lock();
         if state.zones.remove(name).is_some() && state.built {
-            let zones = state.zone_list();
-            state.firewall.set_zones(&zones)?;
+            state.update_rules()?;
         }
-        match links.find(name)? {
-            Some(link) if link.alias == self.alias(&bridge.network_id) => links.remove(name),
-            _ => Ok(()),
+        if links.find(name)?.is_some_and(|link| link.alias == self.alias(&bridge.network_id)) {
+            links.remove(name)?;
         }
+        drop(state);
+        self.update_host_firewall();
+        Ok(())
     }
 
     /// Gives a namespace an interface on a bridge, with addresses and routes.
@@ -334,7 +387,7 @@ impl Fabric {
     /// Publishes ports that were taken.
     pub fn publish(&self, published: &[Publication]) -> Result<()> {
         self.at_home(|| self.publish_here(published))?;
-        self.home.as_ref().map_or(Ok(()), |home| home.forward(published, &self.ports))
+        self.relay(published)
     }
 
     fn publish_here(&self, published: &[Publication]) -> Result<()> {
@@ -344,24 +397,47 @@ impl Fabric {
             return state.rebuild();
         }
         // Somebody may have emptied the table: then it is made anew.
-        state.firewall.publish(published).or_else(|_| state.rebuild())
+        state.firewall.publish(published).or_else(|_| state.rebuild())?;
+        drop(state);
+        conntrack::flush(published, Change::Published);
+        Ok(())
     }
 
-    /// Makes our rules anew if somebody has removed them; whether that was so.
+    /// Follows a change of the host's firewall or forwarding switch. Returns whether our own table
+    /// had been removed and was created again.
     pub fn repair(&self) -> Result<bool> {
         let mut state = self.lock();
-        if !state.built || state.firewall.exists()? {
+        if !state.built {
             return Ok(false);
         }
-        state.rebuild().map(|()| true)
+        let was_removed = !state.firewall.exists()?;
+        let mut guard = state.firewall.guard.clone();
+        if self.forwarding.mode == FirewallMode::Cooperative {
+            guard = self.forwarding.guard()?;
+        }
+        if was_removed || guard != state.firewall.guard {
+            state.firewall.guard = guard;
+            if was_removed { state.rebuild() } else { state.update_rules() }?;
+        }
+        if self.forwarding.mode == FirewallMode::Cooperative {
+            Forwarding::enable(&state.firewall.guard)?;
+        }
+        drop(state);
+        self.update_host_firewall();
+        Ok(was_removed)
     }
 
-    /// Withdraws ports. Connections to them that exist go on.
+    /// Withdraws ports. Established TCP connections continue.
     pub fn withdraw(&self, published: &[Publication]) -> Result<()> {
         if let Some(home) = &self.home {
             home.withdraw(published);
         }
-        self.at_home(|| self.withdraw_here(published))
+        self.proxy().withdraw(published);
+        self.at_home(|| {
+            self.withdraw_here(published)?;
+            conntrack::flush(published, Change::Withdrawn);
+            Ok(())
+        })
     }
 
     /// Takes ports that are published already.
@@ -397,9 +473,11 @@ impl Fabric {
         published: &[Publication],
     ) -> Result<()> {
         self.at_home(|| self.reconcile_here(bridges, known, ports, published))?;
-        let Some(home) = &self.home else { return Ok(()) };
-        home.keep_only(published);
-        home.forward(published, &self.ports)
+        self.update_host_firewall();
+        if let Some(home) = &self.home {
+            home.keep_only(published);
+        }
+        self.relay(published)
     }
 
     fn reconcile_here(
@@ -420,11 +498,13 @@ impl Fabric {
                 state.built = false;
                 return state.firewall.remove();
             }
+            // The guard comes first, so that nothing else is forwarded even for a moment.
+            state.firewall.guard = self.forwarding.guard()?;
             state.rebuild()?;
+            Forwarding::enable(&state.firewall.guard)?;
         }
         for bridge in bridges {
             let index = self.make_bridge(&links, bridge)?.index;
-            self.prepare_host(&mut self.lock(), bridge)?;
             let own = |link: &&Link| ports.get(&link.name) == Some(&bridge.zone.bridge);
             for link in present.iter().filter(own).filter(|link| link.master != index) {
                 links.set_master(link.index, index)?;

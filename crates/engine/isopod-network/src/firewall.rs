@@ -1,12 +1,13 @@
 //! The rules of containers' networks, in a table of our own.
 //!
 //! A packet passes every table of the machine. Ours only ever drops, or changes addresses: it
-//! cannot let through what the host's own firewall drops. What it accepts, it accepts for itself.
+//! cannot let through what the host's own firewall drops (see [`crate::host_firewall`]).
 //!
 //! Which port is published where is in maps, so that publishing one is adding an element; the
 //! rules are few and change only with the networks, and then all at once.
 
 use crate::error::Result;
+use crate::forwarding::Guard;
 use crate::links::{BRIDGE_GROUP, octets};
 use crate::nft::{self, Batch, DataType, Direction, Hook, INET, Register, Rule};
 use crate::ports::{Protocol, Publication};
@@ -71,13 +72,12 @@ const OPEN: [(bool, &str); 2] = [(false, "open4"), (true, "open6")];
 #[derive(Debug)]
 pub(crate) struct Firewall {
     table: String,
-    /// Whether this machine forwards only for us: what else would pass is dropped then.
-    pub(crate) guard_forwarding: bool,
+    pub(crate) guard: Guard,
 }
 
 impl Firewall {
     pub(crate) fn new(table: String) -> Self {
-        Self { table, guard_forwarding: false }
+        Self { table, guard: Guard::Off }
     }
 
     /// Puts everything in the place of whatever is there.
@@ -103,12 +103,12 @@ impl Firewall {
         }
         self.add_rules(&mut batch, zones);
         add_publications(&mut batch, published);
-        batch.commit("build the rules of containers' networks")
+        batch.commit("create the firewall rules")
     }
 
-    /// Whether our table is there.
+    /// Whether our table exists and has not been flushed.
     pub(crate) fn exists(&self) -> Result<bool> {
-        nft::has_table(INET, &self.table)
+        Ok(!nft::ruleset::rules(INET, &self.table, Some(FORWARD))?.is_empty())
     }
 
     /// Replaces the rules; what is published stays.
@@ -118,7 +118,7 @@ impl Firewall {
             batch.flush_chain(chain);
         }
         self.add_rules(&mut batch, zones);
-        batch.commit("change the rules of containers' networks")
+        batch.commit("update the firewall rules")
     }
 
     /// Publishes ports.
@@ -153,14 +153,14 @@ impl Firewall {
             }
             batch.delete_elements(map, &Vec::from_iter(keys));
         }
-        batch.commit("withdraw published ports")
+        batch.commit("unpublish ports")
     }
 
     /// Removes everything, if there is anything.
     pub(crate) fn remove(&self) -> Result<()> {
         let mut batch = self.batch();
         batch.delete_table();
-        match batch.commit("remove the rules of containers' networks") {
+        match batch.commit("delete the firewall rules") {
             Err(error) if matches!(error.errno(), Some(libc::ENOENT | libc::EPERM)) => Ok(()),
             done => done,
         }
@@ -176,8 +176,7 @@ impl Firewall {
             for (by_address, v6, map) in MAPS {
                 let rule = Rule::new().family(v6);
                 let rule = if v6 && !by_address {
-                    // The kernel does not route from ::1 to anywhere else; who tries it there is
-                    // refused, and goes on to 127.0.0.1.
+                    // The kernel does not route from ::1, so the proxy serves that address.
                     rule.other_address(Destination, &LOOPBACK_V6)
                 } else {
                     rule
@@ -217,16 +216,28 @@ impl Firewall {
             self.add_forwarding(batch, zone);
             add_source_changes(batch, zone);
         }
-        if self.guard_forwarding {
-            for zone in zones {
-                batch.add_rule(FORWARD, &Rule::new().interface(Source, &zone.bridge).accept());
+        self.add_guard(batch, zones);
+    }
+
+    /// Drops what the host would not forward if we had not enabled forwarding.
+    fn add_guard(&self, batch: &mut Batch, zones: &[Zone]) {
+        use Direction::{Destination, Source};
+        let (guarded, except) = match &self.guard {
+            Guard::Off => return,
+            Guard::All => (Rule::new(), [].as_slice()),
+            Guard::Ipv4 { except } => {
+                // With br_netfilter, frames that other software bridges pass the forward hook too.
+                batch.add_rule(FORWARD, &Rule::new().between_bridges().accept());
+                (Rule::new().family(false), except.as_slice())
             }
-            // Other engines of this machine have rules of their own for their bridges.
-            let foreign = Rule::new()
-                .outside_group(Source, BRIDGE_GROUP)
-                .outside_group(Destination, BRIDGE_GROUP);
-            batch.add_rule(FORWARD, &foreign.drop());
+        };
+        for interface in zones.iter().map(|zone| &zone.bridge).chain(except) {
+            batch.add_rule(FORWARD, &Rule::new().interface(Source, interface).accept());
         }
+        // Other engines of this machine have rules of their own for their bridges.
+        let foreign =
+            guarded.outside_group(Source, BRIDGE_GROUP).outside_group(Destination, BRIDGE_GROUP);
+        batch.add_rule(FORWARD, &foreign.drop());
     }
 
     /// What may come in from outside of a network.
@@ -290,7 +301,7 @@ fn add_source_changes(batch: &mut Batch, zone: &Zone) {
 }
 
 fn of_family(published: &[Publication], v6: bool) -> impl Iterator<Item = &Publication> {
-    published.iter().filter(move |one| one.container.is_ipv6() == v6)
+    published.iter().filter(move |one| one.is_nat() && one.container.is_ipv6() == v6)
 }
 
 fn of_map(

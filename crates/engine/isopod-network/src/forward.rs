@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::held;
 use crate::ports::{Protocol, Publication};
 use isopod_sys::clone;
+use rustix::net::sockopt;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
@@ -17,7 +18,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -67,17 +68,7 @@ pub(crate) fn start(
     one: &Publication,
     socket: OwnedFd,
 ) -> Result<()> {
-    let host = SocketAddr::new(one.host, one.host_port);
-    match one.protocol {
-        Protocol::Tcp => rustix::net::listen(&socket, BACKLOG)
-            .map_err(Error::system(format!("listen on {host}")))?,
-        Protocol::Udp => {}
-        Protocol::Sctp => {
-            return Err(Error::invalid(format!(
-                "cannot publish port {host}/sctp: an engine without root's rights publishes tcp and udp"
-            )));
-        }
-    }
+    listen(&socket, one)?;
     let target = SocketAddr::new(one.container, one.container_port);
     let mut command = Command::new(program);
     command
@@ -90,6 +81,24 @@ pub(crate) fn start(
         .stdout(socket)
         .stderr(Stdio::null());
     held::start(&file(directory, one), &mut command)
+}
+
+/// Makes a bound socket queue connections or datagrams.
+pub(crate) fn listen(socket: &OwnedFd, one: &Publication) -> Result<()> {
+    let host = SocketAddr::new(one.host, one.host_port);
+    match one.protocol {
+        // Connections inherit SO_REUSEADDR. Without it, those in TIME_WAIT would block the port.
+        Protocol::Tcp => sockopt::set_socket_reuseaddr(socket, true)
+            .and_then(|()| rustix::net::listen(socket, BACKLOG)),
+        // The socket only reserved the port until now, and so has next to no buffer.
+        Protocol::Udp => sockopt::set_socket_recv_buffer_size(socket, BUFFER * 4),
+        Protocol::Sctp => {
+            return Err(Error::invalid(format!(
+                "cannot publish port {host}/sctp: rootless mode supports only tcp and udp"
+            )));
+        }
+    }
+    .map_err(Error::system(format!("listen on {host}")))
 }
 
 /// `isopod port-forwarder NAMESPACE tcp|udp ADDRESS:PORT`, with the host's socket as standard
@@ -110,7 +119,7 @@ fn usage() -> i32 {
     let _ = writeln!(
         io::stderr(),
         "Usage: isopod port-forwarder NAMESPACE {{tcp|udp}} ADDRESS:PORT\n\
-         The engine starts these; there is no use for them by hand."
+         Internal command: the rootless engine starts one for each published port."
     );
     2
 }
@@ -119,20 +128,26 @@ fn run(namespace: &Path, udp: bool, target: SocketAddr) -> io::Result<()> {
     let socket = io::stdout().as_fd().try_clone_to_owned()?;
     clone::enter_namespaces(File::open(namespace)?.as_fd(), clone::NEW_NETWORK)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        if udp {
-            let socket = std::net::UdpSocket::from(socket);
-            socket.set_nonblocking(true)?;
-            forward_datagrams(UdpSocket::from_std(socket)?, target).await
-        } else {
-            let listener = std::net::TcpListener::from(socket);
-            listener.set_nonblocking(true)?;
-            forward_connections(&TcpListener::from_std(listener)?, target).await
-        }
-    })
+    let protocol = if udp { Protocol::Udp } else { Protocol::Tcp };
+    runtime.block_on(serve(socket, protocol, vec![target]))
 }
 
-async fn forward_connections(listener: &TcpListener, target: SocketAddr) -> io::Result<()> {
+/// Relays a listening socket. TCP goes to the first target that accepts, UDP to the first target.
+pub(crate) async fn serve(
+    socket: OwnedFd,
+    protocol: Protocol,
+    targets: Vec<SocketAddr>,
+) -> io::Result<()> {
+    rustix::io::ioctl_fionbio(&socket, true)?;
+    match (protocol, targets.first()) {
+        (Protocol::Udp, Some(&target)) => {
+            forward_datagrams(UdpSocket::from_std(socket.into())?, target).await
+        }
+        _ => forward_connections(&TcpListener::from_std(socket.into())?, &targets).await,
+    }
+}
+
+async fn forward_connections(listener: &TcpListener, targets: &[SocketAddr]) -> io::Result<()> {
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         let place = Arc::clone(&free).acquire_owned().await.map_err(io::Error::other)?;
@@ -140,9 +155,10 @@ async fn forward_connections(listener: &TcpListener, target: SocketAddr) -> io::
             tokio::time::sleep(PAUSE).await;
             continue;
         };
+        let targets = targets.to_vec();
         tokio::spawn(async move {
             // Who cannot be served is hung up on, as the container itself would.
-            if let Ok(mut server) = TcpStream::connect(target).await {
+            if let Ok(mut server) = TcpStream::connect(targets.as_slice()).await {
                 let _ = client.set_nodelay(true);
                 let _ = server.set_nodelay(true);
                 let _ = tokio::io::copy_bidirectional_with_sizes(
@@ -162,13 +178,13 @@ async fn forward_connections(listener: &TcpListener, target: SocketAddr) -> io::
 type Senders = Arc<Mutex<HashMap<SocketAddr, Arc<UdpSocket>>>>;
 
 async fn forward_datagrams(socket: UdpSocket, target: SocketAddr) -> io::Result<()> {
-    // It was only to hold the port until now, and so keeps next to nothing.
-    rustix::net::sockopt::set_socket_recv_buffer_size(&socket, BUFFER * 4)?;
     let (socket, senders) = (Arc::new(socket), Senders::default());
-    let mut datagram = vec![0; BUFFER];
     loop {
+        // An idle port holds no buffer: a published range may have thousands.
+        socket.readable().await?;
+        let mut datagram = Vec::with_capacity(BUFFER);
         // The answer "unreachable" to what was sent before is told here, and concerns nobody.
-        let Ok((length, sender)) = socket.recv_from(&mut datagram).await else { continue };
+        let Ok((_, sender)) = socket.try_recv_buf_from(&mut datagram) else { continue };
         let known = lock(&senders).get(&sender).cloned();
         let server = match known {
             Some(server) => server,
@@ -185,12 +201,12 @@ async fn forward_datagrams(socket: UdpSocket, target: SocketAddr) -> io::Result<
                 }
                 let server = Arc::new(server);
                 lock(&senders).insert(sender, Arc::clone(&server));
-                let (socket, senders) = (Arc::clone(&socket), Arc::clone(&senders));
+                let (socket, senders) = (Arc::downgrade(&socket), Arc::clone(&senders));
                 tokio::spawn(return_answers(socket, Arc::clone(&server), sender, senders));
                 server
             }
         };
-        let _ = server.send(&datagram[..length]).await;
+        let _ = server.send(&datagram).await;
     }
 }
 
@@ -200,13 +216,14 @@ fn lock(senders: &Senders) -> std::sync::MutexGuard<'_, HashMap<SocketAddr, Arc<
 
 /// Until there are none for a while, or the container does not listen.
 async fn return_answers(
-    socket: Arc<UdpSocket>,
+    socket: Weak<UdpSocket>,
     server: Arc<UdpSocket>,
     sender: SocketAddr,
     senders: Senders,
 ) {
     let mut answer = vec![0; BUFFER];
     while let Ok(Ok(length)) = tokio::time::timeout(SILENCE, server.recv(&mut answer)).await {
+        let Some(socket) = socket.upgrade() else { break };
         let _ = socket.send_to(&answer[..length], sender).await;
     }
     lock(&senders).remove(&sender);
@@ -228,7 +245,7 @@ mod tests {
             let target = server.local_addr().expect("bound");
             let front = TcpListener::bind("127.0.0.1:0").await.expect("binds");
             let address = front.local_addr().expect("bound");
-            tokio::spawn(async move { forward_connections(&front, target).await });
+            tokio::spawn(async move { forward_connections(&front, &[target]).await });
             let mut client = TcpStream::connect(address).await.expect("connects");
             client.write_all(b"question").await.expect("sends");
             client.shutdown().await.expect("no more to ask");

@@ -1,15 +1,14 @@
 //! Containers' networks: bridges, addresses, published ports.
 //!
-//! The kernel is spoken to by netlink; no other program is started, and no process stays for a
-//! published port, but for an engine without root's rights. What is durable is not here: whoever uses
-//! this keeps the networks' settings and who has which address, and hands both over again when it
-//! starts ([`Fabric::reconcile`]).
+//! Links and rules are configured over netlink. Programs are run only to cooperate with firewalld
+//! and iptables-legacy, and in rootless mode. Nothing durable is kept here: the caller stores
+//! networks and addresses, and passes them to [`Fabric::reconcile`] when it starts.
 //!
 //! ```no_run
 //! # fn example() -> isopod_network::Result<()> {
-//! use isopod_network::{Fabric, Namespace, pools};
+//! use isopod_network::{Namespace, pools};
 //!
-//! let subnet = pools::choose(&pools::default_pools(), false, &Fabric::host_routes()?)?;
+//! let subnet = pools::choose_on_host(&pools::default_pools(), false, &[])?;
 //! println!("containers could have {subnet}");
 //! let sandbox = Namespace::new()?;
 //! println!("one could run in {}", sandbox.path().display());
@@ -20,13 +19,17 @@
 use isopod_netlink as netlink;
 
 mod addresses;
+mod conntrack;
+mod diagnose;
 pub mod dns;
 mod error;
 mod fabric;
 mod firewall;
 mod forward;
+mod forwarding;
 mod held;
 mod home;
+mod host_firewall;
 mod links;
 mod mac;
 mod namespace;
@@ -35,17 +38,22 @@ mod options;
 mod outside;
 pub mod pools;
 pub mod ports;
+mod proxy;
 mod subnet;
 mod sysctl;
+mod watch;
 
 pub use addresses::Addresses;
+pub use diagnose::{Finding, Severity, diagnose};
 pub use error::{Error, Result};
 pub use fabric::{Attachment, Bridge, Fabric, MacvlanMode};
 pub use firewall::{GatewayMode, Zone};
 pub use forward::main as forwarder_main;
+pub use forwarding::forwards_ipv4;
+pub use host_firewall::FirewallMode;
 pub use mac::{Mac, MacError};
 pub use namespace::{Namespace, Pool};
-pub use nft::Watch;
 pub use options::{BridgeOptions, EndpointOptions, MacvlanOptions};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
 pub use subnet::{Subnet, SubnetError};
+pub use watch::Watch;

@@ -55,7 +55,6 @@ const IFA_F_NODAD: u32 = 0x02;
 const RTA_DST: u16 = 1;
 const RTA_OIF: u16 = 4;
 const RTA_GATEWAY: u16 = 5;
-const RTA_TABLE: u16 = 15;
 const RT_TABLE_MAIN: u32 = 254;
 const RTPROT_STATIC: u8 = 4;
 const RTN_UNICAST: u8 = 1;
@@ -135,7 +134,7 @@ impl Links {
             w.put_text(IFLA_IFNAME, name);
             w.put(IFLA_IFALIAS, alias.as_bytes());
         });
-        self.execute(format!("make bridge {name}"), &requests)
+        self.execute(format!("create bridge {name}"), &requests)
     }
 
     /// Makes a pair of interfaces: one a port of a bridge and up, the other in another namespace.
@@ -177,7 +176,7 @@ impl Links {
                 });
             });
         });
-        self.execute(format!("make interfaces {} and {}", pair.name, pair.peer_name), &requests)
+        self.execute(format!("create veth pair {} and {}", pair.name, pair.peer_name), &requests)
     }
 
     /// Makes an interface of a container that is another face of one of the host's.
@@ -202,7 +201,7 @@ impl Links {
                 w.nest(IFLA_INFO_DATA, |w| w.put_u32(IFLA_MACVLAN_MODE, mode));
             });
         });
-        self.execute(format!("make macvlan interface {name}"), &requests)
+        self.execute(format!("create macvlan interface {name}"), &requests)
     }
 
     /// Brings an interface up.
@@ -219,7 +218,7 @@ impl Links {
             w.raw(&link_header(index, IFF_UP));
             w.put_u32(IFLA_MASTER, bridge);
         });
-        self.execute(format!("put interface {index} on its bridge"), &requests)
+        self.execute(format!("attach interface {index} to its bridge"), &requests)
     }
 
     /// Removes an interface; one that is gone already is fine.
@@ -253,14 +252,14 @@ impl Links {
         for gateway in gateways {
             put_default_route(&mut requests, index, *gateway);
         }
-        self.execute(format!("give interface {index} its addresses and routes"), &requests)
+        self.execute(format!("configure addresses and routes of interface {index}"), &requests)
     }
 
     /// Adds an address; one that is there already is fine.
     pub(crate) fn add_address(&self, index: u32, address: Subnet) -> Result<()> {
         let mut requests = Writer::default();
         put_address(&mut requests, index, address);
-        match self.execute(format!("give interface {index} the address {address}"), &requests) {
+        match self.execute(format!("add address {address} to interface {index}"), &requests) {
             Err(error) if error.errno() == Some(libc::EEXIST) => Ok(()),
             done => done,
         }
@@ -270,7 +269,7 @@ impl Links {
     pub(crate) fn set_default_route(&self, index: u32, gateway: IpAddr) -> Result<()> {
         let mut requests = Writer::default();
         put_default_route(&mut requests, index, gateway);
-        self.execute(format!("set the default route by {gateway}"), &requests)
+        self.execute(format!("set the default route via {gateway}"), &requests)
     }
 
     /// Removes the default routes of a family.
@@ -299,7 +298,7 @@ impl Links {
         let found = self
             .socket
             .get(&request)
-            .map_err(Error::system(format!("look for interface {name}")))?;
+            .map_err(Error::system(format!("look up interface {name}")))?;
         Ok(found.as_deref().and_then(read_link))
     }
 
@@ -307,13 +306,36 @@ impl Links {
     pub(crate) fn index(&self, name: &str) -> Result<u32> {
         self.find(name)?
             .map(|link| link.index)
-            .ok_or_else(|| Error::NotFound(format!("there is no interface {name}")))
+            .ok_or_else(|| Error::NotFound(format!("interface {name} not found")))
     }
 
     /// All interfaces.
     pub(crate) fn list(&self) -> Result<Vec<Link>> {
         let entries = self.table(GET_LINK, LINK_HEADER, "list the interfaces")?;
         Ok(entries.iter().filter_map(|body| read_link(body)).collect())
+    }
+
+    /// Lists the bridges. The kernel filters by kind, so containers' interfaces cost nothing.
+    fn bridges(&self) -> Result<Vec<Link>> {
+        let mut request = Writer::default();
+        request.message(GET_LINK, netlink::DUMP, |w| {
+            w.raw(&link_header(0, 0));
+            w.nest(IFLA_LINKINFO, |w| w.put_text(IFLA_INFO_KIND, "bridge"));
+        });
+        let entries = self.socket.dump(&request).map_err(Error::system("list the bridges"))?;
+        let links = entries.iter().filter_map(|body| read_link(body));
+        Ok(links.filter(|link| link.kind == "bridge").collect())
+    }
+
+    /// Lists the names of the bridges.
+    pub(crate) fn bridge_names(&self) -> Result<Vec<String>> {
+        Ok(self.bridges()?.into_iter().map(|link| link.name).collect())
+    }
+
+    /// Whether an engine other than the one whose aliases start with `own_prefix` has a bridge.
+    pub(crate) fn has_other_engine(&self, own_prefix: &str) -> Result<bool> {
+        let is_other = |alias: &str| alias.starts_with("isopod ") && !alias.starts_with(own_prefix);
+        Ok(self.bridges()?.iter().any(|link| is_other(&link.alias)))
     }
 
     /// All addresses, with the index of the interface that has them.
@@ -449,7 +471,7 @@ fn read_link(body: &[u8]) -> Option<Link> {
     Some(link)
 }
 
-fn ip(bytes: &[u8]) -> Option<IpAddr> {
+pub(crate) fn ip(bytes: &[u8]) -> Option<IpAddr> {
     if let Ok(octets) = <[u8; 4]>::try_from(bytes) {
         return Some(Ipv4Addr::from(octets).into());
     }
@@ -467,8 +489,8 @@ fn read_address(body: &[u8]) -> Option<(u32, Subnet)> {
 fn read_route(body: &[u8]) -> Option<(u32, Subnet)> {
     let (prefix, kind) = (*body.get(1)?, *body.get(7)?);
     let find = |kind| Attributes::find(body, ROUTE_HEADER, kind);
-    let table = find(RTA_TABLE).and_then(number).unwrap_or_else(|| u32::from(body[4]));
-    if kind != RTN_UNICAST || table != RT_TABLE_MAIN || prefix == 0 {
+    // Every routing table counts: VPNs such as Tailscale keep their routes in one of their own.
+    if kind != RTN_UNICAST || prefix == 0 {
         return None;
     }
     let destination = find(RTA_DST).and_then(ip)?;

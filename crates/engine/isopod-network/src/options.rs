@@ -38,7 +38,7 @@ pub struct BridgeOptions {
 }
 
 impl BridgeOptions {
-    /// Reads them; one that does not exist is an error.
+    /// Parses the options. Unknown ones are ignored, as in Docker.
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Self> {
         let mut parsed = Self {
             name: None,
@@ -80,7 +80,7 @@ impl BridgeOptions {
                 "com.docker.network.host_ipv6" => parsed.host_ipv6 = Some(address(key, value)?),
                 MTU => parsed.mtu = mtu(key, value)?,
                 INTERFACE_PREFIX => parsed.interface_prefix = interface_prefix(key, value)?,
-                _ => return Err(unknown("bridge", key)),
+                _ => {}
             }
         }
         Ok(parsed)
@@ -99,7 +99,7 @@ pub struct MacvlanOptions {
 }
 
 impl MacvlanOptions {
-    /// Reads them; one that does not exist is an error.
+    /// Parses the options. Unknown ones are ignored, as in Docker.
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Self> {
         let mut parsed =
             Self { parent: None, mode: MacvlanMode::Bridge, interface_prefix: "eth".into() };
@@ -116,7 +116,7 @@ impl MacvlanOptions {
                     };
                 }
                 INTERFACE_PREFIX => parsed.interface_prefix = interface_prefix(key, value)?,
-                _ => return Err(unknown("macvlan", key)),
+                _ => {}
             }
         }
         Ok(parsed)
@@ -156,8 +156,9 @@ impl EndpointOptions {
 
 /// `net.ipv4.conf.IFNAME.log_martians=1`: what concerns the interface, and nothing else.
 fn interface_sysctl(key: &str, setting: &str) -> Result<(String, String)> {
-    let bad =
-        || invalid(key, setting, "net.FAMILY.KIND.IFNAME.SETTING=VALUE, IFNAME standing as it is");
+    let bad = || {
+        invalid(key, setting, "net.FAMILY.KIND.IFNAME.SETTING=VALUE, with the literal word IFNAME")
+    };
     let (name, value) = setting.split_once('=').ok_or_else(bad)?;
     let parts: Vec<&str> = name.trim().splitn(5, '.').collect();
     let plain = |part: &&str| {
@@ -172,10 +173,6 @@ fn interface_sysctl(key: &str, setting: &str) -> Result<(String, String)> {
         }
         _ => Err(bad()),
     }
-}
-
-fn unknown(driver: &str, key: &str) -> Error {
-    Error::invalid(format!("the network driver {driver} has no option \"{key}\""))
 }
 
 fn invalid(key: &str, value: &str, expected: &str) -> Error {
@@ -222,14 +219,15 @@ fn interface_name(key: &str, value: &str) -> Result<String> {
     if valid {
         Ok(value.to_owned())
     } else {
-        Err(invalid(key, value, "a name of 1 to 15 bytes without slash, colon and space"))
+        Err(invalid(key, value, "a name of 1 to 15 bytes without slashes, colons or spaces"))
     }
 }
 
 fn interface_prefix(key: &str, value: &str) -> Result<String> {
-    interface_name(key, value).ok().filter(|name| name.len() < NAME_LIMIT - 2).ok_or_else(|| {
-        invalid(key, value, "the first part of an interface's name, at most 12 bytes")
-    })
+    interface_name(key, value)
+        .ok()
+        .filter(|name| name.len() < NAME_LIMIT - 2)
+        .ok_or_else(|| invalid(key, value, "an interface name prefix of at most 12 bytes"))
 }
 
 #[cfg(test)]
@@ -244,12 +242,12 @@ mod tests {
     fn options_are_docker_s() {
         assert!(!bridge("com.docker.network.bridge.enable_icc", "false").expect("valid").icc);
         assert_eq!(bridge(MTU, "1400").expect("valid").mtu, Some(1400));
+        assert_eq!(bridge("mtu", "1450").expect("not the driver's").mtu, None);
         for (key, value) in [
             ("com.docker.network.bridge.enable_icc", "maybe"),
             ("com.docker.network.bridge.name", "a name that is too long"),
             ("com.docker.network.bridge.host_binding_ipv4", "1.2.3"),
             (MTU, "10"),
-            ("bogus", "1"),
         ] {
             let error = bridge(key, value).expect_err(key).to_string();
             assert!(error.contains(key), "{error}");

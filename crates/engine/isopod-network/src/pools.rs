@@ -1,7 +1,9 @@
 //! Choosing a subnet for a network that asks for none: docker's default pools.
 
 use crate::error::{Error, Result};
+use crate::links::Links;
 use crate::subnet::Subnet;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
 /// A range to cut subnets of one size from.
@@ -12,6 +14,9 @@ pub struct Pool {
     /// The prefix of the subnets cut from it.
     pub size: u8,
 }
+
+/// The host's name servers, and those behind systemd-resolved's stub.
+const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 
 /// How many subnets of a pool are looked at: a wide IPv6 pool has more than there is time for.
 const ATTEMPTS: u128 = 1 << 16;
@@ -52,8 +57,48 @@ pub fn choose(pools: &[Pool], v6: bool, taken: &[Subnet]) -> Result<Subnet> {
         }
     }
     Err(Error::Exhausted(
-        "all predefined address pools have been fully subnetted: give a --subnet, or more default-address-pools".into(),
+        "all predefined address pools have been fully subnetted: specify --subnet, or extend default-address-pools".into(),
     ))
+}
+
+/// Chooses a subnet that overlaps neither `taken` nor the host's networks and name servers, and
+/// if possible none of its routes.
+pub fn choose_on_host(pools: &[Pool], v6: bool, taken: &[Subnet]) -> Result<Subnet> {
+    let links = Links::open()?;
+    let mut taken = taken.to_vec();
+    taken.extend(links.addresses()?.into_iter().map(|(_, subnet)| subnet.network()));
+    let servers = RESOLVER_FILES.into_iter().flat_map(name_servers);
+    taken.extend(servers.filter_map(|ip| Subnet::new(ip, if ip.is_ipv6() { 128 } else { 32 })));
+    let routes: Vec<_> = links.routes()?.into_iter().map(|(_, subnet)| subnet).collect();
+    choose_among_routes(pools, v6, &taken, &routes)
+}
+
+/// A VPN routes whole ranges, such as 0.0.0.0/1 or 172.16.0.0/12, and uses little of them. When
+/// routes cover every pool, the broadest are ignored first. Narrow ones are always respected.
+fn choose_among_routes(
+    pools: &[Pool],
+    v6: bool,
+    taken: &[Subnet],
+    routes: &[Subnet],
+) -> Result<Subnet> {
+    let narrow = if v6 { 49 } else { 17 };
+    let avoiding = |shortest: u8| {
+        let routes = routes.iter().filter(|route| route.prefix() >= shortest);
+        choose(pools, v6, &Vec::from_iter(taken.iter().chain(routes).copied()))
+    };
+    let prefixes: BTreeSet<u8> = routes.iter().map(Subnet::prefix).collect();
+    let found = prefixes.range(..narrow).find_map(|&shortest| avoiding(shortest).ok());
+    found.map_or_else(|| avoiding(narrow), Ok)
+}
+
+/// Reads the name servers of a resolv.conf file.
+pub(crate) fn name_servers(file: &str) -> Vec<IpAddr> {
+    let server = |line: &str| {
+        let mut words = line.split_ascii_whitespace();
+        words.next().filter(|keyword| *keyword == "nameserver")?;
+        words.next()?.parse().ok()
+    };
+    std::fs::read_to_string(file).unwrap_or_default().lines().filter_map(server).collect()
 }
 
 #[cfg(test)]
@@ -73,6 +118,22 @@ mod tests {
         assert_eq!(chosen(&["172.16.0.0/12"]).expect("free"), "192.168.0.0/20");
         assert_eq!(chosen(&["172.16.0.0/12", "192.168.1.7/32"]).expect("free"), "192.168.16.0/20");
         assert!(chosen(&["0.0.0.0/0"]).is_err());
+    }
+
+    #[test]
+    fn broad_routes_give_way_first() {
+        for (taken, routes, expected) in [
+            ("", "0.0.0.0/1 128.0.0.0/1", Some("172.17.0.0/16")),
+            ("", "128.0.0.0/1 172.17.0.0/16", Some("172.18.0.0/16")),
+            ("", "128.0.0.0/1 172.16.0.0/12", Some("192.168.0.0/20")),
+            ("", "172.16.0.0/12 192.168.0.0/16 172.17.3.0/24", Some("172.18.0.0/16")),
+            ("172.17.0.2/32", "128.0.0.0/1", Some("172.18.0.0/16")),
+            ("172.16.0.0/12 192.168.0.0/16", "128.0.0.0/1", None),
+        ] {
+            let list = |text: &str| nets(&Vec::from_iter(text.split_whitespace()));
+            let chosen = choose_among_routes(&default_pools(), false, &list(taken), &list(routes));
+            assert_eq!(chosen.ok().map(|s| s.to_string()).as_deref(), expected, "{routes}");
+        }
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Ports of the host: which are taken, and by what of a container.
 //!
 //! A taken port is bound to a socket, so that no other program of the host takes it meanwhile and
-//! one that has it is noticed. Nothing is ever received there: packets are sent on to the
-//! container before they come that far.
+//! one that has it is noticed. NAT diverts packets before they reach it, except for the ports
+//! that a proxy serves.
 
 use crate::error::{Error, Result};
 use rustix::io::Errno;
@@ -10,7 +10,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, sockopt};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::os::fd::OwnedFd;
 use std::str::FromStr;
@@ -107,7 +107,7 @@ pub struct Publication {
     pub host: IpAddr,
     /// Port on the host.
     pub host_port: u16,
-    /// Address of the container, of the same family.
+    /// Address of the container. It may be IPv4 where the host's is IPv6.
     pub container: IpAddr,
     /// Port of the container.
     pub container_port: u16,
@@ -115,11 +115,18 @@ pub struct Publication {
     pub protocol: Protocol,
 }
 
+impl Publication {
+    /// Whether the kernel's NAT can serve the port; otherwise a proxy does.
+    #[must_use]
+    pub fn is_nat(&self) -> bool {
+        self.host.is_ipv6() == self.container.is_ipv6() && self.host != Ipv6Addr::LOCALHOST
+    }
+}
+
 /// What is asked for: a port of a container, on one or more addresses of the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishRequest {
-    /// Addresses on the host, each with the container's of the same family. All of them get the
-    /// same port.
+    /// Addresses on the host, each with the container's. All of them get the same port.
     pub addresses: Vec<(IpAddr, IpAddr)>,
     /// Which ports of the host to choose from; `None` is any.
     pub host_ports: Option<RangeInclusive<u16>>,
@@ -195,7 +202,7 @@ impl Ports {
             let address = SocketAddr::new(one.host, one.host_port);
             let bound = if is_served(one) { Ok(None) } else { bind(one.protocol, address) };
             let socket = bound.unwrap_or_else(|error| {
-                tracing::warn!(%address, %error, "another program has a published port");
+                tracing::warn!(%address, %error, "a published port is in use by another program");
                 None
             });
             inner.taken.insert((one.protocol, one.host_port, one.host), socket);
@@ -207,7 +214,7 @@ impl Ports {
         let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         let socket = inner.taken.get(&(one.protocol, one.host_port, one.host));
         let copy = socket.and_then(Option::as_ref).map(OwnedFd::try_clone).transpose();
-        copy.map_err(Error::system("share a published port's socket"))
+        copy.map_err(Error::system("duplicate a published port's socket"))
     }
 
     /// Gives ports back.
@@ -316,7 +323,7 @@ fn reason(errno: Errno) -> &'static str {
         Errno::ADDRINUSE => "address already in use",
         Errno::ADDRNOTAVAIL => "cannot assign requested address",
         Errno::ACCESS => {
-            "low ports are root's: choose one from 1024 on, or lower net.ipv4.ip_unprivileged_port_start"
+            "permission denied: choose a port from 1024 up, or lower net.ipv4.ip_unprivileged_port_start"
         }
         _ => "bind failed",
     }

@@ -23,7 +23,7 @@ pub use message::{Attributes, Reader, Writer, number, text};
 use rustix::net::netlink::SocketAddrNetlink;
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 /// Every request has it.
@@ -58,6 +58,12 @@ const DUMP_ATTEMPTS: usize = 10;
 #[derive(Debug)]
 pub struct Socket {
     fd: OwnedFd,
+}
+
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
+    }
 }
 
 impl Socket {

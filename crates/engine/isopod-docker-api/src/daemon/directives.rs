@@ -250,9 +250,20 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
     D::new("no-proxy", "no-proxy", Text, "Hosts that are spoken to directly (default $NO_PROXY)"),
     D::idle("live-restore", Switch, "containers always outlive the engine"),
     D::idle("shutdown-timeout", Text, "containers go on when the engine stops"),
-    D::idle("userland-proxy", Switch, "ports are published by the kernel alone"),
-    D::idle("userland-proxy-path", Text, "ports are published by the kernel alone"),
-    D::idle("ip-forward-no-drop", Switch, "the host's own rules are left as they are"),
+    D::new(
+        "userland-proxy",
+        "userland-proxy",
+        Switch,
+        "Proxy published ports from IPv6 to IPv4-only containers (default true)",
+    ),
+    D::new(
+        "firewall-mode",
+        "firewall-mode",
+        Text,
+        "cooperative (default) exempts containers from the host's FORWARD policy; strict does not",
+    ),
+    D::idle("userland-proxy-path", Text, "the proxy is built in"),
+    D::idle("ip-forward-no-drop", Switch, "isopod never changes the FORWARD policy"),
     D::new("experimental", "experimental", Switch, "Have docker's command offer build --squash"),
     Directive {
         effect: Effect::Idle("they choose between parts of dockerd"),

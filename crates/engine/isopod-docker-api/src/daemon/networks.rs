@@ -2,7 +2,7 @@
 
 use crate::daemon::error::DaemonError;
 use crate::daemon::settings::{invalid, switch};
-use isopod_engine::NetworkOptions;
+use isopod_engine::{FirewallMode, NetworkOptions};
 use std::net::IpAddr;
 
 /// Takes a setting; `false` if it does not concern networks.
@@ -28,6 +28,14 @@ pub(crate) fn configure(
         }
         "icc" => options.icc = switch(flag, last)?,
         "ip" => options.host_binding = Some(address(flag, last)?),
+        "userland-proxy" => options.userland_proxy = switch(flag, last)?,
+        "firewall-mode" => {
+            options.firewall_mode = match last {
+                "cooperative" => FirewallMode::Cooperative,
+                "strict" => FirewallMode::Strict,
+                _ => return Err(invalid(flag, last, "expected cooperative or strict")),
+            };
+        }
         "ip-masq" => options.masquerade = switch(flag, last)?,
         "default-address-pool" => {
             options.pools = texts.iter().map(|text| pool(flag, text)).collect::<Result<_, _>>()?;
@@ -84,7 +92,11 @@ fn pool(flag: &str, text: &str) -> Result<isopod_engine::AddressPool, DaemonErro
     let (Some(base), Some(size)) = (base, size) else { return Err(bad()) };
     let width = if base.is_v6() { 128 } else { 32 };
     if size < base.prefix() || size > width {
-        return Err(invalid(flag, text, "the size is the prefix of a part of the base"));
+        return Err(invalid(
+            flag,
+            text,
+            "size must be a prefix length no shorter than that of base",
+        ));
     }
     Ok(isopod_engine::AddressPool { base: base.network(), size })
 }
@@ -113,6 +125,7 @@ mod tests {
             ("default-address-pool", "base=10.10.0.0/16,size=8"),
             ("default-address-pool", "10.10.0.0/16"),
             ("icc", "maybe"),
+            ("firewall-mode", "off"),
         ] {
             let error = set(flag, text).expect_err(flag).to_string();
             assert!(error.contains(flag) && error.contains(text), "{error}");

@@ -188,10 +188,11 @@ impl Engine {
         if config.network_disabled {
             host.network_mode = NetworkMode::None;
         }
-        if let NetworkMode::Named(name) = &mut host.network_mode {
+        if let NetworkMode::Named(name) = &mut host.network_mode
+            && let Ok(network) = self.networks.find(name)
+        {
             // An id or a part of it becomes the name, by which it is shown.
-            let found = self.networks.find(name).map_err(crate::networks::no_image_missing);
-            *name = found?.name;
+            *name = network.name;
         }
         if host.auto_remove && host.restart_policy != RestartPolicy::No {
             return Err(Error::invalid("can't create 'AutoRemove' container with restart policy"));
@@ -234,6 +235,7 @@ impl Engine {
                 config.hostname
             )));
         }
+        super::host_names::check(config, host)?;
         check_shared_network(config, host)?;
         self.fill_namespaces(host);
         if host.log.driver.is_empty() {

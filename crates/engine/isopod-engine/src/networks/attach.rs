@@ -64,7 +64,7 @@ impl Engine {
         let engine = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
             if let Err(error) = engine.networks.fabric.pool.fill(POOL) {
-                tracing::debug!(error = %isopod_base::chain(&error), "no namespace made ahead");
+                tracing::debug!(error = %isopod_base::chain(&error), "cannot prepare a spare network namespace");
             }
         });
         Ok(true)
@@ -110,7 +110,7 @@ impl Engine {
         let engine = Arc::clone(self);
         let withdrawn = blocking(move || engine.withdraw_ports(&published)).await;
         if let Err(error) = withdrawn {
-            tracing::error!(container = %container.id, error = %error.full_message(), "its ports stay published until the next start");
+            tracing::error!(container = %container.id, error = %error.full_message(), "cannot unpublish the container's ports until the engine restarts");
         }
         let engine = Arc::clone(self);
         tokio::spawn(async move {

@@ -37,20 +37,28 @@ impl Engine {
         if let Some(settings) = asked.remove("default") {
             asked.entry(first.clone()).or_insert(settings);
         }
-        let primary = self.networks.find(first).map_err(no_image_missing)?;
-        let named = |name: &String| *name == primary.name || *name == primary.id;
-        if !asked.keys().any(named) {
-            asked.insert(primary.name.clone(), EndpointSettings::default());
+        // As in Docker, a network need not exist until the container starts.
+        let find = |name: &str| match self.networks.find(name) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            found => found.map(Some),
+        };
+        let canonical = |name: &str| Ok::<_, Error>(find(name)?.map_or(name.into(), |n| n.name));
+        let primary = canonical(first)?;
+        if !asked.keys().any(|name| canonical(name).is_ok_and(|name| name == primary)) {
+            asked.insert(primary.clone(), EndpointSettings::default());
         }
-        for (name, settings) in asked {
-            let network = self.networks.find(&name).map_err(no_image_missing)?;
-            let mut settings = settings;
-            if network.id == primary.id && network.name != "bridge" {
+        for (name, mut settings) in asked {
+            let (name, network_id) = match find(&name)? {
+                Some(network) => {
+                    self.networks.check(&network, &settings)?;
+                    (network.name, network.id)
+                }
+                None => (name, String::new()),
+            };
+            if name == primary && name != "bridge" {
                 settings.links.extend(links.iter().cloned());
             }
-            self.networks.check(&network, &settings)?;
-            let endpoint = Endpoint { network_id: network.id, settings, active: None };
-            networks.endpoints.insert(network.name, endpoint);
+            networks.endpoints.insert(name, Endpoint { network_id, settings, active: None });
         }
         Ok(networks)
     }
@@ -112,7 +120,7 @@ impl Engine {
         self.commit_record(&container.record()).await?;
         self.refresh_names(&container).await;
         if let Err(error) = self.resume_names_of(&container).await {
-            tracing::warn!(container = %container.id, error = %error.full_message(), "it cannot look up names");
+            tracing::warn!(container = %container.id, error = %error.full_message(), "cannot start the container's DNS server");
         }
         self.network_event(&network, "connect", &[("container", container.id.clone())]);
         Ok(())
@@ -277,12 +285,6 @@ impl Engine {
         networks.published = self.publish_ports(self.take_ports(record, networks)?)?;
         Ok(())
     }
-}
-
-/// What a creation does not find. To docker's command line "not found" means the image, which it
-/// would go and pull.
-pub(crate) fn no_image_missing(error: Error) -> Error {
-    Error::invalid(error)
 }
 
 /// Whether a container of such a network mode can be in a network besides.

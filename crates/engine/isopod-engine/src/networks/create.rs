@@ -58,7 +58,7 @@ impl Networks {
             subnets.map(|s| s.subnet).find(|subnet| subnet.is_v6() == v6)
         };
         let mut subnets = Vec::new();
-        let mut taken = self.taken()?;
+        let mut taken = self.own_subnets();
         for (v6, address, range, gateway) in [
             (false, options.bridge_address, options.fixed_range, options.default_gateway),
             (true, options.bridge_address_v6, options.fixed_range_v6, options.default_gateway_v6),
@@ -111,13 +111,6 @@ impl Networks {
         })
     }
 
-    /// What a new network must not overlap: the host's routes and other networks.
-    fn taken(&self) -> Result<Vec<Subnet>> {
-        let mut taken = Fabric::host_routes()?;
-        taken.extend(self.own_subnets());
-        Ok(taken)
-    }
-
     fn own_subnets(&self) -> Vec<Subnet> {
         let index = self.lock();
         index.by_id.values().flat_map(|e| &e.network.subnets).map(|s| s.subnet).collect()
@@ -128,7 +121,7 @@ impl Networks {
         if v6 {
             pools.push(pools::local_pool(self.seed));
         }
-        Ok(pools::choose(&pools, v6, taken)?)
+        Ok(pools::choose_on_host(&pools, v6, taken)?)
     }
 
     /// Checks a request and chooses what it leaves open.
@@ -153,11 +146,6 @@ impl Networks {
             return Err(Error::not_found(format_args!(
                 "could not find plugin {0} in v1 plugin registry: plugin \"{0}\" not found",
                 request.ipam_driver
-            )));
-        }
-        if let Some(key) = request.ipam_options.keys().next() {
-            return Err(Error::invalid(format_args!(
-                "the address management \"default\" has no option \"{key}\""
             )));
         }
         let mut options = request.options;
@@ -212,14 +200,14 @@ impl Networks {
                 let options = MacvlanOptions::parse(&network.options)?;
                 let parent = options.parent.ok_or_else(|| {
                     Error::invalid(
-                        "a macvlan network needs the host's interface: --opt parent=INTERFACE",
+                        "a macvlan network needs a parent interface: --opt parent=INTERFACE",
                     )
                 })?;
                 if self.fabric.has_interface(&parent)? {
                     Ok(())
                 } else {
                     Err(Error::invalid(format_args!(
-                        "invalid subinterface vlan name {parent}: there is no such interface on the host"
+                        "invalid subinterface vlan name {parent}: no such interface on the host"
                     )))
                 }
             }
@@ -274,7 +262,7 @@ impl Networks {
             if !enabled || subnets.iter().any(|subnet| subnet.subnet.is_v6() == v6) {
                 continue;
             }
-            let mut taken = self.taken()?;
+            let mut taken = self.own_subnets();
             taken.extend(subnets.iter().map(|subnet| subnet.subnet));
             let subnet = self.choose(v6, &taken)?;
             let default = SubnetRequest::default();
@@ -283,9 +271,7 @@ impl Networks {
             if let Some(request) = request
                 && (request.gateway.is_some() || request.range.is_some())
             {
-                return Err(Error::invalid(
-                    "a gateway or an ip-range needs the subnet that it is in: give --subnet",
-                ));
+                return Err(Error::invalid("--gateway and --ip-range require --subnet"));
             }
             subnets.push(fill(subnet, &default)?);
         }
@@ -358,7 +344,7 @@ fn free_bridge_name(fabric: &Fabric) -> Result<String> {
 fn check_name(name: &str) -> Result<()> {
     if name.contains(char::is_control) || name.starts_with("container:") {
         return Err(Error::invalid(format_args!(
-            "invalid network name {name:?}: expected no control characters, and not \"container:\" before it, which means the network of a container"
+            "invalid network name {name:?}: it must not contain control characters or start with \"container:\""
         )));
     }
     if matches!(name, "bridge" | "host" | "none" | "default") {

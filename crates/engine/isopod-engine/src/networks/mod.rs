@@ -18,7 +18,6 @@ mod republish;
 mod resolve;
 mod step;
 
-pub(crate) use connect::no_image_missing;
 pub use create::predefined_id as predefined_network_id;
 pub(crate) use names::split_link;
 pub use options::NetworkOptions;
@@ -115,7 +114,8 @@ impl Networks {
             })?;
             index.by_id.insert(network.id.clone(), Entry::new(network, true));
         }
-        let mut fabric = Fabric::new(&plain, &table, config.exec_root.join("network"));
+        let mut fabric = Fabric::new(&plain, &table, config.exec_root.join("network"))
+            .with_firewall_mode(config.network.firewall_mode);
         if config.rootless {
             let program = config.program.clone();
             fabric = fabric.without_root(program.unwrap_or_else(|| "/proc/self/exe".into()))?;
@@ -191,7 +191,7 @@ impl Index {
         match (matches.next(), matches.next()) {
             (Some((_, entry)), None) if !name.is_empty() => Ok(entry),
             (Some(_), Some(_)) if !name.is_empty() => Err(Error::invalid(format_args!(
-                "network {name} is ambiguous: more than one network's id begins with it"
+                "network {name} is ambiguous: it is a prefix of several network IDs"
             ))),
             _ => Err(Error::not_found(format_args!("network {name} not found"))),
         }

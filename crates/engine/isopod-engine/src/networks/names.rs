@@ -5,7 +5,6 @@ use crate::error::{Error, Result};
 use crate::{Engine, NetworkMode};
 use std::fmt::Write as _;
 use std::net::IpAddr;
-use std::path::Path;
 
 /// What docker takes when a host has no name server that containers can reach; we name none, so
 /// that no name is told to a third party by default.
@@ -89,11 +88,13 @@ impl Resolver {
         let words = |keyword: &str| -> Vec<String> {
             let mut lines = system.lines().filter_map(|line| {
                 let mut words = line.split_ascii_whitespace();
-                (words.next() == Some(keyword)).then(|| words.map(str::to_owned).collect())
+                let first = words.next().map(|word| if word == "domain" { "search" } else { word });
+                (first == Some(keyword)).then(|| words.map(str::to_owned).collect())
             });
+            // resolv.conf(5): the last search list counts, and options add up.
             match keyword {
-                // Of these the last line counts.
-                "search" | "options" => lines.next_back().unwrap_or_default(),
+                "search" => lines.next_back().unwrap_or_default(),
+                "options" => lines.flatten().collect(),
                 _ => lines.flat_map(|words: Vec<String>| words.into_iter().take(1)).collect(),
             }
         };
@@ -155,9 +156,10 @@ impl Resolver {
     }
 }
 
-/// The host's settings.
+/// Reads the host's settings. systemd-resolved's stub is not bypassed in favour of its upstream
+/// servers, since only the stub knows which domains belong to a VPN.
 pub(super) fn system_resolver() -> String {
-    std::fs::read_to_string(resolver_path()).unwrap_or_default()
+    std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default()
 }
 
 /// Whether the host's name servers can be reached from the host only, so that the engine has to
@@ -166,15 +168,6 @@ pub(super) fn embedded_only(resolver: &Resolver) -> bool {
     let loopback =
         |server: &String| server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     resolver.is_system && !resolver.servers.is_empty() && resolver.servers.iter().all(loopback)
-}
-
-/// systemd-resolved's stub listens on an address that other namespaces do not have.
-fn resolver_path() -> &'static Path {
-    let direct = Path::new("/run/systemd/resolve/resolv.conf");
-    match std::fs::read_link("/etc/resolv.conf") {
-        Ok(target) if target.ends_with("stub-resolv.conf") && direct.exists() => direct,
-        _ => Path::new("/etc/resolv.conf"),
-    }
 }
 
 #[cfg(test)]
@@ -196,6 +189,13 @@ mod tests {
         assert_eq!(file, "nameserver 127.0.0.1\noptions ndots:3\n", "as asked for");
         let file = Resolver::of(&Record::default(), &engine, SYSTEM).file(false);
         assert!(file.contains("127.0.0.53"), "on the host's network it can be reached");
+    }
+
+    #[test]
+    fn domain_is_a_search_list_and_options_add_up() {
+        let system = "search old\ndomain corp\noptions edns0\noptions ndots:2\n";
+        let resolver = Resolver::of(&Record::default(), &crate::NetworkOptions::default(), system);
+        assert_eq!(resolver.file(true), "search corp\noptions edns0 ndots:2\n");
     }
 
     #[test]

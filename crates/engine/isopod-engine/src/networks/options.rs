@@ -1,7 +1,7 @@
 //! Settings of the engine that concern its networks.
 
-use isopod_network::Subnet;
 use isopod_network::pools::{Pool, default_pools};
+use isopod_network::{FirewallMode, Subnet};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -46,6 +46,20 @@ pub struct NetworkOptions {
     pub host_gateways: Vec<IpAddr>,
     /// Options of new networks that do not set them, by driver.
     pub driver_options: BTreeMap<String, BTreeMap<String, String>>,
+    /// How the host's firewall is treated.
+    pub firewall_mode: FirewallMode,
+    /// Whether a port published on all addresses is proxied from IPv6 to an IPv4-only container.
+    pub userland_proxy: bool,
+}
+
+impl NetworkOptions {
+    /// Whether ports are published on `[::]` for IPv4-only containers. Strict mode does not do so,
+    /// because proxied connections bypass the host's forward chains.
+    pub(super) fn proxies_ipv6(&self) -> bool {
+        self.userland_proxy
+            && self.firewall_mode == FirewallMode::Cooperative
+            && std::path::Path::new("/proc/sys/net/ipv6").exists()
+    }
 }
 
 impl Default for NetworkOptions {
@@ -70,6 +84,8 @@ impl Default for NetworkOptions {
             dns_search: Vec::new(),
             host_gateways: Vec::new(),
             driver_options: BTreeMap::new(),
+            firewall_mode: FirewallMode::default(),
+            userland_proxy: true,
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::containers::Record;
 use crate::error::{Error, Result};
 use crate::{ActiveEndpoint, ContainerNetworks, Engine, NetworkDriver};
 use isopod_network::ports::host_ports;
-use isopod_network::{BridgeOptions, ContainerPort, Publication, PublishRequest};
+use isopod_network::{BridgeOptions, ContainerPort, Protocol, Publication, PublishRequest};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -78,16 +78,14 @@ impl Engine {
         let mut requests = Vec::new();
         for (port, bindings) in wanted {
             for (address, host_ports) in bindings {
-                let addresses = addresses(active, address.or(default));
-                if address.is_some_and(|address| address.is_ipv6() && address.is_loopback()) {
-                    return Err(Error::invalid(format_args!(
-                        "cannot publish port {port} on ::1: the kernel does not route from IPv6's loopback address; publish it on 127.0.0.1"
-                    )));
-                }
+                let host = address.or(default);
+                let can_proxy = port.protocol != Protocol::Sctp
+                    && (host.is_some() || self.networks.options.proxies_ipv6());
+                let addresses = addresses(active, host, can_proxy);
                 if addresses.is_empty() {
                     return Err(Error::invalid(format_args!(
                         "cannot publish port {port} on {}: the container has no address of that family in network {}",
-                        address.or(default).map_or("all addresses".into(), |a| a.to_string()),
+                        host.map_or("all addresses".into(), |a| a.to_string()),
                         network.name
                     )));
                 }
@@ -110,10 +108,20 @@ fn gateway(networks: &ContainerNetworks) -> Option<(&str, &ActiveEndpoint)> {
     })
 }
 
-/// Addresses of the host, each with the container's of the same family.
-fn addresses(endpoint: &ActiveEndpoint, host: Option<IpAddr>) -> Vec<(IpAddr, IpAddr)> {
+/// Pairs addresses of the host with the container's. With `can_proxy`, an IPv6 address of the host
+/// can lead to the container's IPv4 address.
+fn addresses(
+    endpoint: &ActiveEndpoint,
+    host: Option<IpAddr>,
+    can_proxy: bool,
+) -> Vec<(IpAddr, IpAddr)> {
     let pair = |host: IpAddr| {
-        endpoint.address(host.is_ipv6()).map(|container| (host, container.address()))
+        let same_family = endpoint.address(host.is_ipv6());
+        let proxied = endpoint.address(false).filter(|_| can_proxy && host.is_ipv6());
+        // `::1` is proxied in any case, and more servers listen on IPv4 than on IPv6.
+        let container =
+            if host.is_loopback() { proxied.or(same_family) } else { same_family.or(proxied) };
+        container.map(|container| (host, container.address()))
     };
     match host {
         Some(host) => pair(host).into_iter().collect(),

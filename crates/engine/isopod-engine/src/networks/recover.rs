@@ -19,8 +19,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Brings our rules back when somebody removes all rules of the machine, as reloading a
-    /// firewall often does.
+    /// Follows changes of the host's firewall: a reload often removes our rules too.
     pub(crate) fn watch_rules(self: &Arc<Self>) {
         if self.config.rootless {
             // They are in a namespace of our own, where nobody else has rules.
@@ -29,21 +28,23 @@ impl Engine {
         let engine = Arc::downgrade(self);
         let watching = std::thread::Builder::new().name("rules".into()).spawn(move || {
             let watch = Watch::open()?;
+            // The firewall may have changed before the subscription began.
+            let mut is_first = true;
             while engine.strong_count() > 0 {
-                if !watch.wait()? {
+                if !std::mem::take(&mut is_first) && !watch.wait()? {
                     continue;
                 }
                 let Some(engine) = engine.upgrade() else { break };
                 match engine.networks.fabric.repair() {
-                    Ok(true) => tracing::warn!("the rules of containers' networks were removed by somebody: made anew"),
+                    Ok(true) => tracing::warn!("restored the firewall rules, which another program had removed"),
                     Ok(false) => {}
-                    Err(error) => tracing::error!(error = %isopod_base::chain(&error), "the rules of containers' networks cannot be made anew"),
+                    Err(error) => tracing::error!(error = %isopod_base::chain(&error), "cannot restore the firewall rules"),
                 }
             }
             Ok::<(), isopod_network::Error>(())
         });
         if let Err(error) = watching {
-            tracing::warn!(%error, "the rules of containers' networks are not watched");
+            tracing::warn!(%error, "cannot watch the firewall rules");
         }
     }
 

@@ -170,7 +170,7 @@ impl Engine {
     pub(super) async fn resume_names(self: &Arc<Self>) {
         for container in self.containers.all() {
             if let Err(error) = self.resume_names_of(&container).await {
-                tracing::warn!(container = %container.id, error = %error.full_message(), "it cannot look up names");
+                tracing::warn!(container = %container.id, error = %error.full_message(), "cannot start the container's DNS server");
             }
         }
     }

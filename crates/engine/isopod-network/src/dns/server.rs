@@ -40,7 +40,7 @@ pub struct Resolver {
 impl Resolver {
     /// Serves from now on.
     pub fn start(sockets: Sockets, upstream: Arc<dyn Upstream>) -> Result<Self> {
-        let failed = || Error::system("serve a container's questions about names");
+        let failed = || Error::system("start the container's DNS server");
         let udp = UdpSocket::from_std(sockets.udp).map_err(failed())?;
         let tcp = TcpListener::from_std(sockets.tcp).map_err(failed())?;
         Ok(Self {
@@ -134,16 +134,24 @@ async fn ask(query: &[u8], upstream: &dyn Upstream, by_tcp: bool) -> Option<Vec<
     if servers.is_empty() {
         return failure(query, true);
     }
+    let mut refusal = None;
     for server in servers.into_iter().take(SERVERS) {
         let server = SocketAddr::new(server, 53);
         let asked = async {
             if by_tcp { ask_tcp(query, server).await } else { ask_udp(query, server).await }
         };
-        if let Ok(Ok(reply)) = timeout(UPSTREAM_LIMIT, asked).await {
-            return Some(reply);
+        match timeout(UPSTREAM_LIMIT, asked).await {
+            Ok(Ok(reply)) if is_refusal(&reply) => refusal = Some(reply),
+            Ok(Ok(reply)) => return Some(reply),
+            _ => {}
         }
     }
-    failure(query, false)
+    refusal.or_else(|| failure(query, false))
+}
+
+/// Whether a reply is SERVFAIL, NOTIMP or REFUSED, after which glibc asks the next server.
+fn is_refusal(reply: &[u8]) -> bool {
+    reply.get(3).is_none_or(|flags| matches!(flags & 0xf, 2 | 4 | 5))
 }
 
 async fn ask_udp(query: &[u8], server: SocketAddr) -> std::io::Result<Vec<u8>> {

@@ -29,6 +29,10 @@ const META_NFPROTO: u32 = 15;
 const META_L4PROTO: u32 = 16;
 const META_IIFGROUP: u32 = 21;
 const META_OIFGROUP: u32 = 22;
+const META_IIFKIND: u32 = 26;
+const META_OIFKIND: u32 = 27;
+const NFTA_RULE_EXPRESSIONS: u16 = 4;
+const NFTA_RULE_USERDATA: u16 = 7;
 const CT_STATE: u32 = 0;
 const CT_STATUS: u32 = 2;
 const ESTABLISHED_OR_RELATED: u32 = 0x6;
@@ -44,6 +48,7 @@ const NAME_LENGTH: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct Rule {
     writer: Writer,
+    comment: Option<String>,
 }
 
 impl Rule {
@@ -51,8 +56,31 @@ impl Rule {
         Self::default()
     }
 
+    /// Writes the rule's expressions and comment as attributes of a rule message.
     pub(crate) fn write(&self, writer: &mut Writer) {
-        writer.raw(self.writer.bytes());
+        writer.nest(NFTA_RULE_EXPRESSIONS, |w| w.raw(self.writer.bytes()));
+        if let Some(comment) = &self.comment {
+            // libnftnl's format: type 0, length, and the text with its terminating zero.
+            let header = [0, comment.len() as u8 + 1];
+            writer.put(NFTA_RULE_USERDATA, &[&header, comment.as_bytes(), &[0]].concat());
+        }
+    }
+
+    /// Sets the comment that nft and iptables show, of at most 127 bytes.
+    pub(crate) fn comment(self, comment: String) -> Self {
+        Self { comment: Some(comment), ..self }
+    }
+
+    /// Counts packets and bytes.
+    pub(crate) fn counter(self) -> Self {
+        self.expression("counter", |_| {})
+    }
+
+    /// Matches packets whose input and output interfaces are both bridges.
+    pub(crate) fn between_bridges(self) -> Self {
+        [META_IIFKIND, META_OIFKIND].into_iter().fold(self, |rule, key| {
+            rule.meta(key, Register::FIRST).compare(Register::FIRST, EQUAL, &padded("bridge"))
+        })
     }
 
     fn expression(mut self, name: &str, body: impl FnOnce(&mut Writer)) -> Self {
@@ -128,9 +156,7 @@ impl Rule {
             Direction::Source => META_IIFNAME,
             Direction::Destination => META_OIFNAME,
         };
-        let mut bytes = [0; NAME_LENGTH];
-        bytes[..name.len()].copy_from_slice(name.as_bytes());
-        self.meta(key, Register::FIRST).compare(Register::FIRST, operator, &bytes)
+        self.meta(key, Register::FIRST).compare(Register::FIRST, operator, &padded(name))
     }
 
     /// From or to an interface that is not in this group of interfaces.
@@ -287,6 +313,12 @@ impl Rule {
             w.nest(2, |w| w.nest(2, |w| w.put_be32(1, code)));
         })
     }
+}
+
+fn padded(name: &str) -> Vec<u8> {
+    let mut bytes = name.as_bytes().to_vec();
+    bytes.resize(NAME_LENGTH, 0);
+    bytes
 }
 
 fn prefix_mask(length: usize, prefix: u8) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! nftables over netlink: batches that the kernel applies whole or not at all.
 
 mod expression;
+pub(crate) mod ruleset;
 
 pub(crate) use expression::{Direction, Register, Rule};
 
@@ -12,7 +13,6 @@ const SUBSYSTEM: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 const NEW_TABLE: u16 = 0;
-const GET_TABLE: u16 = 1;
 const DEL_TABLE: u16 = 2;
 const NEW_CHAIN: u16 = 3;
 const NEW_RULE: u16 = 6;
@@ -25,6 +25,8 @@ const DEL_ELEMENT: u16 = 14;
 pub(crate) const INET: u8 = 1;
 /// Rules for IPv4.
 pub(crate) const IPV4: u8 = 2;
+/// Rules for IPv6.
+pub(crate) const IPV6: u8 = 10;
 
 const MAP: u32 = 8;
 /// Attributes' values are shorter than 64 KiB, so elements go in portions.
@@ -132,7 +134,17 @@ impl Batch {
         self.message(NEW_RULE, netlink::CREATE | netlink::APPEND, |w| {
             w.put_text(1, &table);
             w.put_text(2, chain);
-            w.nest(4, |w| rule.write(w));
+            rule.write(w);
+        });
+    }
+
+    /// Deletes one rule of a chain.
+    pub(crate) fn delete_rule(&mut self, chain: &str, handle: u64) {
+        let table = self.table.clone();
+        self.message(DEL_RULE, 0, |w| {
+            w.put_text(1, &table);
+            w.put_text(2, chain);
+            w.put(3, &handle.to_be_bytes());
         });
     }
 
@@ -192,47 +204,12 @@ impl Batch {
     /// Applies all of it or nothing, in the network namespace of the calling thread.
     pub(crate) fn commit(mut self, action: &str) -> Result<()> {
         self.writer.message(BATCH_END, 0, |w| w.raw(&header(0, SUBSYSTEM)));
-        let socket =
-            Socket::open(Some(NETFILTER)).map_err(Error::system("open a socket for nftables"))?;
+        let socket = Socket::open(Some(NETFILTER))
+            .map_err(Error::system("open an nftables netlink socket"))?;
         socket.execute(&self.writer).map_err(|(number, source)| Error::System {
-            action: format!("{action} (change {number} of a transaction of nftables)"),
+            action: format!("{action} (message {number} of an nftables transaction)"),
             source,
         })
-    }
-}
-
-/// Whether a table exists.
-pub(crate) fn has_table(family: u8, table: &str) -> Result<bool> {
-    let failed = || Error::system("look for a table of nftables");
-    let mut request = Writer::default();
-    request.message((SUBSYSTEM << 8) | GET_TABLE, 0, |w| {
-        w.raw(&header(family, 0));
-        w.put_text(1, table);
-    });
-    let socket = Socket::open(Some(NETFILTER)).map_err(failed())?;
-    Ok(socket.get(&request).map_err(failed())?.is_some())
-}
-
-/// Hears when somebody removes a table, ours perhaps.
-#[derive(Debug)]
-pub struct Watch {
-    socket: Socket,
-}
-
-impl Watch {
-    /// In the namespace of the calling thread.
-    pub fn open() -> Result<Self> {
-        const CHANGES: u32 = 1 << 6;
-        Socket::open_groups(Some(NETFILTER), CHANGES)
-            .map(|socket| Self { socket })
-            .map_err(Error::system("listen for changes of nftables"))
-    }
-
-    /// Waits, half a minute at most; whether a table was removed.
-    pub fn wait(&self) -> Result<bool> {
-        self.socket
-            .hears((SUBSYSTEM << 8) | DEL_TABLE)
-            .map_err(Error::system("listen for changes of nftables"))
     }
 }
 

@@ -1,0 +1,125 @@
+//! Enables IPv4 forwarding without turning the host into a router.
+//!
+//! If `net.ipv4.ip_forward` is 0, we leave it at 0, enable forwarding on each interface, and drop
+//! forwarded packets that do not involve our bridges: the guard. Other software that needs
+//! forwarding sets `ip_forward` to 1, which we can observe, and that lifts the guard.
+
+use crate::error::{Error, Result};
+use crate::host_firewall::FirewallMode;
+use crate::sysctl;
+use std::path::PathBuf;
+
+const GLOBAL: [&str; 2] = ["ipv4", "ip_forward"];
+/// The value that new interfaces inherit.
+const DEFAULT: [&str; 4] = ["ipv4", "conf", "default", "forwarding"];
+
+/// The forwarded traffic that our table drops although it does not involve our bridges.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Guard {
+    /// None.
+    #[default]
+    Off,
+    /// IPv4 packets, unless they arrive on an interface that forwarded before.
+    Ipv4 { except: Vec<String> },
+    /// All of it.
+    All,
+}
+
+/// Whether the host forwards the IPv4 packets of a new bridge.
+#[must_use]
+pub fn forwards_ipv4() -> bool {
+    is_on(&GLOBAL) || is_on(&DEFAULT)
+}
+
+/// The host's forwarding switches.
+#[derive(Debug)]
+pub(crate) struct Forwarding {
+    pub(crate) mode: FirewallMode,
+    /// Exists while the host forwards only for us, and lists the interfaces that forwarded before.
+    /// It outlives the engine but not a reboot, like the switches.
+    marker: PathBuf,
+}
+
+impl Forwarding {
+    pub(crate) fn new(marker: PathBuf) -> Self {
+        Self { mode: FirewallMode::default(), marker }
+    }
+
+    /// Returns the guard that must be in place before [`Self::enable`] is called.
+    pub(crate) fn guard(&self) -> Result<Guard> {
+        let recorded = std::fs::read_to_string(&self.marker).ok();
+        if self.mode == FirewallMode::Strict {
+            if recorded.is_none() && is_on(&GLOBAL) {
+                return Ok(Guard::Off);
+            }
+            self.record(&[])?;
+            return Ok(Guard::All);
+        }
+        if is_on(&GLOBAL) {
+            let _ = std::fs::remove_file(&self.marker);
+            return Ok(Guard::Off);
+        }
+        let except = match recorded {
+            Some(text) => text.lines().map(str::to_owned).collect(),
+            // The administrator or another engine has enabled forwarding by interface.
+            None if is_on(&DEFAULT) => return Ok(Guard::Off),
+            None => {
+                let forwarding = Vec::from_iter(interfaces().filter(|name| is_on(&switch(name))));
+                self.record(&forwarding)?;
+                forwarding
+            }
+        };
+        Ok(Guard::Ipv4 { except })
+    }
+
+    pub(crate) fn enable(guard: &Guard) -> Result<()> {
+        match guard {
+            Guard::Off => Ok(()),
+            Guard::All => sysctl::set(&GLOBAL, "1"),
+            Guard::Ipv4 { .. } => set_interfaces("1", &[]),
+        }
+    }
+
+    /// Restores the switches that [`Self::enable`] changed under a [`Guard::Ipv4`].
+    pub(crate) fn restore(&self, except: &[String]) -> Result<()> {
+        if !is_on(&GLOBAL) {
+            set_interfaces("0", except)?;
+        }
+        let _ = std::fs::remove_file(&self.marker);
+        Ok(())
+    }
+
+    fn record(&self, interfaces: &[String]) -> Result<()> {
+        let directory = self.marker.parent().map_or(Ok(()), std::fs::create_dir_all);
+        directory
+            .and_then(|()| std::fs::write(&self.marker, interfaces.join("\n")))
+            .map_err(Error::system(format!("write {}", self.marker.display())))
+    }
+}
+
+fn set_interfaces(value: &str, except: &[String]) -> Result<()> {
+    sysctl::set(&DEFAULT, value)?;
+    for name in interfaces().filter(|name| !except.contains(name)) {
+        match sysctl::set(&switch(&name), value) {
+            // Interfaces come and go.
+            Err(error) if error.errno() == Some(libc::ENOENT) => {}
+            outcome => outcome?,
+        }
+    }
+    Ok(())
+}
+
+fn interfaces() -> impl Iterator<Item = String> {
+    let entries = std::fs::read_dir("/proc/sys/net/ipv4/conf").into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(|name| !matches!(name.as_str(), "all" | "default"))
+}
+
+fn switch(interface: &str) -> [&str; 4] {
+    ["ipv4", "conf", interface, "forwarding"]
+}
+
+fn is_on(name: &[&str]) -> bool {
+    sysctl::read(name).is_some_and(|value| value != "0")
+}

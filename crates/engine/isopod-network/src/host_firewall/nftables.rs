@@ -1,0 +1,44 @@
+//! Exemptions in nftables chains, those of iptables-nft included.
+//!
+//! The rules use only interface names, a counter and a comment. iptables-nft refuses to list or
+//! save a table that holds an expression it would not have written itself.
+
+use super::{Exemption, MARKER, Target};
+use crate::error::Result;
+use crate::nft::ruleset::{self, Chain};
+use crate::nft::{Batch, Direction, INET, IPV6, Rule};
+
+/// Updates the exemptions in a base chain, in one transaction.
+pub(super) fn update(chain: &Chain, target: &Target<'_>) -> Result<()> {
+    let stored = ruleset::rules(chain.family, &chain.table, Some(&chain.name))?;
+    let rules: Vec<_> =
+        stored.iter().map(|rule| Exemption::from_comment(&rule.find_text(MARKER)?)).collect();
+    let v6 = (chain.family != INET).then_some(chain.family == IPV6);
+    let edit = target.plan(&rules, chain.drops_by_default, v6);
+    if edit.append.is_empty() && edit.delete.is_empty() {
+        return Ok(());
+    }
+    let mut batch = Batch::new(chain.family, &chain.table);
+    for &position in &edit.delete {
+        batch.delete_rule(&chain.name, stored[position].handle);
+    }
+    for exemption in &edit.append {
+        batch.add_rule(&chain.name, &rule(exemption));
+    }
+    match batch.commit(&format!("update chain {chain}")) {
+        // The chain's owner changed it meanwhile, which triggers the next update.
+        Err(error) if error.errno() == Some(libc::ENOENT) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+fn rule(exemption: &Exemption) -> Rule {
+    let mut rule = Rule::new();
+    if let Some(bridge) = exemption.input() {
+        rule = rule.interface(Direction::Source, bridge);
+    }
+    if let Some(bridge) = exemption.output() {
+        rule = rule.interface(Direction::Destination, bridge);
+    }
+    rule.counter().accept().comment(exemption.to_string())
+}
