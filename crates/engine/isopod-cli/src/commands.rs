@@ -78,7 +78,10 @@ const OVERVIEW: &[(&str, &[&str])] = &[
         "Images",
         &["build", "history", "images", "import", "load", "pull", "push", "rmi", "save", "tag"],
     ),
-    ("Engine and registries", &["df", "events", "info", "login", "logout", "prune", "version"]),
+    (
+        "Engine and registries",
+        &["df", "doctor", "events", "info", "login", "logout", "prune", "version"],
+    ),
     ("Shell integration", &["completion", "man"]),
 ];
 

@@ -15,6 +15,7 @@ mod cert;
 mod commands;
 mod compose;
 mod container;
+mod doctor;
 mod engine;
 mod image;
 mod network;

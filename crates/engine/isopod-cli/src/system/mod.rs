@@ -20,6 +20,7 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &inspect::INSPECT,
     &info::INFO,
     &version::VERSION,
+    &crate::doctor::DOCTOR,
     &events::EVENTS,
     &disk_usage::DISK_USAGE,
     &prune::PRUNE,
