@@ -22,8 +22,8 @@
 //! directory `$CASES`.
 //!
 //! `ISOBOX_PEER=busybox` or `gnu` runs the same cases on the original and lists the exceptions.
-//! `ISOBOX_BIN` names another binary than the one that is built for tests, such as the released one,
-//! which is linked differently. Arguments choose files by name.
+//! `ISOBOX_BIN` names another binary than the one that is built for tests, such as a release build.
+//! Arguments choose files by name.
 
 #![allow(clippy::print_stdout, reason = "this is the runner itself: its report is its output")]
 
