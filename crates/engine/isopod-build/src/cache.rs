@@ -113,6 +113,8 @@ pub struct Cache {
 
 const STEP: &str = "step/";
 const SUM: &str = "sum/";
+/// Format version of the records above.
+const FORMATS: &[(&str, u32)] = &[("build-cache", 1)];
 
 impl Cache {
     /// Opens the cache in a directory, making it if there is none.
@@ -121,8 +123,9 @@ impl Cache {
         std::fs::create_dir_all(&mounts)
             .map_err(|source| CacheError::Io { path: mounts, source })?;
         let path = root.join("journal");
-        let journal =
-            Journal::open(&path).map_err(|source| CacheError::Journal { path, source })?;
+        let journal = Journal::open(&path)
+            .and_then(|journal| journal.declare_formats(FORMATS).map(|()| journal))
+            .map_err(|source| CacheError::Journal { path, source })?;
         Ok(Self {
             root: root.to_path_buf(),
             journal,

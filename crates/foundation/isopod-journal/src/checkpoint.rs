@@ -11,7 +11,7 @@ use crate::{Error, Map, log};
 const MAGIC: &[u8; 8] = b"isopckp1";
 const PREFIX: &str = "checkpoint-";
 
-fn path(dir: &Path, generation: u64) -> PathBuf {
+pub(crate) fn path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("{PREFIX}{generation:016x}"))
 }
 
@@ -47,6 +47,7 @@ pub(crate) fn write(dir: &Path, generation: u64, sequence: u64, map: &Map) -> Re
 pub(crate) fn read(dir: &Path, generation: u64) -> Result<(Map, u64), Error> {
     let path = path(dir, generation);
     let bytes = fs::read(&path).map_err(Error::io("read", &path))?;
+    crate::format::refuse_newer(&path, &bytes, MAGIC)?;
     decode(&bytes, generation).ok_or(Error::Damaged {
         path,
         offset: 0,
@@ -76,15 +77,21 @@ fn decode(bytes: &[u8], generation: u64) -> Option<(Map, u64)> {
 
 /// The generation in force, if any.
 pub(crate) fn newest(dir: &Path) -> Result<Option<u64>, Error> {
-    let generations = names(dir)?;
-    Ok(generations.iter().filter_map(|name| parse(name.strip_prefix(PREFIX)?)).max())
+    Ok(generations(dir, PREFIX)?.into_iter().max())
+}
+
+/// Returns the generations of the files whose names start with `prefix`.
+pub(crate) fn generations(dir: &Path, prefix: &str) -> Result<Vec<u64>, Error> {
+    Ok(names(dir)?.iter().filter_map(|name| parse(name.strip_prefix(prefix)?)).collect())
 }
 
 /// Removes files of other generations, and unfinished temporary ones.
 pub(crate) fn remove_others(dir: &Path, generation: u64) -> Result<(), Error> {
     let keep = [path(dir, generation), log::path(dir, generation)];
     for name in names(dir)? {
-        let ours = name.starts_with(PREFIX) || name.starts_with("log-") || name.starts_with('.');
+        let numbered = |prefix| name.strip_prefix(prefix).and_then(parse).is_some();
+        let temporary = name.strip_prefix('.').is_some_and(|rest| rest.starts_with(PREFIX));
+        let ours = numbered(PREFIX) || numbered(log::PREFIX) || temporary;
         let file = dir.join(&name);
         if ours && !keep.contains(&file) {
             fs::remove_file(&file).map_err(Error::io("remove", &file))?;

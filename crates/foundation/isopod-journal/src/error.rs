@@ -35,7 +35,7 @@ pub enum Error {
         /// The most that is taken.
         limit: usize,
     },
-    /// The file system refused; what the journal holds is as it was.
+    /// The file system refused, or the format is newer; the journal is unchanged.
     #[error("{action} {}", path.display())]
     Io {
         /// What was being done.
@@ -48,7 +48,7 @@ pub enum Error {
     },
     /// A write or sync failed halfway: what is on the disk is unknown until the journal is opened
     /// again, and it takes no more commits until then.
-    #[error("{action} {}, and the journal takes no commits until it is opened again", path.display())]
+    #[error("{action} {}, and the journal rejects commits until it is reopened", path.display())]
     Unknown {
         /// What was being done.
         action: &'static str,
@@ -60,7 +60,26 @@ pub enum Error {
     },
 }
 
+/// Source of the [`Error::Io`] that refuses data from a newer version.
+#[derive(Debug, thiserror::Error)]
+#[error("it was written by a newer isopod ({0}); upgrade isopod to use this data")]
+struct NewerFormat(String);
+
 impl Error {
+    /// Returns whether the journal is intact, but was written by a newer version of isopod.
+    #[must_use]
+    pub fn is_newer_format(&self) -> bool {
+        matches!(self, Self::Io { source, .. }
+            if source.get_ref().is_some_and(|inner| inner.is::<NewerFormat>()))
+    }
+
+    pub(crate) fn newer(path: &Path, found: String) -> Self {
+        Self::io("cannot read", path)(io::Error::new(
+            io::ErrorKind::Unsupported,
+            NewerFormat(found),
+        ))
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { action, path: path.to_path_buf(), source: Arc::new(source) }
     }

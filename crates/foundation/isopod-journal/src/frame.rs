@@ -167,11 +167,18 @@ pub(crate) struct Frame {
     pub(crate) sequence: u64,
     /// The last frame that was on the disk when this one was written.
     pub(crate) synced: u64,
-    pub(crate) ops: Vec<Op>,
+    pub(crate) ops: Result<Vec<Op>, Unreadable>,
     pub(crate) len: usize,
 }
 
-/// Reads the frame at the start of `bytes`; `None` when there is no whole valid one.
+/// Reason why a frame with a valid checksum cannot be applied.
+#[derive(Debug)]
+pub(crate) enum Unreadable {
+    UnknownOperation(u8),
+    Malformed,
+}
+
+/// Reads the frame at the start of `bytes`; `None` when it is incomplete or fails its checksum.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Frame> {
     let header = bytes.get(..HEADER_BYTES)?;
     let length = u32::from_le_bytes(header[..4].try_into().ok()?) as usize;
@@ -188,25 +195,26 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Frame> {
         rest = marked;
         synced = u64::from_le_bytes(take(&mut rest, 8)?.try_into().ok()?);
     }
-    Some(Frame { sequence, synced, ops: decode_ops(rest)?, len })
+    Some(Frame { sequence, synced, ops: decode_ops(rest), len })
 }
 
-fn decode_ops(mut rest: &[u8]) -> Option<Vec<Op>> {
+fn decode_ops(mut rest: &[u8]) -> Result<Vec<Op>, Unreadable> {
     let mut ops = Vec::new();
     while let Some((&kind, tail)) = rest.split_first() {
         rest = tail;
-        let key_len = take_len(&mut rest)?;
-        match kind {
-            PUT => {
-                let value_len = take_len(&mut rest)?;
-                let key = take_key(&mut rest, key_len)?;
-                ops.push(Op::Put(key, take(&mut rest, value_len)?.into()));
-            }
-            DELETE => ops.push(Op::Delete(take_key(&mut rest, key_len)?)),
-            _ => return None,
-        }
+        let op = match kind {
+            PUT => decode_put(&mut rest),
+            DELETE => take_len(&mut rest).and_then(|len| take_key(&mut rest, len)).map(Op::Delete),
+            unknown => return Err(Unreadable::UnknownOperation(unknown)),
+        };
+        ops.push(op.ok_or(Unreadable::Malformed)?);
     }
-    Some(ops)
+    Ok(ops)
+}
+
+fn decode_put(rest: &mut &[u8]) -> Option<Op> {
+    let (key_len, value_len) = (take_len(rest)?, take_len(rest)?);
+    Some(Op::Put(take_key(rest, key_len)?, take(rest, value_len)?.into()))
 }
 
 pub(crate) fn take<'a>(rest: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {

@@ -17,6 +17,7 @@
 
 mod checkpoint;
 mod error;
+mod format;
 mod frame;
 mod log;
 #[cfg(test)]
@@ -68,7 +69,8 @@ struct Queue {
 impl Journal {
     /// Opens the journal in `dir`, making both when absent, and finishes what a crash left.
     ///
-    /// Fails when another process has it open, or when acknowledged data is damaged.
+    /// Fails when another process has it open, when acknowledged data is damaged,
+    /// or when a newer version wrote it ([`Error::is_newer_format`]).
     pub fn open(dir: &Path) -> Result<Self, Error> {
         fs::create_dir_all(dir).map_err(Error::io("create", dir))?;
         let lock = lock(dir)?;
@@ -229,7 +231,13 @@ fn lock(dir: &Path) -> Result<File, Error> {
 
 /// Reads the generation in force, and removes what is of no other use.
 fn recover(dir: &Path) -> Result<(Map, Log), Error> {
-    let Some(generation) = checkpoint::newest(dir)? else {
+    let newest = checkpoint::newest(dir)?;
+    for generation in checkpoint::generations(dir, log::PREFIX)? {
+        if Some(generation) > newest {
+            log::check_unused(dir, generation)?;
+        }
+    }
+    let Some(generation) = newest else {
         let map = Map::new();
         let log = renew(dir, 1, 0, &map)?;
         return Ok((map, log));

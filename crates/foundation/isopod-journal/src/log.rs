@@ -5,9 +5,11 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::Error;
-use crate::frame::{self, Batch, HEADER_BYTES, Op};
+use crate::format::refuse_newer;
+use crate::frame::{self, Batch, HEADER_BYTES, Op, Unreadable};
 
 const MAGIC: &[u8; 8] = b"isoplog1";
+pub(crate) const PREFIX: &str = "log-";
 const START: u64 = 16;
 /// The file grows by this many zeroed bytes.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -34,7 +36,18 @@ pub(crate) struct Replayed {
 }
 
 pub(crate) fn path(dir: &Path, generation: u64) -> PathBuf {
-    dir.join(format!("log-{generation:016x}"))
+    dir.join(format!("{PREFIX}{generation:016x}"))
+}
+
+/// Checks that a log without a checkpoint has no frames, as after a crash while it was created.
+pub(crate) fn check_unused(dir: &Path, generation: u64) -> Result<(), Error> {
+    let path = path(dir, generation);
+    let bytes = fs::read(&path).map_err(Error::io("read", &path))?;
+    if bytes.iter().skip(START as usize).all(|byte| *byte == 0) {
+        return Ok(());
+    }
+    refuse_newer(&path, &bytes, MAGIC)?;
+    Err(Error::Damaged { path, offset: 0, reason: "its checkpoint is missing" })
 }
 
 impl Log {
@@ -77,6 +90,7 @@ impl Log {
     ) -> Result<Replayed, Error> {
         let path = path(dir, generation);
         let bytes = fs::read(&path).map_err(Error::io("read", &path))?;
+        refuse_newer(&path, &bytes, MAGIC)?;
         let damaged = |offset, reason| Error::Damaged { path: path.clone(), offset, reason };
         if bytes.get(..8) != Some(MAGIC) || bytes.get(8..16) != Some(&generation.to_le_bytes()) {
             return Err(damaged(0, "not the log of this generation"));
@@ -89,7 +103,12 @@ impl Log {
             if frame.sequence != sequence + 1 {
                 return Err(damaged(end as u64, "a frame is missing"));
             }
-            apply(frame.ops);
+            apply(frame.ops.map_err(|unreadable| match unreadable {
+                Unreadable::UnknownOperation(kind) => {
+                    Error::newer(&path, format!("unknown operation {kind} at byte {end}"))
+                }
+                Unreadable::Malformed => damaged(end as u64, "a frame is malformed"),
+            })?);
             sequence = frame.sequence;
             end += frame.len;
         }

@@ -300,7 +300,9 @@ impl Blocks<'_> {
     }
 
     fn magic(&mut self) -> Result<(), CheckpointError> {
-        let whole = &self.take::<8>()? == MAGIC;
+        let magic = self.take::<8>()?;
+        crate::format::refuse_newer(&magic, MAGIC).map_err(io_error("read", self.path))?;
+        let whole = &magic == MAGIC;
         if whole { Ok(()) } else { Err(self.damaged(0, "not a checkpoint of this version")) }
     }
 

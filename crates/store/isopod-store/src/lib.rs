@@ -35,6 +35,7 @@ pub mod driver;
 mod durability;
 mod durations;
 mod error;
+mod format;
 mod incoming;
 mod keeper;
 mod leases;

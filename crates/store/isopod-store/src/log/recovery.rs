@@ -189,6 +189,7 @@ fn header(disk: &dyn Disk, dir: &Path, number: u64) -> Result<Header, LogError> 
     let mut bytes = [0; segment::HEADER_BYTES as usize];
     let file = disk.open(&path).map_err(LogError::io("open", &path))?;
     let whole = file.read_at(&mut bytes, 0).is_ok();
+    crate::format::refuse_newer(&bytes, segment::MAGIC).map_err(LogError::io("read", &path))?;
     whole.then(|| Header::decode(number, &bytes)).flatten().ok_or(LogError::Damaged {
         path,
         offset: 0,

@@ -10,7 +10,7 @@ use crate::disk::{Disk, DiskFile, PORTION_BYTES};
 
 /// Where the first frame begins.
 pub(crate) const HEADER_BYTES: u64 = 64;
-const MAGIC: &[u8; 8] = b"isopwal1";
+pub(super) const MAGIC: &[u8; 8] = b"isopwal1";
 static ZEROS: [u8; PORTION_BYTES] = [0; PORTION_BYTES];
 
 /// What a segment says before its first frame: enough to begin reading the log there.
