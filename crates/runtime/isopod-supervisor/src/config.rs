@@ -114,6 +114,63 @@ pub enum OutletKind {
         /// Name of this host.
         hostname: String,
     },
+    /// A GELF collector such as Graylog or Logstash.
+    Gelf(GelfConfig),
+    /// Fluentd or Fluent Bit.
+    Fluentd(FluentdConfig),
+}
+
+/// Settings of the `gelf` driver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GelfConfig {
+    /// `host:port`.
+    pub address: String,
+    /// Protocol and compression.
+    pub transport: GelfTransport,
+    /// Value of the `host` field.
+    pub hostname: String,
+    /// Additional fields, each with its leading underscore.
+    pub fields: Vec<(String, String)>,
+}
+
+/// Transport of GELF messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GelfTransport {
+    /// Datagrams.
+    Udp {
+        /// Compression format.
+        compression: GelfCompression,
+        /// Compression level, 0 to 9.
+        level: u32,
+    },
+    /// A stream of NUL-terminated messages.
+    Tcp,
+}
+
+/// Compression of GELF datagrams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GelfCompression {
+    /// RFC 1952.
+    Gzip,
+    /// RFC 1950.
+    Zlib,
+    /// Plain JSON.
+    None,
+}
+
+/// Settings of the `fluentd` driver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FluentdConfig {
+    /// A TCP address or a Unix socket.
+    pub address: SyslogAddress,
+    /// Tag by which the collector routes the records.
+    pub tag: String,
+    /// Fields added to each record.
+    pub fields: Vec<(String, String)>,
+    /// Whether times have nanoseconds.
+    pub sub_second_precision: bool,
+    /// Whether each message is kept until the collector acknowledges it.
+    pub request_ack: bool,
 }
 
 impl OutletKind {
@@ -123,7 +180,7 @@ impl OutletKind {
     }
 }
 
-/// Where a syslog daemon listens.
+/// Address of a syslog daemon or of fluentd.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyslogAddress {
     /// A unix socket, for datagrams or else for a stream.

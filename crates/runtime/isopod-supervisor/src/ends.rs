@@ -8,9 +8,19 @@ use crate::session::Key;
 use crate::stdio;
 use isopod_base::times::Timestamp;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// How many ended exec sessions are remembered.
 const ENDED_EXECS: usize = 64;
+
+/// How long the background processes of an exec may write after it has exited, as in dockerd.
+const DRAIN_LIMIT: Duration = Duration::from_secs(2);
+
+/// Reads before a pipe is closed: more than a full one needs, but finite if a writer keeps going.
+const LAST_READS: usize = 1024;
+
+/// Exit code of a container whose program the kernel refused to execute.
+const NOT_EXECUTABLE: i32 = 126;
 
 impl Server {
     pub(crate) fn end_session(&mut self, index: usize) {
@@ -22,35 +32,57 @@ impl Server {
             return;
         }
         let exit_code = self.reap(index).unwrap_or(255);
-        let key = self.sessions[index].key.clone();
-        let id = key.clone().unwrap_or_default();
+        self.sessions[index].drain_deadline = Some(Instant::now() + DRAIN_LIMIT);
+        let id = self.sessions[index].key.clone().unwrap_or_default();
         self.ended_execs.push((id.clone(), exit_code));
         if self.ended_execs.len() > ENDED_EXECS {
             self.ended_execs.remove(0);
         }
         self.tell(Event::ExecExited { id, exit_code });
-        self.finish_streams(&key);
     }
 
-    /// Takes the exit code of a session's process, and what is left of its output.
-    pub(crate) fn reap(&mut self, index: usize) -> Option<i32> {
-        let exit_code = self.sessions[index].process.take().and_then(|process| process.exit_code());
+    /// Ends the streams of exited execs whose output has reached its end or its deadline.
+    pub(crate) fn close_drained_execs(&mut self) {
+        for index in 1..self.sessions.len() {
+            let session = &self.sessions[index];
+            let Some(deadline) = session.drain_deadline else { continue };
+            if session.is_over() || self.exited.is_some() || deadline <= Instant::now() {
+                let key = session.key.clone();
+                self.sessions[index].drain_deadline = None;
+                self.close_outputs(index);
+                self.finish_streams(&key);
+            }
+        }
+    }
+
+    /// Takes the exit code of a session's process and closes its stdin.
+    fn reap(&mut self, index: usize) -> Option<i32> {
+        self.sessions[index].input = None;
+        self.sessions[index].process.take().and_then(|process| process.exit_code())
+    }
+
+    /// Reads the output that is still in a session's pipes, then closes them.
+    fn close_outputs(&mut self, index: usize) {
         for lane in 0..2 {
-            while self.read_output(index, lane) {}
+            for _ in 0..LAST_READS {
+                if !self.read_output(index, lane) {
+                    break;
+                }
+            }
             self.sessions[index].outputs[lane] = None;
         }
-        self.sessions[index].input = None;
-        exit_code
     }
 
     /// The order of this is the promise: the status is on record before anybody is told, and
     /// everything is cleaned up by then.
     pub(crate) fn end_container(&mut self) {
-        let exit_code = self.reap(0);
+        let exit_code = self.reap(0).or(self.exec_failed.then_some(NOT_EXECUTABLE));
+        self.close_outputs(0);
         self.sessions[0].terminal = None;
         for lane in 0..2 {
             self.write_log(lane, true);
         }
+        self.flush_outlet(true);
         let oom_killed = self.container.as_ref().is_some_and(|container| container.oom_kills() > 0);
         let exited = Exited {
             exit_code: exit_code.unwrap_or(255),
@@ -90,6 +122,7 @@ impl Server {
                 self.end_session(index);
             }
         }
+        self.close_drained_execs();
     }
 
     pub(crate) fn finish_streams(&mut self, key: &Key) {

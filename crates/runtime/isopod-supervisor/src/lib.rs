@@ -38,7 +38,8 @@ mod stdio;
 mod streams;
 
 pub use config::{
-    Config, LogConfig, LogFormat, OutletConfig, OutletKind, SyslogAddress, SyslogFormat, file,
+    Config, FluentdConfig, GelfCompression, GelfConfig, GelfTransport, LogConfig, LogFormat,
+    OutletConfig, OutletKind, SyslogAddress, SyslogFormat, file,
 };
 pub use launch::{Mode, send_mounts};
 pub use logfile::{compressed, identity, identity_of_compressed, numbered};

@@ -20,7 +20,7 @@ use std::time::{Duration, SystemTime};
 #[derive(Debug)]
 pub(crate) struct Log {
     target: Option<Target>,
-    outlet: Option<Outlet>,
+    pub(crate) outlet: Option<Outlet>,
     composed: Vec<u8>,
     /// Lengths of the lines that were composed.
     pieces: Vec<usize>,

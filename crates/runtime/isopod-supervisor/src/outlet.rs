@@ -1,279 +1,252 @@
-//! Logs on their way to a daemon for logs: syslog, or the journal of systemd.
+//! Delivery of log lines to a collector: syslog, journald, GELF or fluentd.
 //!
-//! A daemon that does not take them does not hold the container up for longer than
-//! [`SEND_LIMIT`], and not at all when the log is non-blocking: then messages wait in memory
-//! within a limit, and the oldest are dropped.
+//! Lines wait in a bounded queue while the collector is unreachable, and the oldest are dropped
+//! when it is full. In blocking mode a slow collector also slows the container down.
 
-use crate::config::{OutletConfig, OutletKind, SyslogAddress, SyslogFormat};
+mod connection;
+mod fluentd;
+mod gelf;
+mod syslog;
+
+use crate::config::{OutletConfig, OutletKind};
+use connection::Connection;
+use fluentd::{Entry, Partial};
 use isopod_base::times::Timestamp;
 use std::collections::VecDeque;
-use std::io::{self, Write};
-use std::net::{TcpStream, ToSocketAddrs, UdpSocket};
-use std::os::unix::net::{UnixDatagram, UnixStream};
-use std::path::Path;
+use std::io;
 use std::time::{Duration, Instant};
 
-/// How long one message may take.
+/// How long a packet may hold the container up in blocking mode, and the last flush in any mode.
 const SEND_LIMIT: Duration = Duration::from_secs(1);
-/// How long to leave a daemon alone that could not be reached.
+/// Shortest pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
+/// Pause after the socket was full.
+const BUSY_RETRY: Duration = Duration::from_millis(10);
+/// Size of the queue in blocking mode.
+const BACKLOG_BYTES: u64 = 1 << 20;
 
 const INFORMATION: u8 = 6;
 const ERROR: u8 = 3;
 
-/// A way out.
+/// A queue of log messages and the connection that drains it.
 #[derive(Debug)]
 pub(crate) struct Outlet {
     config: OutletConfig,
-    socket: Option<Socket>,
+    connection: Option<Connection>,
     retry_at: Option<Instant>,
-    waiting: VecDeque<Vec<u8>>,
-    waiting_bytes: u64,
+    queue: VecDeque<Packet>,
+    queued_bytes: u64,
+    /// The unfinished line of stdout and of stderr.
+    partials: [Option<Partial>; 2],
 }
 
 #[derive(Debug)]
-enum Socket {
-    Datagram(UnixDatagram),
-    Udp(UdpSocket),
-    Stream(UnixStream),
-    Tcp(TcpStream),
+struct Packet {
+    bytes: Vec<u8>,
+    /// ID that the collector must acknowledge.
+    ack: Option<String>,
+}
+
+/// Checks that the collector accepts a connection.
+pub(crate) fn check(kind: &OutletKind) -> io::Result<()> {
+    Connection::open(kind).map(drop)
 }
 
 impl Outlet {
     pub(crate) fn new(config: OutletConfig) -> Self {
-        Self { config, socket: None, retry_at: None, waiting: VecDeque::new(), waiting_bytes: 0 }
+        Self {
+            config,
+            connection: None,
+            retry_at: None,
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            partials: [None, None],
+        }
     }
 
-    /// Sends a line.
+    /// Queues a line and sends what the collector takes.
     pub(crate) fn send(&mut self, line: &[u8], stream: &str) -> io::Result<()> {
-        let severity = if stream == "stderr" { ERROR } else { INFORMATION };
-        let message = match &self.config.kind {
-            OutletKind::Journal { fields, .. } => journal_message(line, severity, fields),
-            OutletKind::Syslog { facility, format, tag, hostname, .. } => {
-                let priority = facility * 8 + severity;
-                syslog_message(line, priority, *format, tag, hostname, &Timestamp::now())
+        for packet in self.encode(line, stream)? {
+            self.queued_bytes += packet.bytes.len() as u64;
+            self.queue.push_back(packet);
+        }
+        let outcome = self.flush();
+        // The first packet stays: part of it may have been sent.
+        while self.queued_bytes > self.config.buffer_bytes.unwrap_or(BACKLOG_BYTES)
+            && let Some(dropped) = self.queue.remove(1)
+        {
+            self.queued_bytes -= dropped.bytes.len() as u64;
+        }
+        outcome
+    }
+
+    /// Returns when [`Outlet::flush`] should be called again.
+    pub(crate) fn retry_at(&self) -> Option<Instant> {
+        self.retry_at.filter(|_| !self.queue.is_empty())
+    }
+
+    /// Sends queued packets, unless it is too early to retry.
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
+        let begin = Instant::now();
+        if self.retry_at.is_some_and(|at| begin < at) {
+            return Ok(());
+        }
+        let blocking = self.config.buffer_bytes.is_none();
+        let patience = if blocking { SEND_LIMIT } else { Duration::ZERO };
+        self.retry_at = None;
+        match self.drain(|| Instant::now() + patience) {
+            Ok(()) => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.retry_at = Some(Instant::now() + if blocking { RETRY } else { BUSY_RETRY });
+                Ok(())
             }
-        };
-        let Some(limit) = self.config.buffer_bytes else {
-            return self.deliver(&message);
-        };
-        self.waiting_bytes += message.len() as u64;
-        self.waiting.push_back(message);
-        while let Some(first) = self.waiting.pop_front() {
-            match self.deliver(&first) {
-                Ok(()) => self.waiting_bytes -= first.len() as u64,
-                Err(_) => {
-                    self.waiting.push_front(first);
-                    break;
-                }
+            Err(error) => {
+                self.connection = None;
+                // Connecting blocks, so an address that times out is tried less often.
+                self.retry_at = Some(Instant::now() + RETRY.max(begin.elapsed() * 10));
+                Err(error)
             }
         }
-        while self.waiting_bytes > limit {
-            let Some(dropped) = self.waiting.pop_front() else { break };
-            self.waiting_bytes -= dropped.len() as u64;
+    }
+
+    /// Makes a last attempt to send the queue, when the container has exited.
+    pub(crate) fn close(&mut self) -> io::Result<()> {
+        let deadline = Instant::now() + SEND_LIMIT;
+        self.drain(|| deadline)
+    }
+
+    fn drain(&mut self, deadline: impl Fn() -> Instant) -> io::Result<()> {
+        while let Some(packet) = self.queue.front() {
+            let connection = match self.connection.take().filter(|open| !open.is_closed()) {
+                Some(open) => self.connection.insert(open),
+                None => self.connection.insert(Connection::open(&self.config.kind)?),
+            };
+            let outcome = connection.deliver(&packet.bytes, packet.ack.as_deref(), deadline());
+            // A datagram that is too large would block the queue for ever.
+            let too_large = Some(rustix::io::Errno::MSGSIZE.raw_os_error());
+            if outcome.as_ref().err().is_none_or(|error| error.raw_os_error() == too_large) {
+                self.queued_bytes -= packet.bytes.len() as u64;
+                self.queue.pop_front();
+            }
+            outcome?;
         }
         Ok(())
     }
 
-    fn deliver(&mut self, message: &[u8]) -> io::Result<()> {
-        if self.retry_at.is_some_and(|at| Instant::now() < at) {
-            return Err(io::ErrorKind::NotConnected.into());
-        }
-        self.retry_at = None;
-        let blocking = self.config.buffer_bytes.is_none();
-        let outcome = match &mut self.socket {
-            Some(socket) => socket.send(message),
-            None => connect(&self.config.kind, blocking).and_then(|mut socket| {
-                let outcome = socket.send(message);
-                self.socket = Some(socket);
-                outcome
-            }),
+    fn encode(&mut self, line: &[u8], stream: &str) -> io::Result<Vec<Packet>> {
+        let is_stderr = stream == "stderr";
+        let severity = if is_stderr { ERROR } else { INFORMATION };
+        let whole = line.strip_suffix(b"\n");
+        let (text, now) = (whole.unwrap_or(line), Timestamp::now());
+        let mut ack = None;
+        let packets = match &self.config.kind {
+            OutletKind::Journal { fields, .. } => {
+                vec![syslog::journal_message(line, severity, fields)]
+            }
+            OutletKind::Syslog { facility, format, tag, hostname, .. } => {
+                let priority = facility * 8 + severity;
+                vec![syslog::syslog_message(line, priority, *format, tag, hostname, &now)]
+            }
+            OutletKind::Gelf(config) => gelf::packets(config, text, severity, &now)?,
+            OutletKind::Fluentd(config) => {
+                ack = config.request_ack.then(isopod_base::id::full);
+                let partial =
+                    next_part(&mut self.partials[usize::from(is_stderr)], whole.is_some());
+                let entry = Entry { text, source: stream, partial, chunk: ack.as_deref() };
+                vec![fluentd::message(config, &entry, &now)?]
+            }
         };
-        match outcome {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !blocking => Err(error),
-            Err(error) => {
-                // Half of a message may be on its way: the next one begins a connection anew.
-                self.socket = None;
-                self.retry_at = Some(Instant::now() + RETRY);
-                Err(error)
-            }
-            Ok(()) => Ok(()),
-        }
+        Ok(packets.into_iter().map(|bytes| Packet { bytes, ack: ack.clone() }).collect())
     }
 }
 
-impl Socket {
-    fn send(&mut self, message: &[u8]) -> io::Result<()> {
-        match self {
-            Self::Datagram(socket) => socket.send(message).map(drop),
-            Self::Udp(socket) => socket.send(message).map(drop),
-            Self::Stream(socket) => socket.write_all(message),
-            Self::Tcp(socket) => socket.write_all(message),
-        }
-    }
-}
-
-/// Connects to the daemon. Also tells an engine, before a container starts, whether it can be.
-pub(crate) fn check(kind: &OutletKind) -> io::Result<()> {
-    connect(kind, true).map(drop)
-}
-
-fn connect(kind: &OutletKind, blocking: bool) -> io::Result<Socket> {
-    let datagram = |path: &Path| -> io::Result<Socket> {
-        let socket = UnixDatagram::unbound()?;
-        socket.connect(path)?;
-        socket.set_nonblocking(!blocking)?;
-        socket.set_write_timeout(Some(SEND_LIMIT))?;
-        Ok(Socket::Datagram(socket))
+/// Numbers the parts of a line that is too long for one message; `None` for a whole line.
+fn next_part(unfinished: &mut Option<Partial>, last: bool) -> Option<Partial> {
+    let part = match unfinished.take() {
+        Some(before) => Partial { ordinal: before.ordinal + 1, last, ..before },
+        None if last => return None,
+        None => Partial { id: isopod_base::id::full(), ordinal: 1, last },
     };
-    let stream = |path: &Path| -> io::Result<Socket> {
-        let socket = UnixStream::connect(path)?;
-        socket.set_write_timeout(Some(SEND_LIMIT))?;
-        Ok(Socket::Stream(socket))
-    };
-    match kind {
-        OutletKind::Journal { socket, .. } => datagram(socket),
-        OutletKind::Syslog { address, .. } => match address {
-            SyslogAddress::Unixgram(path) => datagram(path),
-            SyslogAddress::Unix(path) => datagram(path).or_else(|_| stream(path)),
-            SyslogAddress::Udp(address) => {
-                let socket = UdpSocket::bind("0.0.0.0:0").or_else(|_| UdpSocket::bind("[::]:0"))?;
-                socket.connect(address)?;
-                Ok(Socket::Udp(socket))
-            }
-            SyslogAddress::Tcp(address) => {
-                let none = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-                let first = address.to_socket_addrs()?.next().ok_or_else(none)?;
-                let socket = TcpStream::connect_timeout(&first, SEND_LIMIT)?;
-                socket.set_write_timeout(Some(SEND_LIMIT))?;
-                Ok(Socket::Tcp(socket))
-            }
-        },
-    }
-}
-
-/// A message in the journal's native format.
-fn journal_message(line: &[u8], severity: u8, fields: &[(String, String)]) -> Vec<u8> {
-    let whole = line.strip_suffix(b"\n");
-    let mut message = Vec::with_capacity(line.len() + 256);
-    let mut field = |key: &str, value: &[u8]| {
-        message.extend_from_slice(key.as_bytes());
-        if value.contains(&b'\n') {
-            message.push(b'\n');
-            message.extend_from_slice(&(value.len() as u64).to_le_bytes());
-        } else {
-            message.push(b'=');
-        }
-        message.extend_from_slice(value);
-        message.push(b'\n');
-    };
-    field("MESSAGE", whole.unwrap_or(line));
-    field("PRIORITY", severity.to_string().as_bytes());
-    if whole.is_none() {
-        field("CONTAINER_PARTIAL_MESSAGE", b"true");
-    }
-    for (key, value) in fields {
-        field(key, value.as_bytes());
-    }
-    message
-}
-
-fn syslog_message(
-    line: &[u8],
-    priority: u8,
-    format: SyslogFormat,
-    tag: &str,
-    hostname: &str,
-    now: &Timestamp,
-) -> Vec<u8> {
-    let process = std::process::id();
-    let head = match format {
-        SyslogFormat::Unix => format!("<{priority}>{} {tag}[{process}]: ", stamp(now)),
-        SyslogFormat::Rfc3164 => {
-            format!("<{priority}>{} {hostname} {tag}[{process}]: ", stamp(now))
-        }
-        SyslogFormat::Rfc5424 { micro } => {
-            let time = now.rfc3339_nanos();
-            // `2026-11-24T16:31:12` and the fraction, if it is wanted.
-            let (seconds, nanos) =
-                time.trim_end_matches('Z').split_once('.').unwrap_or((&time, ""));
-            let fraction = if micro { format!(".{:0<6.6}", nanos) } else { String::new() };
-            format!("<{priority}>1 {seconds}{fraction}Z {hostname} {tag} {process} {tag} - ")
-        }
-    };
-    let mut message = head.into_bytes();
-    message.extend_from_slice(line.strip_suffix(b"\n").unwrap_or(line));
-    message.push(b'\n');
-    message
-}
-
-/// `Nov  4 16:31:12`, in UTC.
-fn stamp(now: &Timestamp) -> String {
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let text = now.rfc3339_nanos();
-    let number = |range: std::ops::Range<usize>| text.get(range).and_then(|t| t.parse().ok());
-    let month: usize = number(5..7).unwrap_or(1);
-    let day: usize = number(8..10).unwrap_or(1);
-    format!("{} {day:2} {}", MONTHS[(month - 1).min(11)], text.get(11..19).unwrap_or_default())
+    *unfinished = (!last).then(|| part.clone());
+    Some(part)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{FluentdConfig, SyslogAddress, SyslogFormat};
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::os::unix::net::{UnixDatagram, UnixListener};
 
-    #[test]
-    fn messages_of_syslog() {
-        let now = Timestamp::parse("2026-11-04T16:31:12.123456789Z").expect("a time");
-        let message = |format| {
-            let bytes = syslog_message(b"hello\n", 158, format, "tag", "box", &now);
-            let text = String::from_utf8(bytes).expect("text");
-            text.replace(&std::process::id().to_string(), "PID")
-        };
-        assert_eq!(message(SyslogFormat::Unix), "<158>Nov  4 16:31:12 tag[PID]: hello\n");
-        assert_eq!(message(SyslogFormat::Rfc3164), "<158>Nov  4 16:31:12 box tag[PID]: hello\n");
-        assert_eq!(
-            message(SyslogFormat::Rfc5424 { micro: false }),
-            "<158>1 2026-11-04T16:31:12Z box tag PID tag - hello\n"
-        );
-        assert_eq!(
-            message(SyslogFormat::Rfc5424 { micro: true }),
-            "<158>1 2026-11-04T16:31:12.123456Z box tag PID tag - hello\n"
-        );
+    fn syslog(address: SyslogAddress, buffer_bytes: Option<u64>) -> Outlet {
+        let (format, tag, hostname) = (SyslogFormat::Unix, "t".into(), "h".into());
+        let kind = OutletKind::Syslog { address, facility: 3, format, tag, hostname };
+        Outlet::new(OutletConfig { kind, buffer_bytes })
     }
 
     #[test]
-    fn messages_of_the_journal() {
-        let fields = [("CONTAINER_ID".to_owned(), "abc".to_owned()), ("X".into(), "a\nb".into())];
-        let message = journal_message(b"hello\n", 6, &fields);
-        assert_eq!(
-            message,
-            b"MESSAGE=hello\nPRIORITY=6\nCONTAINER_ID=abc\nX\n\x03\0\0\0\0\0\0\0a\nb\n"
-        );
-    }
-
-    #[test]
-    fn a_daemon_that_is_away_holds_nobody_up() {
+    fn the_queue_is_bounded_while_the_collector_is_away() {
         let dir = tempfile::tempdir().expect("directory");
         let path = dir.path().join("socket");
-        let kind = OutletKind::Syslog {
-            address: SyslogAddress::Unixgram(path.clone()),
-            facility: 3,
-            format: SyslogFormat::Unix,
-            tag: "t".into(),
-            hostname: "h".into(),
-        };
-        let mut outlet = Outlet::new(OutletConfig { kind, buffer_bytes: Some(100) });
+        let mut outlet = syslog(SyslogAddress::Unixgram(path.clone()), Some(100));
         for number in 0..20 {
-            outlet.send(format!("{number}\n").as_bytes(), "stdout").expect("waits");
+            let _ = outlet.send(format!("{number}\n").as_bytes(), "stdout");
         }
-        assert!(outlet.waiting_bytes <= 100 && !outlet.waiting.is_empty());
+        assert!(outlet.queued_bytes <= 100 && outlet.retry_at().is_some());
         let daemon = UnixDatagram::bind(&path).expect("binds");
-        outlet.retry_at = None;
-        outlet.send(b"last\n", "stdout").expect("sends");
-        assert!(outlet.waiting.is_empty());
+        outlet.close().expect("sends");
+        assert!(outlet.queue.is_empty());
         let mut buffer = [0; 100];
         let length = daemon.recv(&mut buffer).expect("a message");
         assert!(String::from_utf8_lossy(&buffer[..length]).starts_with("<30>"));
+    }
+
+    #[test]
+    fn no_line_is_lost_when_the_collector_reconnects() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("binds");
+        let address = listener.local_addr().expect("bound").to_string();
+        let mut outlet = syslog(SyslogAddress::Tcp(address), None);
+        for text in ["one\n", "two\n"] {
+            outlet.send(text.as_bytes(), "stdout").expect("sends");
+            let mut line = String::new();
+            BufReader::new(listener.accept().expect("accepts").0)
+                .read_line(&mut line)
+                .expect("reads");
+            assert!(line.ends_with(text), "{line}");
+            while outlet.connection.as_ref().is_some_and(|open| !open.is_closed()) {
+                std::thread::yield_now();
+            }
+        }
+    }
+
+    #[test]
+    fn a_message_is_kept_until_fluentd_acknowledges_it() {
+        let dir = tempfile::tempdir().expect("directory");
+        let path = dir.path().join("socket");
+        let listener = UnixListener::bind(&path).expect("binds");
+        let kind = OutletKind::Fluentd(FluentdConfig {
+            address: SyslogAddress::Unix(path),
+            tag: "t".into(),
+            fields: Vec::new(),
+            sub_second_precision: false,
+            request_ack: true,
+        });
+        let mut outlet = Outlet::new(OutletConfig { kind, buffer_bytes: Some(1000) });
+        outlet.send(b"hi\n", "stdout").expect("sends");
+        let mut message = vec![0; outlet.queue[0].bytes.len()];
+        let mut collector = listener.accept().expect("accepts").0;
+        collector.read_exact(&mut message).expect("reads");
+        let id = &message[message.len() - 66..];
+        collector.write_all(&[b"\x81\xa3ack", id].concat()).expect("writes");
+        outlet.close().expect("is acknowledged");
+        assert!(outlet.queue.is_empty());
+    }
+
+    #[test]
+    fn parts_of_a_line_are_numbered() {
+        let mut unfinished = None;
+        let parts = [true, false, false, true, true]
+            .map(|last| next_part(&mut unfinished, last).map(|part| (part.ordinal, part.last)));
+        assert_eq!(parts, [None, Some((1, false)), Some((2, false)), Some((3, true)), None]);
     }
 }

@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::config::{Config, file};
 use crate::container::{Container, Passed};
 use crate::logfile::Log;
+use crate::outlet::Outlet;
 use crate::protocol::{Exited, Running};
 use crate::session::{Input, Session, Watched, start_ticks};
 use crate::spool::Spool;
@@ -44,6 +45,8 @@ pub(crate) struct Server {
     pub(crate) born: Instant,
     /// Whether the log's failure was told.
     pub(crate) log_failed: bool,
+    /// Whether the start was confirmed although `execve` failed; the container ends at once.
+    pub(crate) exec_failed: bool,
 }
 
 /// What a poll waits for.
@@ -77,6 +80,7 @@ impl Server {
             done: false,
             born: Instant::now(),
             log_failed: false,
+            exec_failed: false,
         })
     }
 
@@ -117,6 +121,11 @@ impl Server {
             for (source, flags) in ready {
                 self.handle(source, flags);
             }
+            if self.exec_failed && !self.done {
+                self.end_container();
+            }
+            self.close_drained_execs();
+            self.flush_outlet(false);
             self.cut_off_stalled();
             self.clients.retain(|client| !client.is_finished());
             self.sessions.retain(|session| session.key.is_none() || !session.is_over());
@@ -199,7 +208,9 @@ impl Server {
     pub(crate) fn timeout(&self) -> Option<Timespec> {
         let start = (self.running.is_none() && !self.done).then(|| self.born + START_LIMIT);
         let stall = self.clients.iter().filter_map(Client::deadline).min();
-        let until = start.into_iter().chain(stall).min()?;
+        let drain = self.sessions.iter().filter_map(|session| session.drain_deadline).min();
+        let retry = self.log.outlet.as_ref().and_then(Outlet::retry_at);
+        let until = [start, stall, drain, retry].into_iter().flatten().min()?;
         let wait = until.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
         Timespec::try_from(wait).ok()
     }

@@ -5,6 +5,7 @@ use rustix::process::{Pid, PidfdFlags, WaitId, WaitIdOptions, pidfd_open, waitid
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::time::Instant;
 
 /// Most bytes of stdin that wait for the process to read them.
 const INPUT_LIMIT_BYTES: usize = 64 << 10;
@@ -24,6 +25,8 @@ pub(crate) struct Session {
     pub(crate) input: Option<Input>,
     /// The terminal's master.
     pub(crate) terminal: Option<OwnedFd>,
+    /// Deadline for output from the background processes of an exec that has exited.
+    pub(crate) drain_deadline: Option<Instant>,
 }
 
 /// A process that was started.
@@ -45,7 +48,14 @@ pub(crate) struct Input {
 
 impl Session {
     pub(crate) fn new(key: Key) -> Self {
-        Self { key, process: None, outputs: [None, None], input: None, terminal: None }
+        Self {
+            key,
+            process: None,
+            outputs: [None, None],
+            input: None,
+            terminal: None,
+            drain_deadline: None,
+        }
     }
 
     /// Takes over a terminal's master as its only output and its input.

@@ -10,8 +10,11 @@ use crate::session::{Session, Watched, start_ticks};
 use crate::stdio::{self, Owner};
 use isopod_oci::runtime::Spec;
 use isopod_runtime::Stdio;
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
+
+/// Longest error message written to a pipe that nobody reads yet; it must fit in one page.
+const MESSAGE_CHARS: usize = 1000;
 
 impl Server {
     pub(crate) fn start(&mut self) -> Result<Running, Failure> {
@@ -35,7 +38,7 @@ impl Server {
             self.container = Some(container);
             self.take_process(0, spawned, open_stdin)
         });
-        match running {
+        match running.or_else(|failure| self.report_as_exit(failure)) {
             Ok(running) => {
                 self.running = Some(running.clone());
                 Ok(running)
@@ -45,6 +48,27 @@ impl Server {
                 Err(failure)
             }
         }
+    }
+
+    /// Turns an `execve` failure such as "exec format error" into a container that printed it and
+    /// exited, as with runc. Clients derive their exit code from a start error's text, and know
+    /// only those of a missing file and of "permission denied".
+    fn report_as_exit(&mut self, failure: Failure) -> Result<Running, Failure> {
+        if failure.kind != FailureKind::CommandNotExecutable
+            || failure.message.contains("permission denied")
+        {
+            return Err(failure);
+        }
+        let Ok((reader, mut writer)) = io::pipe() else { return Err(failure) };
+        let message: String = failure.message.chars().take(MESSAGE_CHARS).collect();
+        if writeln!(writer, "{message}").is_err() {
+            return Err(failure);
+        }
+        // A terminal has no FIFOs, and no stderr.
+        let outputs = &mut self.sessions[0].outputs;
+        outputs[usize::from(outputs[1].is_some())] = Some(reader.into());
+        self.exec_failed = true;
+        Ok(Running { pid: 0, start_ticks: 0, started_at_ns: now_ns() })
     }
 
     /// After a start that failed: nothing is left behind, and the supervisor ends.

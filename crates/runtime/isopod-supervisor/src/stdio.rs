@@ -48,7 +48,7 @@ pub(crate) fn input(owner: Owner) -> io::Result<Ends> {
     Ok(Ends { theirs, ours })
 }
 
-/// Makes a pipe that an exec's process writes to. Nobody reads it after that process's end: what it
+/// Makes a pipe that an exec's process writes to. It is closed soon after that process's end: what it
 /// leaves behind finds the pipe broken, as with docker, and does not wait for room for ever.
 pub(crate) fn exec_output(owner: Owner) -> io::Result<Ends> {
     let (ours, theirs) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;

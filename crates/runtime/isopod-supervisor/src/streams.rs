@@ -58,7 +58,20 @@ impl Server {
     }
 
     pub(crate) fn write_log(&mut self, lane: usize, all: bool) {
-        if let Err(error) = self.spool.log(lane, &mut self.log, all) {
+        let outcome = self.spool.log(lane, &mut self.log, all);
+        self.note_log_failure(outcome);
+    }
+
+    /// Retries queued log messages; for the last time when the container is `done`.
+    pub(crate) fn flush_outlet(&mut self, done: bool) {
+        if let Some(outlet) = &mut self.log.outlet {
+            let outcome = if done { outlet.close() } else { outlet.flush() };
+            self.note_log_failure(outcome);
+        }
+    }
+
+    fn note_log_failure(&mut self, outcome: io::Result<()>) {
+        if let Err(error) = outcome {
             if !self.log_failed {
                 note(&self.config.id, &format!("log: {error}"));
             }

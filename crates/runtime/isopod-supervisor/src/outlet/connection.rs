@@ -1,0 +1,158 @@
+//! The socket to a log collector.
+
+use crate::config::{GelfTransport, OutletKind, SyslogAddress};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags, recv, send};
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::{UnixDatagram, UnixStream};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// Longest wait for a connection to one address.
+const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// Largest acknowledgement that is read.
+const ACK_BYTES: usize = 1024;
+
+/// A connected socket. No call blocks past the deadline that it is given.
+#[derive(Debug)]
+pub(super) struct Connection {
+    socket: OwnedFd,
+    is_stream: bool,
+    /// Bytes of the current packet that were sent.
+    sent: usize,
+    /// The part of an acknowledgement that has arrived.
+    received: Vec<u8>,
+}
+
+impl Connection {
+    pub(super) fn open(kind: &OutletKind) -> io::Result<Self> {
+        let address = match kind {
+            OutletKind::Journal { socket, .. } => return Self::unix_datagram(socket),
+            OutletKind::Gelf(config) if config.transport == GelfTransport::Tcp => {
+                return Self::tcp(&config.address);
+            }
+            OutletKind::Gelf(config) => return Self::udp(&config.address),
+            OutletKind::Syslog { address, .. } => address,
+            OutletKind::Fluentd(config) => &config.address,
+        };
+        match address {
+            SyslogAddress::Unixgram(path) => Self::unix_datagram(path),
+            SyslogAddress::Unix(path) => Self::unix_datagram(path)
+                .or_else(|_| Ok(Self::new(UnixStream::connect(path)?, true))),
+            SyslogAddress::Udp(address) => Self::udp(address),
+            SyslogAddress::Tcp(address) => Self::tcp(address),
+        }
+    }
+
+    fn new(socket: impl Into<OwnedFd>, is_stream: bool) -> Self {
+        Self { socket: socket.into(), is_stream, sent: 0, received: Vec::new() }
+    }
+
+    fn unix_datagram(path: &Path) -> io::Result<Self> {
+        let socket = UnixDatagram::unbound()?;
+        socket.connect(path)?;
+        Ok(Self::new(socket, false))
+    }
+
+    fn udp(address: &str) -> io::Result<Self> {
+        first_address(address, |address| {
+            let any =
+                if address.is_ipv4() { IpAddr::from([0u8; 4]) } else { IpAddr::from([0u8; 16]) };
+            let socket = UdpSocket::bind((any, 0))?;
+            socket.connect(address)?;
+            Ok(Self::new(socket, false))
+        })
+    }
+
+    fn tcp(address: &str) -> io::Result<Self> {
+        first_address(address, |address| {
+            Ok(Self::new(TcpStream::connect_timeout(&address, CONNECT_LIMIT)?, true))
+        })
+    }
+
+    /// Returns whether the collector has closed the stream. A write would succeed and be lost.
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_stream
+            && match recv(&self.socket, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
+                Ok((length, _)) => length == 0,
+                Err(error) => error != Errno::AGAIN,
+            }
+    }
+
+    /// Sends a packet and waits for its acknowledgement. After `WouldBlock`, a call with the same
+    /// packet continues where this one stopped.
+    pub(super) fn deliver(
+        &mut self,
+        packet: &[u8],
+        ack: Option<&str>,
+        deadline: Instant,
+    ) -> io::Result<()> {
+        let mut was_refused = false;
+        while self.sent < packet.len() {
+            let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+            match send(&self.socket, &packet[self.sent..], flags) {
+                Ok(length) => self.sent += length,
+                Err(Errno::AGAIN | Errno::INTR) => self.wait(PollFlags::OUT, deadline)?,
+                // UDP reports the fate of an earlier datagram, and has not sent this one.
+                Err(Errno::CONNREFUSED) if !was_refused => was_refused = true,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if let Some(id) = ack {
+            self.await_ack(id.as_bytes(), deadline)?;
+        }
+        self.sent = 0;
+        Ok(())
+    }
+
+    /// Reads fluentd's `{"ack": ID}`, which ends with the ID.
+    fn await_ack(&mut self, id: &[u8], deadline: Instant) -> io::Result<()> {
+        let mut buffer = [0; ACK_BYTES];
+        while !self.received.ends_with(id) {
+            match recv(&self.socket, &mut buffer, RecvFlags::DONTWAIT) {
+                Ok((0, _)) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(_) if self.received.len() > ACK_BYTES => {
+                    return Err(io::Error::other("invalid acknowledgement"));
+                }
+                Ok((length, _)) => self.received.extend_from_slice(&buffer[..length]),
+                Err(Errno::AGAIN | Errno::INTR) => self.wait(PollFlags::IN, deadline)?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.received.clear();
+        Ok(())
+    }
+
+    fn wait(&self, flags: PollFlags, deadline: Instant) -> io::Result<()> {
+        let timeout = Timespec::try_from(deadline.saturating_duration_since(Instant::now()));
+        match poll(&mut [PollFd::new(&self.socket, flags)], Some(&timeout.unwrap_or_default())) {
+            Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
+            Ok(_) | Err(Errno::INTR) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Resolves `host:port` and returns the first connection that succeeds, IPv4 first.
+fn first_address(
+    address: &str,
+    connect: impl Fn(SocketAddr) -> io::Result<Connection>,
+) -> io::Result<Connection> {
+    if let Ok(literal) = address.parse() {
+        return connect(literal);
+    }
+    let invalid = || io::Error::other(format!("cannot resolve {address}"));
+    let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
+    let port: u16 = port.parse().map_err(|_| invalid())?;
+    let mut addresses = isopod_dns::lookup(host)
+        .map_err(|failure| io::Error::other(format!("cannot resolve {host}: {failure}")))?;
+    addresses.sort_by_key(IpAddr::is_ipv6);
+    let mut outcome = Err(invalid());
+    for ip in addresses {
+        outcome = outcome.or_else(|_| connect(SocketAddr::new(ip, port)));
+    }
+    outcome
+}
