@@ -1,4 +1,4 @@
-//! The Docker Engine API (1.40 to 1.51) over [`isopod_engine::Engine`]: wire format only.
+//! The Docker Engine API (1.24 to 1.51) over [`isopod_engine::Engine`]: wire format only.
 //!
 //! Requests become the engine's domain types at this edge and its answers become documents of
 //! `isopod_docker_types`; what a container *is* is decided below. The crate also holds the
@@ -39,7 +39,6 @@ mod server;
 mod unsaid;
 mod upgrade;
 mod version;
-mod websocket;
 
 pub use daemon::engine_main;
 pub use extension::{Extension, Serving};

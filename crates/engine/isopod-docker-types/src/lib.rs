@@ -1,4 +1,4 @@
-//! The JSON documents of the Docker Engine API (1.40 to 1.51), shared by the server and the
+//! The JSON documents of the Docker Engine API (1.24 to 1.51), shared by the server and the
 //! command line: plain serde types, no behaviour beyond reading and writing them.
 //!
 //! They read as leniently as Go's decoder does (unknown fields are ignored, capitals in names do
@@ -90,4 +90,8 @@ pub use volume::{
 pub const API_VERSION: &str = "1.51";
 
 /// The oldest API version that is served.
-pub const MIN_API_VERSION: &str = "1.40";
+pub const MIN_API_VERSION: &str = "1.24";
+
+/// The Docker Engine release that introduced [`API_VERSION`]. Clients check the server's version
+/// for features, so the engine reports this one, and its own as the component `isopod`.
+pub const SERVER_VERSION: &str = "28.3.0+isopod";

@@ -6,6 +6,9 @@ use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Map, Value};
 
+/// List fields that dockerd also accepts as a single string.
+const STRING_OR_LIST: [&str; 3] = ["CapAdd", "CapDrop", "Shell"];
+
 /// What no struct has taken yet of an object.
 pub(crate) struct Members(Map<String, Value>);
 
@@ -72,6 +75,10 @@ impl<'de> MapAccess<'de> for Fields<'_> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
         let (name, value) = self.found.take().expect("a key is asked for before its value");
+        let value = match value {
+            Value::String(_) if STRING_OR_LIST.contains(&name) => Value::Array(vec![value]),
+            other => other,
+        };
         seed.deserialize(value).map_err(|error| Error::custom(format_args!("{name}: {error}")))
     }
 }

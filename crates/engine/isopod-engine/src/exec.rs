@@ -198,29 +198,18 @@ impl Engine {
         }
         let request = &session.request;
         let words = request.cmd.join(" ");
+        // Before the process exists: a short one ends before its start is confirmed.
+        let attributes = [("execID", id.to_owned())];
+        self.container_event(&container, format!("exec_start: {words}"), &attributes);
         let outcome = match container.running_link() {
             Ok(link) => self.run_exec(&session, &container.record(), &link, options).await,
             // It ended since the session was made.
             Err(error) => Err(error),
         };
-        match outcome {
-            Ok(attached) => {
-                self.container_event(
-                    &container,
-                    format!("exec_start: {words}"),
-                    &[("execID", id.to_owned())],
-                );
-                Ok(attached)
-            }
-            Err(error) => {
-                let exit_code = match error.kind() {
-                    ErrorKind::CommandNotFound => 127,
-                    _ => 126,
-                };
-                session.end(exit_code);
-                Err(error)
-            }
-        }
+        outcome.inspect_err(|error| {
+            let exit_code = if error.kind() == ErrorKind::CommandNotFound { 127 } else { 126 };
+            self.exec_ended(id, exit_code);
+        })
     }
 
     async fn run_exec(

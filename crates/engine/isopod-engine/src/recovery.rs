@@ -2,6 +2,7 @@
 //! runs, and finishes or undoes what was cut in half. See `DESIGN.md`.
 
 use crate::containers::{Container, recorded_exit, subscribe, wants_restart};
+use crate::data_root::is_foreign_container;
 use crate::engine::blocking;
 use crate::error::Result;
 use crate::supervision::{Link, end_supervisor};
@@ -58,7 +59,7 @@ async fn remove_orphans(engine: &Arc<Engine>) -> Result<()> {
     let engine = Arc::clone(engine);
     blocking(move || {
         for id in names_in(&engine.config.exec_root.join("containers")) {
-            if !known.contains(&id) {
+            if is_id(&id) && !known.contains(&id) {
                 let directory = engine.exec_dir(&id);
                 end_supervisor(&directory);
                 remove_from_runtime(&engine, &id);
@@ -77,8 +78,9 @@ async fn remove_orphans(engine: &Arc<Engine>) -> Result<()> {
                 }
         }
         for id in names_in(&engine.config.data_root.join("containers")) {
-            if is_id(&id) && !known.contains(&id) {
-                let _ = std::fs::remove_dir_all(engine.data_dir(&id));
+            let directory = engine.data_dir(&id);
+            if is_id(&id) && !known.contains(&id) && !is_foreign_container(&directory) {
+                let _ = std::fs::remove_dir_all(directory);
             }
         }
         engine.volumes.clean();
@@ -220,6 +222,8 @@ async fn not_running(engine: &Arc<Engine>, container: &Arc<Container>) -> Result
 
 /// Starts containers whose policy wants them to run.
 fn start_by_policy(engine: &Arc<Engine>) {
+    // All are marked before any starts, so that each can tell which of its dependencies will.
+    let mut restarting = Vec::new();
     for container in engine.containers.all() {
         let record = container.record();
         let state = &record.state;
@@ -235,8 +239,11 @@ fn start_by_policy(engine: &Arc<Engine>) {
             };
         if wanted {
             container.change(|record| record.state.status = Status::Restarting);
-            engine.schedule_restart(&container, Duration::ZERO);
+            restarting.push(container);
         }
+    }
+    for container in &restarting {
+        engine.schedule_restart(container, Duration::ZERO);
     }
 }
 

@@ -37,10 +37,14 @@ impl Volumes {
     pub(crate) fn load(journal: &Journal, root: PathBuf) -> Result<Self> {
         let mut by_name = BTreeMap::new();
         for (key, bytes) in journal.scan(PREFIX) {
-            let volume: Volume = serde_json::from_slice(&bytes).map_err(|source| {
+            let mut volume: Volume = serde_json::from_slice(&bytes).map_err(|source| {
                 Error::internal(format_args!("the journal's record {key} is damaged"))
                     .because(source)
             })?;
+            if !volume.is_of_plugin() {
+                // The data root may have been moved since the record was written.
+                volume.mountpoint = root.join(&volume.name).join("_data");
+            }
             by_name.insert(volume.name.clone(), volume);
         }
         Ok(Self {
@@ -126,9 +130,11 @@ impl Volumes {
                 let _ = std::fs::remove_dir_all(entry.path());
             }
         }
+        let is_shared = self.root.parent().and_then(crate::data_root::foreign_engine).is_some();
         for entry in std::fs::read_dir(&self.root).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            if ![STAGE, TRASH].contains(&name.as_str()) && !known.contains_key(&name) {
+            if !is_shared && ![STAGE, TRASH].contains(&name.as_str()) && !known.contains_key(&name)
+            {
                 // Only what is empty: files of a user are never thrown away by guessing.
                 let _ = std::fs::remove_dir(entry.path().join("_data"));
                 let _ = std::fs::remove_dir(entry.path());

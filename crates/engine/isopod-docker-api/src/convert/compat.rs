@@ -23,6 +23,14 @@ pub(crate) fn translate(
             "the field HostConfig.Capabilities is not supported: use CapAdd and CapDrop",
         ));
     }
+    if version < api(25) {
+        // Clients of that time remove the container themselves.
+        host.auto_remove = false;
+    }
+    if version < api(40) && host.ipc_mode.is_empty() {
+        // The default of the time; these clients expect to be able to join the namespace.
+        host.ipc_mode = "shareable".into();
+    }
     if version < api(42) {
         host.console_size = [0, 0];
     }
@@ -61,6 +69,7 @@ fn translate_mount(mount: &mut Mount, version: ApiVersion) -> ApiResult<()> {
         }
         if let Some(options) = &mut mount.bind_options {
             options.create_mountpoint = false;
+            options.non_recursive &= version >= api(40);
         }
     }
     let bind = mount.bind_options.as_ref();

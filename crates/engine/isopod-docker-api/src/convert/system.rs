@@ -30,12 +30,19 @@ pub(crate) fn version(version: domain::Version) -> wire::Version {
     ]);
     wire::Version {
         platform: wire::PlatformName { name: "isopod".into() },
-        components: vec![wire::ComponentVersion {
-            name: "Engine".into(),
-            version: version.version.clone(),
-            details,
-        }],
-        version: version.version,
+        components: vec![
+            wire::ComponentVersion {
+                name: "Engine".into(),
+                version: wire::SERVER_VERSION.into(),
+                details,
+            },
+            wire::ComponentVersion {
+                name: "isopod".into(),
+                version: version.version,
+                details: BTreeMap::new(),
+            },
+        ],
+        version: wire::SERVER_VERSION.into(),
         api_version: wire::API_VERSION.into(),
         min_api_version: wire::MIN_API_VERSION.into(),
         git_commit: version.commit,
@@ -94,7 +101,7 @@ pub(crate) fn info(info: domain::Info, version: domain::Version, api: ApiVersion
         docker_root_dir: info.data_root.display().to_string(),
         name: info.hostname,
         labels: info.labels,
-        server_version: version.version.clone(),
+        server_version: wire::SERVER_VERSION.into(),
         runtimes,
         default_runtime: RUNTIME.into(),
         swarm: wire::SwarmInfo {
@@ -104,7 +111,11 @@ pub(crate) fn info(info: domain::Info, version: domain::Version, api: ApiVersion
         live_restore_enabled: true,
         init_binary: RUNTIME.into(),
         runc_commit: wire::Commit { id: version.commit },
-        security_options: info.security_options.iter().map(|name| security_option(name)).collect(),
+        security_options: info
+            .security_options
+            .iter()
+            .map(|name| security_option(name, api))
+            .collect(),
         warnings: info.warnings,
         debug: info.debug,
         http_proxy: masked(info.proxies.http),
@@ -135,12 +146,13 @@ fn masked(proxy: Option<String>) -> String {
     }
 }
 
-/// An option as `docker info` reads it.
-fn security_option(name: &str) -> String {
-    match name {
-        other if other.starts_with("name=") => other.into(),
-        other => format!("name={other}"),
+/// Formats an option for `docker info`. Before API 1.25 it is the bare name.
+fn security_option(option: &str, api: ApiVersion) -> String {
+    let option = option.strip_prefix("name=").unwrap_or(option);
+    if api < ApiVersion::new(1, 25) {
+        return option.split(',').next().unwrap_or(option).to_owned();
     }
+    format!("name={option}")
 }
 
 fn registries(insecure: Vec<String>, mirrors: Vec<String>) -> wire::RegistryServiceConfig {

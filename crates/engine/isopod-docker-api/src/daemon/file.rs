@@ -33,9 +33,10 @@ fn parse(text: &str, path: &Path) -> Result<Values, DaemonError> {
     let mut object: Map<String, Value> = serde_json::from_str(text)
         .map_err(|source| DaemonError::Json { path: path.to_owned(), source })?;
     // Docker puts these three into an object of their own.
-    if let Some(Value::Object(proxies)) = object.get("proxies").cloned() {
-        object.remove("proxies");
-        object.extend(proxies);
+    match object.remove("proxies") {
+        Some(Value::Object(proxies)) => object.extend(proxies),
+        Some(Value::Null) | None => {}
+        Some(other) => _ = object.insert("proxies".into(), other),
     }
     let fail = |message: String| DaemonError::Directive { path: path.to_owned(), message };
     let unknown: Vec<&str> =
@@ -46,15 +47,25 @@ fn parse(text: &str, path: &Path) -> Result<Values, DaemonError> {
             unknown.join(", ")
         )));
     }
+    remove_nulls(&mut object);
     let mut values = Values::new();
     for (key, value) in object {
         let Some(directive) = by_key(&key) else { continue };
         let texts = texts(directive, &value).ok_or_else(|| {
             fail(format!("\"{key}\" must be {}, not {value}", expected(directive)))
         })?;
-        values.insert(directives::name(directive), texts);
+        // In the file, an empty root is a template's placeholder.
+        if !(key.ends_with("-root") && value == "") {
+            values.insert(directives::name(directive), texts);
+        }
     }
     Ok(values)
+}
+
+/// Removes members that are `null`, at any depth: Go leaves such settings at their defaults.
+fn remove_nulls(object: &mut Map<String, Value>) {
+    object.retain(|_, value| !value.is_null());
+    object.values_mut().filter_map(Value::as_object_mut).for_each(remove_nulls);
 }
 
 fn expected(directive: &Directive) -> &'static str {
@@ -156,12 +167,20 @@ mod tests {
     }
 
     #[test]
+    fn null_leaves_a_setting_alone() {
+        let text =
+            r#"{"mtu":null,"hosts":null,"init":null,"proxies":null,"log-opts":{"tag":null}}"#;
+        assert_eq!(check(text).expect("valid"), Values::from([("log-opt", Vec::new())]));
+        assert!(check(r#"{"bogus":null}"#).is_err());
+    }
+
+    #[test]
     fn mistakes_are_named() {
         for (text, part) in [
             ("{\"bogus\":\"x\"}", "don't match any configuration option: bogus"),
             ("{\"hosts\":3}", "\"hosts\" must be a list of strings or an object, not 3"),
             ("{\"init\":\"yes\"}", "\"init\" must be true or false"),
-            ("[]", "no valid JSON"),
+            ("[]", "invalid JSON"),
             ("{\"hosts\":[}", "/f.json"),
         ] {
             let message = check(text).expect_err(text);

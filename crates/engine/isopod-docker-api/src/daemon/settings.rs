@@ -45,7 +45,8 @@ impl Settings {
             Some(path) => (path.clone(), false),
             None => (default_file(&given), true),
         };
-        let values = merge(given.values, file::read(&path, optional)?, &path)?;
+        let values =
+            merge(without_unset(given.values), without_unset(file::read(&path, optional)?), &path)?;
         let mut engine = match given.rootless {
             true => Config::for_user().map_err(DaemonError::Open)?,
             false => Config::for_root(),
@@ -89,6 +90,18 @@ impl Settings {
     }
 }
 
+/// Drops empty strings and lists, and the zeros with which dockerd means "use the default".
+fn without_unset(mut values: Values) -> Values {
+    values.retain(|&flag, texts| match texts.as_slice() {
+        [] => false,
+        // An empty group means no group. An empty root is more likely an unset shell variable.
+        [text] if text.is_empty() => matches!(flag, "group" | "data-root" | "exec-root"),
+        [text] if text == "0" => !flag.starts_with("max-"),
+        _ => true,
+    });
+    values
+}
+
 /// Flags and file together; what both give is an error, as dockerd has it.
 fn merge(flags: Values, file: Values, path: &Path) -> Result<Values, DaemonError> {
     let twice: Vec<String> = flags
@@ -118,6 +131,12 @@ fn merge(flags: Values, file: Values, path: &Path) -> Result<Values, DaemonError
 fn configure(engine: &mut Config, values: &Values) -> Result<(), DaemonError> {
     for (&flag, texts) in values {
         let last = texts.last().map(String::as_str).unwrap_or_default();
+        if matches!(flag, "dns-search" | "dns-opt")
+            && let Some(text) = texts.iter().find(|text| text.contains(char::is_control))
+        {
+            let shown = text.escape_debug().to_string();
+            return Err(invalid(flag, &shown, "must not contain control characters"));
+        }
         if networks::configure(&mut engine.network, flag, texts)? {
             if (flag, last) == ("bridge", "none") {
                 engine.default_network = NetworkMode::None;
@@ -206,7 +225,7 @@ fn seccomp_profile(flag: &str, value: &str) -> Result<Option<String>, DaemonErro
         "unconfined" => Ok(Some(value.to_owned())),
         path => std::fs::read_to_string(path)
             .map(Some)
-            .map_err(|error| invalid(flag, path, format!("the file cannot be read: {error}"))),
+            .map_err(|error| invalid(flag, path, format!("cannot read the file: {error}"))),
     }
 }
 
@@ -348,6 +367,22 @@ mod tests {
         let values = |value: &str| Values::from([("host", vec![value.to_owned()])]);
         let error = merge(values("a"), values("b"), Path::new("/f")).expect_err("twice");
         assert!(error.to_string().contains("host: (from flag: a, from file: b)"), "{error}");
+    }
+
+    #[test]
+    fn empty_values_mean_the_default() {
+        let given =
+            [("log-level", ""), ("bip", ""), ("max-concurrent-uploads", "0"), ("group", "")];
+        let mut values: Values = given.map(|(flag, text)| (flag, vec![text.to_owned()])).into();
+        values.insert("host", Vec::new());
+        assert_eq!(without_unset(values).into_keys().collect::<Vec<_>>(), ["group"]);
+    }
+
+    #[test]
+    fn a_search_domain_is_one_line() {
+        let mut config = Config::in_directories("/d".into(), "/e".into());
+        let values = Values::from([("dns-search", vec!["a\nnameserver 192.0.2.1".to_owned()])]);
+        assert!(configure(&mut config, &values).is_err());
     }
 
     #[test]

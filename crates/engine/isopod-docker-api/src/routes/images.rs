@@ -13,16 +13,25 @@ use isopod_engine as domain;
 
 /// `GET /images/json`.
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
-    let filters =
+    let mut filters =
         call.query.filters(&["before", "dangling", "label", "reference", "since", "until"])?;
+    if call.version < ApiVersion::new(1, 41)
+        && let Some(pattern) = call.query.text("filter")
+    {
+        filters.entry("reference".into()).or_default().extend([pattern]);
+    }
     let options = domain::ListImages {
         all: call.query.switch("all"),
         shared_size: call.query.switch("shared-size"),
         filters,
     };
     let images = call.api.engine.images(options).await?;
-    let list: Vec<wire::ImageSummary> =
-        images.into_iter().map(|entry| image::listed(entry, call.version)).collect();
+    let mut parents = call.api.engine.image_parents().await?;
+    let mut list = Vec::with_capacity(images.len());
+    for entry in images {
+        let parent_id = parents.remove(&entry.id).unwrap_or_default();
+        list.push(wire::ImageSummary { parent_id, ..image::listed(entry, call.version) });
+    }
     Reply::ok(&list)
 }
 
@@ -35,7 +44,10 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
         ));
     }
     let details = call.api.engine.image(&call.name, platform.as_deref()).await?;
-    let mut document = serde_json::to_value(image::inspect(details, call.version))
+    let parent = call.api.engine.image_parents().await?.remove(&details.summary.id);
+    let inspected = image::inspect(details, call.version);
+    let inspected = wire::ImageInspect { parent: parent.unwrap_or_default(), ..inspected };
+    let mut document = serde_json::to_value(inspected)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     // Gone with 1.45. docker-compose 1.x takes whatever version is the newest, and cannot make a
     // container anew without this.

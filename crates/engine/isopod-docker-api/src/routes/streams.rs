@@ -8,7 +8,6 @@ use crate::error::{ApiError, ApiResult};
 use crate::frame;
 use crate::hijack::Hijack;
 use crate::version::ApiVersion;
-use crate::websocket;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::BytesMut;
@@ -28,7 +27,9 @@ fn output_type(framed: bool, version: ApiVersion) -> &'static str {
 /// `POST /containers/{name}/wait`. The headers are sent before it waits, so that a client knows
 /// that it waits for what it starts next.
 pub(crate) async fn wait(call: Call) -> ApiResult<Reply> {
-    let condition = match call.query.get("condition").unwrap_or_default() {
+    let has_conditions = call.version >= ApiVersion::new(1, 30);
+    let condition = match call.query.get("condition").filter(|_| has_conditions).unwrap_or_default()
+    {
         "" | "not-running" => domain::WaitCondition::NotRunning,
         "next-exit" => domain::WaitCondition::NextExit,
         "removed" => domain::WaitCondition::Removed,
@@ -69,7 +70,8 @@ pub(crate) async fn attach(call: Call) -> ApiResult<Reply> {
 
 /// `GET /containers/{name}/attach/ws`.
 pub(crate) async fn attach_websocket(call: Call) -> ApiResult<Reply> {
-    let head = websocket::accept(&call.headers)?;
+    let head = isopod_http::websocket::response_head(&call.headers)
+        .map_err(|error| ApiError::bad_request(error.to_string()))?;
     let (mut options, keys) = attach_options(&call)?;
     // The streams can be chosen since 1.42; before, a websocket carried all of them.
     if call.version < ApiVersion::new(1, 42) {

@@ -134,6 +134,10 @@ impl Engine {
         archive: ByteStream,
     ) -> Result<()> {
         let container = self.containers.find(name)?;
+        let record = container.record();
+        if !record.state.status.is_alive() {
+            blocking(move || restore_bind_sources(&record)).await?;
+        }
         let place = self.place(&container, path).await?;
         let (path, shown) = (path.to_owned(), name.to_owned());
         let target = Arc::clone(&container);
@@ -226,6 +230,20 @@ impl Engine {
             Ok(Place { root, path, _volumes: Some(volumes) })
         })
         .await
+    }
+}
+
+/// Recreates missing `-v` sources, and refuses other missing bind sources. A file written where
+/// such a mount belongs would be hidden by it at the next start.
+fn restore_bind_sources(record: &Record) -> Result<()> {
+    super::mounts::make_bind_sources(&record.host)?;
+    let mut binds = record.mounts.iter().filter(|mount| mount.kind == crate::MountKind::Bind);
+    match binds.find(|mount| !std::path::Path::new(&mount.source).exists()) {
+        Some(mount) => Err(Error::invalid(format_args!(
+            "invalid mount config for type \"bind\": bind source path does not exist: {}",
+            mount.source
+        ))),
+        None => Ok(()),
     }
 }
 

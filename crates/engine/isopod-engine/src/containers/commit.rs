@@ -27,7 +27,7 @@ impl Engine {
         let config = execution(request.config.as_ref().unwrap_or(&record.config), &record.config);
         let (store, id) = (Arc::clone(&self.store), container.id.clone());
         let created_by = record.command_line().join(" ");
-        let named = image_name.clone();
+        let (named, comment) = (image_name.clone(), request.comment.clone());
         let commit = move || {
             let options = CommitOptions {
                 snapshot: &id,
@@ -43,7 +43,8 @@ impl Engine {
             };
             Ok(store.commit(&options)?)
         };
-        let image = if request.pause {
+        // Only a cgroup can be frozen; dockerd also commits without a pause when it has none.
+        let image = if request.pause && self.host.has_groups {
             self.while_frozen(vec![Arc::clone(&container)], commit).await?
         } else {
             let _operation = container.operation.lock().await;
@@ -52,7 +53,7 @@ impl Engine {
         let image_id = image.id.to_string();
         self.tell_created(&image);
         let more = [
-            ("comment", String::new()),
+            ("comment", comment),
             ("imageID", image_id.clone()),
             ("imageRef", image_name.unwrap_or_default()),
         ];

@@ -61,6 +61,8 @@ impl Engine {
 
     /// Writes the files that would not be as `before`; what the container added to `hosts` stays.
     fn write_changes(&self, record: &Record, before: Option<&[String; 3]>) -> Result<()> {
+        // Build steps, and containers from before this check, have not been through it.
+        super::host_names::check(&record.config, &record.host)?;
         let directory = self.data_dir(&record.id);
         let hostname = self.hostname_of(record);
         let hosts = if record.host.network_mode == NetworkMode::Host {

@@ -1,17 +1,17 @@
 //! Log drivers and their options: read once, when a container is created, and turned into what
 //! its supervisor does, when it is started.
 
+mod collectors;
+mod tag;
+
 use super::Record;
 use crate::error::{Error, Result};
 use crate::{Engine, LogConfig};
 use isopod_base::units::{parse_bytes, parse_duration};
-use isopod_supervisor::{LogFormat, OutletConfig, OutletKind, SyslogAddress, SyslogFormat};
+use isopod_supervisor::LogFormat;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
-
-/// Where the journal of systemd takes messages.
-const JOURNAL: &str = "/run/systemd/journal/socket";
 
 /// What `json-file` keeps of a log that nobody gave a size: docker keeps all, until the disk is
 /// full. `max-size=-1` does so here.
@@ -28,6 +28,26 @@ const BUFFER_BYTES: u64 = 1 << 20;
 const FILE_OPTIONS: [&str; 3] = ["max-size", "max-file", "compress"];
 const ATTRIBUTE_OPTIONS: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
 const SYSLOG_OPTIONS: [&str; 3] = ["syslog-address", "syslog-facility", "syslog-format"];
+const GELF_OPTIONS: [&str; 5] = [
+    "gelf-address",
+    "gelf-compression-type",
+    "gelf-compression-level",
+    "gelf-tcp-max-reconnect",
+    "gelf-tcp-reconnect-delay",
+];
+const FLUENTD_OPTIONS: [&str; 11] = [
+    "fluentd-address",
+    "fluentd-async",
+    "fluentd-async-connect",
+    "fluentd-async-reconnect-interval",
+    "fluentd-buffer-limit",
+    "fluentd-max-retries",
+    "fluentd-read-timeout",
+    "fluentd-request-ack",
+    "fluentd-retry-wait",
+    "fluentd-sub-second-precision",
+    "fluentd-write-timeout",
+];
 const CACHE_OPTIONS: [&str; 4] =
     ["cache-disabled", "cache-max-size", "cache-max-file", "cache-compress"];
 
@@ -38,13 +58,15 @@ pub(crate) enum Driver {
     Local,
     Journald,
     Syslog,
+    Gelf,
+    Fluentd,
     None,
 }
 
 impl Driver {
     /// Their names, as information about the engine has them.
-    pub(crate) const NAMES: [&'static str; 5] =
-        ["journald", "json-file", "local", "none", "syslog"];
+    pub(crate) const NAMES: [&'static str; 7] =
+        ["fluentd", "gelf", "journald", "json-file", "local", "none", "syslog"];
 
     fn name(self) -> &'static str {
         match self {
@@ -52,6 +74,8 @@ impl Driver {
             Self::Local => "local",
             Self::Journald => "journald",
             Self::Syslog => "syslog",
+            Self::Gelf => "gelf",
+            Self::Fluentd => "fluentd",
             Self::None => "none",
         }
     }
@@ -62,6 +86,8 @@ impl Driver {
             Self::JsonFile | Self::Local => any(&[&FILE_OPTIONS, &ATTRIBUTE_OPTIONS, &["max-age"]]),
             Self::Journald => any(&[&ATTRIBUTE_OPTIONS, &CACHE_OPTIONS]),
             Self::Syslog => any(&[&SYSLOG_OPTIONS, &ATTRIBUTE_OPTIONS, &CACHE_OPTIONS]),
+            Self::Gelf => any(&[&GELF_OPTIONS, &ATTRIBUTE_OPTIONS, &CACHE_OPTIONS]),
+            Self::Fluentd => any(&[&FLUENTD_OPTIONS, &ATTRIBUTE_OPTIONS, &CACHE_OPTIONS]),
             Self::None => false,
         }
     }
@@ -84,12 +110,20 @@ impl FromStr for Driver {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self> {
-        [Self::JsonFile, Self::Local, Self::Journald, Self::Syslog, Self::None]
-            .into_iter()
-            .find(|driver| driver.name() == name)
-            .ok_or_else(|| {
-                Error::invalid(format_args!("logger: no log driver named '{name}' is registered"))
-            })
+        [
+            Self::JsonFile,
+            Self::Local,
+            Self::Journald,
+            Self::Syslog,
+            Self::Gelf,
+            Self::Fluentd,
+            Self::None,
+        ]
+        .into_iter()
+        .find(|driver| driver.name() == name)
+        .ok_or_else(|| {
+            Error::invalid(format_args!("logger: no log driver named '{name}' is registered"))
+        })
     }
 }
 
@@ -117,7 +151,7 @@ impl Settings {
             return Err(driver.unknown(unknown));
         }
         let options = Options(&log.options);
-        let is_cache = matches!(driver, Driver::Journald | Driver::Syslog);
+        let is_cache = !matches!(driver, Driver::JsonFile | Driver::Local | Driver::None);
         let name =
             |plain: &'static str, cached: &'static str| if is_cache { cached } else { plain };
         let local = driver != Driver::JsonFile;
@@ -155,13 +189,14 @@ impl Settings {
             compress: compress.unwrap_or(local || options.get("max-size").is_none()),
             max_age_s: options.age()?,
             buffer_bytes: options.buffer()?,
-            tag: options.get("tag").unwrap_or(if is_cache { "{{.ID}}" } else { "" }).to_owned(),
+            tag: match options.get("tag") {
+                None | Some("") if is_cache => "{{.ID}}".to_owned(),
+                tag => tag.unwrap_or_default().to_owned(),
+            },
         };
         options.check_patterns()?;
-        tag(&settings.tag, &Record::default())?;
-        if driver == Driver::Syslog {
-            syslog(&options, String::new())?;
-        }
+        tag::check(&settings.tag)?;
+        collectors::check(driver, &options)?;
         Ok(settings)
     }
 }
@@ -237,6 +272,14 @@ impl Options<'_> {
         }
     }
 
+    fn check_counts(&self, keys: &[&str]) -> Result<()> {
+        match keys.iter().find(|key| self.get(key).is_some_and(|text| text.parse::<u32>().is_err()))
+        {
+            Some(key) => Err(self.invalid(key, "expected a non-negative integer")),
+            None => Ok(()),
+        }
+    }
+
     fn check_patterns(&self) -> Result<()> {
         for key in ["labels-regex", "env-regex"] {
             if let Some(pattern) = self.get(key) {
@@ -261,7 +304,7 @@ impl Engine {
     /// What a container's supervisor is to do with what it prints.
     pub(crate) fn log_plan(&self, record: &Record) -> Result<Option<isopod_supervisor::LogConfig>> {
         let settings = Settings::read(&record.host.log)?;
-        let outlet = self.outlet(record, &settings)?;
+        let outlet = collectors::outlet(record, &settings)?;
         let path = self.log_path(record);
         if path.as_os_str().is_empty() && outlet.is_none() {
             return Ok(None);
@@ -286,146 +329,20 @@ impl Engine {
             outlet,
         }))
     }
-
-    fn outlet(&self, record: &Record, settings: &Settings) -> Result<Option<OutletConfig>> {
-        let options = Options(&record.host.log.options);
-        let kind = match settings.driver {
-            Driver::Journald => journal(record, settings)?,
-            Driver::Syslog => syslog(&options, tag(&settings.tag, record)?)?,
-            _ => return Ok(None),
-        };
-        kind.check().map_err(|error| {
-            Error::internal(format_args!(
-                "failed to initialize logging driver: {} cannot be reached",
-                settings.driver.name()
-            ))
-            .because(error)
-        })?;
-        Ok(Some(OutletConfig { kind, buffer_bytes: settings.buffer_bytes }))
-    }
 }
 
-fn journal(record: &Record, settings: &Settings) -> Result<OutletKind> {
-    let tag = tag(&settings.tag, record)?;
-    let mut fields: Vec<(String, String)> = [
-        ("CONTAINER_ID", record.id[..12].to_owned()),
-        ("CONTAINER_ID_FULL", record.id.clone()),
-        ("CONTAINER_NAME", record.name.clone()),
-        ("CONTAINER_TAG", tag.clone()),
-        ("IMAGE_NAME", record.config.image.clone()),
-        ("SYSLOG_IDENTIFIER", tag),
-    ]
-    .map(|(key, value)| (key.to_owned(), value))
-    .to_vec();
-    for (key, value) in attributes(record, settings)? {
-        // Names of fields: capitals, digits, underscores, no underscore first.
-        let name: String = key
-            .to_ascii_uppercase()
-            .chars()
-            .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
-            .collect();
-        fields.push((name.trim_start_matches('_').to_owned(), value));
-    }
-    Ok(OutletKind::Journal { socket: JOURNAL.into(), fields })
-}
-
-fn syslog(options: &Options<'_>, tag: String) -> Result<OutletKind> {
-    let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    Ok(OutletKind::Syslog {
-        address: address(options)?,
-        facility: facility(options)?,
-        format: match options.get("syslog-format") {
-            None | Some("") => SyslogFormat::Unix,
-            Some("rfc3164") => SyslogFormat::Rfc3164,
-            Some("rfc5424") => SyslogFormat::Rfc5424 { micro: false },
-            Some("rfc5424micro") => SyslogFormat::Rfc5424 { micro: true },
-            Some(_) => {
-                return Err(
-                    options.invalid("syslog-format", "expected rfc3164, rfc5424 or rfc5424micro")
-                );
-            }
-        },
-        tag,
-        hostname,
-    })
-}
-
-fn address(options: &Options<'_>) -> Result<SyslogAddress> {
-    let Some(text) = options.get("syslog-address").filter(|text| !text.is_empty()) else {
-        return Ok(SyslogAddress::Unix("/dev/log".into()));
-    };
-    let invalid = |why: &str| options.invalid("syslog-address", why);
-    let (scheme, rest) = text.split_once("://").ok_or_else(|| {
-        invalid("expected unix://PATH, unixgram://PATH, udp://HOST or tcp://HOST")
-    })?;
-    let host = || match rest.rsplit_once(':') {
-        Some((_, port)) if port.parse::<u16>().is_ok() => Ok(rest.to_owned()),
-        _ if rest.is_empty() => Err(invalid("expected a host")),
-        _ => Ok(format!("{rest}:514")),
-    };
-    let path = || {
-        let path = Path::new(rest);
-        if path.is_absolute() { Ok(path.to_owned()) } else { Err(invalid("expected a path")) }
-    };
-    Ok(match scheme {
-        "unix" => SyslogAddress::Unix(path()?),
-        "unixgram" => SyslogAddress::Unixgram(path()?),
-        "udp" => SyslogAddress::Udp(host()?),
-        "tcp" => SyslogAddress::Tcp(host()?),
-        "tcp+tls" => return Err(invalid("syslog over TLS is not supported: use a relay")),
-        _ => return Err(invalid("expected unix, unixgram, udp or tcp")),
-    })
-}
-
-fn facility(options: &Options<'_>) -> Result<u8> {
-    const NAMES: [&str; 24] = [
-        "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron",
-        "authpriv", "ftp", "", "", "", "", "local0", "local1", "local2", "local3", "local4",
-        "local5", "local6", "local7",
-    ];
-    let Some(text) = options.get("syslog-facility").filter(|text| !text.is_empty()) else {
-        return Ok(3);
-    };
-    let number = match text.parse::<u8>() {
-        Ok(number) => Some(number).filter(|number| usize::from(*number) < NAMES.len()),
-        Err(_) => NAMES.iter().position(|name| *name == text).and_then(|at| u8::try_from(at).ok()),
-    };
-    number.ok_or_else(|| options.invalid("syslog-facility", "there is no such facility"))
-}
-
-/// Fills in a tag's template.
-fn tag(template: &str, record: &Record) -> Result<String> {
-    let short = |id: &str| id.get(..12).unwrap_or(id).to_owned();
-    let image = record.image_id.trim_start_matches("sha256:");
-    let mut text = String::new();
-    let mut rest = template;
-    while let Some((before, after)) = rest.split_once("{{") {
-        let invalid = |what: &str| {
-            Error::invalid(format_args!(
-                "invalid value for log option tag: {template:?}: {what}; expected ID, FullID, Name, Command, ImageID, ImageFullID, ImageName or DaemonName"
-            ))
-        };
-        let (field, after) = after.split_once("}}").ok_or_else(|| invalid("}} is missing"))?;
-        text.push_str(before);
-        text.push_str(&match field.trim().trim_start_matches('.') {
-            "ID" => short(&record.id),
-            "FullID" => record.id.clone(),
-            "Name" => record.name.clone(),
-            "Command" => record.command_line().join(" "),
-            "ImageID" => short(image),
-            "ImageFullID" => image.to_owned(),
-            "ImageName" => record.config.image.clone(),
-            "DaemonName" => "docker".to_owned(),
-            other => return Err(invalid(&format!("there is no field {other:?}"))),
-        });
-        rest = after;
-    }
-    text.push_str(rest);
-    Ok(text)
-}
-
-/// Attributes that the options for labels and variables pick.
+/// Returns the attributes of each line. Drivers that write files keep the tag among them.
 fn attributes(record: &Record, settings: &Settings) -> Result<BTreeMap<String, String>> {
+    let mut attributes = selected_attributes(record)?;
+    let is_file = matches!(settings.driver, Driver::JsonFile | Driver::Local);
+    if is_file && !settings.tag.is_empty() {
+        attributes.insert("tag".into(), tag::tag(&settings.tag, record)?);
+    }
+    Ok(attributes)
+}
+
+/// Returns the labels and environment variables that the options select.
+fn selected_attributes(record: &Record) -> Result<BTreeMap<String, String>> {
     let options = Options(&record.host.log.options);
     let variables: BTreeMap<String, String> = record
         .config
@@ -448,10 +365,6 @@ fn attributes(record: &Record, settings: &Settings) -> Result<BTreeMap<String, S
                 attributes.insert(key.clone(), value.clone());
             }
         }
-    }
-    let is_file = matches!(settings.driver, Driver::JsonFile | Driver::Local);
-    if is_file && !settings.tag.is_empty() {
-        attributes.insert("tag".into(), tag(&settings.tag, record)?);
     }
     Ok(attributes)
 }
@@ -487,7 +400,16 @@ mod tests {
             log("json-file", &[("compress", "true")]),
             log("json-file", &[("mode", "x")]),
             log("json-file", &[("max-buffer-size", "1m")]),
-            log("json-file", &[("tag", "{{.Bogus}}")]),
+            log("json-file", &[("tag", "{{.Name")]),
+            log("gelf", &[]),
+            log("gelf", &[("gelf-address", "udp://host")]),
+            log("gelf", &[("gelf-address", "http://host:1")]),
+            log("gelf", &[("gelf-address", "tcp://host:1"), ("gelf-compression-type", "gzip")]),
+            log("gelf", &[("gelf-address", "udp://host:1"), ("gelf-compression-level", "10")]),
+            log("fluentd", &[("fluentd-address", "udp://host")]),
+            log("fluentd", &[("fluentd-address", "host:port")]),
+            log("fluentd", &[("fluentd-async", "maybe")]),
+            log("fluentd", &[("fluentd-retry-wait", "soon")]),
             log("json-file", &[("labels-regex", "(")]),
             log("local", &[("max-age", "x")]),
             log("none", &[("max-size", "1m")]),
@@ -511,16 +433,5 @@ mod tests {
         let all = attributes(&record, &settings).expect("valid");
         let shown: Vec<String> = all.iter().map(|(k, v)| format!("{k}={v}")).collect();
         assert_eq!(shown, ["A=b", "AB=c", "tag=web/0123456789ab", "tier=front"]);
-    }
-
-    #[test]
-    fn addresses_of_syslog() {
-        let read = |text: &str| {
-            let log = log("syslog", &[("syslog-address", text)]);
-            address(&Options(&log.options)).expect(text)
-        };
-        assert_eq!(read("udp://host"), SyslogAddress::Udp("host:514".into()));
-        assert_eq!(read("tcp://[::1]:99"), SyslogAddress::Tcp("[::1]:99".into()));
-        assert_eq!(read("unixgram:///dev/log"), SyslogAddress::Unixgram("/dev/log".into()));
     }
 }

@@ -7,6 +7,7 @@ mod commit;
 mod create;
 mod files;
 mod health;
+mod host_names;
 mod inspect;
 mod list;
 mod log_options;
@@ -36,8 +37,10 @@ pub use wait::ContainerWait;
 use crate::error::{Error, Result};
 use crate::networks::split_link;
 use crate::supervision::Link;
+use crate::volumes::Volumes;
 use crate::{
-    ContainerConfig, ContainerNetworks, ContainerState, EventType, HostConfig, MountPoint, Status,
+    ContainerConfig, ContainerNetworks, ContainerState, EventType, HostConfig, MountKind,
+    MountPoint, Status,
 };
 use isopod_base::times::Timestamp;
 use isopod_journal::Journal;
@@ -77,6 +80,34 @@ impl Record {
     pub(crate) fn command_line(&self) -> Vec<String> {
         let parts = [&self.config.entrypoint, &self.config.cmd];
         parts.into_iter().flatten().flatten().cloned().collect()
+    }
+
+    /// Updates the paths of local volumes, since the data root may have been moved.
+    fn relocate_volumes(&mut self, volumes: &Volumes) {
+        for mount in self.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Volume) {
+            if let Some(volume) = volumes.get(&mount.name)
+                && !volume.is_of_plugin()
+                && !volume.options.contains_key("device")
+            {
+                mount.source = volume.mountpoint.to_string_lossy().into_owned();
+            }
+        }
+    }
+
+    /// Returns the containers that must be running before this one can start.
+    pub(crate) fn dependencies(&self) -> Vec<String> {
+        let host = &self.host;
+        let mut names: Vec<&str> = host.links.iter().map(|link| split_link(link).0).collect();
+        if let crate::NetworkMode::Container(name) = &host.network_mode {
+            names.push(name);
+        }
+        if let crate::IpcMode::Container(name) = &host.ipc_mode {
+            names.push(name);
+        }
+        if let crate::PidMode::Container(name) = &host.pid_mode {
+            names.push(name);
+        }
+        names.into_iter().map(str::to_owned).collect()
     }
 
     pub(crate) fn stop_signal(&self) -> Result<i32> {
@@ -210,13 +241,14 @@ struct Index {
 }
 
 impl Containers {
-    pub(crate) fn load(journal: &Journal) -> Result<Self> {
+    pub(crate) fn load(journal: &Journal, volumes: &Volumes) -> Result<Self> {
         let mut index = Index::default();
         for (key, bytes) in journal.scan(PREFIX) {
-            let record: Record = serde_json::from_slice(&bytes).map_err(|source| {
+            let mut record: Record = serde_json::from_slice(&bytes).map_err(|source| {
                 Error::internal(format_args!("the journal's record {key} is damaged"))
                     .because(source)
             })?;
+            record.relocate_volumes(volumes);
             index.by_name.insert(record.name.clone(), record.id.clone());
             index.by_id.insert(record.id.clone(), Container::new(record));
         }

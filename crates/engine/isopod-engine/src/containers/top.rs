@@ -4,7 +4,7 @@ use crate::engine::blocking;
 use crate::error::{Error, Result};
 use crate::{Engine, Status, Top};
 use std::collections::BTreeSet;
-use std::process::Command;
+use std::process::{Command, Output};
 
 impl Engine {
     /// The processes of a container, by the host's `ps` with the given arguments (`-ef` when
@@ -38,10 +38,21 @@ fn processes(args: &str, pids: &BTreeSet<i32>) -> Result<Top> {
     {
         // They would choose processes, which is ours to do.
         return Err(Error::invalid(format_args!(
-            "ps arguments {args:?} choose processes: leave that out"
+            "ps arguments {args:?} must not select processes by PID"
         )));
     }
-    let output = Command::new("ps").args(&args).output();
+    // Without a selection, ps lists only the caller's own processes. It refuses `-q` together with
+    // some options (sorting, forests), and then the arguments have to select.
+    let selection: Vec<String> = pids.iter().map(i32::to_string).collect();
+    let ps = |extra: &[&str]| Command::new("ps").args(&args).args(extra).output();
+    let failed =
+        |output: &std::io::Result<Output>| output.as_ref().is_ok_and(|it| !it.status.success());
+    let mut output = ps(&["-q", &selection.join(",")]);
+    for fallback in [&["-A"][..], &[]] {
+        if failed(&output) {
+            output = ps(fallback);
+        }
+    }
     let text = match output {
         Ok(output) if output.status.success() => {
             String::from_utf8_lossy(&output.stdout).into_owned()
@@ -53,7 +64,7 @@ fn processes(args: &str, pids: &BTreeSet<i32>) -> Result<Top> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             return Err(Error::new(
                 crate::ErrorKind::NotImplemented,
-                "the host has no ps program, which top needs",
+                "top requires ps on the host: install procps",
             ));
         }
         Err(error) => return Err(Error::io("run ps")(error)),
@@ -71,12 +82,14 @@ fn pick(text: &str, pids: &BTreeSet<i32>) -> Result<Top> {
         .position(|title| title == "PID")
         .ok_or_else(|| Error::invalid("Couldn't find PID field in ps output"))?;
     let mut processes = Vec::new();
+    let mut is_wanted = false;
     for line in lines {
         let words: Vec<_> = line.split_whitespace().collect();
-        let is_wanted = words
-            .get(column)
-            .and_then(|pid| pid.parse().ok())
-            .is_some_and(|pid: i32| pids.contains(&pid));
+        // With `m`, the threads of a process follow it and have no PID.
+        if words.get(column) != Some(&"-") {
+            let pid = words.get(column).and_then(|pid| pid.parse().ok());
+            is_wanted = pid.is_some_and(|pid: i32| pids.contains(&pid));
+        }
         if !is_wanted || words.len() < titles.len() {
             continue;
         }

@@ -52,7 +52,7 @@ impl Engine {
         let uses = self.image_uses();
         blocking(move || {
             let image = find_for(&store, &name, wanted.as_ref())?;
-            let mut summary = summarize(&image, &image.names);
+            let mut summary = summarize(&image, &store.forms(&image)?);
             summary.containers = Some(uses.get(&summary.id).map_or(0, Vec::len));
             let config = &image.config;
             let target = &image.target;

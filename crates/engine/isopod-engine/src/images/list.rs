@@ -5,6 +5,7 @@ use crate::Engine;
 use crate::engine::blocking;
 use crate::error::{Error, Result};
 use crate::model::{Filters, ImageSummary, ListImages};
+use isopod_base::Digest;
 use isopod_base::times::Timestamp;
 use isopod_images::{Image, Images};
 use isopod_registry::Reference;
@@ -17,38 +18,46 @@ impl Engine {
         let used = self.image_uses();
         blocking(move || {
             let all = store.list()?;
-            let filter = Filter::read(&options.filters, &all, &store)?;
-            let shared = if options.shared_size { shared_layers(&all) } else { BTreeMap::new() };
-            let mut listed: Vec<ImageSummary> = all
-                .iter()
-                .filter_map(|image| filter.apply(image))
-                .map(|(image, names)| {
-                    let mut summary = summarize(image, &names);
-                    summary.containers = Some(used.get(&summary.id).map_or(0, Vec::len));
-                    summary.shared_bytes = options.shared_size.then(|| {
-                        image
-                            .diff_ids
-                            .iter()
-                            .zip(isopod_images::chain_ids(&image.diff_ids))
-                            .filter(|(_, chain)| shared.get(chain).is_some_and(|count| *count > 1))
-                            .filter_map(|(_, chain)| {
-                                store.snapshots().usage(&chain.to_string()).ok()
-                            })
-                            .map(|usage| usage.bytes)
-                            .sum()
-                    });
-                    summary
-                })
-                .collect();
+            let filter = Filter::read(&options.filters, &store)?;
+            let mut by_id: BTreeMap<&Digest, Vec<Image>> = BTreeMap::new();
+            for image in &all {
+                by_id.entry(&image.id).or_default().push(image.clone());
+            }
+            let distinct = by_id.values().map(|forms| &forms[0]);
+            let shared = options.shared_size.then(|| shared_layers(distinct));
+            let mut listed = Vec::new();
+            for forms in by_id.values_mut() {
+                if !filter.select(forms) {
+                    continue;
+                }
+                let mut summary = summarize(&forms[0], forms);
+                summary.containers = Some(used.get(&summary.id).map_or(0, Vec::len));
+                summary.shared_bytes = shared.as_ref().map(|shared| {
+                    isopod_images::chain_ids(&forms[0].diff_ids)
+                        .iter()
+                        .filter(|chain| shared.get(chain).is_some_and(|count| *count > 1))
+                        .filter_map(|chain| store.snapshots().usage(&chain.to_string()).ok())
+                        .map(|usage| usage.bytes)
+                        .sum()
+                });
+                listed.push(summary);
+            }
             listed.sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
             Ok(listed)
         })
         .await
     }
+
+    /// Maps the ID of each committed image to the ID of the image that it was committed from.
+    pub async fn image_parents(&self) -> Result<BTreeMap<String, String>> {
+        let store = Images::clone(self.images_store());
+        let parents = blocking(move || Ok(store.parents()?)).await?;
+        Ok(parents.iter().map(|(id, parent)| (id.to_string(), parent.to_string())).collect())
+    }
 }
 
 /// How many images stand on each chain of layers.
-fn shared_layers(all: &[Image]) -> BTreeMap<isopod_base::Digest, usize> {
+fn shared_layers<'a>(all: impl Iterator<Item = &'a Image>) -> BTreeMap<Digest, usize> {
     let mut counts = BTreeMap::new();
     for image in all {
         for chain in isopod_images::chain_ids(&image.diff_ids) {
@@ -58,19 +67,18 @@ fn shared_layers(all: &[Image]) -> BTreeMap<isopod_base::Digest, usize> {
     counts
 }
 
-/// An image as a list shows it, under some of its canonical names.
-pub(super) fn summarize(image: &Image, names: &[String]) -> ImageSummary {
-    let parsed: Vec<Reference> =
-        names.iter().filter_map(|name| Reference::parse(name).ok()).collect();
-    let repo_tags =
-        parsed.iter().filter(|name| name.tag().is_some()).map(Reference::familiar).collect();
-    let digests: BTreeSet<String> = parsed
-        .iter()
-        .map(|name| name.with_digest(image.target.digest.clone()).familiar())
-        .collect();
+/// Summarizes an image under the names of all its stored forms.
+pub(super) fn summarize(image: &Image, forms: &[Image]) -> ImageSummary {
+    let (mut tags, mut digests) = (BTreeSet::new(), BTreeSet::new());
+    for form in forms {
+        for name in form.names.iter().filter_map(|name| Reference::parse(name).ok()) {
+            tags.extend(name.tag().map(|_| name.familiar()));
+            digests.insert(name.with_digest(form.target.digest.clone()).familiar());
+        }
+    }
     ImageSummary {
         id: image.id.to_string(),
-        repo_tags,
+        repo_tags: tags.into_iter().collect(),
         repo_digests: digests.into_iter().collect(),
         created: created(image),
         size_bytes: image.size,
@@ -98,7 +106,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    fn read(filters: &Filters, all: &[Image], store: &isopod_images::Images) -> Result<Self> {
+    fn read(filters: &Filters, store: &isopod_images::Images) -> Result<Self> {
         let mut filter = Self::default();
         for (key, values) in filters {
             for value in values {
@@ -113,7 +121,6 @@ impl Filter {
                 }
             }
         }
-        let _ = all;
         Ok(filter)
     }
 
@@ -157,18 +164,19 @@ impl Filter {
             && self.until.is_none_or(|limit| when.is_none_or(|when| when < limit))
     }
 
-    /// The names under which the image is to be listed; none when it is not to be.
-    fn apply<'a>(&self, image: &'a Image) -> Option<(&'a Image, Vec<String>)> {
-        let dangling = image.names.is_empty();
-        if !self.accepts(image) || self.dangling.is_some_and(|wanted| wanted != dangling) {
-            return None;
+    /// Returns whether the image with these forms is listed, and drops the names that are not.
+    fn select(&self, forms: &mut [Image]) -> bool {
+        let is_named = |forms: &[Image]| forms.iter().any(|form| !form.names.is_empty());
+        if !self.accepts(&forms[0]) || self.dangling == Some(is_named(forms)) {
+            return false;
         }
         if self.references.is_empty() {
-            return Some((image, image.names.clone()));
+            return true;
         }
-        let wanted = |name: &&String| self.references.iter().any(|pattern| matches(pattern, name));
-        let names: Vec<String> = image.names.iter().filter(wanted).cloned().collect();
-        (!names.is_empty()).then_some((image, names))
+        for form in forms.iter_mut() {
+            form.names.retain(|name| self.references.iter().any(|pattern| matches(pattern, name)));
+        }
+        is_named(forms)
     }
 }
 

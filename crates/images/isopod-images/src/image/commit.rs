@@ -77,6 +77,7 @@ impl Images {
             layers.push(Descriptor::new(media_type::LAYER, digest, size));
         }
         let target = put_image(&transaction, &config, layers)?;
+        transaction.lock().parent = options.parent.map(|parent| parent.id.clone());
         transaction.commit(&target, &platform, options.name.as_slice())
     }
 }

@@ -10,6 +10,9 @@ use crate::error::{ContentError, ImageError};
 use crate::limits::Limits;
 use crate::platform;
 
+/// Nested indexes without a platform that are searched per index, which bounds the recursion.
+const MAX_NESTED_PROBES: usize = 8;
+
 /// What a document that lists others is.
 #[derive(Debug, Clone)]
 pub(crate) enum Document {
@@ -109,7 +112,7 @@ impl Documents<'_> {
                         ),
                     });
                 }
-                let chosen = self.choose(image, target, &index, wanted)?;
+                let chosen = self.choose(image, target, &index, wanted, depth)?;
                 self.resolve_at(image, &chosen, wanted, depth + 1)
             }
         }
@@ -123,15 +126,23 @@ impl Documents<'_> {
         target: &Descriptor,
         index: &Index,
         wanted: &Platform,
+        depth: usize,
     ) -> Result<Descriptor, ImageError> {
         let mut best: Option<((usize, bool), &Descriptor)> = None;
         let mut available = Vec::new();
+        let mut probes = 0..MAX_NESTED_PROBES;
         for manifest in &index.manifests {
             if platform::is_attestation(manifest) {
                 continue;
             }
             let offered = match &manifest.platform {
                 Some(platform) if !platform.architecture.is_empty() => Some(platform.clone()),
+                _ if media_type::is_index(&manifest.media_type) => {
+                    let probe = self.bytes(&manifest.digest)?.is_some() && probes.next().is_some();
+                    let suits =
+                        probe && self.resolve_at(image, manifest, wanted, depth + 1).is_ok();
+                    suits.then(|| wanted.clone())
+                }
                 _ => self.platform_of(image, manifest)?,
             };
             let Some(offered) = offered else { continue };

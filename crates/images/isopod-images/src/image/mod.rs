@@ -15,6 +15,7 @@ mod layout;
 mod load;
 mod query;
 mod referrers;
+mod relatives;
 mod remove;
 mod save;
 mod step;
@@ -134,6 +135,12 @@ pub(crate) struct ImageRecord {
     pub(crate) platform: Platform,
     pub(crate) stored: Timestamp,
     pub(crate) used: Timestamp,
+    /// The image's ID, to find its other forms without reading manifests. Early records lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<Digest>,
+    /// ID of the image whose container was committed to make this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parent: Option<Digest>,
 }
 
 impl ImageRecord {

@@ -46,13 +46,19 @@ impl Images {
 
     /// All images, the newest first.
     pub fn list(&self) -> Result<Vec<Image>, ImageError> {
-        self.consistently(|| self.describe_all())
+        self.consistently(|| self.describe_where(|_| true))
     }
 
-    fn describe_all(&self) -> Result<Vec<Image>, ImageError> {
+    pub(super) fn describe_where(
+        &self,
+        select: impl Fn(&ImageRecord) -> bool,
+    ) -> Result<Vec<Image>, ImageError> {
         let names = self.names_by_target()?;
         let mut images = Vec::new();
         for (_, record) in records::scan::<ImageRecord>(&self.inner.journal, records::IMAGE)? {
+            if !select(&record) {
+                continue;
+            }
             match self.describe(&record, None, &names) {
                 Ok(image) => images.push(image),
                 // One damaged image must not hide the others; `verify` names it too.
@@ -111,6 +117,13 @@ impl Images {
         if let Some(last) = entries.first_mut() {
             last.id = Some(image.id.clone());
             last.names.clone_from(&image.names);
+        }
+        // Each commit adds one step, so the steps below the last are its parents in turn.
+        let parents = self.parents()?;
+        let ancestors = std::iter::successors(parents.get(&image.id), |id| parents.get(*id));
+        for (entry, id) in entries.iter_mut().skip(1).zip(ancestors) {
+            entry.id = Some(id.clone());
+            entry.names = self.resolve(&id.to_string(), None)?.names;
         }
         Ok(entries)
     }
@@ -175,7 +188,8 @@ impl Images {
         let images = self.list()?;
         let found = images
             .into_iter()
-            .find(|image| image.id == *digest || image.manifest.digest == *digest);
+            .filter(|image| image.id == *digest || image.manifest.digest == *digest)
+            .min_by_key(|image| image.names.is_empty());
         Ok(found.map(|image| image.target.digest))
     }
 
@@ -188,7 +202,9 @@ impl Images {
             if found.as_ref().is_some_and(|known| known.id != image.id) {
                 return Err(ImageError::Ambiguous { prefix: prefix.to_owned() });
             }
-            found = Some(image);
+            if found.as_ref().is_none_or(|known| known.names.is_empty()) {
+                found = Some(image);
+            }
         }
         Ok(found.map(|image| image.target.digest))
     }

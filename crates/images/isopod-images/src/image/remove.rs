@@ -51,7 +51,7 @@ impl Images {
             (Err(ImageError::NotFound { .. }), Some(digest)) => self.resolve(digest, None)?,
             (found, _) => found?,
         };
-        let siblings = self.siblings(&image)?;
+        let siblings = self.forms(&image)?;
         let names: BTreeSet<String> =
             siblings.iter().flat_map(|image| image.names.iter().cloned()).collect();
         let containers = used(&image.id);
@@ -104,16 +104,22 @@ impl Images {
         let mut removed = Vec::new();
         let mut batch = Batch::new();
         let naming = self.naming_lock();
-        for image in self.list()? {
-            if (!all && !image.names.is_empty()) || keep(&image) || !used(&image.id).is_empty() {
-                continue;
-            }
+        let (pruned, kept): (Vec<Image>, Vec<Image>) =
+            self.list()?.into_iter().partition(|image| {
+                (all || image.names.is_empty()) && !keep(image) && used(&image.id).is_empty()
+            });
+        for image in pruned {
             for name in &image.names {
                 batch = batch.delete(format!("{}{name}", records::NAME));
                 removed.push(Removal::Untagged(name.clone()));
             }
             batch = batch.delete(format!("{}{}", records::IMAGE, image.target.digest));
-            removed.push(Removal::Deleted(image.id));
+            // An image is only gone with the last of its forms.
+            if kept.iter().all(|form| form.id != image.id) {
+                let deleted = Removal::Deleted(image.id);
+                removed.retain(|earlier| *earlier != deleted);
+                removed.push(deleted);
+            }
         }
         self.inner.journal.commit(batch)?;
         drop(naming);
@@ -121,13 +127,6 @@ impl Images {
         let layers = collected.snapshots.iter().filter_map(|key| key.parse().ok());
         removed.extend(layers.map(Removal::Deleted));
         Ok((removed, collected.bytes))
-    }
-
-    /// All stored forms of the image of one id: with gzip and with zstd layers, say.
-    fn siblings(&self, image: &Image) -> Result<Vec<Image>, ImageError> {
-        let mut all = self.list()?;
-        all.retain(|other| other.id == image.id || other.target.digest == image.target.digest);
-        Ok(all)
     }
 
     #[allow(
@@ -155,7 +154,8 @@ impl Images {
                     short_id(&running.id)
                 ));
             }
-            if repositories.len() > 1 && !force {
+            let tags = untagged.iter().filter(|name| !name.contains('@')).count();
+            if (repositories.len() > 1 || tags > 1) && !force {
                 return conflict(format!(
                     "unable to delete {short} (must be forced) - image is referenced in multiple repositories"
                 ));

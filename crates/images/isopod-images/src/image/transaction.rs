@@ -42,6 +42,8 @@ pub(super) struct Pending {
     pub(super) diff_ids: BTreeMap<Digest, Digest>,
     /// The image that goes when the new one comes.
     replaced: Option<Digest>,
+    /// ID of the image that the new one is committed from.
+    pub(super) parent: Option<Digest>,
 }
 
 /// Layers with the names of the snapshots that they become.
@@ -450,7 +452,7 @@ impl Transaction {
         let replaced = self.lock().replaced.take().filter(|old| *old != target.digest);
         match replaced {
             Some(old) => self.replace(&old, target, next)?,
-            None => inner.journal.commit(self.record(target, wanted, names, next)?)?,
+            None => inner.journal.commit(self.record(target, resolved, wanted, names, next)?)?,
         }
         failpoint::reach("commit.recorded");
         for (_, layer) in &mut staged {
@@ -562,6 +564,7 @@ impl Transaction {
     fn record(
         &self,
         target: &Descriptor,
+        resolved: &Resolved,
         wanted: &Platform,
         names: &[String],
         mut batch: Batch,
@@ -575,6 +578,8 @@ impl Transaction {
             platform: wanted.clone(),
             stored: before.as_ref().map_or(now, |before| before.stored),
             used: before.as_ref().filter(|one| one.is_noted(now)).map_or(now, |one| one.used),
+            id: resolved.config.is_some().then(|| resolved.manifest.config.digest.clone()),
+            parent: self.lock().parent.take().or_else(|| before.as_ref()?.parent.clone()),
         };
         // What was built from the cache alone is there as it was.
         if before.as_ref() != Some(&record) {
