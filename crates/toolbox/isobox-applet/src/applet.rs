@@ -51,7 +51,7 @@ pub enum ShellUse {
     /// As a call within the shell's process: it is quick, waits for nobody, and leaves the
     /// process as it was.
     InProcess,
-    /// In a forked child without `exec`.
+    /// In a process of its own, executed like any other program.
     Fork,
 }
 

@@ -55,6 +55,7 @@ pub mod program;
 pub mod random;
 pub mod replace;
 pub mod source;
+pub mod stack;
 pub mod syslog;
 pub mod time;
 pub mod tree;

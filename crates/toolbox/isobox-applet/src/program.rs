@@ -2,10 +2,37 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
 use crate::{Context, Error};
+
+/// The kernel's link to the running binary.
+pub const PROC_SELF_EXE: &str = "/proc/self/exe";
+
+/// Returns a path that executes this binary, also where `/proc` is not mounted.
+#[must_use]
+pub fn own_executable() -> &'static Path {
+    let link = Path::new(PROC_SELF_EXE);
+    if link.exists() { link } else { invocation_path() }
+}
+
+/// Returns the absolute path by which this binary was started. The first call must come before
+/// the process changes its directory.
+pub fn invocation_path() -> &'static Path {
+    static PATH: OnceLock<PathBuf> = OnceLock::new();
+    PATH.get_or_init(|| {
+        // Under `#!`, AT_EXECFN is the script and argv[0] its interpreter. After a search of
+        // `PATH`, only AT_EXECFN has the directory.
+        let argv0 = std::env::args_os().next().filter(|name| name.as_bytes().contains(&b'/'));
+        let executed = || OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()).to_owned();
+        let path = PathBuf::from(argv0.unwrap_or_else(executed));
+        std::path::absolute(&path).unwrap_or(path)
+    })
+}
 
 /// A command with the context's streams, environment and directory. Its name is looked up on
 /// `PATH`; what is not there but is an applet is run by this binary.
@@ -20,8 +47,10 @@ pub fn command(
     let path = variables.iter().find(|(key, _)| key == "PATH").map(|(_, value)| value.clone());
     let mut command = match find(&name, path.as_deref(), cx) {
         Some(file) => Command::new(file),
-        None if cx.registry.find(&name).is_some() => Command::new("/proc/self/exe"),
-        None => Command::new(&name),
+        None if cx.registry.find(&name).is_none() => Command::new(&name),
+        // The caller chooses argv[0], so a set-user-ID applet must not execute what it names.
+        None if cx.applet.privileged => Command::new(PROC_SELF_EXE),
+        None => Command::new(own_executable()),
     };
     command.arg0(&name).args(words.iter().skip(1)).env_clear().envs(variables);
     command

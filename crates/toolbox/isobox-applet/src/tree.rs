@@ -20,7 +20,12 @@ pub struct Entry {
 }
 
 /// Opens a directory; a link in its place is an error unless `follow`.
+///
+/// Walks recurse once per level, so this fails with `ENAMETOOLONG` when the stack is nearly full.
 pub fn open(parent: BorrowedFd<'_>, name: &OsStr, follow: bool) -> Result<OwnedFd, Errno> {
+    if crate::stack::is_low() {
+        return Err(Errno::NAMETOOLONG);
+    }
     let mut flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC | OFlags::NONBLOCK;
     if !follow {
         flags |= OFlags::NOFOLLOW;

@@ -18,8 +18,7 @@ pub(crate) const TOUCH: Applet = Applet::new(
      \t-t STAMP\tTo [[CC]YY]MMDDhhmm[.ss]\n\
      \t-r FILE\tTo the times of FILE",
 )
-.at(Place::Bin)
-.in_process();
+.at(Place::Bin);
 
 const OPTIONS: Spec =
     Spec::new("camhfd:t:r:", "no-create:c date=:d no-dereference:h reference=:r time=:\x01");

@@ -1,5 +1,7 @@
 //! Integer arithmetic: C's operators on 64 bits that wrap.
 
+use isobox_applet::stack;
+
 use crate::ast::{Operation, Param, Parameter, Part};
 use crate::names::{Name, Names, is_name_byte, is_name_start};
 
@@ -11,15 +13,18 @@ pub(crate) enum Expr {
     /// `$x`, which may be taken as an operand only while its value is all digits.
     Parameter(Parameter),
     Unary(Unary, Box<Expr>),
-    Binary(Binary, Box<Expr>, Box<Expr>),
-    And(Box<Expr>, Box<Expr>),
-    Or(Box<Expr>, Box<Expr>),
-    Ternary(Box<(Expr, Expr, Expr)>),
+    /// `a + b - c`: operators applied from left to right. Chains are lists, not trees, so that
+    /// their length costs no stack.
+    Binary(Box<Expr>, Vec<(Binary, Expr)>),
+    And(Vec<Expr>),
+    Or(Vec<Expr>),
+    /// `a ? b : c ? d : e`: the conditions with their values, and the value if none holds.
+    Ternary(Vec<(Expr, Expr)>, Box<Expr>),
     /// `x = e`, `x += e`
     Assign(Name, Option<Binary>, Box<Expr>),
     /// `++x`, `x--`: the difference, and whether the new value counts.
     Step(Name, i64, bool),
-    Comma(Box<Expr>, Box<Expr>),
+    Comma(Vec<Expr>),
 }
 
 /// An operator before its operand.
@@ -195,7 +200,7 @@ struct Reader<'a> {
     assigns: bool,
 }
 
-const MAX_DEPTH: u32 = 200;
+const MAX_DEPTH: u32 = 2000;
 
 /// Operators between operands, longer ones before their beginnings, with what they do and how
 /// tightly they bind.
@@ -250,32 +255,46 @@ impl Reader<'_> {
         found
     }
 
-    fn comma(&mut self) -> Result<Expr> {
-        let mut left = self.assignment()?;
-        while self.take(",") {
-            left = Expr::Comma(Box::new(left), Box::new(self.assignment()?));
+    /// Parses operands with `separator` between them; `list` joins two or more.
+    fn separated(
+        &mut self,
+        separator: &str,
+        operand: fn(&mut Self) -> Result<Expr>,
+        list: fn(Vec<Expr>) -> Expr,
+    ) -> Result<Expr> {
+        let first = operand(self)?;
+        if !self.take(separator) {
+            return Ok(first);
         }
-        Ok(left)
+        let mut operands = vec![first, operand(self)?];
+        while self.take(separator) {
+            operands.push(operand(self)?);
+        }
+        Ok(list(operands))
+    }
+
+    fn deeper(&mut self, parse: impl FnOnce(&mut Self) -> Result<Expr>) -> Result<Expr> {
+        if self.depth >= MAX_DEPTH || stack::is_low() {
+            return Err(Error::Depth);
+        }
+        self.depth += 1;
+        let outcome = parse(self);
+        self.depth -= 1;
+        outcome
+    }
+
+    fn comma(&mut self) -> Result<Expr> {
+        self.deeper(|reader| reader.separated(",", Self::assignment, Expr::Comma))
     }
 
     fn assignment(&mut self) -> Result<Expr> {
-        self.depth += 1;
-        if self.depth > MAX_DEPTH {
-            return Err(Error::Depth);
-        }
         let start = self.position;
-        let outcome = match self.target() {
-            Some((name, op)) => {
-                self.assigns = true;
-                Ok(Expr::Assign(name, op, Box::new(self.assignment()?)))
-            }
-            None => {
-                self.position = start;
-                self.ternary()
-            }
+        let Some((name, op)) = self.target() else {
+            self.position = start;
+            return self.ternary();
         };
-        self.depth -= 1;
-        outcome
+        self.assigns = true;
+        Ok(Expr::Assign(name, op, Box::new(self.deeper(Self::assignment)?)))
     }
 
     /// `name =` or `name op=`
@@ -313,44 +332,36 @@ impl Reader<'_> {
     }
 
     fn ternary(&mut self) -> Result<Expr> {
-        let condition = self.either()?;
-        if !self.take("?") {
-            return Ok(condition);
+        let mut branches = Vec::new();
+        let mut last = self.either()?;
+        while self.take("?") {
+            branches.push((last, self.comma()?));
+            if !self.take(":") {
+                return Err(Error::Syntax);
+            }
+            last = self.either()?;
         }
-        let then = self.comma()?;
-        if !self.take(":") {
-            return Err(Error::Syntax);
-        }
-        let otherwise = self.ternary()?;
-        Ok(Expr::Ternary(Box::new((condition, then, otherwise))))
+        Ok(if branches.is_empty() { last } else { Expr::Ternary(branches, Box::new(last)) })
     }
 
     fn either(&mut self) -> Result<Expr> {
-        let mut left = self.both()?;
-        while self.take("||") {
-            left = Expr::Or(Box::new(left), Box::new(self.both()?));
-        }
-        Ok(left)
+        self.separated("||", Self::both, Expr::Or)
     }
 
     fn both(&mut self) -> Result<Expr> {
-        let mut left = self.binary(LOWEST)?;
-        while self.take("&&") {
-            left = Expr::And(Box::new(left), Box::new(self.binary(LOWEST)?));
-        }
-        Ok(left)
+        self.separated("&&", |reader| reader.binary(LOWEST), Expr::And)
     }
 
     fn binary(&mut self, lowest: u8) -> Result<Expr> {
-        let mut left = self.unary()?;
+        let first = self.unary()?;
+        let mut rest = Vec::new();
         while let Some((length, op, precedence)) = self.operator_ahead(lowest) {
             self.position += length;
             // Powers associate to the right.
-            let right =
-                self.binary(if op == Binary::Power { precedence } else { precedence + 1 })?;
-            left = Expr::Binary(op, Box::new(left), Box::new(right));
+            let lowest = if op == Binary::Power { precedence } else { precedence + 1 };
+            rest.push((op, self.deeper(|reader| reader.binary(lowest))?));
         }
-        Ok(left)
+        Ok(if rest.is_empty() { first } else { Expr::Binary(Box::new(first), rest) })
     }
 
     fn operator_ahead(&mut self, lowest: u8) -> Option<(usize, Binary, u8)> {
@@ -366,16 +377,6 @@ impl Reader<'_> {
     }
 
     fn unary(&mut self) -> Result<Expr> {
-        self.depth += 1;
-        if self.depth > MAX_DEPTH {
-            return Err(Error::Depth);
-        }
-        let outcome = self.unary_inner();
-        self.depth -= 1;
-        outcome
-    }
-
-    fn unary_inner(&mut self) -> Result<Expr> {
         for (text, step) in [("++", 1), ("--", -1)] {
             if self.rest().starts_with(text.as_bytes()) {
                 let start = self.position;
@@ -396,7 +397,7 @@ impl Reader<'_> {
             _ => return self.operand(),
         };
         self.position += 1;
-        Ok(Expr::Unary(op, Box::new(self.unary()?)))
+        Ok(Expr::Unary(op, Box::new(self.deeper(Self::unary)?)))
     }
 
     fn operand(&mut self) -> Result<Expr> {
@@ -432,6 +433,9 @@ impl Reader<'_> {
 
 /// The value of an expression.
 pub(crate) fn evaluate(expression: &Expr, variables: &mut dyn Variables) -> Result<i64> {
+    if stack::is_low() {
+        return Err(Error::Depth);
+    }
     Ok(match expression {
         Expr::Number(value) => *value,
         Expr::Variable(name) => variables.number(*name)?,
@@ -445,20 +449,22 @@ pub(crate) fn evaluate(expression: &Expr, variables: &mut dyn Variables) -> Resu
                 Unary::Complement => !value,
             }
         }
-        Expr::Binary(op, left, right) => {
-            let left = evaluate(left, variables)?;
-            apply(*op, left, evaluate(right, variables)?)?
+        Expr::Binary(first, rest) => {
+            let mut value = evaluate(first, variables)?;
+            for (op, operand) in rest {
+                value = apply(*op, value, evaluate(operand, variables)?)?;
+            }
+            value
         }
-        Expr::And(left, right) => {
-            i64::from(evaluate(left, variables)? != 0 && evaluate(right, variables)? != 0)
-        }
-        Expr::Or(left, right) => {
-            i64::from(evaluate(left, variables)? != 0 || evaluate(right, variables)? != 0)
-        }
-        Expr::Ternary(parts) => {
-            let (condition, then, otherwise) = &**parts;
-            let chosen = if evaluate(condition, variables)? != 0 { then } else { otherwise };
-            evaluate(chosen, variables)?
+        Expr::And(operands) => i64::from(!any_is(false, operands, variables)?),
+        Expr::Or(operands) => i64::from(any_is(true, operands, variables)?),
+        Expr::Ternary(branches, otherwise) => {
+            for (condition, value) in branches {
+                if evaluate(condition, variables)? != 0 {
+                    return evaluate(value, variables);
+                }
+            }
+            evaluate(otherwise, variables)?
         }
         Expr::Assign(name, op, value) => {
             let value = match op {
@@ -477,11 +483,20 @@ pub(crate) fn evaluate(expression: &Expr, variables: &mut dyn Variables) -> Resu
             variables.assign(*name, value)?;
             if *new { value } else { old }
         }
-        Expr::Comma(first, second) => {
-            evaluate(first, variables)?;
-            evaluate(second, variables)?
+        Expr::Comma(operands) => {
+            operands.iter().try_fold(0, |_, operand| evaluate(operand, variables))?
         }
     })
+}
+
+/// Evaluates operands in order until one has the truth value `wanted`.
+fn any_is(wanted: bool, operands: &[Expr], variables: &mut dyn Variables) -> Result<bool> {
+    for operand in operands {
+        if (evaluate(operand, variables)? != 0) == wanted {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn apply(op: Binary, left: i64, right: i64) -> Result<i64> {

@@ -18,10 +18,8 @@ pub(crate) enum Node {
     Pipeline(Vec<Node>),
     /// `! command`
     Not(Box<Node>),
-    /// `a && b`
-    And(Box<Node>, Box<Node>),
-    /// `a || b`
-    Or(Box<Node>, Box<Node>),
+    /// `a && b || c`: the first command, and the others with the operator before each.
+    AndOr(Box<Node>, Vec<(Connector, Node)>),
     /// Commands one after the other.
     Sequence(Vec<Node>),
     /// `command &`, and how it was written.
@@ -42,7 +40,7 @@ pub(crate) enum Node {
     Condition(Box<Condition>, u32),
     /// `(( … ))`
     Arithmetic(Arithmetic, u32),
-    /// `time pipeline`, `-p` for POSIX's format.
+    /// `time compound-command`, `-p` for POSIX's format.
     Time(Box<Node>, bool),
     /// A function's definition.
     Function(Name, Rc<Function>),
@@ -57,11 +55,18 @@ pub(crate) struct Function {
     pub body: Node,
 }
 
-/// `if condition; then then; else otherwise; fi`
+/// An operator of an AND-OR list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Connector {
+    And,
+    Or,
+}
+
+/// `if condition; then body; elif condition; then body; else otherwise; fi`
 #[derive(Debug)]
 pub(crate) struct If {
-    pub condition: Node,
-    pub then: Node,
+    /// The conditions with their bodies.
+    pub branches: Vec<(Node, Node)>,
     pub otherwise: Option<Node>,
 }
 
@@ -238,8 +243,8 @@ pub(crate) enum RedirectionKind {
 #[derive(Debug)]
 pub(crate) enum Condition {
     Not(Box<Condition>),
-    And(Box<Condition>, Box<Condition>),
-    Or(Box<Condition>, Box<Condition>),
+    And(Vec<Condition>),
+    Or(Vec<Condition>),
     /// A word that is not empty.
     NonEmpty(Word),
     /// `-f file`

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use isopod_sys::caught;
 
-use crate::ast::{Case, Condition, For, If, Node, While};
+use crate::ast::{Case, Condition, Connector, For, If, Node, While};
 use crate::expand::Fields;
 use crate::pattern;
 use crate::shell::{Escape, Run, Shell};
@@ -13,6 +13,7 @@ impl Shell {
     /// Executes a command; its exit status is the shell's too. With `tail` the shell ends after
     /// it, so that a program may take the shell's place.
     pub(crate) fn exec(&mut self, node: &Node, tail: bool) -> Run {
+        self.check_stack()?;
         let status = match node {
             Node::Simple(command) => self.simple(command, tail)?,
             Node::Sequence(nodes) => {
@@ -22,20 +23,13 @@ impl Shell {
                 }
                 status
             }
-            Node::And(left, right) => {
-                let status = self.exec_tested(left)?;
-                if status == 0 { self.exec(right, tail)? } else { status }
-            }
-            Node::Or(left, right) => {
-                let status = self.exec_tested(left)?;
-                if status == 0 { status } else { self.exec(right, tail)? }
-            }
+            Node::AndOr(first, rest) => self.exec_and_or(first, rest, tail)?,
             Node::Not(inner) => i32::from(self.exec_tested(inner)? == 0),
             Node::If(command) => self.exec_if(command, tail)?,
             Node::While(command) => self.exec_while(command)?,
             Node::For(command) => self.exec_for(command)?,
             Node::Case(command) => self.exec_case(command, tail)?,
-            Node::Group(inner) => self.exec_group(inner, tail)?,
+            Node::Group(inner) => self.exec(inner, tail)?,
             Node::Pipeline(elements) => {
                 let status = self.pipeline(elements)?;
                 self.check_exit(status)?
@@ -45,13 +39,13 @@ impl Shell {
                 self.check_exit(status)?
             }
             Node::Redirected(inner, redirections) => {
-                let mut saved = Vec::new();
-                let outcome = match self.redirect(redirections, &mut saved) {
+                let mark = self.files.mark();
+                let outcome = match self.redirect(redirections) {
                     Ok(true) => self.exec(inner, tail),
                     Ok(false) => self.check_exit(1),
                     Err(escape) => Err(escape),
                 };
-                self.files.put_back(&mut saved);
+                self.files.restore(mark);
                 outcome?
             }
             Node::Background(inner, text) => self.background(inner, text)?,
@@ -72,7 +66,7 @@ impl Shell {
                 let status = i32::from(self.arithmetic(arithmetic)? == 0);
                 self.check_exit(status)?
             }
-            Node::Time(inner, posix) => self.timed(inner, *posix)?,
+            Node::Time(inner, posix) => self.timed(*posix, |shell| shell.exec(inner, false))?,
             Node::Empty => 0,
         };
         self.status = status;
@@ -87,11 +81,15 @@ impl Shell {
         outcome
     }
 
-    fn exec_group(&mut self, inner: &Node, tail: bool) -> Run {
-        if self.stack_is_short() {
-            return self.fail("nesting too deep");
+    fn exec_and_or(&mut self, first: &Node, rest: &[(Connector, Node)], tail: bool) -> Run {
+        let mut status = self.exec_tested(first)?;
+        for (index, (connector, node)) in rest.iter().enumerate() {
+            if (*connector == Connector::And) == (status == 0) {
+                let last = index + 1 == rest.len();
+                status = if last { self.exec(node, tail)? } else { self.exec_tested(node)? };
+            }
         }
-        self.exec(inner, tail)
+        Ok(status)
     }
 
     /// Ends the shell after a failure if `set -e` says so.
@@ -122,8 +120,10 @@ impl Shell {
     }
 
     fn exec_if(&mut self, command: &If, tail: bool) -> Run {
-        if self.exec_tested(&command.condition)? == 0 {
-            return self.exec(&command.then, tail);
+        for (condition, body) in &command.branches {
+            if self.exec_tested(condition)? == 0 {
+                return self.exec(body, tail);
+            }
         }
         match &command.otherwise {
             Some(otherwise) => self.exec(otherwise, tail),
@@ -229,10 +229,11 @@ impl Shell {
         Ok(status)
     }
 
-    fn timed(&mut self, inner: &Node, posix: bool) -> Run {
+    /// Reports the time that `run` takes, in the format of the `time` applet.
+    pub(crate) fn timed(&mut self, posix: bool, run: impl FnOnce(&mut Self) -> Run) -> Run {
         let start = std::time::Instant::now();
         let before = isopod_sys::descriptor::processor_times();
-        let status = self.exec(inner, false)?;
+        let status = run(self)?;
         let after = isopod_sys::descriptor::processor_times();
         let real = start.elapsed();
         let spent =
@@ -257,11 +258,22 @@ impl Shell {
         Ok(status)
     }
 
+    /// Evaluates conditions in order until one has the value `wanted`.
+    fn any_condition_is(&mut self, wanted: bool, conditions: &[Condition]) -> Run<bool> {
+        for condition in conditions {
+            if self.condition(condition)? == wanted {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     fn condition(&mut self, condition: &Condition) -> Run<bool> {
+        self.check_stack()?;
         Ok(match condition {
             Condition::Not(inner) => !self.condition(inner)?,
-            Condition::And(left, right) => self.condition(left)? && self.condition(right)?,
-            Condition::Or(left, right) => self.condition(left)? || self.condition(right)?,
+            Condition::And(terms) => !self.any_condition_is(false, terms)?,
+            Condition::Or(terms) => self.any_condition_is(true, terms)?,
             Condition::NonEmpty(word) => !self.expand_text(word)?.is_empty(),
             Condition::Unary(op, word) => {
                 let operand = self.expand_text(word)?;

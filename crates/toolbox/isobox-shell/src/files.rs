@@ -26,6 +26,17 @@ pub(crate) enum Slot {
     Capture(usize),
 }
 
+impl Slot {
+    /// Returns the inherited descriptor behind the slot of `number`, if it is one.
+    fn inherited(&self, number: usize) -> Option<RawFd> {
+        match self {
+            Self::Inherited => Some(number as RawFd),
+            Self::Number(raw) => Some(*raw),
+            _ => None,
+        }
+    }
+}
+
 /// Where a number leads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
@@ -43,8 +54,8 @@ pub(crate) struct Files {
     slots: Vec<Slot>,
     /// The output of command substitutions that run in this process.
     pub captures: Vec<Vec<u8>>,
-    /// How many redirections will be undone; none may close what they refer to.
-    saves: usize,
+    /// The slots that temporary redirections have replaced, innermost last.
+    saved: Vec<(usize, Slot)>,
 }
 
 /// Highest number that a script may use.
@@ -53,7 +64,7 @@ pub(crate) const MAX_NUMBER: usize = 9999;
 impl Pump {
     /// The ends that are read from.
     pub(crate) fn readers(&self) -> impl Iterator<Item = RawFd> + '_ {
-        self.readers.iter().map(|(_, reader, _)| reader.as_raw_fd())
+        self.readers.iter().map(|(_, reader)| reader.as_raw_fd())
     }
 }
 
@@ -130,49 +141,63 @@ impl Files {
         }
     }
 
-    /// Notes that slots were put aside, to be put back later.
-    pub(crate) fn hold(&mut self, count: usize) {
-        self.saves += count;
+    /// Returns a position for [`Files::restore`] and [`Files::keep`].
+    pub(crate) fn mark(&self) -> usize {
+        self.saved.len()
     }
 
-    /// What was put aside will not be put back after all.
-    pub(crate) fn unhold(&mut self, count: usize) {
-        self.saves -= count;
+    /// Redirects a number until an earlier mark is restored.
+    pub(crate) fn push(&mut self, number: usize, slot: Slot) {
+        let old = self.put(number, slot);
+        self.saved.push((number, old));
     }
 
-    /// Puts slots back, the last first.
-    pub(crate) fn put_back(&mut self, saved: &mut Vec<(usize, Slot)>) {
-        self.saves -= saved.len();
-        while let Some((number, slot)) = saved.pop() {
+    /// Returns what a number stood for at `mark`, if it was redirected since.
+    pub(crate) fn saved_since(&self, mark: usize, number: usize) -> Option<Slot> {
+        let saved = self.saved.iter().skip(mark).find(|(other, _)| *other == number);
+        saved.map(|(_, slot)| slot.clone())
+    }
+
+    /// Undoes the redirections made since `mark`.
+    pub(crate) fn restore(&mut self, mark: usize) {
+        while self.saved.len() > mark
+            && let Some((number, slot)) = self.saved.pop()
+        {
             self.put(number, slot);
         }
     }
 
-    /// A redirection for good has replaced `old`: what nothing refers to any more is closed.
-    pub(crate) fn release(&mut self, number: usize, old: &Slot) {
-        if self.saves > 0 {
-            return;
+    /// Makes the redirections since `mark` permanent and closes the descriptors they replaced.
+    pub(crate) fn keep(&mut self, mark: usize) {
+        let replaced = self.saved.split_off(mark.min(self.saved.len()));
+        let numbers: Vec<usize> = replaced.iter().map(|(number, _)| *number).collect();
+        for (number, slot) in replaced {
+            if let Some(raw) = slot.inherited(number)
+                && !self.refers_to(raw)
+            {
+                // It may have been closed before; there is nothing to do then.
+                descriptor::close_inherited(raw).ok();
+            }
         }
-        let raw = match old {
-            Slot::Inherited => number as RawFd,
-            Slot::Number(raw) => *raw,
-            _ => return,
-        };
-        let used =
-            self.slots.iter().any(|slot| matches!(slot, Slot::Number(other) if *other == raw))
-                || matches!(self.slots.get(raw as usize), None | Some(Slot::Inherited));
-        if !used {
-            // It may have been closed before; there is nothing to do then.
-            descriptor::close_inherited(raw).ok();
+        for number in numbers {
+            self.settle(number);
         }
+    }
+
+    /// Returns whether a current or saved slot stands for an inherited descriptor.
+    fn refers_to(&self, raw: RawFd) -> bool {
+        let saved = self.saved.iter().map(|(number, slot)| (*number, slot));
+        let mut all = self.slots.iter().enumerate().chain(saved);
+        raw as usize >= self.slots.len()
+            || all.any(|(number, slot)| slot.inherited(number) == Some(raw))
     }
 
     /// Gives a number's descriptor the very number if nothing else has it, for those who look at
     /// `/proc`.
-    pub(crate) fn settle(&mut self, number: usize) {
+    fn settle(&mut self, number: usize) {
         let Some(Slot::Owned(file)) = self.slots.get(number) else { return };
         let wanted = number as RawFd;
-        if self.saves > 0 || file.as_raw_fd() == wanted {
+        if !self.saved.is_empty() || file.as_raw_fd() == wanted {
             return;
         }
         if let Ok(moved) = rustix::io::fcntl_dupfd_cloexec(file, wanted)
@@ -232,31 +257,26 @@ impl Files {
 
     /// Replaces memory by pipes, for a new process; returns what is to be read from them.
     pub(crate) fn pipes_for_captures(&mut self) -> Result<Pump, Errno> {
-        let mut pump = Pump { readers: Vec::new(), saved: Vec::new() };
-        for number in 0..self.slots.len() {
-            let Slot::Capture(index) = self.slots[number] else { continue };
-            let known = pump.readers.iter().find(|(other, ..)| *other == index);
-            let writer = match known {
-                Some((_, _, writer)) => Rc::clone(writer),
-                None => {
-                    let (reader, writer) = pipe()?;
-                    let writer = Rc::new(writer);
-                    pump.readers.push((index, reader, Rc::clone(&writer)));
-                    writer
-                }
-            };
-            let old = self.put(number, Slot::Owned(writer));
-            pump.saved.push((number, old));
+        let mut pump = Pump { readers: Vec::new(), mark: self.mark() };
+        for index in 0..self.captures.len() {
+            let is_captured = |slot: &Slot| matches!(slot, Slot::Capture(own) if *own == index);
+            if !self.slots.iter().any(is_captured) {
+                continue;
+            }
+            let (reader, writer) = pipe().inspect_err(|_| self.restore(pump.mark))?;
+            pump.readers.push((index, reader));
+            let writer = Slot::Owned(Rc::new(writer));
+            while let Some(number) = self.slots.iter().position(is_captured) {
+                self.push(number, writer.clone());
+            }
         }
-        self.saves += pump.saved.len();
         Ok(pump)
     }
 
     /// Puts the memory back, and fills it by what the new processes write, until all have closed.
-    pub(crate) fn pump(&mut self, mut pump: Pump) {
-        self.put_back(&mut pump.saved);
-        let mut readers: Vec<(usize, OwnedFd)> =
-            pump.readers.into_iter().map(|(index, reader, _)| (index, reader)).collect();
+    pub(crate) fn pump(&mut self, pump: Pump) {
+        self.restore(pump.mark);
+        let mut readers = pump.readers;
         while !readers.is_empty() {
             let ready = if readers.len() == 1 { 0 } else { wait_readable(&readers) };
             let (index, reader) = &readers[ready];
@@ -292,8 +312,8 @@ fn wait_readable(readers: &[(usize, OwnedFd)]) -> usize {
 /// Pipes that stand for memory while another process runs.
 #[derive(Debug)]
 pub(crate) struct Pump {
-    readers: Vec<(usize, OwnedFd, Rc<OwnedFd>)>,
-    saved: Vec<(usize, Slot)>,
+    readers: Vec<(usize, OwnedFd)>,
+    mark: usize,
 }
 
 /// A pipe that programs do not inherit.

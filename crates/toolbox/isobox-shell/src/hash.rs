@@ -14,12 +14,29 @@ use crate::names::Map;
 pub(crate) enum Found {
     /// A program.
     Program(Rc<CString>),
-    /// An applet of this binary.
-    Applet(&'static Applet),
+    /// An applet of this binary, and the link to it if `PATH` has one.
+    Applet(&'static Applet, Option<Rc<CString>>),
     /// A file that cannot be executed.
     Denied,
     /// Nothing.
     Missing,
+}
+
+impl Found {
+    /// Returns the file to execute.
+    pub(crate) fn executable(&self) -> Option<Rc<CString>> {
+        match self {
+            Self::Program(path) | Self::Applet(_, Some(path)) => Some(Rc::clone(path)),
+            Self::Applet(_, None) => Some(own_executable()),
+            Self::Denied | Self::Missing => None,
+        }
+    }
+}
+
+/// Returns a path that executes this binary.
+pub(crate) fn own_executable() -> Rc<CString> {
+    let path = isobox_applet::program::own_executable().as_os_str();
+    Rc::new(CString::new(path.as_bytes()).unwrap_or_default())
 }
 
 /// The commands that were found.
@@ -48,14 +65,14 @@ impl Hash {
             return found.clone();
         }
         let found = self.search(name, path, registry);
-        if matches!(found, Found::Program(_) | Found::Applet(_)) {
+        if matches!(found, Found::Program(_) | Found::Applet(_, Some(_))) && !name.contains(&b'/') {
             self.known.insert(name.to_vec(), (found.clone(), 1));
         }
         found
     }
 
-    /// Finds a command anew. A file that is this very binary is the applet of the file's name:
-    /// it need not be executed. An applet that `PATH` does not have is found last.
+    /// Finds a command without the cache. A link to this binary is the applet of the link's name.
+    /// An applet that is not on `PATH` is found last.
     pub(crate) fn search(&mut self, name: &[u8], path: &[u8], registry: Registry) -> Found {
         let mut denied = false;
         if name.contains(&b'/') {
@@ -76,7 +93,7 @@ impl Hash {
             }
         }
         match registry.find(OsStr::from_bytes(name)) {
-            Some(applet) => Found::Applet(applet),
+            Some(applet) => Found::Applet(applet, None),
             None if denied => Found::Denied,
             None => Found::Missing,
         }
@@ -96,18 +113,19 @@ impl Hash {
             *denied = true;
             return None;
         }
+        let file = Rc::new(CString::new(path).ok()?);
         if !registry.all().is_empty() && self.own() == Some((status.st_dev, status.st_ino)) {
             let name = path.rsplit(|&byte| byte == b'/').next().unwrap_or_default();
             if let Some(applet) = registry.find(OsStr::from_bytes(name)) {
-                return Some(Found::Applet(applet));
+                return Some(Found::Applet(applet, Some(file)));
             }
         }
-        CString::new(path).ok().map(|path| Found::Program(Rc::new(path)))
+        Some(Found::Program(file))
     }
 
     fn own(&mut self) -> Option<(u64, u64)> {
         *self.own.get_or_insert_with(|| {
-            stat("/proc/self/exe").ok().map(|status| (status.st_dev, status.st_ino))
+            stat(&*own_executable()).ok().map(|status| (status.st_dev, status.st_ino))
         })
     }
 

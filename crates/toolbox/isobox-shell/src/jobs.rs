@@ -40,7 +40,7 @@ impl State {
 }
 
 /// A pipeline in the background, or one that was stopped.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Job {
     pub(crate) number: usize,
     pub(crate) processes: Vec<Process>,
@@ -79,6 +79,8 @@ pub(crate) struct Jobs {
     turns: u64,
     terminal: Option<OwnedFd>,
     own_group: i32,
+    /// The processes are children of another shell: they can be listed, but not waited for.
+    foreign: bool,
 }
 
 /// Jobs that are over are remembered for `wait` until there are this many.
@@ -106,6 +108,12 @@ impl Jobs {
     pub(crate) fn enter_copy(&mut self) {
         self.list.clear();
         self.terminal = None;
+    }
+
+    /// Returns the current state of the jobs, for a copy of the shell to list.
+    pub(crate) fn snapshot(&mut self) -> Self {
+        self.reap();
+        Self { list: self.list.clone(), foreign: true, ..Self::default() }
     }
 
     /// Puts a process into a group (0: its own), and the group into the foreground.
@@ -164,6 +172,9 @@ impl Jobs {
 
     /// Asks after all running processes without waiting.
     pub(crate) fn reap(&mut self) {
+        if self.foreign {
+            return;
+        }
         for job in &mut self.list {
             for process in &mut job.processes {
                 if process.state.is_over() {

@@ -36,6 +36,7 @@ mod parse;
 mod pattern;
 mod pipeline;
 mod printf;
+mod program;
 mod quote;
 mod redirect;
 mod run;

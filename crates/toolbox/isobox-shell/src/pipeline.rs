@@ -7,11 +7,11 @@ use isopod_sys::spawn::Fork;
 
 use crate::ast::{Node, Simple};
 use crate::builtins::Args;
-use crate::command::{Meaning, arguments};
+use crate::command::Meaning;
 use crate::expand::Fields;
 use crate::files::{Slot, pipe};
-use crate::hash::Found;
 use crate::names;
+use crate::program::arguments;
 use crate::shell::{Escape, Run, Shell, errno_text};
 use crate::subshell::has_effects;
 
@@ -93,18 +93,17 @@ impl Shell {
         {
             return Ok(Started::Over(status));
         }
-        let mut saved = Vec::new();
+        let mark = self.files.mark();
         for (number, end) in [(0, input), (1, output)] {
             if let Some(end) = end {
-                saved.push((number, self.files.put(number, Slot::Owned(Rc::new(end)))));
-                self.files.hold(1);
+                self.files.push(number, Slot::Owned(Rc::new(end)));
             }
         }
         let outcome = match node {
             Node::Simple(command) => self.simple_element(node, command, group),
             node => self.forked_element(node, group),
         };
-        self.files.put_back(&mut saved);
+        self.files.restore(mark);
         outcome
     }
 
@@ -131,10 +130,10 @@ impl Shell {
         }
         let index = self.files.captures.len();
         self.files.captures.push(Vec::new());
-        let mut saved = vec![(1, self.files.put(1, Slot::Capture(index)))];
-        self.files.hold(1);
+        let mark = self.files.mark();
+        self.files.push(1, Slot::Capture(index));
         let outcome = self.builtin(command.builtin?, Args::new(&fields, 0), false);
-        self.files.put_back(&mut saved);
+        self.files.restore(mark);
         let text = self.files.captures.pop().unwrap_or_default();
         if text.len() > SMALLEST_PIPE
             && rustix::pipe::fcntl_getpipe_size(output).is_ok_and(|size| size < text.len())
@@ -160,22 +159,23 @@ impl Shell {
                 && command.words.first().and_then(|word| word.constant.as_ref()).is_some_and(
                     |name| matches!(self.meaning(Some(command), name), Meaning::Other),
                 )
+                && command.words[0].constant.as_deref() != Some(b"time")
                 && !command.words.iter().any(has_effects);
         if !program {
             return self.forked_element(node, group);
         }
         let mut fields = Fields::default();
-        let mut saved = Vec::new();
+        let mark = self.files.mark();
         self.vars.line = command.line;
         let outcome = match self.expand_words(command, &mut fields) {
-            Ok(()) => match self.redirect(&command.redirections, &mut saved) {
+            Ok(()) => match self.redirect(&command.redirections) {
                 Ok(true) => self.start_element(node, &fields, group),
                 Ok(false) => Ok(Started::Over(1)),
                 Err(escape) => Err(escape),
             },
             Err(escape) => Err(escape),
         };
-        self.files.put_back(&mut saved);
+        self.files.restore(mark);
         match outcome {
             // An error in an element is one in a copy of the shell.
             Err(Escape::Abort(status)) => Ok(Started::Over(status)),
@@ -186,8 +186,8 @@ impl Shell {
     fn start_element(&mut self, node: &Node, fields: &Fields, group: i32) -> Run<Started> {
         let path = self.variable(names::PATH).unwrap_or_default();
         let args = Args::new(fields, 0);
-        match self.hash.find(args.get(0), &path, self.registry) {
-            Found::Program(path) => {
+        match self.hash.find(args.get(0), &path, self.registry).executable() {
+            Some(path) => {
                 let actions = self.files.actions();
                 match self.spawn(&path, &arguments(args), &actions, group) {
                     Ok(pid) => {
@@ -205,14 +205,20 @@ impl Shell {
                     Err(error) => self.program_failed(args, &path, &error).map(Started::Over),
                 }
             }
-            Found::Applet(_) => self.forked_element(node, group),
-            _ => self.program(args, false, None).map(Started::Over),
+            None => self.program(args, false, None).map(Started::Over),
         }
     }
 
     fn forked_element(&mut self, node: &Node, group: i32) -> Run<Started> {
+        // `jobs | wc -l` lists the jobs of the shell, not those of the copy that runs it.
+        let lists_jobs = matches!(node, Node::Simple(command)
+            if command.builtin.is_some_and(|builtin| builtin.name == "jobs"));
+        let jobs = lists_jobs.then(|| self.jobs.snapshot());
         match self.fork(Some(group), true) {
             Ok(Fork::Child(_guard)) => {
+                if let Some(jobs) = jobs {
+                    self.jobs = jobs;
+                }
                 self.finish_copy(node);
                 isopod_sys::clone::exit_now(self.status)
             }
@@ -229,12 +235,19 @@ impl Shell {
             Ok(Fork::Child(_guard)) => {
                 if !monitor {
                     self.traps.ignore_in_background();
-                    if matches!(self.files.slot(0), Slot::Inherited | Slot::Number(_))
-                        && let Ok(null) = std::fs::File::open("/dev/null")
-                    {
-                        self.files.put(0, Slot::Owned(Rc::new(null.into())));
+                    if let Ok(null) = std::fs::File::open("/dev/null") {
+                        self.files.push(0, Slot::Owned(Rc::new(null.into())));
                     }
                 }
+                // The job's own redirections are permanent too, or it would hold what they replace.
+                let mut node = &**node;
+                if let Node::Redirected(inner, redirections) = node {
+                    if !matches!(self.redirect(redirections), Ok(true)) {
+                        isopod_sys::clone::exit_now(1);
+                    }
+                    node = inner;
+                }
+                self.files.keep(0);
                 self.finish_copy(node);
                 isopod_sys::clone::exit_now(self.status)
             }
@@ -262,7 +275,8 @@ impl Shell {
         match self.fork(None, false) {
             Ok(Fork::Child(_guard)) => {
                 drop(own);
-                self.files.put(their_number, Slot::Owned(Rc::new(theirs)));
+                self.files.push(their_number, Slot::Owned(Rc::new(theirs)));
+                self.files.keep(0);
                 self.finish_copy(node);
                 isopod_sys::clone::exit_now(self.status)
             }

@@ -12,13 +12,9 @@ use crate::files::{MAX_NUMBER, Slot, memory, number_of_path};
 use crate::shell::{Escape, Run, Shell, errno_text};
 
 impl Shell {
-    /// Makes redirections, and adds to `saved` what is to be put back. False if one failed, which
-    /// has been said.
-    pub(crate) fn redirect(
-        &mut self,
-        redirections: &[Redirection],
-        saved: &mut Vec<(usize, Slot)>,
-    ) -> Run<bool> {
+    /// Makes redirections, which the caller restores or keeps. Returns false after reporting one
+    /// that failed.
+    pub(crate) fn redirect(&mut self, redirections: &[Redirection]) -> Run<bool> {
         for redirection in redirections {
             let number = usize::try_from(redirection.descriptor).unwrap_or(usize::MAX);
             if number > MAX_NUMBER {
@@ -26,25 +22,11 @@ impl Shell {
             }
             let Some(slot) = self.opened(&redirection.kind, number)? else { return Ok(false) };
             if matches!(redirection.kind, RedirectionKind::Both(..)) {
-                saved.push((2, self.files.put(2, slot.clone())));
-                self.files.hold(1);
+                self.files.push(2, slot.clone());
             }
-            saved.push((number, self.files.put(number, slot)));
-            self.files.hold(1);
+            self.files.push(number, slot);
         }
         Ok(true)
-    }
-
-    /// Redirections of `exec` stay.
-    pub(crate) fn keep_redirections(&mut self, saved: &mut Vec<(usize, Slot)>) {
-        let olds = std::mem::take(saved);
-        self.files.unhold(olds.len());
-        for (number, slot) in &olds {
-            self.files.release(*number, slot);
-        }
-        for (number, _) in &olds {
-            self.files.settle(*number);
-        }
     }
 
     fn opened(&mut self, kind: &RedirectionKind, target: usize) -> Run<Option<Slot>> {

@@ -3,7 +3,6 @@
 use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 
-use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use crate::ast::Node;
@@ -13,9 +12,10 @@ use crate::shell::{Escape, Run, Shell};
 /// Where a script comes from.
 #[derive(Debug)]
 pub(crate) enum Origin {
-    /// A file of its own: it may be read ahead.
+    /// A file of its own.
     File(OwnedFd),
-    /// Standard input, which commands read too: nothing may be taken from them.
+    /// Standard input. As in ash it is read ahead, so a command that reads it too does not consume
+    /// the rest of the script.
     Stdin,
 }
 
@@ -23,7 +23,10 @@ pub(crate) enum Origin {
 #[derive(Debug)]
 pub(crate) struct Script {
     origin: Origin,
+    /// Whole lines only, so that the parser never sees half a token.
     text: Vec<u8>,
+    /// The start of a line whose end was not read yet.
+    partial: Vec<u8>,
     position: usize,
     line: u32,
     ended: bool,
@@ -32,15 +35,11 @@ pub(crate) struct Script {
 }
 
 const FILE_STEP_BYTES: usize = 64 * 1024;
-const STDIN_STEP_BYTES: usize = 512;
 
 impl Script {
     pub(crate) fn new(origin: Origin) -> Self {
-        let step = match origin {
-            Origin::File(_) => FILE_STEP_BYTES,
-            Origin::Stdin => STDIN_STEP_BYTES,
-        };
-        Self { origin, text: Vec::new(), position: 0, line: 1, ended: false, step }
+        let (text, partial) = (Vec::new(), Vec::new());
+        Self { origin, text, partial, position: 0, line: 1, ended: false, step: FILE_STEP_BYTES }
     }
 }
 
@@ -50,9 +49,6 @@ impl Shell {
         let mut position = 0;
         let mut line = line;
         let mut status = 0;
-        if self.stack_is_short() {
-            return self.fail("nesting too deep");
-        }
         loop {
             let mut parser =
                 Parser::new(&mut text, position, &mut self.names, &self.aliases).at_line(line);
@@ -128,17 +124,7 @@ impl Shell {
         }
         script.position = position;
         script.line = line;
-        if matches!(script.origin, Origin::Stdin) && !script.ended {
-            // What was read too far is for the commands, if it can be given back.
-            let unread = (script.text.len() - position) as i64;
-            if unread > 0
-                && let Some(fd) = self.files.descriptor(0)
-                && seek(fd, SeekFrom::Current(-unread)).is_ok()
-            {
-                script.text.truncate(position);
-            }
-            script.step = STDIN_STEP_BYTES;
-        }
+        script.step = FILE_STEP_BYTES;
         if position > FILE_STEP_BYTES {
             script.text.drain(..position);
             script.position = 0;
@@ -147,38 +133,29 @@ impl Shell {
 
     /// Reads more of a script.
     fn fill(&mut self, script: &mut Script) -> Run<()> {
-        let start = script.text.len();
-        let outcome = match &script.origin {
-            Origin::File(file) => {
-                script.text.reserve(script.step);
-                read(file.as_fd(), script.step, &mut script.text)
-            }
-            Origin::Stdin => match self.files.descriptor(0) {
-                None => Ok(()),
-                Some(fd) if seek(fd, SeekFrom::Current(0)).is_ok() => {
-                    read(fd, script.step, &mut script.text)
-                }
-                // One byte at a time up to the line's end.
-                Some(fd) => loop {
-                    let before = script.text.len();
-                    match read(fd, 1, &mut script.text) {
-                        Ok(()) if script.text.len() == before || script.text.ends_with(b"\n") => {
-                            break Ok(());
-                        }
-                        Ok(()) => {}
-                        Err(error) => break Err(error),
-                    }
-                },
-            },
+        let fd = match &script.origin {
+            Origin::File(file) => Some(file.as_fd()),
+            Origin::Stdin => self.files.descriptor(0),
         };
-        script.step = (script.step * 2).min(16 << 20);
-        if let Err(error) = outcome {
+        let start = script.partial.len();
+        if let Some(fd) = fd
+            && let Err(error) = read(fd, script.step, &mut script.partial)
+        {
             return self.fail(format!("read error: {}", crate::shell::errno_text(error)));
         }
-        script.ended = script.text.len() == start;
-        if start == 0 && is_binary(&script.text) {
-            return self.fail("not a script: it holds zero bytes");
+        if script.partial.len() - start == script.step {
+            script.step = (script.step * 2).min(16 << 20);
         }
+        script.ended = script.partial.len() == start;
+        if script.line == 1 && script.text.is_empty() && is_binary(&script.partial) {
+            return self.fail("cannot execute binary file");
+        }
+        let whole = match memchr::memrchr(b'\n', &script.partial[start..]) {
+            Some(newline) => start + newline + 1,
+            None if script.ended => start,
+            None => 0,
+        };
+        script.text.extend(script.partial.drain(..whole));
         Ok(())
     }
 

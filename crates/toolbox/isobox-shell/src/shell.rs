@@ -84,9 +84,8 @@ pub(crate) struct Shell {
     pub(crate) interactive: bool,
     /// `set -e` does not apply: within a condition.
     pub(crate) tested: u32,
-    /// Where the stack began, to notice that it ends.
-    pub(crate) stack_start: usize,
-    pub(crate) stack_limit: usize,
+    /// The options to restore when the running function returns (`local -`).
+    pub(crate) local_options: Option<Options>,
     pub(crate) history: crate::edit::History,
     /// Numbers of the present command's process substitutions, to close after it.
     pub(crate) process_substitutions: Vec<usize>,
@@ -106,7 +105,8 @@ impl Shell {
     /// A shell that knows nothing yet.
     #[must_use]
     pub(crate) fn new(registry: Registry, arg0: &[u8]) -> Self {
-        let here = 0u8;
+        // Resolved now: a script may change the directory before it needs the path.
+        isobox_applet::program::invocation_path();
         Self {
             names: Names::default(),
             vars: Vars::new(),
@@ -143,8 +143,7 @@ impl Shell {
             getopts_offset: 0,
             interactive: false,
             tested: 0,
-            stack_start: std::ptr::from_ref(&here).addr(),
-            stack_limit: stack_limit(),
+            local_options: None,
             history: crate::edit::History::default(),
             process_substitutions: Vec::new(),
             close_in_copy: Vec::new(),
@@ -271,10 +270,14 @@ impl Shell {
         self.functions.get(name.index()).and_then(Clone::clone)
     }
 
-    /// Whether the stack is nearly used up.
-    pub(crate) fn stack_is_short(&self) -> bool {
-        let here = 0u8;
-        self.stack_start.abs_diff(std::ptr::from_ref(&here).addr()) > self.stack_limit
+    /// Ends the script if the stack is nearly used up.
+    #[inline]
+    pub(crate) fn check_stack(&mut self) -> Run<()> {
+        if !isobox_applet::stack::is_low() {
+            return Ok(());
+        }
+        let in_function = self.functions_running > 0;
+        self.fail(if in_function { "function nesting too deep" } else { "nesting too deep" })
     }
 
     /// The value of a special or positional parameter.
@@ -298,14 +301,6 @@ const OUT_BYTES: usize = 64 * 1024;
 
 fn number(value: i64) -> Cow<'static, [u8]> {
     Cow::Owned(crate::vars::decimal(value, &mut [0; 20]).to_vec())
-}
-
-/// How much of the stack may be used: three quarters of what the kernel gives.
-fn stack_limit() -> usize {
-    const DEFAULT_BYTES: u64 = 8 << 20;
-    const MOST_BYTES: u64 = 64 << 20;
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Stack).current;
-    usize::try_from(limit.unwrap_or(DEFAULT_BYTES).min(MOST_BYTES) / 4 * 3).unwrap_or(1 << 20)
 }
 
 /// The C library's words for an error.

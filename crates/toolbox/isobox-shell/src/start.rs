@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use isobox_applet::{Context, Registry};
 
-use crate::names::{self, is_name};
+use crate::names;
 use crate::run::{Origin, Script};
 use crate::shell::{Escape, Run, Shell};
 
@@ -58,7 +58,8 @@ impl Shell {
     fn import_environment(&mut self, environment: Vec<(OsString, OsString)>) {
         for (name, value) in environment {
             // `IFS` from outside would change what scripts mean.
-            if is_name(name.as_bytes()) && name != "IFS" {
+            // Names such as `db.pool.size` are no variables, but programs must still get them.
+            if name != "IFS" {
                 let name = self.names.intern(name.as_bytes());
                 self.vars.set(name, value.as_bytes()).ok();
                 self.vars.mark(name, Some(true), false);
@@ -85,6 +86,10 @@ impl Shell {
         }
         if self.vars.value(names::PS1).is_none() {
             self.vars.set(names::PS1, b"\\w \\$ ").ok();
+        }
+        let hostname = self.names.intern(b"HOSTNAME");
+        if self.vars.value(hostname).is_none() {
+            self.vars.set(hostname, rustix::system::uname().nodename().to_bytes()).ok();
         }
         let level = self
             .vars

@@ -3,7 +3,7 @@
 //! Most of them need no process of their own. Where everything they can do to the shell is known
 //! to be undone (variables are journaled, options, parameters and the directory are put back),
 //! they run in this process, and what they print is kept in memory. Otherwise they run in a copy
-//! of the shell (`fork`).
+//! of the shell (`fork`). So do those that start programs, which can see and signal their parent.
 
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
@@ -21,6 +21,7 @@ use crate::vars::Positional;
 /// What a contained part may change and gets put back.
 struct Before {
     options: Options,
+    local_options: Option<Options>,
     positional: Positional,
     background: Option<i32>,
     getopts_offset: usize,
@@ -35,14 +36,16 @@ struct Before {
 impl Shell {
     /// `$(…)`: what the commands print, without the newlines at the end.
     pub(crate) fn substitute(&mut self, node: &Node) -> Run<Vec<u8>> {
-        if self.stack_is_short() {
-            return self.fail("nesting too deep");
-        }
-        let mut text = if self.is_containable(node, 0) {
-            self.capture(node)
+        // As in ash and bash, `set -e` is not inherited.
+        let errexit = self.options.errexit();
+        self.options.set_letter(b'e', false);
+        let text = if self.is_containable(node, 0) || self.only_starts_programs(node) {
+            Ok(self.capture(node))
         } else {
-            self.capture_from_copy(node)?
+            self.capture_from_copy(node)
         };
+        self.options.set_letter(b'e', errexit);
+        let mut text = text?;
         let end = text.iter().rposition(|&byte| byte != b'\n').map_or(0, |last| last + 1);
         text.truncate(end);
         if memchr::memchr(0, &text).is_some() {
@@ -54,10 +57,10 @@ impl Shell {
     fn capture(&mut self, node: &Node) -> Vec<u8> {
         let index = self.files.captures.len();
         self.files.captures.push(Vec::new());
-        let mut saved = vec![(1, self.files.put(1, Slot::Capture(index)))];
-        self.files.hold(1);
+        let mark = self.files.mark();
+        self.files.push(1, Slot::Capture(index));
         let status = self.contain(node, 0);
-        self.files.put_back(&mut saved);
+        self.files.restore(mark);
         self.substitution_status = Some(status);
         self.status = status;
         self.files.captures.pop().unwrap_or_default()
@@ -66,13 +69,13 @@ impl Shell {
     fn capture_from_copy(&mut self, node: &Node) -> Run<Vec<u8>> {
         let index = self.files.captures.len();
         self.files.captures.push(Vec::new());
-        let mut saved = vec![(1, self.files.put(1, Slot::Capture(index)))];
-        self.files.hold(1);
+        let mark = self.files.mark();
+        self.files.push(1, Slot::Capture(index));
         let outcome = self.in_copy(|shell| {
             shell.tested = 0;
             shell.finish_copy(node)
         });
-        self.files.put_back(&mut saved);
+        self.files.restore(mark);
         let text = self.files.captures.pop().unwrap_or_default();
         let status = outcome?;
         self.substitution_status = Some(status);
@@ -82,17 +85,14 @@ impl Shell {
 
     /// `( … )`
     pub(crate) fn subshell_command(&mut self, node: &Rc<Node>, tail: bool) -> Run {
-        if self.stack_is_short() {
-            return self.fail("nesting too deep");
+        if tail && self.may_give_way() {
+            // Nothing comes after it: this process is as good as a copy.
+            self.enter_copy();
+            self.finish_copy(node);
         }
         if !self.options.monitor() && self.is_containable(node, 0) {
             let tested = self.tested;
             return Ok(self.contain(node, tested));
-        }
-        if tail && self.may_give_way() && !self.subshell {
-            // Nothing comes after it: this process is as good as a copy.
-            self.enter_copy();
-            self.finish_copy(node);
         }
         self.in_copy(|shell| shell.finish_copy(node))
     }
@@ -101,6 +101,7 @@ impl Shell {
     fn contain(&mut self, node: &Node, tested: u32) -> i32 {
         let before = Before {
             options: self.options,
+            local_options: self.local_options,
             positional: Rc::clone(&self.positional),
             background: self.last_background,
             getopts_offset: self.getopts_offset,
@@ -125,6 +126,7 @@ impl Shell {
             rustix::process::fchdir(&directory).ok();
         }
         self.options = before.options;
+        self.local_options = before.local_options;
         self.positional = before.positional;
         self.last_background = before.background;
         self.getopts_offset = before.getopts_offset;
@@ -207,6 +209,9 @@ impl Shell {
         self.interactive = false;
         let closed: Vec<(i32, i32)> = self.close_in_copy.drain(..).map(|end| (-1, end)).collect();
         isopod_sys::spawn::set_descriptors(&closed).ok();
+        // A copy never undoes its parent's redirections. What they replaced may be a pipe whose
+        // reader waits for the last writer to close it.
+        self.files.keep(0);
         self.contained = 0;
         self.directory = None;
         self.options.set_letter(b'm', false);
@@ -221,29 +226,39 @@ impl Shell {
         isopod_sys::clone::exit_now(status);
     }
 
+    /// Returns whether a command is one program or one pipeline, so that a copy of the shell would
+    /// have nothing to do but start it.
+    fn only_starts_programs(&self, node: &Node) -> bool {
+        let is_program = |command: &Simple| {
+            command.builtin.is_none()
+                && command.name.is_some_and(|name| self.function(name).is_none())
+                && command.words[0].constant.as_deref() != Some(b"time")
+        };
+        !self.traps.watches_errors()
+            && match node {
+                Node::Pipeline(_) => true,
+                Node::Simple(command) => is_program(command),
+                _ => false,
+            }
+    }
+
     /// Whether everything that a command can do to the shell can be undone.
     pub(crate) fn is_containable(&self, node: &Node, depth: u32) -> bool {
         if depth > MAX_DEPTH || self.traps.watches_errors() {
             return false;
         }
-        let all = |nodes: &[Node]| nodes.iter().all(|node| self.is_containable(node, depth + 1));
+        let one = |node: &Node| self.is_containable(node, depth + 1);
         match node {
             Node::Empty => true,
             Node::Simple(command) => self.simple_is_containable(command, depth),
-            // Its elements run in processes of their own.
-            Node::Pipeline(_) | Node::Subshell(_) => true,
+            // It decides for itself.
+            Node::Subshell(_) => true,
             Node::Not(inner) | Node::Group(inner) => self.is_containable(inner, depth + 1),
-            Node::And(left, right) | Node::Or(left, right) => {
-                self.is_containable(left, depth + 1) && self.is_containable(right, depth + 1)
-            }
-            Node::Sequence(nodes) => all(nodes),
+            Node::AndOr(first, rest) => one(first) && rest.iter().all(|(_, node)| one(node)),
+            Node::Sequence(nodes) => nodes.iter().all(one),
             Node::If(command) => {
-                self.is_containable(&command.condition, depth + 1)
-                    && self.is_containable(&command.then, depth + 1)
-                    && command
-                        .otherwise
-                        .as_ref()
-                        .is_none_or(|other| self.is_containable(other, depth + 1))
+                command.branches.iter().all(|(condition, body)| one(condition) && one(body))
+                    && command.otherwise.as_ref().is_none_or(one)
             }
             Node::While(command) => {
                 self.is_containable(&command.condition, depth + 1)
@@ -260,7 +275,7 @@ impl Shell {
                     && self.is_containable(inner, depth + 1)
             }
             Node::Condition(..) | Node::Arithmetic(..) => true,
-            Node::Background(..) | Node::Time(..) | Node::Function(..) => false,
+            Node::Pipeline(_) | Node::Background(..) | Node::Time(..) | Node::Function(..) => false,
         }
     }
 
@@ -281,12 +296,12 @@ impl Shell {
                     Some(inner) if inner.first() == Some(&b'-') => {
                         matches!(&inner[..], b"-v" | b"-V")
                     }
-                    Some(inner) => builtins::find(inner).is_none_or(|builtin| builtin.contained),
+                    Some(inner) => builtins::find(inner).is_some_and(|builtin| builtin.contained),
                     None => false,
                 }
             }
             Some(builtin) => builtin.contained,
-            None => true,
+            None => false,
         }
     }
 }

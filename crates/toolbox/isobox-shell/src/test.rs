@@ -132,7 +132,7 @@ impl Parser<'_> {
 
     fn term(&mut self) -> Result {
         self.depth += 1;
-        if self.depth > MAX_DEPTH {
+        if self.depth > MAX_DEPTH || isobox_applet::stack::is_low() {
             return Err(b"expression too deep".to_vec());
         }
         let truth = self.term_inner();

@@ -279,6 +279,11 @@ impl Vars {
         true
     }
 
+    /// Returns whether a variable is local to the running function.
+    pub(crate) fn is_local(&self, name: Name) -> bool {
+        self.scopes.last().is_some_and(|scope| scope.iter().any(|(known, _)| *known == name))
+    }
+
     /// Whether a function runs.
     #[must_use]
     pub(crate) fn in_function(&self) -> bool {

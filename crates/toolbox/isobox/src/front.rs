@@ -1,6 +1,6 @@
 //! What the binary itself does: finds the applet, lists all of them, installs links to them.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::{CString, OsStr, OsString};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
@@ -8,6 +8,7 @@ use rustix::fs::{Mode, OFlags, open};
 
 use isobox_applet::{
     Applet, Context, Error, Output, Place, ProcessVariables, Registry, Result, Status, banner,
+    program,
 };
 
 const USAGE: &str = "[FUNCTION [ARGUMENT]...]\n   \
@@ -39,6 +40,7 @@ pub(crate) fn main(registry: Registry, mut words: impl Iterator<Item = OsString>
         return missing(name);
     };
     keep_privileges_if(applet.privileged);
+    name_process(applet);
     let variables = ProcessVariables;
     // Writing to a file that is open for reading fails as writing to no file does.
     let closed = isopod_sys::standard_streams::stdout_was_closed()
@@ -57,6 +59,16 @@ pub(crate) fn main(registry: Registry, mut words: impl Iterator<Item = OsString>
         failed: false,
     };
     applet.run(&mut cx)
+}
+
+/// Names the process after the applet where the kernel would call it `exe`.
+fn name_process(applet: &Applet) {
+    if rustix::param::linux_execfn().to_bytes() == program::PROC_SELF_EXE.as_bytes()
+        && let Ok(name) = CString::new(applet.name)
+    {
+        // Only `ps` and `pidof` would notice a failure.
+        rustix::thread::set_name(&name).ok();
+    }
 }
 
 /// `su` and its like need a binary that is set-user-id root; nothing else in it may profit.
@@ -160,8 +172,9 @@ fn install(cx: &mut Context<'_>, mut words: Vec<OsString>) -> Result<Status> {
     if words.len() > 1 {
         return Err(Error::usage("--install takes one directory"));
     }
-    let binary = std::fs::read_link("/proc/self/exe")
-        .map_err(|error| Error::path("/proc/self/exe", error))?;
+    // An initramfs installs the links before it mounts /proc.
+    let binary = std::fs::canonicalize(program::own_executable())
+        .map_err(|error| Error::path(program::own_executable(), error))?;
     for applet in cx.registry.all() {
         let link = match words.first() {
             Some(directory) => Path::new(directory).join(applet.name),
@@ -181,7 +194,10 @@ fn install(cx: &mut Context<'_>, mut words: Vec<OsString>) -> Result<Status> {
                 rustix::fs::AtFlags::empty(),
             )
         };
-        if let Err(errno) = outcome {
+        // Existing names are left alone: they may be the full versions of these tools.
+        if let Err(errno) = outcome
+            && errno != rustix::io::Errno::EXIST
+        {
             cx.report(&Error::path(&link, errno));
         }
     }

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use super::{Args, Letters, count};
-use crate::command::arguments;
 use crate::hash::Found;
 use crate::names;
+use crate::program::arguments;
 use crate::shell::{Escape, Run, Shell};
 use crate::signal;
 
@@ -139,26 +139,23 @@ pub(super) fn exec(shell: &mut Shell, args: Args<'_>) -> Run {
         return Ok(0);
     }
     let path = shell.variable(names::PATH).unwrap_or_default();
-    let failure = match shell.hash.search(args.get(0), &path, shell.registry) {
-        Found::Program(program) => {
-            let mut strings = arguments(args);
-            if let Some(name) = name {
-                strings = isopod_sys::spawn::Strings::new();
-                strings.push(&[name]);
-                args.from(1).for_each(|arg| strings.push(&[arg]));
-                strings.seal();
-            }
-            shell.set_job_control(false);
-            let error = shell.become_program(&program, &strings);
-            let status = shell.program_failed(args, &program, &error)?;
-            return Err(Escape::Exit(status));
+    let found = shell.hash.search(args.get(0), &path, shell.registry);
+    if let Some(program) = found.executable() {
+        let mut strings = arguments(args);
+        if let Some(name) = name {
+            strings = isopod_sys::spawn::Strings::new();
+            strings.push(&[name]);
+            args.from(1).for_each(|arg| strings.push(&[arg]));
+            strings.seal();
         }
-        Found::Applet(applet) => {
-            let words: Vec<Vec<u8>> = args.from(0).map(<[u8]>::to_vec).collect();
-            shell.become_applet(applet, &words);
-        }
+        shell.set_job_control(false);
+        let error = shell.become_program(&program, &strings);
+        let status = shell.program_failed(args, &program, &error)?;
+        return Err(Escape::Exit(status));
+    }
+    let failure = match found {
         Found::Denied => ("Permission denied", 126),
-        Found::Missing => ("not found", 127),
+        _ => ("not found", 127),
     };
     let message = [args.get(0), b": ", failure.0.as_bytes()].concat();
     shell.warn(&message);
@@ -208,7 +205,11 @@ pub(super) fn set(shell: &mut Shell, args: Args<'_>) -> Run {
                     Some(name) => {
                         index += 1;
                         if !shell.options.set_name(name, on) {
-                            return shell.fail([b"illegal option -o ", name].concat());
+                            // Not fatal in ash: scripts probe for other shells' options.
+                            let option: &[u8] = if on { b"-o " } else { b"+o " };
+                            shell.warn(&[b"illegal option ", option, name].concat());
+                            shell.options_changed();
+                            return Ok(1);
                         }
                     }
                     None => shell.print_options(on),

@@ -358,6 +358,7 @@ pub(super) fn limits(shell: &mut Shell, args: Args<'_>) -> Run {
         if let Err(error) = setrlimit(limit.resource, new) {
             return shell.fail(format!("error setting limit: {}", errno_text(error)));
         }
+        isobox_applet::stack::limit_changed();
     }
     Ok(0)
 }

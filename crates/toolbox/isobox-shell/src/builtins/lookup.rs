@@ -1,10 +1,10 @@
 //! Builtins about what names mean: `type`, `command`, `hash`, `alias`, `help`, `history`.
 
 use super::{Args, Letters};
-use crate::command::DEFAULT_PATH;
 use crate::hash::Found;
 use crate::names;
 use crate::parse::is_reserved;
+use crate::program::DEFAULT_PATH;
 use crate::shell::{Run, Shell};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -17,14 +17,12 @@ enum Style {
 
 /// `type name…`
 pub(super) fn describe(shell: &mut Shell, args: Args<'_>) -> Run {
-    let mut first = 1;
-    // Options of other shells' `type` mean nothing here.
-    while matches!(args.at(first), Some(b"-a" | b"-p" | b"-t" | b"--")) {
-        first += 1;
-    }
+    // As in ash, any one option (`type -p`) selects the output of `command -v`.
+    let short = args.at(1).is_some_and(|word| word.starts_with(b"-"));
+    let (first, style) = if short { (2, Style::Short) } else { (1, Style::Long) };
     let mut status = 0;
     for name in args.from(first) {
-        if !shell.describe(name, Style::Long, None) {
+        if !shell.describe(name, style, None) {
             status = 127;
         }
     }
@@ -77,14 +75,14 @@ impl Shell {
             let path =
                 path.map_or_else(|| self.variable(names::PATH).unwrap_or_default(), <[u8]>::to_vec);
             match self.hash.search(name, &path, self.registry) {
-                Found::Program(program) => {
+                Found::Program(program) | Found::Applet(_, Some(program)) => {
                     if long {
                         [name, b" is ", program.as_bytes()].concat()
                     } else {
                         program.as_bytes().to_vec()
                     }
                 }
-                Found::Applet(_) => {
+                Found::Applet(_, None) => {
                     if long {
                         [name, b" is ", name].concat()
                     } else {
@@ -122,7 +120,9 @@ pub(super) fn hash(shell: &mut Shell, args: Args<'_>) -> Run {
     if letters.next >= args.len() {
         for (name, found, _) in shell.hash.all() {
             let line = match found {
-                Found::Program(path) => [path.as_bytes(), b"\n"].concat(),
+                Found::Program(path) | Found::Applet(_, Some(path)) => {
+                    [path.as_bytes(), b"\n"].concat()
+                }
                 _ => [&name[..], b"\n"].concat(),
             };
             shell.put(&line);

@@ -46,7 +46,8 @@ impl Shell {
     }
 
     fn sorted_names(&self) -> Vec<Name> {
-        let mut names: Vec<Name> = self.vars.names().collect();
+        let mut names: Vec<Name> =
+            self.vars.names().filter(|name| is_name(self.names.text(*name))).collect();
         isobox_applet::order::sort_by(&mut names, |left, right| {
             self.names.text(*left).cmp(self.names.text(*right))
         });
@@ -90,6 +91,10 @@ pub(super) fn local(shell: &mut Shell, args: Args<'_>) -> Run {
         return shell.fail("not in a function");
     }
     for word in args.from(1) {
+        if word == b"-" {
+            shell.local_options.get_or_insert(shell.options);
+            continue;
+        }
         let (name, value) = shell.named_value(word)?;
         let new = shell.vars.make_local(name);
         match value {

@@ -48,12 +48,6 @@ impl Fields {
         self.bytes.clear();
         self.ends.clear();
     }
-
-    /// The fields as lists of bytes.
-    #[must_use]
-    pub(crate) fn to_vec(&self, first: usize) -> Vec<Vec<u8>> {
-        self.from(first).map(<[u8]>::to_vec).collect()
-    }
 }
 
 /// The separators, by byte.

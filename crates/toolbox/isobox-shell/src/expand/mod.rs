@@ -68,6 +68,7 @@ impl Shell {
         builder: &mut Builder<'_>,
         operand: bool,
     ) -> Run<()> {
+        self.check_stack()?;
         for part in parts {
             match part {
                 Part::Text(text) if operand && builder.splits => {

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use super::words::{Mode, with_tilde};
 use super::{Parser, Result, Stop, Token, is_reserved, literal};
 use crate::ast::{
-    Arm, Assignment, Case, For, Function, If, Node, Part, Redirection, RedirectionKind, Simple,
-    While, Word,
+    Arm, Assignment, Case, Connector, For, Function, If, Node, Part, Redirection, RedirectionKind,
+    Simple, While, Word,
 };
 use crate::builtins;
 use crate::names::{is_name, is_name_byte, is_name_start};
@@ -15,7 +15,7 @@ impl Parser<'_> {
     /// Looks at the next token without taking it.
     fn ahead(&mut self) -> Result<Token> {
         let (position, line) = (self.position, self.line);
-        let token = self.token();
+        let token = self.shallow_token();
         (self.position, self.line) = (position, line);
         token
     }
@@ -23,7 +23,7 @@ impl Parser<'_> {
     /// The next token if it is this operator.
     fn op(&mut self, wanted: &str) -> Result<bool> {
         let (position, line) = (self.position, self.line);
-        if matches!(self.token()?, Token::Op(op) if op == wanted) {
+        if matches!(self.shallow_token()?, Token::Op(op) if op == wanted) {
             return Ok(true);
         }
         (self.position, self.line) = (position, line);
@@ -36,7 +36,7 @@ impl Parser<'_> {
             let (position, line) = (self.position, self.line);
             self.skip_blanks()?;
             let start = self.position;
-            let token = self.token()?;
+            let token = self.shallow_token()?;
             let Token::Word(word) = token else {
                 (self.position, self.line) = (position, line);
                 return Ok(None);
@@ -63,7 +63,7 @@ impl Parser<'_> {
     fn newlines(&mut self) -> Result<()> {
         loop {
             let (position, line) = (self.position, self.line);
-            match self.token()? {
+            match self.shallow_token()? {
                 Token::Newline => self.read_here_documents()?,
                 Token::End if self.more => return Err(Stop::Incomplete),
                 _ => {
@@ -100,7 +100,7 @@ impl Parser<'_> {
                 token => return self.unexpected(&token, None),
             }
             let (position, line) = (self.position, self.line);
-            match self.token()? {
+            match self.shallow_token()? {
                 Token::Newline => {
                     self.read_here_documents()?;
                     break;
@@ -166,7 +166,7 @@ impl Parser<'_> {
         // An alias may be what ends the list.
         self.reserved_ahead()?;
         let (position, line) = (self.position, self.line);
-        let token = self.token()?;
+        let token = self.shallow_token()?;
         let found = match &token {
             Token::Op(op) => ends.contains(op),
             Token::Word(word) => {
@@ -193,49 +193,63 @@ impl Parser<'_> {
     }
 
     fn and_or(&mut self) -> Result<Node> {
-        let mut left = self.pipeline()?;
+        let first = self.pipeline()?;
+        let mut rest = Vec::new();
         loop {
-            let and = if self.op("&&")? {
-                true
+            let connector = if self.op("&&")? {
+                Connector::And
             } else if self.op("||")? {
-                false
+                Connector::Or
+            } else if rest.is_empty() {
+                return Ok(first);
             } else {
-                return Ok(left);
+                return Ok(Node::AndOr(Box::new(first), rest));
             };
             self.newlines()?;
-            let right = self.pipeline()?;
-            left = if and {
-                Node::And(Box::new(left), Box::new(right))
-            } else {
-                Node::Or(Box::new(left), Box::new(right))
-            };
+            rest.push((connector, self.pipeline()?));
         }
     }
 
-    fn pipeline(&mut self) -> Result<Node> {
-        match self.reserved_ahead()? {
-            Some("!") => {
-                self.token()?;
-                let node = self.deeper(|parser| parser.pipeline())?;
-                return Ok(Node::Not(Box::new(node)));
-            }
-            Some("time") => {
-                self.token()?;
-                let (position, line) = (self.position, self.line);
-                let posix =
-                    matches!(self.token()?, Token::Word(word) if literal(&word) == Some(b"-p"));
-                if !posix {
+    /// Takes the next token if it is this literal word.
+    fn word(&mut self, wanted: &[u8]) -> Result<bool> {
+        let found = matches!(self.ahead()?, Token::Word(word) if literal(&word) == Some(wanted));
+        if found {
+            self.token()?;
+        }
+        Ok(found)
+    }
+
+    /// Takes `time [-p]` before a compound command and returns whether `-p` was given. Before a
+    /// simple command `time` is an ordinary command name, as in ash.
+    fn time_keyword(&mut self) -> Result<Option<bool>> {
+        let (position, line) = (self.position, self.line);
+        if self.word(b"time")? {
+            let posix = self.word(b"-p")?;
+            let compound = match self.ahead()? {
+                Token::Word(word) => literal(&word).is_some_and(is_reserved),
+                Token::Op("(") => {
+                    let (position, line) = (self.position, self.line);
+                    let defines_function = self.op("(")? && self.op(")")?;
                     (self.position, self.line) = (position, line);
+                    !defines_function
                 }
-                let empty = matches!(
-                    self.ahead()?,
-                    Token::Newline | Token::End | Token::Op(";" | "&" | ")")
-                );
-                let node =
-                    if empty { Node::Empty } else { self.deeper(|parser| parser.pipeline())? };
-                return Ok(Node::Time(Box::new(node), posix));
+                _ => false,
+            };
+            if compound {
+                return Ok(Some(posix));
             }
-            _ => {}
+        }
+        (self.position, self.line) = (position, line);
+        Ok(None)
+    }
+
+    fn pipeline(&mut self) -> Result<Node> {
+        if self.reserved_ahead()? == Some("!") {
+            self.token()?;
+            return Ok(Node::Not(Box::new(self.deeper(Self::pipeline)?)));
+        }
+        if let Some(posix) = self.time_keyword()? {
+            return Ok(Node::Time(Box::new(self.deeper(Self::pipeline)?), posix));
         }
         let first = self.pipe_element()?;
         if !self.op("|")? {
@@ -308,7 +322,7 @@ impl Parser<'_> {
         let mut redirections = Vec::new();
         loop {
             let (position, line) = (self.position, self.line);
-            let token = self.token()?;
+            let token = self.shallow_token()?;
             match self.redirection(&token)? {
                 Some(redirection) => redirections.push(redirection),
                 None => {
@@ -320,25 +334,18 @@ impl Parser<'_> {
     }
 
     fn if_command(&mut self) -> Result<Node> {
+        let mut command = If { branches: Vec::new(), otherwise: None };
+        while self.word(if command.branches.is_empty() { b"if" } else { b"elif" })? {
+            let condition = self.list_until(&["then"], false)?;
+            self.token()?;
+            let body = self.list_until(&["elif", "else", "fi"], false)?;
+            command.branches.push((condition, body));
+        }
+        if self.word(b"else")? {
+            command.otherwise = Some(self.list_until(&["fi"], false)?);
+        }
         self.token()?;
-        let condition = self.list_until(&["then"], false)?;
-        self.token()?;
-        let then = self.list_until(&["elif", "else", "fi"], false)?;
-        let otherwise = match self.reserved_ahead()? {
-            // An `elif` is an `if` in the other's `else` that shares its `fi`.
-            Some("elif") => Some(self.deeper(|parser| parser.if_command())?),
-            Some("else") => {
-                self.token()?;
-                let otherwise = self.list_until(&["fi"], false)?;
-                self.token()?;
-                Some(otherwise)
-            }
-            _ => {
-                self.token()?;
-                None
-            }
-        };
-        Ok(Node::If(Box::new(If { condition, then, otherwise })))
+        Ok(Node::If(Box::new(command)))
     }
 
     fn do_group(&mut self) -> Result<Node> {
@@ -513,7 +520,7 @@ impl Parser<'_> {
                                 && command.redirections.is_empty()
                             {
                                 // An alias may begin a compound command.
-                                return self.element();
+                                return self.pipe_element();
                             }
                             continue;
                         }

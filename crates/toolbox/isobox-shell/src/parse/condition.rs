@@ -32,19 +32,19 @@ impl Parser<'_> {
     }
 
     fn either(&mut self) -> Result<Condition> {
-        let mut left = self.both()?;
+        let mut terms = vec![self.both()?];
         while self.condition_op("||")? {
-            left = Condition::Or(Box::new(left), Box::new(self.both()?));
+            terms.push(self.both()?);
         }
-        Ok(left)
+        Ok(if terms.len() == 1 { terms.remove(0) } else { Condition::Or(terms) })
     }
 
     fn both(&mut self) -> Result<Condition> {
-        let mut left = self.term()?;
+        let mut terms = vec![self.term()?];
         while self.condition_op("&&")? {
-            left = Condition::And(Box::new(left), Box::new(self.term()?));
+            terms.push(self.term()?);
         }
-        Ok(left)
+        Ok(if terms.len() == 1 { terms.remove(0) } else { Condition::And(terms) })
     }
 
     fn condition_op(&mut self, wanted: &str) -> Result<bool> {

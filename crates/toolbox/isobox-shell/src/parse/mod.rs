@@ -42,8 +42,8 @@ pub struct SyntaxError {
 
 pub(crate) type Result<T> = std::result::Result<T, Stop>;
 
-/// Nesting that a script may have. Beyond it the text is refused rather than the stack exhausted.
-const MAX_DEPTH: u32 = 150;
+/// The deepest nesting of a script. It bounds the recursion of destructors, which cannot fail.
+const MAX_DEPTH: u32 = 1000;
 
 /// Parses one complete command (a line, or more if it goes on) at a time.
 #[derive(Debug)]
@@ -133,13 +133,13 @@ impl<'a> Parser<'a> {
     pub(crate) fn command(&mut self) -> Result<Option<Node>> {
         self.alias_next = None;
         loop {
-            let before = self.position;
-            match self.token()? {
+            let (before, line) = (self.position, self.line);
+            match self.shallow_token()? {
                 Token::End => return Ok(None),
                 Token::Newline if self.pending.is_empty() => return Ok(Some(Node::Empty)),
                 Token::Newline => self.read_here_documents()?,
                 _ => {
-                    self.position = before;
+                    (self.position, self.line) = (before, line);
                     let node = self.complete_line()?;
                     return Ok(Some(node));
                 }
@@ -182,7 +182,7 @@ impl<'a> Parser<'a> {
     }
 
     pub(crate) fn deeper<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        if self.depth >= MAX_DEPTH {
+        if self.depth >= MAX_DEPTH || isobox_applet::stack::is_low() {
             return self.error("nesting too deep");
         }
         self.depth += 1;
@@ -251,6 +251,20 @@ impl<'a> Parser<'a> {
                 }
                 _ => return Ok(()),
             }
+        }
+    }
+
+    /// Returns the next token for a caller that only looks for operators and literal words, and
+    /// otherwise goes back. A word with quotes or substitutions is returned empty and unparsed:
+    /// parsing it for every lookahead would take exponential time in nested substitutions.
+    fn shallow_token(&mut self) -> Result<Token> {
+        self.skip_blanks()?;
+        let rest = &self.text[self.position..];
+        let first_special = rest.iter().position(|byte| b" \t\n;&|<>()$`'\"".contains(byte));
+        match first_special.map(|at| &rest[at..]) {
+            Some([b'$' | b'`' | b'\'' | b'"', ..]) => Ok(Token::Word(Word::default())),
+            Some([b'<' | b'>', b'(', ..]) if !self.in_condition => Ok(Token::Word(Word::default())),
+            _ => self.token(),
         }
     }
 
@@ -358,7 +372,7 @@ pub(crate) fn literal(word: &Word) -> Option<&[u8]> {
 
 const RESERVED: &[&str] = &[
     "!", "[[", "case", "do", "done", "elif", "else", "esac", "fi", "for", "function", "if", "in",
-    "then", "time", "until", "while", "{", "}",
+    "then", "until", "while", "{", "}",
 ];
 
 /// Whether a word is a reserved one where a command may begin.

@@ -122,6 +122,11 @@ impl Parser<'_> {
                     self.position += 1;
                     parts.byte(byte, quotes);
                 }
+                b')' if mode == Mode::Offset => {
+                    parentheses = parentheses.saturating_sub(1);
+                    self.position += 1;
+                    parts.byte(byte, quotes);
+                }
                 b' ' | b'\t' | b'\n' if mode == Mode::Regex && parentheses == 0 => break,
                 b'<' | b'>'
                     if mode == Mode::Plain
