@@ -217,8 +217,11 @@ pub(crate) enum Expression {
     Compare(Comparison, Box<[Expression; 2]>),
     /// A text and an expression; whether it is `!~`.
     Match(Box<[Expression; 2]>, bool),
-    And(Box<[Expression; 2]>),
-    Or(Box<[Expression; 2]>),
+    /// `a + b - c`: further operators applied to a value from left to right. Chains are lists, not
+    /// trees, so that their length costs no stack.
+    Chain(Box<Expression>, Vec<(Arithmetic, Expression)>),
+    And(Vec<Expression>),
+    Or(Vec<Expression>),
     Choose(Box<[Expression; 3]>),
     Concat(Vec<Expression>),
     In(Box<[Expression]>, Variable),
@@ -248,6 +251,7 @@ impl Expression {
             | Self::Minus(_)
             | Self::Plus(_)
             | Self::Arithmetic(..)
+            | Self::Chain(..)
             | Self::Compare(..)
             | Self::Match(..)
             | Self::And(_)
@@ -271,6 +275,9 @@ impl Expression {
             Self::Place(Place::Element(_, subscripts)) => subscripts.iter().all(Self::is_pure),
             Self::Concat(parts) | Self::Group(parts) => parts.iter().all(Self::is_pure),
             Self::Arithmetic(_, sides) => sides.iter().all(Self::is_pure),
+            Self::Chain(first, rest) => {
+                first.is_pure() && rest.iter().all(|(_, operand)| operand.is_pure())
+            }
             _ => false,
         }
     }

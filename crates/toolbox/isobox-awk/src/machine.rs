@@ -61,32 +61,6 @@ pub(crate) struct Machine<'p, 'c, 'a> {
     random: builtin::Random,
     /// Buffers that are not in use.
     buffers: Vec<Vec<u8>>,
-    stack: StackLimit,
-}
-
-/// How much of the stack calls of functions may use: they are walked by recursion.
-#[derive(Debug, Clone, Copy)]
-struct StackLimit {
-    top: usize,
-    bytes: usize,
-}
-
-impl StackLimit {
-    fn new() -> Self {
-        let limit = rustix::process::getrlimit(rustix::process::Resource::Stack).current;
-        let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(64 << 20);
-        // What called awk, and what awk calls, needs some too.
-        Self { top: Self::here(), bytes: limit / 4 * 3 }
-    }
-
-    fn here() -> usize {
-        let marker = 0_u8;
-        std::ptr::from_ref(std::hint::black_box(&marker)).addr()
-    }
-
-    fn is_reached(self) -> bool {
-        self.top.saturating_sub(Self::here()) > self.bytes
-    }
 }
 
 impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
@@ -123,7 +97,6 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
             status: 0,
             random: builtin::Random::default(),
             buffers: Vec::new(),
-            stack: StackLimit::new(),
         };
         for (special, text) in [
             (Special::Fs, " "),

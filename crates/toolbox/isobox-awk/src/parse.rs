@@ -16,10 +16,10 @@ use infer::Facts;
 type Parsed<T> = Result<T, Box<SyntaxError>>;
 
 /// How deep statements and expressions may nest: they are walked by recursion.
-const DEPTH_MAX: u32 = 200;
+const DEPTH_MAX: u32 = 500;
 
-/// How many operators of one precedence may follow each other.
-const CHAIN_MAX: u32 = 2_000;
+/// The longest chain of comparisons, matches, `in` and `| getline`, which nest to the left.
+const CHAIN_MAX: u32 = 20;
 
 pub(crate) struct Parser<'s> {
     lexer: Lexer<'s>,
@@ -246,7 +246,7 @@ impl<'s> Parser<'s> {
 
     /// Runs `parse` a level deeper.
     fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
-        if self.depth >= DEPTH_MAX {
+        if self.depth >= DEPTH_MAX || isobox_applet::stack::is_low() {
             return Err(self.lexer.error("Nested too deeply"));
         }
         self.depth += 1;
@@ -309,7 +309,9 @@ mod tests {
             let deep = format!("BEGIN {{ x = {}1{} }}", "(".repeat(1000), ")".repeat(1000));
             check(&deep, Err("cmd. line:1: Nested too deeply"));
             let long = format!("BEGIN {{ x = 1{} }}", "+1".repeat(5000));
-            check(&long, Err("cmd. line:1: Expression too long"));
+            check(&long, Ok(()));
+            let compared = format!("BEGIN {{ x = 1{} }}", "<1".repeat(5000));
+            check(&compared, Err("cmd. line:1: Expression too long"));
         });
         test.unwrap().join().unwrap();
     }

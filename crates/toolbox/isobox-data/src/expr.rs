@@ -177,7 +177,7 @@ impl Parser {
         match keyword {
             b"(" => {
                 self.depth += 1;
-                if self.depth > DEPTH {
+                if self.depth > DEPTH || isobox_applet::stack::is_low() {
                     return Err(Error::message("parentheses are too deep"));
                 }
                 let value = self.either(live)?;

@@ -65,15 +65,28 @@ enum Follow {
 
 /// A condition or an action, which is one too.
 enum Expression {
-    And(Box<Expression>, Box<Expression>),
-    Or(Box<Expression>, Box<Expression>),
-    Then(Box<Expression>, Box<Expression>),
+    And(Vec<Expression>),
+    Or(Vec<Expression>),
+    /// The comma operator.
+    Then(Vec<Expression>),
     Not(Box<Expression>),
     Test(tests_of_files::Test),
-    Print { target: usize, end: u8 },
-    PrintFormat { target: usize, format: Vec<u8> },
-    List { target: usize },
-    Execute { words: Vec<OsString>, ask: bool, in_directory: bool },
+    Print {
+        target: usize,
+        end: u8,
+    },
+    PrintFormat {
+        target: usize,
+        format: Vec<u8>,
+    },
+    List {
+        target: usize,
+    },
+    Execute {
+        words: Vec<OsString>,
+        ask: bool,
+        in_directory: bool,
+    },
     ExecuteMany(usize),
     Delete,
     Prune,
@@ -284,16 +297,30 @@ impl Walk<'_, '_> {
         outcome
     }
 
+    /// Evaluates operands in order until one has the value `wanted`.
+    fn any_is(
+        &mut self,
+        wanted: bool,
+        operands: &[Expression],
+        found: &mut Found<'_>,
+    ) -> Result<bool> {
+        for operand in operands {
+            if self.holds(operand, found)? == wanted {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     fn holds(&mut self, expression: &Expression, found: &mut Found<'_>) -> Result<bool> {
         if self.quit {
             return Ok(false);
         }
         Ok(match expression {
-            Expression::And(a, b) => self.holds(a, found)? && self.holds(b, found)?,
-            Expression::Or(a, b) => self.holds(a, found)? || self.holds(b, found)?,
-            Expression::Then(a, b) => {
-                self.holds(a, found)?;
-                self.holds(b, found)?
+            Expression::And(operands) => !self.any_is(false, operands, found)?,
+            Expression::Or(operands) => self.any_is(true, operands, found)?,
+            Expression::Then(operands) => {
+                operands.iter().try_fold(false, |_, operand| self.holds(operand, found))?
             }
             Expression::Not(inner) => !self.holds(inner, found)?,
             Expression::Test(test) => test.holds(found, self.now, self.cx, &mut self.names),

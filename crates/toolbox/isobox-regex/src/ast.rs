@@ -122,6 +122,18 @@ impl Node {
         Self::Repeat { node: Box::new(self), min, max, greed }
     }
 
+    /// Returns the number of levels of the tree.
+    pub(crate) fn height(&self) -> usize {
+        1 + match self {
+            Self::Group(_, node) | Self::Atomic(node) => node.height(),
+            Self::Repeat { node, .. } | Self::Look { node, .. } => node.height(),
+            Self::Concat(nodes) | Self::Alternate(nodes) => {
+                nodes.iter().map(Self::height).max().unwrap_or(0)
+            }
+            _ => 0,
+        }
+    }
+
     /// Calls `change` with every part of the expression.
     pub(crate) fn each(&mut self, change: &mut impl FnMut(&mut Self)) {
         change(self);
@@ -170,7 +182,7 @@ impl Node {
                     let inner = varying(node);
                     let single = matches!(**node, Node::Byte(_) | Node::Set(_));
                     match (*max == Some(*min), single) {
-                        (true, _) => inner * 2,
+                        (true, _) => inner.min(1) * 2,
                         (false, true) => 1,
                         (false, false) => 2,
                     }

@@ -75,6 +75,10 @@ pub(crate) fn parse_glob(pattern: &[u8], options: Options) -> Ast {
     Ast { root: Node::Concat(nodes), groups: 0, names: Vec::new() }
 }
 
+/// The greatest height of a tree with stacked repetitions, such as `a+++`. Every pass over the
+/// tree is recursive.
+const HEIGHT_MAX: usize = 500;
+
 struct Parser<'a> {
     cursor: Cursor<'a>,
     extended: bool,
@@ -142,7 +146,14 @@ impl Parser<'_> {
             } else {
                 return Ok(node);
             };
+            // Repeating `a*` changes nothing, except with a count of zero.
+            if max != Some(0) && matches!(node, Node::Repeat { min: 0, max: None, .. }) {
+                continue;
+            }
             node = node.repeat(min, max, Greed::Greedy);
+            if node.height() > HEIGHT_MAX {
+                return Err(Error::new(self.cursor.at, "Regular expression too big"));
+            }
         }
     }
 

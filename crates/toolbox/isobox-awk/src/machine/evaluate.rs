@@ -54,6 +54,7 @@ impl<'p> Machine<'p, '_, '_> {
                 let right = self.number(&sides[1])?;
                 return self.compute(*operation, left, right);
             }
+            Expression::Chain(first, rest) => return self.chain(first, rest),
             Expression::Step(place, delta, old) => return self.step(place, *delta, *old),
             Expression::Update(
                 Place::Variable(variable @ (Variable::Global(_) | Variable::Local(_))),
@@ -182,6 +183,7 @@ impl<'p> Machine<'p, '_, '_> {
     }
 
     pub(super) fn truth(&mut self, expression: &'p Expression) -> Run<bool> {
+        self.check_stack()?;
         Ok(match expression {
             Expression::Compare(comparison, sides) => {
                 return self.compare(*comparison, &sides[0], &sides[1]);
@@ -192,8 +194,8 @@ impl<'p> Machine<'p, '_, '_> {
             }
             Expression::Match(sides, negated) => self.matches(&sides[0], &sides[1])? != *negated,
             Expression::Not(operand) => !self.truth(operand)?,
-            Expression::And(sides) => self.truth(&sides[0])? && self.truth(&sides[1])?,
-            Expression::Or(sides) => self.truth(&sides[0])? || self.truth(&sides[1])?,
+            Expression::And(sides) => !self.any_is(false, sides)?,
+            Expression::Or(sides) => self.any_is(true, sides)?,
             Expression::In(subscripts, array) => {
                 let mut text = self.buffer();
                 let integer = self.subscript(subscripts, &mut text)?;
@@ -225,6 +227,31 @@ impl<'p> Machine<'p, '_, '_> {
             expression if expression.is_numeric() => self.number(expression)? != 0.0,
             expression => self.value(expression)?.truth(),
         })
+    }
+
+    fn chain(&mut self, first: &'p Expression, rest: &'p [(Arithmetic, Expression)]) -> Run<f64> {
+        self.check_stack()?;
+        let mut value = self.number(first)?;
+        for (operation, operand) in rest {
+            let operand = self.number(operand)?;
+            value = self.compute(*operation, value, operand)?;
+        }
+        Ok(value)
+    }
+
+    /// Evaluates operands in order until one has the truth value `wanted`.
+    fn any_is(&mut self, wanted: bool, operands: &'p [Expression]) -> Run<bool> {
+        for operand in operands {
+            if self.truth(operand)? == wanted {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    #[inline]
+    fn check_stack(&self) -> Run<()> {
+        if isobox_applet::stack::is_low() { self.fail("Nested too deeply") } else { Ok(()) }
     }
 
     fn compare(
@@ -367,6 +394,7 @@ impl<'p> Machine<'p, '_, '_> {
 
     /// Appends the value as a string.
     pub(super) fn append(&mut self, expression: &'p Expression, out: &mut Vec<u8>) -> Run<()> {
+        self.check_stack()?;
         match expression {
             Expression::Text(text) => out.extend_from_slice(text),
             Expression::Concat(parts) => {

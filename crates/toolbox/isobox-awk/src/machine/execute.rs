@@ -214,7 +214,7 @@ impl<'p> Machine<'p, '_, '_> {
     pub(super) fn call(&mut self, id: usize, arguments: &'p [Expression]) -> Run<Value> {
         let function = &self.program.functions[id];
         let Some(body) = &function.body else { return self.fail("Call to undefined function") };
-        if self.stack.is_reached() {
+        if isobox_applet::stack::is_low() {
             return self.fail(format!("calls of {} nest too deeply", function.name));
         }
         let start = self.locals.len();

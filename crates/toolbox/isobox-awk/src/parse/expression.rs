@@ -53,13 +53,15 @@ impl Parser<'_> {
 
     fn binary(&mut self, least: u8) -> Parsed<Expression> {
         let mut left = self.unary()?;
-        for _ in 0..CHAIN_MAX {
-            let Some(level) = self.operator()?.filter(|level| *level >= least) else {
-                return Ok(left);
-            };
+        let mut nested = 0;
+        while let Some(level) = self.operator()?.filter(|level| *level >= least) {
+            nested += u32::from((level::IN..=level::PIPE).contains(&level));
+            if nested > CHAIN_MAX {
+                return Err(self.lexer.error("Expression too long"));
+            }
             left = self.operation(left, level)?;
         }
-        Err(self.lexer.error("Expression too long"))
+        Ok(left)
     }
 
     /// The level of the operator that comes next; concatenation has none to show.
@@ -118,30 +120,7 @@ impl Parser<'_> {
             return Ok(Expression::Getline(Box::new(LineSource::Command(left)), target));
         }
         let right = self.nested(|parser| parser.binary(level + 1))?;
-        let sides = Box::new([left, self.one(right)?]);
-        let comparison = match operator {
-            "<" => Some(Comparison::Less),
-            "<=" => Some(Comparison::LessOrEqual),
-            "==" => Some(Comparison::Equal),
-            "!=" => Some(Comparison::NotEqual),
-            ">" => Some(Comparison::Greater),
-            ">=" => Some(Comparison::GreaterOrEqual),
-            _ => None,
-        };
-        if let Some(comparison) = comparison {
-            return Ok(Expression::Compare(comparison, sides));
-        }
-        Ok(match operator {
-            "||" => Expression::Or(sides),
-            "&&" => Expression::And(sides),
-            "~" => Expression::Match(sides, false),
-            "!~" => Expression::Match(sides, true),
-            "+" => Expression::Arithmetic(Arithmetic::Add, sides),
-            "-" => Expression::Arithmetic(Arithmetic::Subtract, sides),
-            "*" => Expression::Arithmetic(Arithmetic::Multiply, sides),
-            "/" => Expression::Arithmetic(Arithmetic::Divide, sides),
-            _ => Expression::Arithmetic(Arithmetic::Modulo, sides),
-        })
+        Ok(combine(operator, left, self.one(right)?))
     }
 
     fn unary(&mut self) -> Parsed<Expression> {
@@ -236,7 +215,9 @@ impl Parser<'_> {
             }
             Token::Fixed(step @ ("++" | "--")) => {
                 self.advance()?;
-                let Some(place) = self.optional_place()? else { return Err(self.unexpected()) };
+                let Some(place) = self.nested(Self::optional_place)? else {
+                    return Err(self.unexpected());
+                };
                 Ok(Expression::Step(place, if step == "++" { 1.0 } else { -1.0 }, false))
             }
             Token::Fixed(slash @ ("/" | "/=")) => {
@@ -408,6 +389,45 @@ impl Parser<'_> {
         }
         Ok(argument)
     }
+}
+
+/// Applies a binary operator, extending `left` if it is a chain that the operator continues.
+fn combine(operator: &str, left: Expression, right: Expression) -> Expression {
+    let compare =
+        |comparison, left, right| Expression::Compare(comparison, Box::new([left, right]));
+    match (operator, left) {
+        ("<", left) => compare(Comparison::Less, left, right),
+        ("<=", left) => compare(Comparison::LessOrEqual, left, right),
+        ("==", left) => compare(Comparison::Equal, left, right),
+        ("!=", left) => compare(Comparison::NotEqual, left, right),
+        (">", left) => compare(Comparison::Greater, left, right),
+        (">=", left) => compare(Comparison::GreaterOrEqual, left, right),
+        ("~" | "!~", left) => Expression::Match(Box::new([left, right]), operator == "!~"),
+        ("||", Expression::Or(operands)) => Expression::Or(appended(operands, right)),
+        ("||", left) => Expression::Or(vec![left, right]),
+        ("&&", Expression::And(operands)) => Expression::And(appended(operands, right)),
+        ("&&", left) => Expression::And(vec![left, right]),
+        ("+", left) => arithmetic(Arithmetic::Add, left, right),
+        ("-", left) => arithmetic(Arithmetic::Subtract, left, right),
+        ("*", left) => arithmetic(Arithmetic::Multiply, left, right),
+        ("/", left) => arithmetic(Arithmetic::Divide, left, right),
+        (_, left) => arithmetic(Arithmetic::Modulo, left, right),
+    }
+}
+
+fn arithmetic(operation: Arithmetic, left: Expression, right: Expression) -> Expression {
+    match left {
+        Expression::Chain(first, rest) => {
+            Expression::Chain(first, appended(rest, (operation, right)))
+        }
+        Expression::Arithmetic(..) => Expression::Chain(Box::new(left), vec![(operation, right)]),
+        _ => Expression::Arithmetic(operation, Box::new([left, right])),
+    }
+}
+
+fn appended<T>(mut list: Vec<T>, item: T) -> Vec<T> {
+    list.push(item);
+    list
 }
 
 /// `s = s x` appends in place if evaluating `x` cannot change `s`.

@@ -13,7 +13,7 @@ use super::tests_of_files::{Clock, Count, Test};
 use super::{Expression, Follow, Plan};
 
 /// How deep parentheses may be.
-const DEPTH: usize = 200;
+const DEPTH: usize = 1000;
 
 struct Parser<'c, 'a> {
     cx: &'c Context<'a>,
@@ -52,6 +52,7 @@ pub(super) fn parse(cx: &Context<'_>, words: Vec<OsString>) -> Result<Parsed> {
             _ => Follow::None,
         };
     }
+    words.next_if(|word| word == "--");
     let mut paths = Vec::new();
     let is_path = |word: &OsString| {
         let bytes = word.as_bytes();
@@ -82,7 +83,7 @@ pub(super) fn parse(cx: &Context<'_>, words: Vec<OsString>) -> Result<Parsed> {
         if let Some(word) = parser.words.next() {
             return Err(Error::about("unexpected", word));
         }
-        if parser.acts { parsed } else { Expression::And(Box::new(parsed), Box::new(print())) }
+        if parser.acts { parsed } else { Expression::And(vec![parsed, print()]) }
     };
     let Options { follow, depth_first, one_system, least, most } = parser.plan;
     let plan = Plan { expression, follow, depth_first, one_system, least, most };
@@ -95,23 +96,23 @@ impl Parser<'_, '_> {
     }
 
     fn list(&mut self) -> Result<Expression> {
-        let mut left = self.either()?;
+        let mut operands = vec![self.either()?];
         while self.take(&[","]) {
-            left = Expression::Then(Box::new(left), Box::new(self.either()?));
+            operands.push(self.either()?);
         }
-        Ok(left)
+        Ok(join(operands, Expression::Then))
     }
 
     fn either(&mut self) -> Result<Expression> {
-        let mut left = self.both()?;
+        let mut operands = vec![self.both()?];
         while self.take(&["-o", "-or"]) {
-            left = Expression::Or(Box::new(left), Box::new(self.both()?));
+            operands.push(self.both()?);
         }
-        Ok(left)
+        Ok(join(operands, Expression::Or))
     }
 
     fn both(&mut self) -> Result<Expression> {
-        let mut left = self.negation()?;
+        let mut operands = vec![self.negation()?];
         loop {
             let explicit = self.take(&["-a", "-and"]);
             let ends = self
@@ -119,9 +120,9 @@ impl Parser<'_, '_> {
                 .peek()
                 .is_none_or(|word| word == ")" || word == "-o" || word == "-or" || word == ",");
             if ends && !explicit {
-                return Ok(left);
+                return Ok(join(operands, Expression::And));
             }
-            left = Expression::And(Box::new(left), Box::new(self.negation()?));
+            operands.push(self.negation()?);
         }
     }
 
@@ -151,8 +152,8 @@ impl Parser<'_, '_> {
         let name = word.to_string_lossy().into_owned();
         if name == "(" {
             self.depth += 1;
-            if self.depth > DEPTH {
-                return Err(Error::message("parentheses are too deep"));
+            if self.depth > DEPTH || isobox_applet::stack::is_low() {
+                return Err(Error::message("expression nested too deeply"));
             }
             let inner = self.list()?;
             if !self.take(&[")"]) {
@@ -435,6 +436,11 @@ impl Parser<'_, '_> {
         }
         Ok(Expression::Execute { words, ask, in_directory })
     }
+}
+
+/// Applies an operator to its operands, if there is more than one.
+fn join(mut operands: Vec<Expression>, operator: fn(Vec<Expression>) -> Expression) -> Expression {
+    if operands.len() == 1 { operands.remove(0) } else { operator(operands) }
 }
 
 fn count(text: &str) -> Option<Count> {

@@ -18,8 +18,8 @@ pub(super) struct Filter {
 
 #[derive(Debug)]
 enum Condition {
-    And(Box<Self>, Box<Self>),
-    Or(Box<Self>, Box<Self>),
+    And(Vec<Self>),
+    Or(Vec<Self>),
     Not(Box<Self>),
     /// Of the local end, or of the other; how it compares.
     Port(bool, fn(u16, u16) -> bool, u16),
@@ -88,24 +88,24 @@ fn states(name: &str) -> Option<Vec<u8>> {
 const MOST_DEPTH: usize = 50;
 
 fn either(words: &mut &[&str], depth: usize) -> Result<Condition> {
-    let mut left = both(words, depth)?;
+    let mut operands = vec![both(words, depth)?];
     while let ["or" | "||" | "|", rest @ ..] = *words {
         *words = rest;
-        left = Condition::Or(Box::new(left), Box::new(both(words, depth)?));
+        operands.push(both(words, depth)?);
     }
-    Ok(left)
+    Ok(Condition::Or(operands))
 }
 
 fn both(words: &mut &[&str], depth: usize) -> Result<Condition> {
-    let mut left = one(words, depth)?;
+    let mut operands = vec![one(words, depth)?];
     loop {
         match *words {
             ["and" | "&&" | "&", rest @ ..] => *words = rest,
             // Conditions that follow each other hold together.
             [word, ..] if !matches!(*word, "or" | "||" | "|" | ")") => {}
-            _ => return Ok(left),
+            _ => return Ok(Condition::And(operands)),
         }
-        left = Condition::And(Box::new(left), Box::new(one(words, depth)?));
+        operands.push(one(words, depth)?);
     }
 }
 
@@ -163,8 +163,8 @@ impl Condition {
     fn holds(&self, socket: &Socket) -> bool {
         let end = |local: bool| if local { socket.local } else { socket.remote };
         match self {
-            Self::And(a, b) => a.holds(socket) && b.holds(socket),
-            Self::Or(a, b) => a.holds(socket) || b.holds(socket),
+            Self::And(operands) => operands.iter().all(|operand| operand.holds(socket)),
+            Self::Or(operands) => operands.iter().any(|operand| operand.holds(socket)),
             Self::Not(inner) => !inner.holds(socket),
             Self::Port(local, compare, port) => compare(end(*local).port(), *port),
             Self::Address(local, prefix, port) => {

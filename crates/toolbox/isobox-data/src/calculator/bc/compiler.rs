@@ -155,7 +155,7 @@ impl<'a> Compiler<'a> {
 
     fn deeper(&mut self) -> Result<()> {
         self.depth += 1;
-        if self.depth > DEPTH_MAX {
+        if self.depth > DEPTH_MAX || isobox_applet::stack::is_low() {
             return Err(Error::message(format!("{}: nested too deeply", self.lexer.place())));
         }
         Ok(())
