@@ -17,6 +17,7 @@ mod numbers;
 mod passwd;
 mod prompt;
 mod session;
+mod shells;
 mod su;
 mod sulogin;
 mod vlock;
@@ -33,6 +34,8 @@ pub static APPLETS: &[Applet] = &[
     login::LOGIN,
     passwd::CHPASSWD,
     passwd::PASSWD,
+    shells::ADD_SHELL,
+    shells::REMOVE_SHELL,
     su::SU,
     sulogin::SULOGIN,
     vlock::NOLOGIN,

@@ -2,8 +2,8 @@
 
 use isobox_applet::{Error, Result};
 
-/// The largest number that is given to anybody.
-pub(crate) const LAST: u32 = 60_000;
+/// The largest ID that is allocated automatically, as in Alpine.
+pub(crate) const LAST: u32 = 256_000;
 const FIRST_OF_SYSTEM: u32 = 100;
 const LAST_OF_SYSTEM: u32 = 999;
 
@@ -29,9 +29,9 @@ pub(crate) fn choose(
 /// A number from a command line.
 pub(crate) fn parse(text: &std::ffi::OsStr) -> Result<u32> {
     let number = isobox_applet::number::unsigned(text)?;
-    let number = u32::try_from(number).ok().filter(|number| *number <= LAST);
+    let number = u32::try_from(number).ok().filter(|number| *number < u32::MAX);
     number.ok_or_else(|| {
-        Error::message(format!("number {} is not in 0..{LAST} range", text.display()))
+        Error::message(format!("number {} is not in 0..{} range", text.display(), u32::MAX - 1))
     })
 }
 

@@ -6,17 +6,17 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number, program};
+use isopod_sys::caught;
 use rustix::process::{Pid, Signal};
 
 /// See the usage text.
 pub(crate) const TIMEOUT: Applet = Applet::new(
     "timeout",
     timeout,
-    "[-s SIGNAL] [-k SECONDS] [--preserve-status] [--foreground] SECONDS PROGRAM [ARGUMENT]...\n\n\
-     Run a program, and end it after a time\n\n\
+    "[-s SIGNAL] [-k SECONDS] [--foreground] SECONDS PROGRAM [ARGUMENT]...\n\n\
+     Run PROGRAM and signal it after SECONDS. The exit status is that of PROGRAM\n\n\
      \t-s SIG\tThe signal to send (TERM)\n\
      \t-k N\tSend KILL N seconds later\n\
-     \t--preserve-status\tThe program's exit status even then, not 124\n\
      \t--foreground\tLet it read from the terminal\n\
      \t-v\tSay that a signal is sent",
 )
@@ -102,14 +102,15 @@ pub(crate) fn signal(text: &str) -> Result<Signal> {
 }
 
 fn timeout(cx: &mut Context<'_>) -> Result<Status> {
-    let (mut which, mut kill_after, mut preserve, mut foreground, mut verbose) =
-        (Signal::TERM, None, false, false, false);
+    let (mut which, mut kill_after, mut foreground, mut verbose) =
+        (Signal::TERM, None, false, false);
     let mut arguments = cx.parse(&TIMEOUT_OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
             's' => which = signal(&arguments.text()?)?,
             'k' => kill_after = Some(number::seconds(&arguments.value())?),
-            'p' => preserve = true,
+            // As in BusyBox, the status is always preserved.
+            'p' => {}
             'f' => foreground = true,
             _ => verbose = true,
         }
@@ -117,12 +118,17 @@ fn timeout(cx: &mut Context<'_>) -> Result<Status> {
     let mut words = arguments.operands_between(2, usize::MAX)?;
     let limit = number::seconds(&words.remove(0))?;
     let mut command = program::command(cx, &words, None);
+    // Outside the terminal's foreground group the program could not read from it.
+    let foreground = foreground || cx.stdin_is_terminal();
     if !foreground {
         // Signals go to the program and its children, which are one group with this process.
         rustix::process::setpgid(None, None).ok();
     }
     let mut child = command.spawn().map_err(|error| program::failed(&words[0], &error))?;
     let pid = Pid::from_child(&child);
+    for signal in FORWARDED {
+        caught::set_action(signal.as_raw(), caught::Action::Catch).ok();
+    }
     let started = Instant::now();
     let due = |limit: Duration| if limit.is_zero() { None } else { started.checked_add(limit) };
     if let Some(status) = wait_until(&mut child, due(limit))? {
@@ -165,14 +171,13 @@ fn timeout(cx: &mut Context<'_>) -> Result<Status> {
         Some(status) => status,
         None => child.wait().map_err(|error| Error::path(&words[0], error))?,
     };
-    if preserve || status.signal() == Some(9) {
-        return Ok(exit_status(status));
-    }
-    Ok(Status::new(124))
+    Ok(exit_status(status))
 }
 
-/// Waits for a child's end or a point in time, by a descriptor for the process: no signal, no
-/// polling.
+/// Signals that `timeout` passes on to its program.
+const FORWARDED: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
+
+/// Waits until the child exits or `due` passes, and forwards signals to it meanwhile.
 fn wait_until(
     child: &mut std::process::Child,
     due: Option<Instant>,
@@ -187,9 +192,16 @@ fn wait_until(
         if let Some(status) = child.try_wait().map_err(fail)? {
             return Ok(Some(status));
         }
-        let Some(left) = due.map(|due| due.saturating_duration_since(Instant::now())) else {
-            return child.wait().map(Some).map_err(fail);
-        };
+        for signal in FORWARDED {
+            if caught::pending() & (1 << (signal.as_raw() - 1)) != 0 {
+                caught::take(signal.as_raw());
+                rustix::process::kill_process(Pid::from_child(child), signal).ok();
+            }
+        }
+        // A signal that arrives just before `poll` is noticed after a second at most.
+        let slice = Duration::from_secs(1);
+        let left =
+            due.map_or(slice, |due| due.saturating_duration_since(Instant::now()).min(slice));
         if left.is_zero() {
             return Ok(None);
         }

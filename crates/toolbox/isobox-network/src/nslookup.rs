@@ -83,8 +83,7 @@ fn nslookup(cx: &mut Context<'_>) -> Result<Status> {
             types.push(kinds::PTR);
             vec![reverse_name(address)]
         }
-        // A name with a dot is one from the root on.
-        _ if host.contains('.') => vec![host.trim_end_matches('.').to_owned()],
+        // Unlike BusyBox, names with dots use the search list too: `kubernetes.default` needs it.
         _ => settings.candidates(&host),
     };
     if types.is_empty() {
@@ -92,6 +91,20 @@ fn nslookup(cx: &mut Context<'_>) -> Result<Status> {
     }
     let asked = Lookup { settings, servers, debug };
     asked.run(cx, &names, &types)
+}
+
+/// A server's reply to one query.
+struct Reply<'a> {
+    name: &'a str,
+    message: Vec<u8>,
+    time: Duration,
+}
+
+impl Reply<'_> {
+    /// Returns whether the RCODE of the header is NOERROR.
+    fn is_success(&self) -> bool {
+        self.message.get(3).is_some_and(|flags| flags & 0x0f == 0)
+    }
 }
 
 struct Lookup {
@@ -103,13 +116,15 @@ struct Lookup {
 impl Lookup {
     fn run(&self, cx: &mut Context<'_>, names: &[String], types: &[u16]) -> Result<Status> {
         let mut server = None;
-        for (index, name) in names.iter().enumerate() {
-            let mut failed = false;
+        let mut replies = Vec::new();
+        for name in names {
+            let first = replies.len();
             for &kind in types {
                 let invalid = |_| Error::message(format!("invalid domain name '{name}'"));
                 let query = Query::new(name, kind).map_err(invalid)?;
                 let started = Instant::now();
                 let Some((answering, message)) = self.ask(server, &query) else {
+                    self.print(cx, &replies)?;
                     writeln!(cx.stdout, ";; connection timed out; no servers could be reached\n")?;
                     return Ok(Status::FAILURE);
                 };
@@ -117,22 +132,28 @@ impl Lookup {
                     let (name, address) = &self.servers[answering];
                     writeln!(cx.stdout, "Server:\t\t{name}\nAddress:\t{address}\n")?;
                 }
-                if self.debug {
-                    let time = started.elapsed().as_millis();
-                    writeln!(cx.stdout, "Query completed in {time}ms:")?;
-                }
-                failed |= !show(cx, name, &message)?;
-                cx.stdout.put(b"\n")?;
+                replies.push(Reply { name, message, time: started.elapsed() });
             }
-            if !failed {
-                return Ok(Status::SUCCESS);
-            }
-            // Another name may be meant.
-            if index + 1 == names.len() {
-                return Ok(Status::FAILURE);
+            // Once a name exists, the misses before it are noise.
+            if replies[first..].iter().any(Reply::is_success) {
+                return Ok(Status::failed_if(!self.print(cx, &replies[first..])?));
             }
         }
+        self.print(cx, &replies)?;
         Ok(Status::FAILURE)
+    }
+
+    /// Prints replies and returns whether none is an error.
+    fn print(&self, cx: &mut Context<'_>, replies: &[Reply<'_>]) -> Result<bool> {
+        let mut success = true;
+        for reply in replies {
+            if self.debug {
+                writeln!(cx.stdout, "Query completed in {}ms:", reply.time.as_millis())?;
+            }
+            success &= show(cx, reply.name, &reply.message)?;
+            cx.stdout.put(b"\n")?;
+        }
+        Ok(success)
     }
 
     /// The answer of the server that answered before, or of the first that does.

@@ -29,7 +29,7 @@ $ ntpd extra 2>/dev/null
 
 # waits as long as nobody answers
 $ unshare -rnpf sh -c 'ip link set lo up; timeout 1 ntpd -n -q -w -p 127.0.0.1 2>/dev/null'
-? 124
+? 143
 ~ busybox: not in this build
 ~ gnu: not there
 

@@ -2,8 +2,8 @@ $ timeout 5 echo x
 x
 
 $ timeout 0.2 sleep 5
-? 124
-~ busybox: says: Terminated
+? 143
+~ gnu: exits with 124
 
 $ timeout 5 sh -c 'exit 3'
 ? 3

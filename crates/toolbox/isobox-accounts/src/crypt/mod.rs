@@ -48,10 +48,11 @@ pub(crate) const METHOD_NAMES: &str = "sha512 (default), sha256, md5, des";
 
 /// A method by its name, with the given salt or a new one.
 pub(crate) fn setting(method: &str, salt: Option<&str>) -> Result<String> {
-    let lower = method.to_ascii_lowercase();
+    let lower = method.to_ascii_lowercase().replace('-', "");
+    let lower = lower.strip_suffix("crypt").unwrap_or(&lower);
     let unknown = || Error::message(format!("unknown method '{method}': use {METHOD_NAMES}"));
-    // BusyBox looks at the first letters only: "sha" is SHA-256 there.
-    let found = METHODS.iter().find(|(name, ..)| *name == lower || name.starts_with(&lower));
+    // `sha-256` and `sha256crypt` are the spellings of whois' mkpasswd.
+    let found = METHODS.iter().find(|(name, ..)| name.starts_with(lower) && !lower.is_empty());
     let (_, prefix, length) = found.ok_or_else(unknown)?;
     if let Some(salt) = salt {
         return Ok(format!("{prefix}{salt}"));

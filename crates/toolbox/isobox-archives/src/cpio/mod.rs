@@ -30,6 +30,9 @@ pub(crate) const CPIO: Applet = Applet::new(
     \t-0\tNames end in a NUL\n\t-L\tStore what links point to\n\t-l\tLink instead of copying\n\
     \t-R USER\tOwner of everything\n\
     \t-v\tNames of files; with -t all about them\n\
+    \t--renumber-inodes\tNumber inodes from 0 in archive order\n\
+    \t--ignore-devno\tStore device number 0\n\
+    \t--reproducible\tBoth of the above\n\
     \t--quiet\tDo not say how many blocks there were\n\
     \t--absolute-filenames\tUnpack to absolute names as well\n\
     \t--no-preserve-owner\tFiles belong to who unpacks them",
@@ -41,7 +44,7 @@ const SPEC: Spec = Spec::new(
     "extract:i create:o list:t pass-through:p make-directories:d preserve-modification-time:m \
      unconditional:u verbose:v nonmatching:f null:0 link:l dereference:L format=:H file=:F \
      directory=:D owner=:R pattern-file=:E quiet:q absolute-filenames:A no-absolute-filenames:N \
-     no-preserve-owner:n",
+     no-preserve-owner:n renumber-inodes:r ignore-devno:g reproducible:S device-independent:S",
 );
 
 /// User and group, where they are known.
@@ -64,6 +67,8 @@ struct Options {
     quiet: bool,
     absolute: bool,
     own_files: bool,
+    renumber_inodes: bool,
+    ignore_device: bool,
     format: Format,
     archive: Option<OsString>,
     directory: Option<OsString>,
@@ -127,6 +132,9 @@ fn parse(cx: &mut Context<'_>) -> Result<Options> {
             'A' => options.absolute = true,
             'N' => options.absolute = false,
             'n' => options.own_files = true,
+            'r' => options.renumber_inodes = true,
+            'g' => options.ignore_device = true,
+            'S' => (options.renumber_inodes, options.ignore_device) = (true, true),
             'c' => options.format = Format::Odc,
             'H' => options.format = format(&mut arguments)?,
             'F' | 'I' | 'O' => options.archive = Some(arguments.value()),

@@ -33,6 +33,7 @@ pub(super) fn create(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     let at = start.as_ref().map_or(cx.dir, |start| start.as_fd());
     let mut output = Archive { target, buffer: Vec::with_capacity(BUFFER), written: 0 };
     let mut seen = HashSet::new();
+    let mut numbers = HashMap::new();
     for name in names {
         if options.verbose {
             let line = [name.as_bytes(), b"\n"].concat();
@@ -41,6 +42,13 @@ pub(super) fn create(cx: &mut Context<'_>, options: &Options) -> Result<()> {
         let outcome = describe(at, &name, options).and_then(|(mut member, file)| {
             // The first name has the data.
             let again = member.links > 1 && !seen.insert(member.inode);
+            if options.renumber_inodes {
+                let next = numbers.len() as u64;
+                member.inode.1 = *numbers.entry(member.inode).or_insert(next);
+            }
+            if options.ignore_device {
+                member.inode.0 = 0;
+            }
             if again && member.entry.kind == Kind::File {
                 member.entry.stored = 0;
                 return output.member(&name, &member, None, options.format);
