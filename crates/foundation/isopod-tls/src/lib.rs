@@ -1,5 +1,5 @@
 //! Certificates and keys from PEM files, and settings of TLS made of them. `ring` does the
-//! arithmetic. No sockets here.
+//! cryptography, and the `p521` crate that one curve. No sockets here.
 //!
 //! ```no_run
 //! # fn example() -> Result<(), isopod_tls::TlsError> {
@@ -14,8 +14,11 @@ mod any;
 mod files;
 mod followed;
 mod own_authority;
+mod p521;
 mod pem;
+mod policy;
 mod settings;
+mod version1;
 
 use std::io;
 use std::path::PathBuf;
@@ -24,8 +27,10 @@ pub use any::AnyCertificate;
 pub use files::{SERVER_DIRECTORY, SideFiles};
 pub use followed::Followed;
 pub use pem::{Identity, add_authorities, read_certificates, read_identity, read_revocations};
+pub use policy::{Policy, Version, common_name};
 pub use settings::{
-    ClientAuthorities, client, client_of_any, provider, server, system_roots, trusting,
+    ClientAuthorities, client, client_of_any, client_of_any_with, client_with, provider, server,
+    server_with, system_roots, trusting,
 };
 
 /// Why certificates, keys or settings cannot be used.

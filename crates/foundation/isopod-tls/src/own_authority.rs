@@ -1,11 +1,13 @@
-//! Certificates that are authorities of their own. Who has a single one, made by `openssl req -x509`,
-//! names it as the authority too; it is marked as one, and is refused as an end entity for that.
+//! Verifiers that accept what Go's accept beyond `webpki`: a peer whose own certificate is among
+//! the trusted ones, be it self-signed by `openssl req -x509` or saved from `openssl s_client`, and
+//! a client with a version 1 certificate.
 
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -13,11 +15,31 @@ use rustls::{
     SignatureScheme,
 };
 
-/// Whether all that is wrong with a certificate is that it is an authority's: one that is trusted.
-/// Its dates are looked at before that.
+use crate::version1;
+
+/// A further check of a certificate that was verified. A trait object, so that programs without a
+/// [`crate::Policy`] do not link its X.509 parser.
+pub(crate) trait PeerCheck: std::fmt::Debug + Send + Sync {
+    fn check(&self, peer: &CertificateDer<'_>) -> Result<(), Error>;
+}
+
+impl PeerCheck for crate::Policy {
+    fn check(&self, peer: &CertificateDer<'_>) -> Result<(), Error> {
+        self.check_names(peer)
+    }
+}
+
+/// Returns whether a certificate failed only for being a CA's or for its issuer, and is itself
+/// trusted. Its dates are checked before either.
 fn is_trusted(roots: &RootCertStore, certificate: &CertificateDer<'_>, error: &Error) -> bool {
-    let Error::InvalidCertificate(CertificateError::Other(reason)) = error else { return false };
-    reason.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
+    let excusable = match error {
+        Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
+        Error::InvalidCertificate(CertificateError::Other(reason)) => {
+            reason.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
+        }
+        _ => false,
+    };
+    excusable
         && webpki::anchor_from_trusted_cert(certificate).is_ok_and(|own| roots.roots.contains(&own))
 }
 
@@ -26,6 +48,7 @@ fn is_trusted(roots: &RootCertStore, certificate: &CertificateDer<'_>, error: &E
 pub(crate) struct Servers {
     pub(crate) verifier: Arc<WebPkiServerVerifier>,
     pub(crate) roots: Arc<RootCertStore>,
+    pub(crate) further: Option<Box<dyn PeerCheck>>,
 }
 
 impl ServerCertVerifier for Servers {
@@ -37,6 +60,9 @@ impl ServerCertVerifier for Servers {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if let Some(further) = &self.further {
+            further.check(end_entity)?;
+        }
         let verified = self.verifier.verify_server_cert(
             end_entity,
             intermediates,
@@ -82,6 +108,9 @@ impl ServerCertVerifier for Servers {
 pub(crate) struct Clients {
     pub(crate) verifier: Arc<dyn ClientCertVerifier>,
     pub(crate) roots: Arc<RootCertStore>,
+    pub(crate) revoked: Vec<CertificateRevocationListDer<'static>>,
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
+    pub(crate) policy: crate::Policy,
 }
 
 impl ClientCertVerifier for Clients {
@@ -95,6 +124,11 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        self.policy.check_names(end_entity)?;
+        if version1::public_key(end_entity).is_some() {
+            version1::verify_client(end_entity, &self.roots, &self.revoked, &self.algorithms, now)?;
+            return Ok(ClientCertVerified::assertion());
+        }
         match self.verifier.verify_client_cert(end_entity, intermediates, now) {
             Err(error) if is_trusted(&self.roots, end_entity, &error) => {
                 Ok(ClientCertVerified::assertion())
@@ -109,7 +143,7 @@ impl ClientCertVerifier for Clients {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls12_signature(message, cert, dss)
+        version1::verify_tls12_signature(message, cert, dss, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -118,7 +152,7 @@ impl ClientCertVerifier for Clients {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls13_signature(message, cert, dss)
+        version1::verify_tls13_signature(message, cert, dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -8,15 +8,18 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, InconsistentKeys, RootCertStore, ServerConfig};
 
 use crate::any::AnyCertificate;
+use crate::own_authority::{self, PeerCheck};
 use crate::pem::Identity;
-use crate::{TlsError, own_authority};
+use crate::{Policy, TlsError, version1};
 
-/// Who does the arithmetic.
+/// Returns the cryptography provider: `ring` with P-521 added. A program that must be small passes
+/// `ring`'s own to [`trusting`] instead.
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::clone(&crate::p521::PROVIDER)
 }
 
 /// The authorities that the system trusts; on a system that has no list, Mozilla's as of the
@@ -35,9 +38,17 @@ pub fn client(
     roots: impl Into<Arc<RootCertStore>>,
     identity: Option<Identity>,
 ) -> Result<ClientConfig, TlsError> {
-    let verifier = trusting(roots, provider())?;
-    let builder = client_builder().dangerous().with_custom_certificate_verifier(verifier);
-    identified(builder, identity)
+    client_config(trusting(roots, provider())?, identity, &Policy::default())
+}
+
+/// Like [`client`], with restrictions.
+pub fn client_with(
+    roots: impl Into<Arc<RootCertStore>>,
+    identity: Option<Identity>,
+    policy: &Policy,
+) -> Result<ClientConfig, TlsError> {
+    let verifier = server_verifier(roots.into(), provider(), Some(Box::new(policy.clone())))?;
+    client_config(verifier, identity, policy)
 }
 
 /// Verifies servers of these authorities, and those whose own certificate is among them. For
@@ -46,18 +57,31 @@ pub fn trusting(
     roots: impl Into<Arc<RootCertStore>>,
     provider: Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ServerCertVerifier>, TlsError> {
-    let roots = roots.into();
+    server_verifier(roots.into(), provider, None)
+}
+
+fn server_verifier(
+    roots: Arc<RootCertStore>,
+    provider: Arc<CryptoProvider>,
+    further: Option<Box<dyn PeerCheck>>,
+) -> Result<Arc<dyn ServerCertVerifier>, TlsError> {
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider)
         .build()
         .map_err(settings)?;
-    Ok(Arc::new(own_authority::Servers { verifier, roots }))
+    Ok(Arc::new(own_authority::Servers { verifier, roots, further }))
 }
 
 /// A client that trusts any server's certificate, because the person said so.
 pub fn client_of_any(identity: Option<Identity>) -> Result<ClientConfig, TlsError> {
-    let verifier = Arc::new(AnyCertificate::new(provider()));
-    let builder = client_builder().dangerous().with_custom_certificate_verifier(verifier);
-    identified(builder, identity)
+    client_of_any_with(identity, &Policy::default())
+}
+
+/// Like [`client_of_any`], with the versions and cipher suites of a policy.
+pub fn client_of_any_with(
+    identity: Option<Identity>,
+    policy: &Policy,
+) -> Result<ClientConfig, TlsError> {
+    client_config(Arc::new(AnyCertificate::new(provider())), identity, policy)
 }
 
 /// Whose certificates clients must have.
@@ -80,8 +104,17 @@ pub fn server(
     identity: Identity,
     clients: Option<ClientAuthorities>,
 ) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
+    server_with(identity, clients, &Policy::default())
+}
+
+/// Like [`server`], with restrictions. Names are checked only if clients must have certificates.
+pub fn server_with(
+    identity: Identity,
+    clients: Option<ClientAuthorities>,
+    policy: &Policy,
+) -> Result<ServerConfig, TlsError> {
+    let builder = ServerConfig::builder_with_provider(policy.provider())
+        .with_protocol_versions(&policy.versions())
         .map_err(settings)?;
     let builder = match clients {
         None => builder.with_no_client_auth(),
@@ -89,33 +122,48 @@ pub fn server(
             let roots = Arc::new(roots);
             let verifier =
                 WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
-                    .with_crls(revoked)
+                    .with_crls(revoked.clone())
                     // There need not be a list of each authority.
                     .allow_unknown_revocation_status()
                     .build()
                     .map_err(settings)?;
-            builder.with_client_cert_verifier(Arc::new(own_authority::Clients { verifier, roots }))
+            let (algorithms, policy) =
+                (provider().signature_verification_algorithms, policy.clone());
+            let clients = own_authority::Clients { verifier, roots, revoked, algorithms, policy };
+            builder.with_client_cert_verifier(Arc::new(clients))
         }
     };
-    builder.with_single_cert(identity.chain, identity.key).map_err(settings)
+    Ok(builder.with_cert_resolver(certified(identity)?))
 }
 
-fn client_builder() -> ConfigBuilder<ClientConfig, rustls::WantsVerifier> {
-    ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .expect("ring has the default protocol versions")
-}
-
-fn identified(
-    builder: ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>,
+fn client_config(
+    verifier: Arc<dyn ServerCertVerifier>,
     identity: Option<Identity>,
+    policy: &Policy,
 ) -> Result<ClientConfig, TlsError> {
-    match identity {
-        Some(Identity { chain, key }) => {
-            builder.with_client_auth_cert(chain, key).map_err(settings)
-        }
-        None => Ok(builder.with_no_client_auth()),
+    let builder = ClientConfig::builder_with_provider(policy.provider())
+        .with_protocol_versions(&policy.versions())
+        .map_err(settings)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    Ok(match identity {
+        Some(identity) => builder.with_client_cert_resolver(certified(identity)?),
+        None => builder.with_no_client_auth(),
+    })
+}
+
+/// Loads the key, and checks that it belongs to the certificate, which may be of version 1.
+fn certified(identity: Identity) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    let Identity { chain, key } = identity;
+    let Some(public) = chain.first().and_then(version1::public_key) else {
+        let certified = CertifiedKey::from_der(chain, key, &provider()).map_err(settings)?;
+        return Ok(Arc::new(certified.into()));
+    };
+    let key = provider().key_provider.load_private_key(key).map_err(settings)?;
+    if key.public_key().is_some_and(|own| own != public) {
+        return Err(settings(rustls::Error::from(InconsistentKeys::KeyMismatch)));
     }
+    Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }
 
 fn settings(error: impl Error + Send + Sync + 'static) -> TlsError {
