@@ -1,0 +1,5 @@
+//! The client and the listener against servers on loopback.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod client;
+mod server;
