@@ -23,10 +23,10 @@ impl Engine {
         platform: Option<String>,
     ) -> Result<ProgressStream> {
         let platform = parse_platform(platform.as_deref())?;
-        let (reporter, stream) = progress::channel();
+        let (operation, stream) = progress::channel();
         let engine = Arc::clone(self);
-        let report = reporter.clone();
-        reporter.run(async move {
+        let report = operation.reporter();
+        operation.run(async move {
             let store = Images::clone(engine.images_store());
             let teller = report.clone();
             let loaded = blocking(move || {
@@ -110,10 +110,10 @@ impl Engine {
             }
         };
         let platform = parse_platform(request.platform.as_deref())?;
-        let (reporter, stream) = progress::channel();
+        let (operation, stream) = progress::channel();
         let engine = Arc::clone(self);
-        let report = reporter.clone();
-        reporter.run(async move {
+        let report = operation.reporter();
+        operation.run(async move {
             let store = Images::clone(engine.images_store());
             let options = ImportOptions {
                 changes: request.changes,

@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use isopod_images::{Image, Images};
 use isopod_oci::image::Platform;
 
-pub(crate) use super::registry::platform_text;
+pub(crate) use isopod_transfer::platform_text;
 
 /// The canonical and the short form of a name to give to an image.
 pub(crate) fn canonical_name(text: &str) -> Result<(String, String)> {

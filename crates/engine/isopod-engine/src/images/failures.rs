@@ -38,3 +38,15 @@ impl From<isopod_registry::Error> for Error {
         Self::new(kind, chain(&error))
     }
 }
+
+impl From<isopod_transfer::Error> for Error {
+    fn from(error: isopod_transfer::Error) -> Self {
+        match error {
+            isopod_transfer::Error::Registry(error) => error.into(),
+            isopod_transfer::Error::Store(error) => error.into(),
+            isopod_transfer::Error::Invalid(message) => Self::invalid(message),
+            isopod_transfer::Error::NotFound(message) => Self::not_found(message),
+            other => Self::internal(chain(&other)),
+        }
+    }
+}

@@ -9,7 +9,6 @@ mod failures;
 mod files;
 mod list;
 mod names;
-mod plan;
 mod progress;
 mod prune;
 mod pull;
@@ -23,29 +22,32 @@ pub use files::ImageFiles;
 use crate::error::{Error, Result};
 use crate::{LiveConfig, Proxies};
 use isopod_registry::{Client, Mirror, ProxySettings};
-use std::sync::Arc;
-use tokio::sync::Semaphore;
+use isopod_transfer::Transfer;
 
 /// What pulls and pushes share.
 #[derive(Debug)]
 pub(crate) struct Service {
-    client: Client,
-    downloads: Arc<Semaphore>,
-    uploads: Arc<Semaphore>,
+    transfer: Transfer,
 }
 
 impl Service {
     /// The client of registries.
     pub(crate) fn client(&self) -> &Client {
-        &self.client
+        self.transfer.client()
     }
 
     pub(crate) fn new(config: &LiveConfig, proxies: &Proxies) -> Result<Self> {
         let invalid = |error: &dyn std::fmt::Display| Error::invalid(error);
+        ProxySettings::new(proxies.http.as_deref(), proxies.https.as_deref(), None)
+            .map_err(|e| invalid(&e))?;
         let Proxies { http, https, exceptions } = proxies.or_environment();
+        // An unusable proxy in the environment fails pulls, not the start of the engine.
         let mut client = isopod_registry::Config {
-            proxies: ProxySettings::new(http.as_deref(), https.as_deref(), exceptions.as_deref())
-                .map_err(|e| invalid(&e))?,
+            proxies: ProxySettings::lenient(
+                http.as_deref(),
+                https.as_deref(),
+                exceptions.as_deref(),
+            ),
             ..isopod_registry::Config::default()
         };
         client.retry.attempts = config.download_attempts.max(1);
@@ -58,9 +60,7 @@ impl Service {
         }
         let client = Client::new(client).map_err(|e| invalid(&e))?;
         Ok(Self {
-            client,
-            downloads: Arc::new(Semaphore::new(config.max_downloads.max(1))),
-            uploads: Arc::new(Semaphore::new(config.max_uploads.max(1))),
+            transfer: Transfer::with_limits(client, config.max_downloads, config.max_uploads),
         })
     }
 }

@@ -4,20 +4,11 @@ use crate::error::{Error, Result};
 use isopod_images::{Image, ImageError, Images};
 use isopod_oci::image::Platform;
 use isopod_registry::Reference;
+pub(super) use isopod_transfer::canonical_name as canonical;
 
 /// Reads a name as docker does.
 pub(super) fn parse(text: &str) -> Result<Reference> {
     Reference::parse(text).map_err(Error::invalid)
-}
-
-/// The canonical text of a tag or digest, `:latest` added when there is neither.
-pub(super) fn canonical(reference: &Reference) -> String {
-    let full = reference.with_default_tag();
-    match full.digest() {
-        // A name is kept under its digest alone; the tag beside it says nothing more.
-        Some(digest) => full.with_digest(digest.clone()).to_string(),
-        None => full.to_string(),
-    }
 }
 
 /// For the store, which reads archives with short names in them.

@@ -4,11 +4,9 @@ use super::names;
 use crate::Engine;
 use crate::error::{Error, ErrorKind, Result};
 use crate::model::RegistryAuth;
-use isopod_oci::image::{Index, Platform, media_type};
+use isopod_oci::image::{Index, media_type};
 use isopod_registry::{Credentials, DEFAULT_DOMAIN, Reference, Repository};
-
-/// Largest configuration of an image that is read.
-pub(super) const MAX_CONFIG_BYTES: usize = 8 << 20;
+use isopod_transfer::{MAX_CONFIG_BYTES, platform_text};
 
 impl RegistryAuth {
     /// As the registry client takes them; none when all is empty.
@@ -30,13 +28,13 @@ impl Engine {
     /// A repository in its registry.
     pub(super) fn remote(&self, reference: &Reference, auth: Option<&RegistryAuth>) -> Repository {
         let credentials = auth.and_then(RegistryAuth::credentials);
-        self.registries().client.repository(reference, credentials)
+        self.registries().client().repository(reference, credentials)
     }
 
     /// Checks credentials; returns an identity token or an empty text.
     pub async fn check_login(&self, auth: RegistryAuth) -> Result<String> {
         let domain = domain_of(&auth.server_address);
-        let login = self.registries().client.login(domain, auth.credentials()).await?;
+        let login = self.registries().client().login(domain, auth.credentials()).await?;
         Ok(login.identity_token.unwrap_or_default())
     }
 
@@ -94,16 +92,6 @@ fn domain_of(server: &str) -> &str {
         None | Some("" | "index.docker.io" | "registry-1.docker.io") => DEFAULT_DOMAIN,
         Some(domain) => domain,
     }
-}
-
-/// `linux/arm/v7`.
-pub(crate) fn platform_text(platform: &Platform) -> String {
-    let mut text = format!("{}/{}", platform.os, platform.architecture);
-    if let Some(variant) = platform.variant.as_deref().filter(|variant| !variant.is_empty()) {
-        text.push('/');
-        text.push_str(variant);
-    }
-    text
 }
 
 #[cfg(test)]

@@ -65,20 +65,7 @@ pub struct ImportImage {
     pub platform: Option<String>,
 }
 
-/// A step of a pull, push, load or import, in Docker's vocabulary.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// Which layer (short digest) or tag; empty for the whole.
-    pub id: String,
-    /// `Downloading`, `Pull complete`, `Digest: sha256:…`, ...
-    pub status: String,
-    /// Bytes done and in all (0: unknown), when it is a matter of bytes.
-    pub bytes: Option<(u64, u64)>,
-    /// The final identity of a push: tag, digest, size.
-    pub pushed: Option<(String, String, u64)>,
-    /// A line for the log rather than a status (`Loaded image: …`).
-    pub stream: Option<String>,
-}
+pub use isopod_transfer::Progress;
 
 /// Progress of a running operation; it ends with the operation's outcome.
 pub type ProgressStream = tokio::sync::mpsc::Receiver<crate::Result<Progress>>;

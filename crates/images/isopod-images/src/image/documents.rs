@@ -250,7 +250,7 @@ pub(crate) fn read_document(
     {
         return Err(refuse(
             "manifest",
-            format!("it says that it is {stated}, but it was announced as {media_type}"),
+            format!("its media type is {stated}, but its descriptor says {media_type}"),
         ));
     }
     let looks_like_index = || {

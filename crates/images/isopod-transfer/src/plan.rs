@@ -9,16 +9,16 @@ const MAX_LAYERS: usize = 500;
 
 /// One layer of an image to be.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Layer {
-    pub(super) blob: Descriptor,
+pub(crate) struct Layer {
+    pub(crate) blob: Descriptor,
     /// What it unpacks to.
-    pub(super) diff_id: Digest,
+    pub(crate) diff_id: Digest,
     /// The name of the snapshot that it makes with those below it.
-    pub(super) chain: Digest,
+    pub(crate) chain: Digest,
 }
 
 /// Joins the layers that a manifest lists with what the configuration says they unpack to.
-pub(super) fn layers(image: &str, manifest: &Manifest, config: &ImageConfig) -> Result<Vec<Layer>> {
+pub(crate) fn layers(image: &str, manifest: &Manifest, config: &ImageConfig) -> Result<Vec<Layer>> {
     let refuse = |reason: String| Error::invalid(format_args!("image {image}: {reason}"));
     let (blobs, diff_ids) = (&manifest.layers, &config.rootfs.diff_ids);
     if blobs.len() != diff_ids.len() {
@@ -50,13 +50,13 @@ pub(super) fn layers(image: &str, manifest: &Manifest, config: &ImageConfig) -> 
 
 /// A blob with all layers of the image that it is; the same one may come twice.
 #[derive(Debug, Clone)]
-pub(super) struct Group {
-    pub(super) blob: Descriptor,
-    pub(super) layers: Vec<Layer>,
+pub(crate) struct Group {
+    pub(crate) blob: Descriptor,
+    pub(crate) layers: Vec<Layer>,
     /// Whether the store has the blob.
-    pub(super) present: bool,
+    pub(crate) present: bool,
     /// Whether the store has all that it unpacks to.
-    pub(super) unpacked: bool,
+    pub(crate) unpacked: bool,
 }
 
 impl Group {
@@ -66,7 +66,7 @@ impl Group {
 }
 
 /// Each blob once, in the order of the manifest.
-pub(super) fn group(layers: Vec<Layer>) -> Vec<Group> {
+pub(crate) fn group(layers: Vec<Layer>) -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     for layer in layers {
         let known = groups.iter().position(|group| group.blob.digest == layer.blob.digest);
@@ -80,7 +80,7 @@ pub(super) fn group(layers: Vec<Layer>) -> Vec<Group> {
 }
 
 /// The blobs of an artifact, each once; they are kept as they are.
-pub(super) fn blobs(manifest: &Manifest) -> Vec<Group> {
+pub(crate) fn blobs(manifest: &Manifest) -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     for blob in &manifest.layers {
         if !groups.iter().any(|group| group.blob.digest == blob.digest) {
@@ -91,7 +91,7 @@ pub(super) fn blobs(manifest: &Manifest) -> Vec<Group> {
 }
 
 /// Whether a manifest describes a container image, rather than some other artifact.
-pub(super) fn is_image(manifest: &Manifest) -> bool {
+pub(crate) fn is_image(manifest: &Manifest) -> bool {
     matches!(
         manifest.config.media_type.as_str(),
         media_type::CONFIG | media_type::DOCKER_CONFIG | ""
