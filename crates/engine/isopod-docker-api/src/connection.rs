@@ -1,26 +1,17 @@
 //! A connection to a client: over a Unix socket, or over TCP under TLS.
 
+use isopod_http::listener::{Established, Incoming, TlsStream};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
-
-/// How long a client may take to agree on TLS.
-const TLS_TIME: Duration = Duration::from_secs(10);
-
-/// What a client that speaks no TLS is told, in the words of dockerd's HTTP library.
-const NO_TLS: &[u8] =
-    b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
 /// A client that was accepted and may have to agree on TLS first.
 pub(crate) enum Accepted {
     Unix(UnixStream),
-    Tcp(TcpStream, TlsAcceptor),
+    Tcp(Incoming),
 }
 
 /// A connection that HTTP can be spoken on.
@@ -32,34 +23,14 @@ pub(crate) enum Connection {
 impl Accepted {
     /// Agrees on TLS where there is to be TLS.
     pub(crate) async fn establish(self) -> io::Result<Connection> {
-        let (stream, acceptor) = match self {
-            Self::Unix(stream) => return Ok(Connection::Unix(stream)),
-            Self::Tcp(stream, acceptor) => (stream, acceptor),
-        };
-        let agreed = async {
-            stream.set_nodelay(true)?;
-            let mut first = [0];
-            // A handshake begins with the byte 22, a request with a letter.
-            if stream.peek(&mut first).await? == 1 && first[0].is_ascii_uppercase() {
-                return refuse_plain(stream).await;
-            }
-            acceptor.accept(stream).await
-        };
-        let stream = tokio::time::timeout(TLS_TIME, agreed)
-            .await
-            .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "TLS took too long"))??;
-        Ok(Connection::Tls(Box::new(stream)))
+        match self {
+            Self::Unix(stream) => Ok(Connection::Unix(stream)),
+            Self::Tcp(incoming) => match incoming.establish().await? {
+                Established::Tls(stream) => Ok(Connection::Tls(stream)),
+                Established::Plain(_) => Err(io::Error::other("TCP is served only with TLS")),
+            },
+        }
     }
-}
-
-/// Tells a client that speaks no TLS so, and gives its request the time to arrive: a socket that
-/// is closed with unread bytes would take the answer back.
-async fn refuse_plain(mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-    stream.write_all(NO_TLS).await?;
-    stream.shutdown().await?;
-    let mut request = tokio::io::AsyncReadExt::take(stream, 64 << 10);
-    tokio::io::copy(&mut request, &mut tokio::io::sink()).await?;
-    Err(io::Error::new(io::ErrorKind::InvalidData, "the client speaks no TLS"))
 }
 
 impl AsFd for Connection {

@@ -9,7 +9,6 @@ mod host;
 mod instance;
 mod live;
 mod networks;
-mod notify;
 pub(crate) mod settings;
 mod tls;
 
@@ -19,18 +18,14 @@ use crate::server::serve;
 use error::DaemonError;
 use flags::{Command, Given};
 use instance::{Instance, PidFile};
+use isopod_daemon::{log, notify, signals};
 use isopod_engine::Engine;
 use settings::{Host, Settings};
 use std::ffi::OsString;
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, Sender};
-use tracing::level_filters::LevelFilter;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{Registry, reload};
 
 /// Threads that serve requests; what blocks runs elsewhere.
 const WORKERS: usize = 4;
@@ -74,7 +69,7 @@ pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32
     {
         return fail(&DaemonError::Rootless(error));
     }
-    let log_level = log_to_stderr(settings.log_level, settings.raw_logs);
+    let log_level = log::to_stderr(settings.log_level, !settings.raw_logs);
     match run(settings, extensions, Reload { given, log_level }) {
         Ok(()) => 0,
         Err(error) => fail(&error),
@@ -86,23 +81,10 @@ fn fail(error: &DaemonError) -> i32 {
     error.exit_code()
 }
 
-/// Lets the level of the log be changed.
-type LogLevel = reload::Handle<LevelFilter, Registry>;
-
-fn log_to_stderr(level: LevelFilter, raw: bool) -> LogLevel {
-    let (filter, handle) = reload::Layer::new(level);
-    let lines = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
-        .with_ansi(!raw && std::io::stderr().is_terminal())
-        .with_target(level >= LevelFilter::DEBUG);
-    tracing_subscriber::registry().with(filter).with(lines).init();
-    handle
-}
-
 /// What reading the configuration anew takes.
 struct Reload {
     given: Given,
-    log_level: LogLevel,
+    log_level: log::Level,
 }
 
 impl Reload {
@@ -110,8 +92,7 @@ impl Reload {
     fn carry_out(&self, engine: &Engine) {
         let outcome = Settings::load(self.given.clone()).and_then(|settings| {
             engine.reload(settings.engine.live).map_err(DaemonError::Open)?;
-            // It fails only when there is no log any more.
-            let _ = self.log_level.reload(settings.log_level);
+            self.log_level.set(settings.log_level);
             Ok(())
         });
         match outcome {
@@ -220,35 +201,11 @@ async fn reload_on(mut asked: Receiver<()>, engine: Arc<Engine>, reload: Reload)
 /// Ready at the first SIGTERM or SIGINT; a second one ends the process at once. SIGHUP is passed
 /// on, SIGQUIT does nothing.
 fn stop_signals(hangups: Sender<()>) -> Result<impl Future<Output = ()> + Send, DaemonError> {
-    let listen = |kind| signal(kind).map_err(DaemonError::Runtime);
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut hangup = listen(SignalKind::hangup())?;
-    let mut quit = listen(SignalKind::quit())?;
-    let (first, stopped) = tokio::sync::oneshot::channel();
-    tokio::spawn(async move {
-        let mut first = Some(first);
-        loop {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-                _ = hangup.recv() => {
-                    // One that waits already will see what there is now.
-                    let _ = hangups.try_send(());
-                    continue;
-                }
-                _ = quit.recv() => continue,
-            }
-            match first.take() {
-                Some(first) => {
-                    tracing::info!("stopping");
-                    let _ = first.send(());
-                }
-                None => std::process::exit(1),
-            }
-        }
-    });
+    signals::forward_hangups(hangups).map_err(DaemonError::Runtime)?;
+    signals::ignore_quit().map_err(DaemonError::Runtime)?;
+    let stop = signals::stop().map_err(DaemonError::Runtime)?;
     Ok(async move {
-        let _ = stopped.await;
+        stop.await;
+        tracing::info!("stopping");
     })
 }

@@ -7,8 +7,7 @@ use crate::convert::{create, host, network, registry};
 use crate::error::ApiResult;
 use crate::query::{Query, decode};
 use crate::version::{ApiVersion, split_path};
-use crate::{detach, router, websocket};
-use bytes::BytesMut;
+use crate::{detach, router};
 use isopod_docker_types as wire;
 
 /// Reads the first line of `bytes` as the target of a request, and the rest as every kind of body.
@@ -30,8 +29,6 @@ pub fn request(bytes: &[u8]) {
     let _ = document(body).and_then(registry::auth);
     let _ = document::<wire::VolumeCreateRequest>(body);
     let _ = document::<wire::ExecCreateRequest>(body);
-    let mut frames = BytesMut::from(body);
-    while !matches!(websocket::decode(&mut frames), None | Some(websocket::Message::Close)) {}
 }
 
 fn target(line: &str) -> ApiResult<ApiVersion> {

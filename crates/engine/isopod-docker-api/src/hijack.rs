@@ -8,10 +8,10 @@ use crate::connection::Connection;
 use crate::detach::{DetachKeys, Scanner};
 use crate::frame;
 use crate::version::ApiVersion;
-use crate::websocket;
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use isopod_engine::{Attached, StreamKind};
+use isopod_http::websocket;
 use isopod_sys::socket_queue;
 use std::fmt;
 use std::io;
@@ -20,7 +20,6 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest, ReadHalf, WriteHalf};
 use tokio::net::{TcpStream, UnixStream};
-use tokio::sync::mpsc;
 
 /// Bytes read from the client at once.
 const READ_BYTES: usize = 32 << 10;
@@ -106,22 +105,16 @@ impl Hijack {
         // Clients that buffer what they read of the head and take the raw socket from there on
         // (docker-py) would lose output that arrives together with it.
         let _ = tokio::time::timeout(HEAD_TIME, watch.until_read()).await;
-        let (mut from_client, to_client) = tokio::io::split(stream);
+        let (mut from_client, to_client) = split(stream, ahead, self.framing).await;
         let Attached { output, input, .. } = match self.attached {
             Ok(attached) => attached,
-            Err(message) => return say(message, from_client, to_client, self.framing).await,
+            Err(message) => return say(message, from_client, to_client).await,
         };
         let mut on_detach = self.on_detach;
-        let (answers, to_answer) = mpsc::channel(4);
-        let mut delivering = pin!(deliver(output, to_answer, to_client, self.framing));
+        let mut delivering = pin!(deliver(output, to_client));
         {
-            let feeder = Feeder {
-                input,
-                websocket: self.framing == Framing::WebSocket,
-                scanner: self.detach_keys.map(DetachKeys::scanner),
-                answers,
-            };
-            let mut feeding = pin!(feeder.feed(&mut from_client, ahead));
+            let feeder = Feeder { input, scanner: self.detach_keys.map(DetachKeys::scanner) };
+            let mut feeding = pin!(feeder.feed(&mut from_client));
             let (mut fed, mut gone, mut delivered) = (false, false, false);
             loop {
                 tokio::select! {
@@ -177,21 +170,80 @@ fn opening(headers: &HeaderMap, version: ApiVersion, tty: bool) -> (Vec<u8>, Fra
     (head.into_bytes(), framing)
 }
 
+/// The client's side of the streams.
+enum FromClient {
+    /// With the bytes that were read but not yet passed on.
+    Raw(ReadHalf<Connection>, BytesMut),
+    WebSocket(websocket::Receiver<Connection>),
+}
+
+/// The way to the client.
+enum ToClient {
+    Raw(WriteHalf<Connection>),
+    Multiplexed(WriteHalf<Connection>, BytesMut),
+    WebSocket(websocket::Sender<Connection>),
+}
+
+async fn split(stream: Connection, ahead: Bytes, framing: Framing) -> (FromClient, ToClient) {
+    if framing == Framing::WebSocket {
+        let (receiver, sender) = websocket::split(stream, &ahead).await;
+        return (FromClient::WebSocket(receiver), ToClient::WebSocket(sender));
+    }
+    let (reader, writer) = tokio::io::split(stream);
+    let to_client = match framing {
+        Framing::Multiplexed => ToClient::Multiplexed(writer, BytesMut::new()),
+        _ => ToClient::Raw(writer),
+    };
+    (FromClient::Raw(reader, ahead.into()), to_client)
+}
+
+impl FromClient {
+    /// Returns the next bytes. An error ends the input as an end of file does.
+    async fn next(&mut self) -> Option<BytesMut> {
+        match self {
+            Self::WebSocket(receiver) => receiver.next().await.map(Into::into),
+            Self::Raw(reader, buffer) => {
+                if buffer.is_empty() {
+                    buffer.reserve(READ_BYTES);
+                    reader.read_buf(buffer).await.ok().filter(|length| *length > 0)?;
+                }
+                Some(buffer.split())
+            }
+        }
+    }
+}
+
+impl ToClient {
+    async fn send(&mut self, kind: StreamKind, data: &[u8]) -> io::Result<()> {
+        let (writer, bytes) = match self {
+            Self::WebSocket(sender) => return sender.send(Bytes::copy_from_slice(data)).await,
+            Self::Raw(writer) => (writer, data),
+            Self::Multiplexed(writer, buffer) => {
+                buffer.clear();
+                frame::append(buffer, kind, data);
+                (writer, &buffer[..])
+            }
+        };
+        writer.write_all(bytes).await?;
+        writer.flush().await
+    }
+
+    async fn close(&mut self) -> io::Result<()> {
+        match self {
+            Self::WebSocket(sender) => sender.close().await,
+            Self::Raw(writer) | Self::Multiplexed(writer, _) => writer.shutdown().await,
+        }
+    }
+}
+
 /// Says one line and ends.
 async fn say(
     message: String,
-    mut from_client: ReadHalf<Connection>,
-    mut to_client: WriteHalf<Connection>,
-    framing: Framing,
+    mut from_client: FromClient,
+    mut to_client: ToClient,
 ) -> io::Result<()> {
-    let line = format!("{message}\r\n");
-    let mut bytes = BytesMut::new();
-    match framing {
-        Framing::Multiplexed => frame::append(&mut bytes, StreamKind::Stdout, line.as_bytes()),
-        Framing::Raw | Framing::WebSocket => bytes.extend_from_slice(line.as_bytes()),
-    }
-    to_client.write_all(&bytes).await?;
-    to_client.shutdown().await?;
+    to_client.send(StreamKind::Stdout, format!("{message}\r\n").as_bytes()).await?;
+    to_client.close().await?;
     let _ = tokio::time::timeout(LINGER, drain(&mut from_client)).await;
     Ok(())
 }
@@ -199,75 +251,35 @@ async fn say(
 /// Carries the process's output to the client, then closes that direction.
 async fn deliver(
     mut output: isopod_engine::OutputStream,
-    mut answers: mpsc::Receiver<Bytes>,
-    mut to_client: WriteHalf<Connection>,
-    framing: Framing,
+    mut to_client: ToClient,
 ) -> io::Result<()> {
-    let mut buffer = BytesMut::new();
-    loop {
-        let piece = tokio::select! {
-            piece = output.next() => piece,
-            Some(answer) = answers.recv() => {
-                to_client.write_all(&answer).await?;
-                to_client.flush().await?;
-                continue;
-            }
-        };
-        let Some(piece) = piece.transpose()? else { break };
-        match framing {
-            Framing::Raw => to_client.write_all(&piece.data).await?,
-            Framing::Multiplexed => {
-                buffer.clear();
-                frame::append(&mut buffer, piece.stream, &piece.data);
-                to_client.write_all(&buffer).await?;
-            }
-            Framing::WebSocket => to_client.write_all(&websocket::encode(&piece.data)).await?,
-        }
-        to_client.flush().await?;
+    while let Some(piece) = output.next().await.transpose()? {
+        to_client.send(piece.stream, &piece.data).await?;
     }
-    if framing == Framing::WebSocket {
-        to_client.write_all(&websocket::encode_close()).await?;
-    }
-    to_client.shutdown().await
+    to_client.close().await
 }
 
 /// Carries the client's bytes to the process's stdin, its end of file included.
 struct Feeder {
     input: Option<isopod_engine::InputSink>,
-    websocket: bool,
     scanner: Option<Scanner>,
-    /// Frames that the client must get in answer to its own.
-    answers: mpsc::Sender<Bytes>,
-}
-
-/// Why feeding stops before the client's end of file.
-enum Stop {
-    /// The client typed the detach keys.
-    Detached,
-    /// The client said that it ends.
-    Closed,
-    /// The process closed its stdin; its output still matters.
-    Deaf,
 }
 
 impl Feeder {
     /// Returns whether the client detached.
-    async fn feed(mut self, from_client: &mut ReadHalf<Connection>, ahead: Bytes) -> bool {
-        let mut buffer = BytesMut::from(&ahead[..]);
-        loop {
-            match self.consume(&mut buffer).await {
-                Ok(()) => {}
-                Err(Stop::Detached) => return true,
-                Err(Stop::Closed) => break,
-                Err(Stop::Deaf) => {
-                    drain(from_client).await;
-                    return false;
-                }
+    async fn feed(mut self, from_client: &mut FromClient) -> bool {
+        while let Some(mut data) = from_client.next().await {
+            let detached = self.scanner.as_mut().is_some_and(|scanner| scanner.filter(&mut data));
+            if let Some(input) = &mut self.input
+                && !data.is_empty()
+                && input.write(&data).await.is_err()
+            {
+                // The process closed its stdin; its output still matters.
+                drain(from_client).await;
+                return false;
             }
-            buffer.reserve(READ_BYTES);
-            // An error is the end of what the client had to say, as an end of file is.
-            if !matches!(from_client.read_buf(&mut buffer).await, Ok(length) if length > 0) {
-                break;
+            if detached {
+                return true;
             }
         }
         if let Some(input) = self.input {
@@ -275,39 +287,11 @@ impl Feeder {
         }
         false
     }
-
-    /// Passes on what is whole in the buffer.
-    async fn consume(&mut self, buffer: &mut BytesMut) -> Result<(), Stop> {
-        if !self.websocket {
-            return if buffer.is_empty() { Ok(()) } else { self.pass(buffer.split()).await };
-        }
-        while let Some(message) = websocket::decode(buffer) {
-            match message {
-                websocket::Message::Data(data) => self.pass(data.into()).await?,
-                // A client that sends pings faster than it reads the answers gets fewer.
-                websocket::Message::Answer(frame) => drop(self.answers.try_send(frame)),
-                websocket::Message::Nothing => {}
-                websocket::Message::Close => return Err(Stop::Closed),
-            }
-        }
-        Ok(())
-    }
-
-    async fn pass(&mut self, mut data: BytesMut) -> Result<(), Stop> {
-        let detached = self.scanner.as_mut().is_some_and(|scanner| scanner.filter(&mut data));
-        if let Some(input) = &mut self.input
-            && !data.is_empty()
-        {
-            input.write(&data).await.map_err(|_| Stop::Deaf)?;
-        }
-        if detached { Err(Stop::Detached) } else { Ok(()) }
-    }
 }
 
 /// Reads until the client closes its half.
-async fn drain(from_client: &mut ReadHalf<Connection>) {
-    let mut buffer = [0; 4096];
-    while matches!(from_client.read(&mut buffer).await, Ok(length) if length > 0) {}
+async fn drain(from_client: &mut FromClient) {
+    while from_client.next().await.is_some() {}
 }
 
 /// Sees what reading and writing cannot tell of the client. The second descriptor has a

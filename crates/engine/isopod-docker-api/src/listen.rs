@@ -1,6 +1,7 @@
 //! Sockets that the API is served on.
 
 use crate::connection::Accepted;
+use isopod_http::listener::{self, ServerTls};
 use isopod_sys::activation;
 use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, chmodat, chownat};
 use rustix::net::{
@@ -15,8 +16,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net as std_unix;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::net::{TcpListener, UnixListener};
-use tokio_rustls::TlsAcceptor;
+use tokio::net::UnixListener;
 
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
@@ -83,18 +83,10 @@ pub struct Listener {
     place: Option<Place>,
 }
 
+#[derive(Debug)]
 enum Socket {
     Unix(UnixListener),
-    Tls(TcpListener, TlsAcceptor),
-}
-
-impl fmt::Debug for Socket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unix(socket) => socket.fmt(f),
-            Self::Tls(socket, _) => socket.fmt(f),
-        }
-    }
+    Tls(listener::Listener),
 }
 
 /// Where a socket lies, and which file it is.
@@ -110,10 +102,7 @@ impl fmt::Display for Listener {
         match (&self.socket, &self.place) {
             (_, Some(place)) => place.path.display().fmt(f),
             (Socket::Unix(_), None) => f.write_str("fd://"),
-            (Socket::Tls(socket, _), None) => match socket.local_addr() {
-                Ok(address) => write!(f, "tcp://{address}"),
-                Err(_) => f.write_str("tcp://"),
-            },
+            (Socket::Tls(socket), None) => write!(f, "tcp://{}", socket.address()),
         }
     }
 }
@@ -149,10 +138,9 @@ impl Listener {
         address: SocketAddr,
         settings: Arc<ServerConfig>,
     ) -> Result<Self, ListenError> {
-        let socket = TcpListener::bind(address)
-            .await
+        let socket = listener::Listener::bind(address, Some(ServerTls::fixed(settings)))
             .map_err(|source| ListenError::Address { address, source })?;
-        Ok(Self { socket: Socket::Tls(socket, settings.into()), place: None })
+        Ok(Self { socket: Socket::Tls(socket), place: None })
     }
 
     /// The sockets that a service manager passed (systemd's socket activation).
@@ -185,9 +173,7 @@ impl Listener {
     pub(crate) async fn accept(&self) -> io::Result<Accepted> {
         match &self.socket {
             Socket::Unix(socket) => Ok(Accepted::Unix(socket.accept().await?.0)),
-            Socket::Tls(socket, acceptor) => {
-                Ok(Accepted::Tcp(socket.accept().await?.0, acceptor.clone()))
-            }
+            Socket::Tls(socket) => Ok(Accepted::Tcp(socket.accept().await?)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! `isopod registry`: the command line.
 
 use std::ffi::OsString;
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -9,10 +9,10 @@ use anyhow::{Context, Result, anyhow, bail};
 use http::Method;
 use isopod_base::units::{parse_bytes, parse_duration};
 use isopod_client::{Client, Endpoint, JsonLines, PLAIN_PORT, Payload};
+use isopod_daemon::log::{self, LevelFilter};
+use isopod_daemon::{notify, signals};
 use isopod_images::{Images, Options};
 use lexopt::prelude::*;
-use tokio::signal::unix::{SignalKind, signal};
-use tracing::level_filters::LevelFilter;
 
 use crate::ride::Started;
 use crate::server::Registry;
@@ -73,12 +73,7 @@ pub fn main(args: Vec<OsString>) -> i32 {
             return 125;
         }
     };
-    tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_target(given.log_level >= LevelFilter::DEBUG)
-        .with_max_level(given.log_level)
-        .init();
+    log::to_stderr(given.log_level, true);
     match run(given) {
         Ok(()) => 0,
         Err(error) => {
@@ -227,17 +222,15 @@ fn announce(addresses: &[SocketAddr], tls: bool) {
     for address in addresses {
         let _ = writeln!(std::io::stderr(), "registry listens on {scheme}://{address}");
     }
+    notify::send("READY=1");
 }
 
 /// Ready at SIGTERM or SIGINT.
 fn stop_signal() -> Result<impl Future<Output = ()> + Send> {
-    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+    let stop = signals::stop().context("install signal handlers")?;
     Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
+        stop.await;
+        notify::send("STOPPING=1");
     })
 }
 

@@ -9,12 +9,11 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use isopod_http::listener::{Established, Incoming, Listener, ServerTls};
 use isopod_images::{CollectPolicy, Images};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 
 use crate::api::Api;
 use crate::error::ServeError;
@@ -22,7 +21,7 @@ use crate::settings::Settings;
 
 /// Connections at once; more wait in the sockets' backlogs.
 const CONNECTIONS: usize = 2048;
-/// How long a client may take for TLS, and for the head of a request.
+/// How long a client may take for the head of a request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long requests may take to finish at the end.
 const GRACE: Duration = Duration::from_secs(2);
@@ -37,18 +36,9 @@ const ORPHAN_GRACE: Duration = Duration::from_secs(24 * 3600);
 #[derive(Debug)]
 pub struct Registry {
     api: Arc<Api>,
-    listeners: Vec<TcpListener>,
-    tls: Option<Tls>,
+    listeners: Vec<Listener>,
+    is_tls: bool,
     images: Images,
-}
-
-#[derive(Clone)]
-struct Tls(TlsAcceptor);
-
-impl std::fmt::Debug for Tls {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Tls")
-    }
 }
 
 impl Registry {
@@ -59,23 +49,22 @@ impl Registry {
         let api = Arc::new(Api::new(images, settings)?);
         let mut listeners = Vec::new();
         for address in addresses {
-            let listener = TcpListener::bind(address)
-                .await
+            let listener = Listener::bind(address, tls.clone())
                 .map_err(|source| ServeError::Listen { address: address.to_string(), source })?;
             listeners.push(listener);
         }
-        Ok(Self { api, listeners, tls, images: images.clone() })
+        Ok(Self { api, listeners, is_tls: tls.is_some(), images: images.clone() })
     }
 
     /// Where it listens.
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.listeners.iter().filter_map(|listener| listener.local_addr().ok()).collect()
+        self.listeners.iter().map(Listener::address).collect()
     }
 
     /// Whether it speaks TLS.
     #[must_use]
     pub fn is_tls(&self) -> bool {
-        self.tls.is_some()
+        self.is_tls
     }
 
     /// Serves until `stop` is ready, then lets requests finish.
@@ -85,8 +74,7 @@ impl Registry {
         // Dropped with this future, and all tasks with it.
         let mut tasks = JoinSet::new();
         for listener in self.listeners {
-            let service =
-                Service { api: self.api.clone(), tls: self.tls.clone(), stopped: stopped.clone() };
+            let service = Service { api: self.api.clone(), stopped: stopped.clone() };
             tasks.spawn(accept(listener, service, places.clone()));
         }
         let mut tidying = JoinSet::new();
@@ -95,7 +83,7 @@ impl Registry {
         let _ = stopping.send(true);
         let finished = async { while tasks.join_next().await.is_some() {} };
         if tokio::time::timeout(GRACE, finished).await.is_err() {
-            tracing::info!("stopping with requests under way");
+            tracing::info!("shutting down with requests in flight");
         }
     }
 }
@@ -103,11 +91,10 @@ impl Registry {
 #[derive(Clone)]
 struct Service {
     api: Arc<Api>,
-    tls: Option<Tls>,
     stopped: watch::Receiver<bool>,
 }
 
-async fn accept(listener: TcpListener, service: Service, places: Arc<Semaphore>) {
+async fn accept(listener: Listener, service: Service, places: Arc<Semaphore>) {
     let mut connections = JoinSet::new();
     let mut stopped = service.stopped.clone();
     loop {
@@ -118,10 +105,10 @@ async fn accept(listener: TcpListener, service: Service, places: Arc<Semaphore>)
             Some(_) = connections.join_next() => continue,
         };
         match accepted {
-            Ok((stream, peer)) => {
+            Ok(incoming) => {
                 let service = service.clone();
                 connections.spawn(async move {
-                    service.connection(stream, peer).await;
+                    service.connection(incoming).await;
                     drop(place);
                 });
             }
@@ -137,15 +124,12 @@ async fn accept(listener: TcpListener, service: Service, places: Arc<Semaphore>)
 }
 
 impl Service {
-    async fn connection(self, stream: TcpStream, peer: SocketAddr) {
-        let _ = stream.set_nodelay(true);
-        let Some(Tls(acceptor)) = self.tls.clone() else {
-            return self.speak(stream, peer, false).await;
-        };
-        match tokio::time::timeout(HEAD_TIMEOUT, acceptor.accept(stream)).await {
-            Ok(Ok(stream)) => self.speak(stream, peer, true).await,
-            Ok(Err(error)) => tracing::debug!(%peer, %error, "no TLS"),
-            Err(_) => tracing::debug!(%peer, "TLS took too long"),
+    async fn connection(self, incoming: Incoming) {
+        let peer = incoming.peer;
+        match incoming.establish().await {
+            Ok(Established::Plain(stream)) => self.speak(stream, peer, false).await,
+            Ok(Established::Tls(stream)) => self.speak(stream, peer, true).await,
+            Err(error) => tracing::debug!(%peer, %error, "TLS handshake failed"),
         }
     }
 
@@ -168,7 +152,7 @@ impl Service {
             tokio::select! {
                 result = &mut connection => {
                     if let Err(error) = result {
-                        tracing::debug!(%peer, error = %isopod_base::chain(&error), "broke off");
+                        tracing::debug!(%peer, error = %isopod_base::chain(&error), "connection ended early");
                     }
                     return;
                 }
@@ -195,22 +179,26 @@ async fn tidy(api: Arc<Api>, images: Images) {
             let expired = repositories.expire(ORPHAN_GRACE, age)?;
             if removed || expired.blobs + expired.manifests > 0 {
                 let collected = images.collect(&CollectPolicy::default())?;
-                tracing::info!(bytes = collected.bytes, "space was given back");
+                tracing::info!(bytes = collected.bytes, "garbage collection freed space");
             }
             Ok::<_, isopod_images::ImageError>(())
         });
         if let Ok(Err(error)) = work.await {
-            tracing::error!(error = %isopod_base::chain(&error), "tidying up failed");
+            tracing::error!(error = %isopod_base::chain(&error), "garbage collection failed");
         }
     }
 }
 
-fn tls(settings: &Settings) -> Result<Option<Tls>, ServeError> {
-    let (Some(chain_path), Some(key_path)) = (&settings.tls_certificate, &settings.tls_key) else {
+fn tls(settings: &Settings) -> Result<Option<ServerTls>, ServeError> {
+    let (Some(chain), Some(key)) = (settings.tls_certificate.clone(), settings.tls_key.clone())
+    else {
         return Ok(None);
     };
-    let identity = isopod_tls::read_identity(chain_path, key_path)?;
-    let mut config = isopod_tls::server(identity, None)?;
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(Some(Tls(TlsAcceptor::from(Arc::new(config)))))
+    let files = vec![chain.clone(), key.clone()];
+    let read = move || {
+        let mut config = isopod_tls::server(isopod_tls::read_identity(&chain, &key)?, None)?;
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(config)
+    };
+    Ok(Some(ServerTls::reloading(files, read)?))
 }

@@ -210,7 +210,7 @@ pub(crate) async fn relay(
         match piece {
             Ok(bytes) => output.send(bytes).await?,
             Err(error) => {
-                tracing::warn!(%error, "an archive broke off");
+                tracing::warn!(%error, "archive stream failed");
                 output.fail(error).await;
                 break;
             }

@@ -1,4 +1,4 @@
-//! Tells a service manager how far the daemon is (`sd_notify(3)`).
+//! Reports the daemon's state to a service manager (`sd_notify(3)`).
 
 use std::ffi::OsString;
 use std::io;
@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// Sends a state such as `READY=1`, if a service manager listens. Nothing depends on it.
-pub(crate) fn send(state: &str) {
+pub fn send(state: &str) {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send_to(&path, state) {
         tracing::warn!(%error, "the service manager could not be notified");
