@@ -9,8 +9,11 @@ use crate::numbers;
 pub(crate) const ADDGROUP: Applet = Applet::new(
     "addgroup",
     addgroup,
-    "[-g GID] [-S] [USER] GROUP\n\nAdd a group or add a user to a group\n\n\
-    \t-g GID\tGroup id\n\t-S\tCreate a system group\n\t--root DIR\tChange the files below DIR",
+    "[-g GID] [-S] [USER] GROUP\n\n\
+     Add a group or add a user to a group\n\n\
+     \t-g GID\tGroup ID\n\
+     \t-S\tCreate a system group\n\
+     \t--root DIR\tOperate on the system mounted at DIR",
 )
 .at(Place::UsrSbin);
 
@@ -31,7 +34,7 @@ fn addgroup(cx: &mut Context<'_>) -> Result<Status> {
     let first = operands[0].to_string_lossy();
     if let Some(group) = operands.get(1) {
         if gid.is_some() {
-            return Err(Error::usage("-g is for new groups"));
+            return Err(Error::usage("-g is only valid when creating a group"));
         }
         crate::enter_root(root)?;
         let _lock = Lock::take()?;

@@ -12,11 +12,18 @@ use crate::{addgroup, numbers, passwd, session};
 pub(crate) const ADDUSER: Applet = Applet::new(
     "adduser",
     adduser,
-    "[OPTIONS] USER [GROUP]\n\nCreate a new user, or add USER to GROUP\n\n\
-    \t-h DIR\tHome directory\n\t-g GECOS\tGECOS field\n\t-s SHELL\tLogin shell\n\
-    \t-G GROUP\tGroup\n\t-S\tCreate a system user\n\t-D\tDon't assign a password\n\
-    \t-H\tDon't create home directory\n\t-u UID\tUser id\n\
-    \t-k SKEL\tSkeleton directory (/etc/skel)\n\t--root DIR\tChange the files below DIR",
+    "[OPTIONS] USER [GROUP]\n\n\
+     Create a new user, or add USER to GROUP\n\n\
+     \t-h DIR\tHome directory\n\
+     \t-g GECOS\tGECOS field\n\
+     \t-s SHELL\tLogin shell\n\
+     \t-G GROUP\tGroup\n\
+     \t-S\tCreate a system user\n\
+     \t-D\tDon't assign a password\n\
+     \t-H\tDon't create home directory\n\
+     \t-u UID\tUser ID\n\
+     \t-k SKEL\tSkeleton directory (/etc/skel)\n\
+     \t--root DIR\tOperate on the system mounted at DIR",
 )
 .at(Place::UsrSbin);
 
@@ -127,7 +134,7 @@ fn create(cx: &mut Context<'_>, name: &str, wishes: &Wishes) -> Result<users::Us
     };
     for field in [&user.gecos, &user.home, &user.shell] {
         if field.contains([':', '\n']) {
-            return Err(Error::message(format!("'{field}' has a colon or a newline in it")));
+            return Err(Error::message(format!("'{field}' contains a colon or a newline")));
         }
     }
     let mut passwd = Table::must(PASSWD)?;

@@ -8,9 +8,11 @@ use crate::{crypt, prompt};
 pub(crate) const CRYPTPW: Applet = Applet::new(
     "cryptpw",
     cryptpw,
-    "[-P FD] [-m METHOD] [-S SALT] [PASSWORD] [SALT]\n\nPrint the crypt(3) hash of PASSWORD\n\n\
-    \t-P FD\tRead the password from this descriptor\n\
-    \t-m METHOD\tsha512 (default), sha256, md5, des\n\t-S SALT",
+    "[-P FD] [-m METHOD] [-S SALT] [PASSWORD] [SALT]\n\n\
+     Print the crypt(3) hash of PASSWORD\n\n\
+     \t-P FD\tRead the password from file descriptor FD\n\
+     \t-m METHOD\tsha512 (default), sha256, md5, des\n\
+     \t-S SALT",
 );
 /// `mkpasswd`
 pub(crate) const MKPASSWD: Applet = CRYPTPW.named("mkpasswd");

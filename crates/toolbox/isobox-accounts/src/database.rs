@@ -33,7 +33,7 @@ impl Lock {
                 Err(errno) => return Err(Error::doing("can't lock", PATH, errno)),
             }
         }
-        Err(Error::message(format!("{PATH} is locked by somebody else: try again later")))
+        Err(Error::message(format!("{PATH} is locked by another process: try again later")))
     }
 }
 

@@ -11,16 +11,18 @@ use crate::session;
 pub(crate) const DELUSER: Applet = Applet::new(
     "deluser",
     deluser,
-    "[--remove-home] USER\n\nDelete USER from the system\n\n\
-    \t--root DIR\tChange the files below DIR",
+    "[--remove-home] USER\n\n\
+     Delete USER from the system\n\n\
+     \t--root DIR\tOperate on the system mounted at DIR",
 )
 .at(Place::UsrSbin);
 /// `delgroup`
 pub(crate) const DELGROUP: Applet = Applet::new(
     "delgroup",
     delgroup,
-    "[USER] GROUP\n\nDelete group GROUP from the system or user USER from group GROUP\n\n\
-    \t--root DIR\tChange the files below DIR",
+    "[USER] GROUP\n\n\
+     Delete group GROUP from the system or user USER from group GROUP\n\n\
+     \t--root DIR\tOperate on the system mounted at DIR",
 )
 .at(Place::UsrSbin);
 
@@ -77,7 +79,7 @@ fn delgroup(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'R' => root = Some(arguments.value()),
-            _ => return Err(Error::usage("--remove-home is for deluser")),
+            _ => return Err(Error::usage("--remove-home is only valid for deluser")),
         }
     }
     let operands = arguments.operands_between(1, 2)?;

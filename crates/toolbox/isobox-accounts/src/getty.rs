@@ -138,10 +138,12 @@ fn on_terminal(cx: &mut Context<'_>, options: &mut Options) -> Result<Option<Opt
     open(cx, options)?;
     let own = rustix::process::getpid();
     if !device::leads_session_of(cx.stdin) {
-        device::set(cx.stdin, Number::TakeTerminal, 1)
-            .map_err(|error| Error::doing("can't take", &options.terminal, error))?;
+        device::set(cx.stdin, Number::TakeTerminal, 1).map_err(|error| {
+            Error::doing("can't set the controlling terminal to", &options.terminal, error)
+        })?;
     }
-    rustix::termios::tcsetpgrp(cx.stdin, own).map_err(fail("come to the foreground"))?;
+    rustix::termios::tcsetpgrp(cx.stdin, own)
+        .map_err(fail("become the foreground process group"))?;
     let mut settings = tcgetattr(cx.stdin).map_err(fail("get terminal settings"))?;
     let pid = own.as_raw_nonzero().get();
     utmp::update(utmp::LOGIN_PROCESS, pid, &options.terminal, "LOGIN", &options.host);

@@ -15,12 +15,13 @@ use crate::session::{self, Check};
 pub(crate) const LOGIN: Applet = Applet::new(
     "login",
     login,
-    "[-p] [-h HOST] [[-f] USER]\n\nBegin a new session on the system\n\n\
-    \t-f\tDon't authenticate (user already authenticated)\n\
-    \t-h HOST\tHost that the user came from (for network logins)\n\
-    \t-p\tPreserve environment\n\n\
-    $LOGIN_TIMEOUT\tSeconds to log in (default 60, 0 - no limit)\n\
-    $LOGIN_PRE_SUID_SCRIPT\tRun as root before the user's session",
+    "[-p] [-h HOST] [[-f] USER]\n\n\
+     Begin a new session on the system\n\n\
+     \t-f\tDon't authenticate (user already authenticated)\n\
+     \t-h HOST\tRemote host name, for network logins\n\
+     \t-p\tPreserve environment\n\n\
+     $LOGIN_TIMEOUT\tLogin timeout in seconds (default 60, 0: none)\n\
+     $LOGIN_PRE_SUID_SCRIPT\tRun as root before the user's session",
 )
 .at(Place::Bin)
 .privileged();

@@ -32,7 +32,7 @@ fn passwd(cx: &mut Context<'_>) -> Result<Status> {
     let operands = arguments.operands_between(0, 1)?;
     let caller = rustix::process::getuid().as_raw();
     if what.is_some() && (caller != 0 || operands.is_empty()) {
-        return Err(Error::usage("-l, -u and -d are for root, and need a USER"));
+        return Err(Error::usage("-l, -u and -d require root and a USER"));
     }
     let own = Names::default().user(caller);
     let name = operands.first().map_or(own.clone(), |name| name.to_string_lossy().into_owned());
@@ -156,10 +156,12 @@ fn is_similar(new: &[u8], other: &[u8]) -> bool {
 pub(crate) const CHPASSWD: Applet = Applet::new(
     "chpasswd",
     chpasswd,
-    "[-me] [-c METHOD] [-R DIR]\n\nRead USER:PASSWORD lines from standard input and set the \
-    passwords\n\n\
-    \t-e\tThe passwords are hashed already\n\t-m\tSame as -c md5\n\
-    \t-c METHOD\tsha512 (default), sha256, md5, des\n\t-R DIR\tChange the files below DIR",
+    "[-me] [-c METHOD] [-R DIR]\n\n\
+     Read USER:PASSWORD lines from standard input and set the passwords\n\n\
+     \t-e\tPasswords are already hashed\n\
+     \t-m\tSame as -c md5\n\
+     \t-c METHOD\tsha512 (default), sha256, md5, des\n\
+     \t-R DIR\tOperate on the system mounted at DIR",
 )
 .at(Place::UsrSbin);
 
@@ -195,7 +197,7 @@ fn chpasswd(cx: &mut Context<'_>) -> Result<Status> {
             crypt::crypt(password, &crypt::setting(&method, None)?)?
         };
         if stored.contains(':') {
-            return Err(Error::message(format!("password for '{name}' has a colon in it")));
+            return Err(Error::message(format!("password for '{name}' contains a colon")));
         }
         store_password(&name, &stored)?;
         cx.warn(&Error::message(format!("password for '{name}' changed")));

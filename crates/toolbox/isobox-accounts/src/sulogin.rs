@@ -13,8 +13,10 @@ use crate::session::{self, Check};
 pub(crate) const SULOGIN: Applet = Applet::new(
     "sulogin",
     sulogin,
-    "[-p] [-t SECONDS] [TTY]\n\nSingle user login\n\n\
-    \t-p\tStart a login shell\n\t-t SECONDS\tGive up after that time",
+    "[-p] [-t SECONDS] [TTY]\n\n\
+     Single user login\n\n\
+     \t-p\tStart a login shell\n\
+     \t-t SECONDS\tExit after SECONDS without a password",
 )
 .at(Place::Sbin);
 

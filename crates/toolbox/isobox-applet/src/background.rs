@@ -19,7 +19,7 @@ pub fn run(
         return work(cx);
     }
     cx.stdout.flush()?;
-    match fork().map_err(|error| Error::doing("can't make", "a process", error))? {
+    match fork().map_err(|error| Error::doing("can't create", "a process", error))? {
         Fork::Parent(_) => Ok(Status::SUCCESS),
         Fork::Child(_guard) => {
             leave_terminal();

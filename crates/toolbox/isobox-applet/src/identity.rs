@@ -10,7 +10,7 @@ use crate::{Context, Error, Result};
 
 /// Gives this process other groups and another user, for good. A process of one thread only.
 pub fn switch(uid: Option<u32>, gid: Option<u32>, groups: Option<&[u32]>) -> Result<()> {
-    let fail = |errno| Error::doing("can't become", "that user", errno);
+    let fail = |errno| Error::doing("can't set", "user and group IDs", errno);
     if let Some(groups) = groups {
         let groups: Vec<Gid> = groups.iter().copied().map(Gid::from_raw).collect();
         set_thread_groups(&groups).map_err(fail)?;

@@ -17,7 +17,7 @@ pub fn output_of(
 ) -> Result<(Vec<u8>, u8)> {
     let missing = || Error::message(format!("{name} is not in this build"));
     let applet = cx.registry.find(OsStr::new(name)).ok_or_else(missing)?;
-    let failed = |error: std::io::Error| Error::doing("can't keep the output of", name, error);
+    let failed = |error: std::io::Error| Error::doing("can't capture the output of", name, error);
     let memory = memfd_create(name, MemfdFlags::CLOEXEC).map_err(|errno| failed(errno.into()))?;
     let mut inner = Context {
         applet,

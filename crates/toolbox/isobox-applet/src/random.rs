@@ -55,7 +55,7 @@ impl<'a> Random<'a> {
             Self::File(input) => {
                 let mut bytes = [0; 8];
                 if input.read_full(&mut bytes).map_err(Error::read)? < 8 {
-                    return Err(Error::message("the random source has ended"));
+                    return Err(Error::message("unexpected end of the random source"));
                 }
                 Ok(u64::from_le_bytes(bytes))
             }

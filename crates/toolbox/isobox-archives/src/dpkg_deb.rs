@@ -19,18 +19,19 @@ pub(crate) const DPKG_DEB: Applet = Applet::new(
     "dpkg-deb",
     dpkg_deb,
     "-c|-x|-X|-e|-f|-I|-W|-b [-Z TYPE] [-z LEVEL] PACKAGE|DIR [ARGUMENT]...\n\n\
-    Look into Debian packages, unpack and make them\n\n\
-    \t-c PACKAGE\tList files\n\
-    \t-x PACKAGE DIR\tUnpack files; -X: and list them\n\
-    \t-e PACKAGE [DIR]\tUnpack control files (into DEBIAN)\n\
-    \t-f PACKAGE [FIELD]...\tShow fields of the control file\n\
-    \t-I PACKAGE [FILE]...\tShow what the package is, or control files\n\
-    \t-W PACKAGE\tShow name and version\n\
-    \t--fsys-tarfile PACKAGE\tWrite the archive of files to standard output\n\
-    \t--ctrl-tarfile PACKAGE\tWrite the archive of control files\n\
-    \t-b DIR [PACKAGE|DIR]\tMake a package of DIR, whose DEBIAN has the control files\n\
-    \t-Z TYPE\tCompression: xz (default), gzip, zstd, none\n\t-z LEVEL\tHow hard\n\
-    \t--root-owner-group\tFiles belong to root",
+     Inspect, extract or build Debian packages\n\n\
+     \t-c PACKAGE\tList files\n\
+     \t-x PACKAGE DIR\tExtract files (-X: verbosely)\n\
+     \t-e PACKAGE [DIR]\tExtract control files (default DIR: DEBIAN)\n\
+     \t-f PACKAGE [FIELD]...\tShow fields of the control file\n\
+     \t-I PACKAGE [FILE]...\tShow package information or control files\n\
+     \t-W PACKAGE\tShow name and version\n\
+     \t--fsys-tarfile PACKAGE\tWrite the data archive to standard output\n\
+     \t--ctrl-tarfile PACKAGE\tWrite the control archive to standard output\n\
+     \t-b DIR [PACKAGE|DIR]\tBuild a package from DIR, with control files in DIR/DEBIAN\n\
+     \t-Z TYPE\tCompression: xz (default), gzip, zstd, none\n\
+     \t-z LEVEL\tCompression level\n\
+     \t--root-owner-group\tSet the owner of all files to root:root",
 );
 
 const SPEC: Spec = Spec::new(
@@ -73,7 +74,7 @@ pub(crate) fn dpkg_deb(cx: &mut Context<'_>) -> Result<Status> {
             }
             'r' => building.root_owner = true,
             other if action.is_some_and(|action| action != other) => {
-                return Err(Error::usage("only one thing can be done"));
+                return Err(Error::usage("only one action may be given"));
             }
             other => action = Some(other),
         }
@@ -143,7 +144,9 @@ impl<'a> Part<'a> {
         let mut first = true;
         while let Some(member) = reader.next().map_err(fail)? {
             if std::mem::take(&mut first) && member.name != b"debian-binary" {
-                return Err(fail(corrupt("not a Debian package: it begins with another file")));
+                return Err(fail(corrupt(
+                    "not a Debian package: the first member is not debian-binary",
+                )));
             }
             let rest = member.name.strip_prefix(prefix.as_bytes());
             if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(b".")) {

@@ -16,7 +16,7 @@ pub(crate) const AWK: Applet = Applet::new(
      \t-v VAR=VAL\tSet variable\n\
      \t-F SEP\t\tUse SEP as field separator\n\
      \t-f FILE\t\tRead program from FILE\n\
-     \t-e TEXT\t\tThe program, or a part of it",
+     \t-e TEXT\t\tAdd TEXT to the program",
 );
 
 const OPTIONS: Spec = Spec::new("+F:v:f:e:", "field-separator=:F assign=:v file=:f source=:e");

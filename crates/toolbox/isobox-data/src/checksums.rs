@@ -15,15 +15,15 @@ macro_rules! checksums {
                 $function,
                 concat!(
                     "[-c [-swq]] [-bz] [--tag] [FILE]...\n\nPrint or check ", $algorithm, " checksums\n\n",
-                    "\t-c\tCheck the files that are listed in FILEs\n",
-                    "\t-s, --status\tPrint nothing: the exit status tells\n",
-                    "\t-w\tWarn of lines that are no checksums\n",
+                    "\t-c\tVerify the checksums listed in FILEs\n",
+                    "\t-s, --status\tPrint nothing; report through the exit status\n",
+                    "\t-w\tWarn about improperly formatted lines\n",
                     "\t-q, --quiet\tDo not print OK\n",
-                    "\t--strict\tSuch lines are failures\n",
-                    "\t--ignore-missing\tFiles that do not exist are not failures\n",
-                    "\t--tag\tPrint in the manner of BSD\n",
+                    "\t--strict\tFail on improperly formatted lines\n",
+                    "\t--ignore-missing\tIgnore missing files\n",
+                    "\t--tag\tPrint BSD-style checksums\n",
                     "\t-z\tEnd lines with NUL\n",
-                    "\t-b, -t\tMark files as binary or as text (no difference)",
+                    "\t-b, -t\tMark files as binary or text (same checksum)",
                 ),
             );
 
@@ -50,9 +50,9 @@ pub(crate) const SHA3SUM: Applet = Applet::new(
     "[-c [-swq]] [-a BITS] [FILE]...\n\n\
      Print or check SHA-3 checksums\n\n\
      \t-a BITS\t224 (default), 256, 384 or 512\n\
-     \t-c\tCheck the files that are listed in FILEs\n\
-     \t-s, --status\tPrint nothing: the exit status tells\n\
-     \t-w\tWarn of lines that are no checksums",
+     \t-c\tVerify the checksums listed in FILEs\n\
+     \t-s, --status\tPrint nothing; report through the exit status\n\
+     \t-w\tWarn about improperly formatted lines",
 );
 
 const OPTIONS: Spec = Spec::new(

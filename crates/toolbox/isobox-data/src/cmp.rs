@@ -10,11 +10,11 @@ pub(crate) const CMP: Applet = Applet::new(
     cmp,
     "[-lsb] [-n NUM] [-i SKIP[:SKIP2]] FILE1 [FILE2 [SKIP1 [SKIP2]]]\n\n\
      Compare two files (or one with standard input) byte by byte\n\n\
-     \t-l\tAll differences: position, and both bytes in octal\n\
-     \t-b\tShow the bytes as characters too\n\
-     \t-s\tSay nothing; the exit status tells\n\
+     \t-l\tList the offset and octal values of all differing bytes\n\
+     \t-b\tAlso print differing bytes as characters\n\
+     \t-s\tPrint nothing; report through the exit status\n\
      \t-n N\tCompare at most N bytes\n\
-     \t-i N\tSkip N bytes first",
+     \t-i N\tSkip the first N bytes",
 )
 .at(Place::UsrBin)
 .fails_with(2);

@@ -11,20 +11,20 @@ pub(crate) const EXPR: Applet = Applet::new(
     "expr",
     expr,
     "EXPRESSION\n\n\
-     Print the value of EXPRESSION; operators, the weakest first:\n\n\
+     Print the value of EXPRESSION. Operators, lowest precedence first:\n\n\
      \tA | B\tA if it is neither empty nor 0, else B\n\
      \tA & B\tA if neither is empty or 0, else 0\n\
-     \tA < B\tand <= = == != >= >: 1 or 0; as numbers if both are\n\
-     \tA + B\tand -\n\
-     \tA * B\tand / %\n\
-     \tS : RE\tThe group of the regular expression that S begins with, or the length\n\
+     \tA < B\tAlso <= = == != >= >. 1 or 0; numeric if both operands are numbers\n\
+     \tA + B\tAlso -\n\
+     \tA * B\tAlso / %\n\
+     \tS : RE\tAnchored match: the first capture group, or the length of the match\n\
      \tmatch S RE\n\
      \tsubstr S POS LEN\n\
      \tindex S CHARS\n\
      \tlength S\n\
-     \tquote WORD\tWORD even if it is an operator\n\
+     \tquote WORD\tWORD as a string, even if it is an operator\n\
      \t( EXPRESSION )\n\n\
-     The exit status is 1 if the value is empty or 0, and 2 if the expression is wrong",
+     Exit status: 1 if the value is empty or 0, 2 if EXPRESSION is invalid",
 )
 .in_process()
 .fails_with(2);
@@ -178,7 +178,7 @@ impl Parser {
             b"(" => {
                 self.depth += 1;
                 if self.depth > DEPTH || isobox_applet::stack::is_low() {
-                    return Err(Error::message("parentheses are too deep"));
+                    return Err(Error::message("expression nested too deeply"));
                 }
                 let value = self.either(live)?;
                 self.depth -= 1;

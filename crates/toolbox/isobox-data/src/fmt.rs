@@ -9,13 +9,13 @@ pub(crate) const FMT: Applet = Applet::new(
     "fmt",
     fmt,
     "[-csu] [-w WIDTH] [-g GOAL] [-p PREFIX] [FILE]...\n\n\
-     Fill paragraphs\n\n\
-     \t-w N\tLines of at most N columns (75)\n\
-     \t-g N\tLines of about N columns\n\
-     \t-s\tOnly break long lines\n\
-     \t-u\tOne blank between words, two after sentences\n\
-     \t-c\tKeep the indent of the first two lines\n\
-     \t-p STR\tOnly lines that begin with STR",
+     Reformat paragraphs\n\n\
+     \t-w N\tMaximum line width (default 75)\n\
+     \t-g N\tGoal line width\n\
+     \t-s\tSplit long lines, but do not join short ones\n\
+     \t-u\tUniform spacing: one space between words, two after sentences\n\
+     \t-c\tPreserve the indentation of the first two lines\n\
+     \t-p STR\tReformat only lines that begin with STR",
 );
 
 /// See the usage text.
@@ -23,12 +23,12 @@ pub(crate) const COLUMN: Applet = Applet::new(
     "column",
     column,
     "[-tx] [-c COLUMNS] [-s CHARS] [-o STRING] [FILE]...\n\n\
-     Print lines in columns\n\n\
-     \t-t\tAs a table: what blanks separate is aligned\n\
-     \t-s CHARS\tWhat separates, instead of blanks\n\
-     \t-o STR\tWhat is printed between (two blanks)\n\
-     \t-c N\tWidth of all\n\
-     \t-x\tRow by row",
+     Format input in columns\n\n\
+     \t-t\tCreate a table from whitespace-separated fields\n\
+     \t-s CHARS\tInput field separators\n\
+     \t-o STR\tOutput column separator (default: two spaces)\n\
+     \t-c N\tOutput width\n\
+     \t-x\tFill rows before columns",
 );
 
 const FMT_OPTIONS: Spec = Spec::new(

@@ -13,11 +13,11 @@ pub(crate) const HEAD: Applet = Applet::new(
     head,
     "[-n [-]N] [-c [-]N] [-qvz] [FILE]...\n\n\
      Print the first 10 lines of FILEs, with headers if there are several\n\n\
-     \t-n N\tFirst N lines; with -N all but the last N\n\
-     \t-c N\tThe same in bytes (N may end in b, k, m, G, kB...)\n\
-     \t-q\tNo headers\n\
-     \t-v\tHeaders always\n\
-     \t-z\tLines end in NUL",
+     \t-n N\tPrint the first N lines; with -N, all but the last N\n\
+     \t-c N\tLikewise in bytes (suffixes: b, k, m, G, kB...)\n\
+     \t-q\tNever print headers\n\
+     \t-v\tAlways print headers\n\
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec =

@@ -8,15 +8,16 @@ pub(crate) const HEXDUMP: Applet = Applet::new(
     "hexdump",
     hexdump,
     "[-bcCdovx] [-e FORMAT] [-f FILE] [-n LEN] [-s OFFSET] [FILE]...\n\n\
-     Print FILEs, or standard input, in a format\n\n\
-     \t-b, -c\tBytes in octal, as characters\n\
-     \t-d, -o, -x\tPairs of bytes in decimal, octal, hexadecimal (default)\n\
-     \t-C\tBytes in hexadecimal, and the characters\n\
-     \t-e F\tFormats such as '8/1 \"%02x \" \"\\n\"'\n\
-     \t-f FILE\tFormats from FILE\n\
-     \t-n N\tAt most N bytes\n\
-     \t-s N\tPass over N bytes\n\
-     \t-v\tLines that repeat too",
+     Dump FILEs or standard input in hexadecimal or another format\n\n\
+     \t-b, -c\tOne-byte octal, one-byte character display\n\
+     \t-d, -o, -x\tTwo-byte decimal, octal, hexadecimal (default) display\n\
+     \t-C\tCanonical hex and ASCII display\n\
+     \t-e F\tFormats such as '8/1 \"%02x \" \"\\n\
+     \"'\n\
+     \t-f FILE\tRead format strings from FILE\n\
+     \t-n N\tRead at most N bytes\n\
+     \t-s N\tSkip N bytes\n\
+     \t-v\tDo not collapse repeated lines",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -8,12 +8,12 @@ pub(crate) const ICONV: Applet = Applet::new(
     iconv,
     "[-cs] [-f FROM] [-t TO] [-o FILE] [FILE]...\n\n\
      Convert text from one encoding to another\n\n\
-     \t-f ENC\tThe input's (UTF-8)\n\
-     \t-t ENC\tThe output's (UTF-8); with //TRANSLIT or //IGNORE after it\n\
-     \t-c\tLeave out what cannot be converted\n\
+     \t-f ENC\tInput encoding (default UTF-8)\n\
+     \t-t ENC\tOutput encoding (default UTF-8); may end in //TRANSLIT or //IGNORE\n\
+     \t-c\tOmit characters that cannot be converted\n\
      \t-o F\tWrite to F\n\
      \t-l\tList the encodings\n\
-     \t-s\tWithout warnings (there are none)",
+     \t-s\tIgnored",
 );
 
 const OPTIONS: Spec = Spec::new("f:t:clso:", "from-code=:f to-code=:t list:l silent:s output=:o");
@@ -101,9 +101,7 @@ fn find(name: &str) -> Result<(Encoding, bool, bool)> {
         .iter()
         .find(|(known, _)| known.eq_ignore_ascii_case(base))
         .map(|(_, encoding)| *encoding)
-        .ok_or_else(|| {
-            Error::message(format!("unknown encoding '{base}': iconv -l lists those there are"))
-        })?;
+        .ok_or_else(|| Error::message(format!("unknown encoding '{base}': see iconv -l")))?;
     Ok((encoding, transliterate, ignore))
 }
 
@@ -203,7 +201,7 @@ fn convert(
                 encode(plain(character), to, converted);
             } else if !skip {
                 return Err(Error::message(format!(
-                    "cannot convert: character U+{:04X} at position {} is not in the target's encoding",
+                    "cannot convert: character U+{:04X} at position {} is not in the output encoding",
                     u32::from(character),
                     whole - bytes.len()
                 )));

@@ -11,11 +11,11 @@ pub(crate) const LOOK: Applet = Applet::new(
     look,
     "[-dfab] [-t CHAR] STRING [FILE]\n\n\
      Print lines of the sorted FILE that begin with STRING\n\n\
-     \t-d\tCompare letters, digits and blanks only\n\
+     \t-d\tDictionary order: compare only letters, digits and blanks\n\
      \t-f\tIgnore case\n\
-     \t-t C\tSTRING ends at C\n\
-     \t-b\tSearch by halves (as is done anyway)\n\n\
-     Without FILE, /usr/share/dict/words with -df",
+     \t-t C\tCompare STRING only up to character C\n\
+     \t-b\tBinary search (always on)\n\n\
+     The default FILE is /usr/share/dict/words, with -df",
 );
 
 const OPTIONS: Spec =

@@ -8,10 +8,10 @@ pub(crate) const MORE: Applet = Applet::new(
     "more",
     more,
     "[FILE]...\n\n\
-     Show FILEs, or standard input, page by page on a terminal\n\n\
-     \tspace\tThe next page\n\
-     \tenter\tThe next line\n\
-     \tq\tEnd",
+     View FILEs or standard input one screen at a time\n\n\
+     \tspace\tNext page\n\
+     \tenter\tNext line\n\
+     \tq\tQuit",
 )
 .at(Place::Bin);
 

@@ -11,14 +11,14 @@ pub(crate) const NL: Applet = Applet::new(
     nl,
     "[-p] [-b|-h|-f STYLE] [-d CC] [-i N] [-l N] [-n FORMAT] [-s STR] [-v N] [-w N] [FILE]...\n\n\
      Number lines\n\n\
-     \t-b STYLE\tWhich lines of bodies: a all, t nonempty, n none, pREGEX those that match\n\
-     \t-h, -f STYLE\tThe same for headers and footers (n)\n\
-     \t-d CC\tWhat marks logical pages (\\:)\n\
-     \t-i N\tStep (1)\n\
-     \t-l N\tN empty lines count as one\n\
-     \t-n FORMAT\tln left, rn right, rz right with zeros\n\
-     \t-p\tPages do not begin at the first number again\n\
-     \t-s STR\tAfter the number (TAB)\n\
+     \t-b STYLE\tBody numbering: a all, t nonempty, n none, pREGEX matching lines\n\
+     \t-h, -f STYLE\tHeader and footer numbering (default n)\n\
+     \t-d CC\tSection delimiter (default \\:)\n\
+     \t-i N\tIncrement (default 1)\n\
+     \t-l N\tCount N consecutive empty lines as one\n\
+     \t-n FORMAT\tln left-aligned, rn right-aligned, rz zero-padded\n\
+     \t-p\tDo not restart numbering at each section\n\
+     \t-s STR\tSeparator after the number (default TAB)\n\
      \t-v N\tFirst number (1)\n\
      \t-w N\tWidth (6)",
 );

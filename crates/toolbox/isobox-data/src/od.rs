@@ -10,17 +10,19 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 pub(crate) const OD: Applet = Applet::new(
     "od",
     od,
-    "[-abBcdDeFfhHiIlLoOsvxX] [-A RADIX] [-j SKIP] [-N COUNT] [-S LEN] [-t TYPE] [-w[WIDTH]] [FILE]...\n\n\
-     Print FILEs, or standard input, as numbers\n\n\
-     \t-A R\tOffsets in base d, o or x, or n: none\n\
-     \t-t TYPE\ta names, c characters, d o u x integers, f floating point; with a size C S I L or\n\
-     \t\tbytes (F D for f), and z to show the characters as well\n\
-     \t-j N\tPass over N bytes\n\
-     \t-N N\tAt most N bytes\n\
-     \t-S N\tOnly strings of at least N characters that end in NUL\n\
-     \t-w N\tN bytes a line (16)\n\
-     \t-v\tLines that repeat too\n\
-     \t-a -b -c -d -f -h -i -l -o -s -x\tAs -t a o1 c u2 fF x2 dI dL o2 d2 x2",
+    "[-abBcdDeFfhHiIlLoOsvxX] [-A RADIX] [-j SKIP] [-N COUNT] [-S LEN] [-t TYPE] [-w[WIDTH]] \
+     [FILE]...\n\n\
+     Dump FILEs or standard input in octal or another format\n\n\
+     \t-A R\tOffset radix: d, o, x or n (none)\n\
+     \t-t TYPE\ta named characters, c characters, d o u x integers, f floats; then a size \
+     (C S I L,\n\
+     \t\tF D for f, or bytes), and z to append printable characters\n\
+     \t-j N\tSkip N bytes\n\
+     \t-N N\tRead at most N bytes\n\
+     \t-S N\tPrint NUL-terminated strings of at least N characters\n\
+     \t-w N\tBytes per line (default 16)\n\
+     \t-v\tDo not collapse repeated lines\n\
+     \t-a -b -c -d -f -h -i -l -o -s -x\tSame as -t a o1 c u2 fF x2 dI dL o2 d2 x2",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -13,13 +13,13 @@ pub(crate) const SHUF: Applet = Applet::new(
     shuf,
     "[-rz] [-n NUM] [-o FILE] [--random-source FILE] [FILE | -e [ARG...] | -i L-H]\n\n\
      Print lines in random order\n\n\
-     \t-e\tThe arguments are the lines\n\
-     \t-i L-H\tThe numbers L to H are the lines\n\
-     \t-n N\tAt most N lines\n\
+     \t-e\tTreat each argument as an input line\n\
+     \t-i L-H\tUse the numbers L to H as input lines\n\
+     \t-n N\tPrint at most N lines\n\
      \t-o FILE\tWrite to FILE\n\
-     \t-r\tLines may be repeated\n\
+     \t-r\tAllow repeated lines\n\
      \t--random-source FILE\tTake random bytes from FILE\n\
-     \t-z\tLines end in NUL",
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new(

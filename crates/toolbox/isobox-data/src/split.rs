@@ -12,18 +12,19 @@ use rustix::fs::AtFlags;
 pub(crate) const SPLIT: Applet = Applet::new(
     "split",
     split,
-    "[-l N | -b N | -C N | -n CHUNKS] [-a N] [-d | -x] [--additional-suffix SUF] [FILE [PREFIX]]\n\n\
-     Write pieces of FILE, 1000 lines each, to xaa, xab...\n\n\
-     \t-l N\tN lines\n\
-     \t-b N\tN bytes (k, m, G...)\n\
-     \t-C N\tWhole lines of at most N bytes\n\
-     \t-n N\tN pieces of equal size; l/N without splitting lines; K/N, l/K/N: piece K to stdout;\n\
-     \t\tr/N, r/K/N: lines in turn\n\
-     \t-a N\tLetters of the suffix (2)\n\
+    "[-l N | -b N | -C N | -n CHUNKS] [-a N] [-d | -x] [--additional-suffix SUF] [FILE \
+     [PREFIX]]\n\n\
+     Split FILE into xaa, xab... (default: 1000 lines each)\n\n\
+     \t-l N\tN lines per file\n\
+     \t-b N\tN bytes per file (suffixes: k, m, G...)\n\
+     \t-C N\tAt most N bytes of whole lines per file\n\
+     \t-n N\tN chunks of equal size; l/N: keep lines whole; K/N, l/K/N: print chunk K;\n\
+     \t\tr/N, r/K/N: distribute lines round-robin\n\
+     \t-a N\tSuffix length (default 2)\n\
      \t-d, -x\tDecimal, hexadecimal suffixes\n\
-     \t-e\tNo empty pieces with -n\n\
-     \t-t C\tLines end in C\n\
-     \t--verbose\tName the pieces",
+     \t-e\tDo not create empty files with -n\n\
+     \t-t C\tLine separator\n\
+     \t--verbose\tPrint the name of each file",
 );
 
 /// See the usage text.
@@ -31,18 +32,18 @@ pub(crate) const CSPLIT: Applet = Applet::new(
     "csplit",
     csplit,
     "[-ksz] [-f PREFIX] [-n DIGITS] [-b FORMAT] FILE PATTERN...\n\n\
-     Split FILE before lines that match, to xx00, xx01...\n\n\
-     \t/REGEX/[OFFSET]\tBefore the next line that matches\n\
-     \t%REGEX%[OFFSET]\tThe same, but without writing what is before\n\
-     \tN\tBefore line N\n\
-     \t{N}, {*}\tThe pattern before N times more, as often as it matches\n\
+     Split FILE into xx00, xx01... at lines that match patterns\n\n\
+     \t/REGEX/[OFFSET]\tSplit before the next matching line\n\
+     \t%REGEX%[OFFSET]\tSkip to the next matching line\n\
+     \tN\tSplit before line N\n\
+     \t{N}, {*}\tRepeat the previous pattern N times, or until the input ends\n\
      \t-f P\tPrefix (xx)\n\
-     \t-n N\tDigits (2)\n\
-     \t-b F\tFormat of the suffix (%02d)\n\
-     \t-k\tKeep the pieces after an error\n\
+     \t-n N\tSuffix digits (default 2)\n\
+     \t-b F\tSuffix format (default %02d)\n\
+     \t-k\tKeep output files on error\n\
      \t-s\tDo not print sizes\n\
-     \t-z\tNo empty pieces\n\
-     \t--suppress-matched\tNot the lines that match",
+     \t-z\tDo not create empty files\n\
+     \t--suppress-matched\tOmit the matching lines",
 );
 
 const SPLIT_OPTIONS: Spec = Spec::new(
@@ -227,7 +228,7 @@ fn split(cx: &mut Context<'_>) -> Result<Status> {
 fn pieces(text: &str) -> Result<By> {
     let bad = || {
         Error::message(format!(
-            "invalid number of pieces '{text}': expected N, K/N, l/N, l/K/N, r/N or r/K/N"
+            "invalid number of chunks '{text}': expected N, K/N, l/N, l/K/N, r/N or r/K/N"
         ))
     };
     let (lines, round, rest) = match text.split_once('/') {
@@ -342,10 +343,10 @@ fn by_pieces(
 ) -> Result<()> {
     let mut bytes = Vec::new();
     input.read_to_end(&mut bytes).map_err(Error::read)?;
-    let total = usize::try_from(count).map_err(|_| Error::message("too many pieces"))?;
+    let total = usize::try_from(count).map_err(|_| Error::message("too many output files"))?;
     let mut parts: Vec<Vec<u8>> = Vec::new();
     if total > 1 << 20 {
-        return Err(Error::message("more than 1048576 pieces"));
+        return Err(Error::message("more than 1048576 chunks"));
     }
     if round {
         parts.resize(total, Vec::new());

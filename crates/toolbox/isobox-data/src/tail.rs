@@ -17,15 +17,15 @@ pub(crate) const TAIL: Applet = Applet::new(
     tail,
     "[-n [+]N] [-c [+]N] [-fFqvz] [-s SECONDS] [--pid PID] [FILE]...\n\n\
      Print the last 10 lines of FILEs, with headers if there are several\n\n\
-     \t-n N\tLast N lines; with +N from line N on\n\
-     \t-c N\tThe same in bytes (N may end in b, k, m, G, kB...)\n\
-     \t-f\tGo on with what is appended\n\
-     \t-F\tThe same by name: a file that is replaced is opened again\n\
-     \t-s N\tLook every N seconds (1)\n\
-     \t--pid PID\tWith -f, end after process PID\n\
-     \t-q\tNo headers\n\
-     \t-v\tHeaders always\n\
-     \t-z\tLines end in NUL",
+     \t-n N\tPrint the last N lines; with +N, start at line N\n\
+     \t-c N\tLikewise in bytes (suffixes: b, k, m, G, kB...)\n\
+     \t-f\tFollow: print data as the file grows\n\
+     \t-F\tFollow by name: reopen a file that is replaced or rotated\n\
+     \t-s N\tPoll every N seconds (default 1)\n\
+     \t--pid PID\tWith -f, exit after process PID exits\n\
+     \t-q\tNever print headers\n\
+     \t-v\tAlways print headers\n\
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -8,10 +8,10 @@ pub(crate) const TS: Applet = Applet::new(
     "ts",
     ts,
     "[-is] [FORMAT]\n\n\
-     Copy standard input with the time of each line in front of it\n\n\
-     \t-i\tThe time since the line before\n\
-     \t-s\tThe time since the start\n\n\
-     FORMAT is that of date; %.S, %.s and %.T have fractions of a second",
+     Prefix each line of standard input with a timestamp\n\n\
+     \t-i\tTime elapsed since the previous line\n\
+     \t-s\tTime elapsed since the start\n\n\
+     FORMAT is as for date; %.S, %.s and %.T include fractions of a second",
 );
 
 const OPTIONS: Spec = Spec::new("is", "");

@@ -10,7 +10,7 @@ pub(crate) const TSORT: Applet = Applet::new(
     "tsort",
     tsort,
     "[FILE]\n\n\
-     Print the words of FILE in an order in which the first of each pair precedes the second",
+     Sort the pairs in FILE topologically",
 );
 
 const OPTIONS: Spec = Spec::new("w", "");
@@ -49,7 +49,7 @@ fn tsort(cx: &mut Context<'_>) -> Result<Status> {
         }
     }
     if first.is_some() {
-        return Err(Error::message("the number of words is odd: expected pairs"));
+        return Err(Error::message("input contains an odd number of tokens"));
     }
     let mut ready: VecDeque<usize> =
         (0..nodes.len()).filter(|&number| nodes[number].before == 0).collect();

@@ -12,8 +12,8 @@ pub(crate) const UUENCODE: Applet = Applet::new(
     "uuencode",
     uuencode,
     "[-m] [FILE] NAME\n\n\
-     Write FILE or standard input as text that uudecode stores as NAME\n\n\
-     \t-m\tIn base64",
+     Encode FILE or standard input; uudecode writes it to NAME\n\n\
+     \t-m\tUse base64",
 );
 
 /// See the usage text.
@@ -21,8 +21,8 @@ pub(crate) const UUDECODE: Applet = Applet::new(
     "uudecode",
     uudecode,
     "[-o TARGET] [FILE]\n\n\
-     Store what was encoded by uuencode\n\n\
-     \t-o F\tStore it as F, not by the name it was encoded with",
+     Decode a uuencoded file\n\n\
+     \t-o F\tWrite to F instead of the encoded file name",
 );
 
 const ENCODE_OPTIONS: Spec = Spec::new("m", "base64:m");
@@ -138,10 +138,10 @@ fn decode(
     base64: bool,
     output: &mut Output<'_>,
 ) -> Result<()> {
-    let short = || Error::about("short or damaged input in", source);
+    let short = || Error::about("truncated or corrupt input in", source);
     loop {
         let Some(line) = input.line(b'\n').map_err(|error| Error::path(source, error))? else {
-            return Err(Error::about("no end of the file in", source));
+            return Err(Error::about("missing 'end' line in", source));
         };
         let line = line.trim_ascii_end();
         if base64 {

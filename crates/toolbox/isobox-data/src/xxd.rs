@@ -10,18 +10,18 @@ pub(crate) const XXD: Applet = Applet::new(
     "xxd",
     xxd,
     "[-pribeu] [-g N] [-c N] [-l LEN] [-s OFFSET] [-o OFFSET] [FILE [TARGET]]\n\n\
-     Print FILE in hexadecimal, or the reverse\n\n\
-     \t-g N\tBytes of a group (2)\n\
-     \t-c N\tBytes of a line (16)\n\
-     \t-p\tHexadecimal digits only\n\
-     \t-i\tAs an array of C\n\
-     \t-b\tIn binary\n\
-     \t-e\tGroups with the lowest byte first\n\
-     \t-u\tCapital letters\n\
-     \t-l N\tAt most N bytes\n\
-     \t-s N\tPass over N bytes (-N: before the end)\n\
+     Make a hex dump of FILE, or reverse one\n\n\
+     \t-g N\tBytes per group (default 2)\n\
+     \t-c N\tBytes per line (default 16)\n\
+     \t-p\tPlain hex dump\n\
+     \t-i\tC include file style\n\
+     \t-b\tBinary digits\n\
+     \t-e\tLittle-endian groups\n\
+     \t-u\tUppercase hex digits\n\
+     \t-l N\tRead at most N bytes\n\
+     \t-s N\tSkip N bytes (-N: start N bytes before the end)\n\
      \t-o N\tAdd N to offsets\n\
-     \t-r\tBack to bytes (with -p, without offsets)",
+     \t-r\tConvert a hex dump to binary (with -p: a plain one)",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -8,7 +8,10 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 pub(crate) const LSPCI: Applet = Applet::new(
     "lspci",
     lspci,
-    "[-mkn]\n\nList PCI devices\n\n\t-m\tFor programs\n\t-k\tWith their drivers",
+    "[-mkn]\n\n\
+     List PCI devices\n\n\
+     \t-m\tMachine-readable output\n\
+     \t-k\tShow kernel drivers",
 );
 /// `lsusb`
 pub(crate) const LSUSB: Applet = Applet::new("lsusb", lsusb, "\n\nList USB devices");

@@ -13,11 +13,15 @@ use rustix::time::{ClockId, Timespec, clock_settime};
 pub(crate) const HWCLOCK: Applet = Applet::new(
     "hwclock",
     hwclock,
-    "[-u | -l] [-f DEVICE] [-r | -s | -w | --systz]\n\nShow or set the clock on the board\n\n\
-    \t-r\tShow it (default)\n\t-s\tSet the system's clock by it\n\t-w\tSet it by the system's clock\n\
-    \t--systz\tTell the kernel the time zone, and correct its clock if the board's runs on local time\n\
-    \t-u, -l\tIt runs on UTC, on local time; /etc/adjtime says which if not given\n\
-    \t-f DEVICE\tThis one",
+    "[-u | -l] [-f DEVICE] [-r | -s | -w | --systz]\n\n\
+     Show or set the hardware clock (RTC)\n\n\
+     \t-r\tShow the hardware clock (default)\n\
+     \t-s\tSet the system clock from the hardware clock\n\
+     \t-w\tSet the hardware clock from the system clock\n\
+     \t--systz\tSet the kernel's time zone; correct the system clock if the RTC is in \
+     local time\n\
+     \t-u, -l\tThe RTC is in UTC, in local time (default: from /etc/adjtime)\n\
+     \t-f DEVICE\tRTC device",
 )
 .at(Place::Sbin);
 
@@ -44,7 +48,7 @@ impl Board {
                 Err(error) => failure = Some(Error::doing("can't open", &path, error)),
             }
         }
-        Err(failure.unwrap_or_else(|| Error::message("no clock")))
+        Err(failure.unwrap_or_else(|| Error::message("no RTC device found")))
     }
 
     /// Seconds since 1970.
@@ -137,9 +141,13 @@ pub(crate) const RTCWAKE: Applet = Applet::new(
     "rtcwake",
     rtcwake,
     "[-aluv] [-d DEVICE] [-m MODE] {-s SECONDS | -t TIME}\n\n\
-    Let the machine sleep until a time\n\n\
-    \t-s SECONDS\tFrom now\n\t-t TIME\tSeconds since 1970\n\t-m MODE\tstandby (default), mem, disk, on,\n\
-    \t\tno: only set the alarm\n\t-d DEVICE\tThe clock\n\t-u, -l\tIt runs on UTC, on local time",
+     Suspend the system until a wake-up time\n\n\
+     \t-s SECONDS\tWake up after SECONDS\n\
+     \t-t TIME\tWake up at TIME, in seconds since the epoch\n\
+     \t-m MODE\tstandby (default), mem, disk, on,\n\
+     \t\tno: only set the alarm\n\
+     \t-d DEVICE\tRTC device\n\
+     \t-u, -l\tThe RTC is in UTC, in local time",
 )
 .at(Place::UsrSbin);
 
@@ -171,9 +179,9 @@ fn rtcwake(cx: &mut Context<'_>) -> Result<Status> {
         }
     }
     arguments.operands_between(0, 0)?;
-    let alarm = alarm.ok_or_else(|| Error::usage("when?"))?;
+    let alarm = alarm.ok_or_else(|| Error::usage("-s SECONDS or -t TIME is required"))?;
     if alarm <= now().0 {
-        return Err(Error::message("that time has passed"));
+        return Err(Error::message("the wake-up time is in the past"));
     }
     let board = Board::open(path, is_utc)?;
     // The board's clock may be wrong: what counts is how long it is from now.
@@ -201,9 +209,12 @@ pub(crate) const ADJTIMEX: Applet = Applet::new(
     "adjtimex",
     adjtimex,
     "[-q] [-o OFFSET] [-f FREQUENCY] [-p CONSTANT] [-t TICK]\n\n\
-    Show or set how the system's clock runs\n\n\
-    \t-q\tSay nothing\n\t-o OFFSET\tMicroseconds to make up\n\t-f FREQUENCY\tCorrection: 65536 is 1 ppm\n\
-    \t-t TICK\tMicroseconds of a tick, usually 10000\n\t-p CONSTANT\tOf the control loop",
+     Show or set the kernel's clock discipline parameters\n\n\
+     \t-q\tQuiet\n\
+     \t-o OFFSET\tTime offset in microseconds\n\
+     \t-f FREQUENCY\tFrequency adjustment (65536 is 1 ppm)\n\
+     \t-t TICK\tMicroseconds per tick, usually 10000\n\
+     \t-p CONSTANT\tPLL time constant",
 )
 .at(Place::Sbin);
 

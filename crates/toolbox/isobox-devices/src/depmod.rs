@@ -12,8 +12,10 @@ pub(crate) const DEPMOD: Applet = Applet::new(
     "depmod",
     depmod,
     "[-an] [-b ROOT] [VERSION]\n\n\
-    Write modules.dep, modules.alias, modules.symbols, modules.softdep and modules.devname\n\n\
-    \t-b ROOT\tOf ROOT/lib/modules/VERSION\n\t-n\tPrint instead of writing",
+     Write modules.dep, modules.alias, modules.symbols, modules.softdep and \
+     modules.devname\n\n\
+     \t-b ROOT\tUse ROOT/lib/modules/VERSION\n\
+     \t-n\tDry run: print to standard output",
 )
 .at(Place::Sbin);
 

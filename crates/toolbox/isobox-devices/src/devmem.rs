@@ -7,8 +7,9 @@ use isopod_sys::physical_memory::access;
 pub(crate) const DEVMEM: Applet = Applet::new(
     "devmem",
     devmem,
-    "ADDRESS [WIDTH [VALUE]]\n\nRead or write at a physical address\n\n\
-    \tWIDTH\tBits: 8, 16, 32 or 64 (default: those of a word)",
+    "ADDRESS [WIDTH [VALUE]]\n\n\
+     Read or write a physical memory address\n\n\
+     \tWIDTH\tAccess width in bits: 8, 16, 32 or 64 (default: word size)",
 )
 .at(Place::Sbin);
 

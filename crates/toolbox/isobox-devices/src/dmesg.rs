@@ -10,10 +10,17 @@ use isopod_sys::kernel_log::{Action, control, read_all};
 pub(crate) const DMESG: Applet = Applet::new(
     "dmesg",
     dmesg,
-    "[-cCrTtwx] [-n LEVEL] [-l LEVEL,...] [-s BYTES]\n\nShow the kernel's messages, or set what the console shows\n\n\
-    \t-c\tThen forget them\n\t-C\tOnly forget them\n\t-n LEVEL\tThe console shows what is below it (1 to 8)\n\
-    \t-r\tWith their levels, as <N>; -x: in words\n\t-l LEVELS\tOnly these: emerg alert crit err warn notice info debug\n\
-    \t-T\tWith dates\n\t-t\tWithout times\n\t-w\tWait for more\n\t-s BYTES\tOnly so much",
+    "[-cCrTtwx] [-n LEVEL] [-l LEVEL,...] [-s BYTES]\n\n\
+     Print or control the kernel ring buffer\n\n\
+     \t-c\tClear the buffer after printing\n\
+     \t-C\tClear the buffer\n\
+     \t-n LEVEL\tSet the console log level (1 to 8)\n\
+     \t-r\tRaw output with <N> level prefixes; -x: decode the levels\n\
+     \t-l LEVELS\tFilter by level: emerg alert crit err warn notice info debug\n\
+     \t-T\tHuman-readable timestamps\n\
+     \t-t\tOmit timestamps\n\
+     \t-w\tFollow: wait for new messages\n\
+     \t-s BYTES\tBuffer size",
 )
 .at(Place::Bin);
 

@@ -41,8 +41,8 @@ pub(crate) fn quoted(word: &str) -> String {
 
 /// Loads a file; the inner result is what the kernel says.
 pub(crate) fn load(cx: &mut Context<'_>, path: &Path, settings: &str) -> Result<Result<(), Errno>> {
-    let settings =
-        CString::new(settings).map_err(|_| Error::usage("a setting holds a zero byte"))?;
+    let settings = CString::new(settings)
+        .map_err(|_| Error::usage("a module parameter contains a NUL byte"))?;
     if unpacked::is_packed(path) {
         let image = unpacked::read(cx, path)?;
         return Ok(init_module(&image, &settings));
@@ -59,8 +59,11 @@ pub(crate) fn load(cx: &mut Context<'_>, path: &Path, settings: &str) -> Result<
 pub(crate) const RMMOD: Applet = Applet::new(
     "rmmod",
     rmmod,
-    "[-afw] MODULE...\n\nUnload kernel modules\n\n\
-    \t-w\tWait until nobody uses it\n\t-f\tEven if somebody does\n\t-a\tAll that nobody uses",
+    "[-afw] MODULE...\n\n\
+     Unload kernel modules\n\n\
+     \t-w\tWait until the module is unused\n\
+     \t-f\tForce unloading\n\
+     \t-a\tUnload all unused modules",
 )
 .at(Place::Sbin);
 

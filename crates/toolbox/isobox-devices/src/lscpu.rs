@@ -8,7 +8,10 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 pub(crate) const LSCPU: Applet = Applet::new(
     "lscpu",
     lscpu,
-    "[-pJ]\n\nShow the processors\n\n\t-p\tOne a line, for programs\n\t-J\tAs JSON",
+    "[-pJ]\n\n\
+     Show CPU information\n\n\
+     \t-p\tParsable output, one line per CPU\n\
+     \t-J\tJSON output",
 );
 
 const SPEC: Spec = Spec::new("pJ", "parse:p json:J");

@@ -13,10 +13,13 @@ use rustix::process::{Gid, Uid};
 pub(crate) const MAKEDEVS: Applet = Applet::new(
     "makedevs",
     makedevs,
-    "[-d TABLE] ROOT\n   or: makedevs NAME TYPE MAJOR MINOR FIRST LAST [s]\n\n\
-    Make files and nodes below ROOT by a TABLE (default: standard input), or NAMEFIRST to NAMELAST\n\n\
-    Lines of TABLE: NAME TYPE MODE USER GROUP MAJOR MINOR START STEP COUNT\n\
-    TYPE: f a file that is there, d directory, c and b devices, p named pipe; a - stands for nothing",
+    "[-d TABLE] ROOT\n   \
+     or: makedevs NAME TYPE MAJOR MINOR FIRST LAST [s]\n\n\
+     Create files and device nodes under ROOT from TABLE (default: standard input), or \
+     NAMEFIRST to NAMELAST\n\n\
+     TABLE format: NAME TYPE MODE USER GROUP MAJOR MINOR START STEP COUNT\n\
+     TYPE: f existing file, d directory, c character device, b block device, p FIFO; - is \
+     an empty field",
 )
 .at(Place::Sbin);
 

@@ -17,13 +17,16 @@ use crate::uevents::{self, Event};
 pub(crate) const MDEV: Applet = Applet::new(
     "mdev",
     mdev,
-    "[-vS] {-s | -d [-f]}\n\nMake the nodes of devices in /dev, as /etc/mdev.conf says\n\n\
-    \t-s\tOf all that are there\n\t-d\tThen of those that come and go, in the background\n\
-    \t-f\tNot in the background\n\t-v\tSay what is done\n\n\
-    Without options it does what the kernel asks of a hotplug helper in the environment.\n\
-    Lines of /etc/mdev.conf:\n\
-    [-][VARIABLE=regex;]...{NAME | @MAJOR,MINOR[-MINOR] | $VARIABLE=regex} USER:GROUP MODE\n\
-    \t[>PATH | =PATH | !] [@ | $ | *COMMAND]",
+    "[-vS] {-s | -d [-f]}\n\n\
+     Create device nodes in /dev according to /etc/mdev.conf\n\n\
+     \t-s\tScan /sys for existing devices\n\
+     \t-d\tScan, then run as a daemon that handles uevents\n\
+     \t-f\tRun in the foreground\n\
+     \t-v\tVerbose\n\n\
+     Without options, act as the kernel's hotplug helper.\n\
+     Format of /etc/mdev.conf:\n\
+     [-][VARIABLE=regex;]...{NAME | @MAJOR,MINOR[-MINOR] | $VARIABLE=regex} USER:GROUP MODE\n\
+     \t[>PATH | =PATH | !] [@ | $ | *COMMAND]",
 )
 .at(Place::Sbin);
 
@@ -91,7 +94,7 @@ fn mdev(cx: &mut Context<'_>) -> Result<Status> {
 /// True in the process that is to end.
 fn go_to_background() -> Result<bool> {
     use isopod_sys::spawn::{Fork, fork};
-    match fork().map_err(|error| Error::doing("can't make", "a process", error))? {
+    match fork().map_err(|error| Error::doing("can't create", "a process", error))? {
         Fork::Parent(_) => Ok(true),
         Fork::Child(guard) => {
             // The copy goes on as the daemon, and ends as this function's caller does.

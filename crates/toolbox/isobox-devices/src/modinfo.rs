@@ -12,9 +12,11 @@ pub(crate) const MODINFO: Applet = Applet::new(
     "modinfo",
     modinfo,
     "[-adlpn0] [-F KEY] [-b ROOT] [-k VERSION] {MODULE | FILE}...\n\n\
-    Show what kernel modules say of themselves\n\n\
-    \t-a, -d, -l, -p, -n\tOnly author, description, license, parm, filename\n\t-F KEY\tOnly this\n\
-    \t-0\tEnd with a zero byte instead of a newline\n\t-b ROOT, -k VERSION\tWhere MODULEs are",
+     Show information about kernel modules\n\n\
+     \t-a, -d, -l, -p, -n\tShow only the author, description, license, parm, filename field\n\
+     \t-F KEY\tShow only this field\n\
+     \t-0\tSeparate fields with NUL\n\
+     \t-b ROOT, -k VERSION\tRoot directory and kernel version of the module tree",
 )
 .at(Place::Sbin);
 

@@ -19,13 +19,21 @@ pub(crate) const MODPROBE: Applet = Applet::new(
     "modprobe",
     modprobe,
     "[-abinqrsvDR] [-C FILE] [-d ROOT] [-S VERSION] MODULE [SETTING=VALUE]...\n\n\
-    Load a kernel module, by name or alias, and before it what it needs\n\n\
-    \t-a\tSeveral MODULEs\n\t-r\tUnload, and what nobody else needs\n\t-l\tList (MODULE is a pattern)\n\
-    \t-b\tThe blacklist is for names too\n\t-i\tTake no notice of install and remove in modprobe.d\n\
-    \t-D\tShow what would be loaded\n\t-R\tShow what an alias means\n\t-c\tShow the settings\n\
-    \t-n\tOnly look\n\t-q\tSay nothing if there is none\n\t-v\tSay what is done\n\
-    \t-C FILE\tInstead of modprobe.d\n\t-d ROOT\tModules and settings below ROOT\n\
-    \t-S VERSION\tInstead of the running kernel's",
+     Load a kernel module by name or alias, with its dependencies\n\n\
+     \t-a\tLoad all MODULEs on the command line\n\
+     \t-r\tRemove MODULE and its unused dependencies\n\
+     \t-l\tList (MODULE is a pattern)\n\
+     \t-b\tApply the blacklist to module names too\n\
+     \t-i\tIgnore install and remove commands in modprobe.d\n\
+     \t-D\tShow dependencies\n\
+     \t-R\tResolve an alias\n\
+     \t-c\tShow the configuration\n\
+     \t-n\tDry run\n\
+     \t-q\tDo not report missing modules\n\
+     \t-v\tVerbose\n\
+     \t-C FILE\tUse FILE instead of modprobe.d\n\
+     \t-d ROOT\tRoot directory for modules and configuration\n\
+     \t-S VERSION\tKernel version (default: the running kernel)",
 )
 .at(Place::Sbin);
 

@@ -33,7 +33,7 @@ pub(crate) fn listen() -> Result<OwnedFd> {
         bind(&socket, &SocketAddrNetlink::new(0, FROM_KERNEL))?;
         Ok(socket)
     };
-    open().map_err(|errno| Error::path("can't listen to the kernel's events", errno))
+    open().map_err(|errno| Error::path("can't open the uevent socket", errno))
 }
 
 /// Waits for the next one.
@@ -49,7 +49,7 @@ pub(crate) fn next(socket: &OwnedFd) -> Result<Event> {
             }
             // More came than the queue holds: what is lost is lost, what comes now counts.
             Err(Errno::INTR | Errno::NOBUFS) => {}
-            Err(errno) => return Err(Error::path("can't read the kernel's events", errno)),
+            Err(errno) => return Err(Error::path("can't read uevents", errno)),
         }
     }
 }
@@ -72,8 +72,8 @@ pub(crate) const UEVENT: Applet = Applet::new(
     "uevent",
     uevent,
     "[PROGRAM [ARGUMENT]...]\n\n\
-    Run PROGRAM whenever a device comes or goes, with the kernel's words about it in the environment.\n\
-    Without PROGRAM print them.",
+     Run PROGRAM for each kernel uevent, with the event's variables in the environment.\n\
+     Without PROGRAM, print the events.",
 )
 .at(Place::Sbin);
 

@@ -42,7 +42,7 @@ pub(crate) fn read(cx: &mut Context<'_>, path: &Path) -> Result<Vec<u8>> {
         failed: false,
     };
     if applet.run(&mut inner) != 0 {
-        return Err(Error::message(format!("{}: can't decompress it", path.display())));
+        return Err(Error::message(format!("{}: decompression failed", path.display())));
     }
     seek(&memory, SeekFrom::Start(0)).map_err(|errno| fail(errno.into()))?;
     let mut content = Vec::new();

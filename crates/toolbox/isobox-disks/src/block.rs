@@ -12,12 +12,18 @@ use isopod_sys::requests::{self, Exchange, command, exchange};
 pub(crate) const BLOCKDEV: Applet = Applet::new(
     "blockdev",
     blockdev,
-    "OPTION... DEVICE...\n\nAsk and tell block devices\n\n\
-    \t--setro, --setrw\tRead-only or not\n\t--getro\n\t--getss, --getpbsz\tBytes of a logical, physical sector\n\
-    \t--getbsz, --setbsz BYTES\tBytes of a block\n\t--getiomin, --getioopt\tBytes to read at least, and best\n\
-    \t--getsz\tSize in sectors of 512 bytes\n\t--getsize64\tSize in bytes\n\
-    \t--getra, --setra SECTORS\tHow much is read ahead\n\t--flushbufs\tWrite and forget what is cached\n\
-    \t--rereadpt\tRead the partition table again",
+    "OPTION... DEVICE...\n\n\
+     Get or set block device parameters\n\n\
+     \t--setro, --setrw\tSet read-only, read-write\n\
+     \t--getro\n\
+     \t--getss, --getpbsz\tGet the logical, physical sector size\n\
+     \t--getbsz, --setbsz BYTES\tGet or set the block size\n\
+     \t--getiomin, --getioopt\tGet the minimum, optimal I/O size\n\
+     \t--getsz\tGet the size in 512-byte sectors\n\
+     \t--getsize64\tGet the size in bytes\n\
+     \t--getra, --setra SECTORS\tGet or set readahead\n\
+     \t--flushbufs\tFlush buffers\n\
+     \t--rereadpt\tReread the partition table",
 )
 .at(Place::Sbin);
 
@@ -86,9 +92,14 @@ fn ask(file: &File, action: char, value: u64) -> std::io::Result<Option<u64>> {
 pub(crate) const BLKDISCARD: Applet = Applet::new(
     "blkdiscard",
     blkdiscard,
-    "[-fsvz] [-o OFFSET] [-l LENGTH] DEVICE\n\nGive blocks of DEVICE back: what they hold is lost\n\n\
-    \t-o OFFSET\tFrom this byte\n\t-l LENGTH\tSo many bytes\n\t-s\tSo that nobody can read them any more\n\
-    \t-z\tWrite zeros instead\n\t-f\tEven if DEVICE is in use\n\t-v\tSay how much it was",
+    "[-fsvz] [-o OFFSET] [-l LENGTH] DEVICE\n\n\
+     Discard sectors of DEVICE. Their data is lost\n\n\
+     \t-o OFFSET\tStart at this byte offset\n\
+     \t-l LENGTH\tNumber of bytes to discard\n\
+     \t-s\tSecure discard\n\
+     \t-z\tZero-fill instead of discarding\n\
+     \t-f\tForce, even if DEVICE is in use\n\
+     \t-v\tVerbose",
 )
 .at(Place::UsrBin);
 
@@ -141,9 +152,12 @@ pub(crate) const FSTRIM: Applet = Applet::new(
     "fstrim",
     fstrim,
     "[-av] [-o OFFSET] [-l LENGTH] [-m LEAST] [DIR]\n\n\
-    Tell the disk below a mounted file system which blocks are free\n\n\
-    \t-a\tAll that are mounted\n\t-o OFFSET\tFrom this byte\n\t-l LENGTH\tSo many bytes\n\
-    \t-m BYTES\tPass over what is shorter\n\t-v\tSay how much it was",
+     Discard unused blocks of a mounted file system\n\n\
+     \t-a\tTrim all mounted file systems\n\
+     \t-o OFFSET\tStart at this byte offset\n\
+     \t-l LENGTH\tNumber of bytes to discard\n\
+     \t-m BYTES\tMinimum extent length\n\
+     \t-v\tVerbose",
 )
 .at(Place::Sbin);
 
@@ -195,7 +209,7 @@ fn fstrim(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const FSFREEZE: Applet = Applet::new(
     "fsfreeze",
     fsfreeze,
-    "--[un]freeze DIR\n\nWrite everything and then hold back who writes to a file system, or let them go on",
+    "--[un]freeze DIR\n\nSuspend or resume writes to a file system",
 )
 .at(Place::UsrSbin);
 
@@ -208,7 +222,7 @@ fn fsfreeze(cx: &mut Context<'_>) -> Result<Status> {
         request = Some(if option == 'f' { &requests::FREEZE } else { &requests::THAW });
     }
     let target = &arguments.operands_between(1, 1)?[0];
-    let request = request.ok_or_else(|| Error::usage("--freeze or --unfreeze?"))?;
+    let request = request.ok_or_else(|| Error::usage("--freeze or --unfreeze is required"))?;
     File::open(target)
         .and_then(|file| exchange(&file, request, 0))
         .map_err(|error| Error::path(target, error))?;
@@ -219,19 +233,16 @@ fn fsfreeze(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const PARTPROBE: Applet = Applet::new(
     "partprobe",
     partprobe,
-    "DEVICE...\n\nLet the kernel read the partition tables of DEVICEs again",
+    "DEVICE...\n\nMake the kernel reread the partition tables of DEVICEs",
 )
 .at(Place::UsrSbin);
 /// `freeramdisk`
-pub(crate) const FREERAMDISK: Applet = Applet::new(
-    "freeramdisk",
-    freeramdisk,
-    "DEVICE\n\nGive back the memory of a RAM disk that nobody uses",
-)
-.at(Place::Sbin);
+pub(crate) const FREERAMDISK: Applet =
+    Applet::new("freeramdisk", freeramdisk, "DEVICE\n\nFree the memory of an unused RAM disk")
+        .at(Place::Sbin);
 /// `fdflush`
 pub(crate) const FDFLUSH: Applet =
-    Applet::new("fdflush", fdflush, "DEVICE\n\nLet a drive notice that another disk is in it")
+    Applet::new("fdflush", fdflush, "DEVICE\n\nForce a drive to detect a disk change")
         .at(Place::Sbin);
 
 const NONE: Spec = Spec::new("", "");
@@ -270,7 +281,10 @@ fn fdflush(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const EJECT: Applet = Applet::new(
     "eject",
     eject,
-    "[-tT] [DEVICE]\n\nOpen the drive DEVICE (default /dev/cdrom)\n\n\t-t\tClose it\n\t-T\tOpen or close it",
+    "[-tT] [DEVICE]\n\n\
+     Eject the medium in DEVICE (default /dev/cdrom)\n\n\
+     \t-t\tClose the tray\n\
+     \t-T\tToggle the tray",
 );
 
 const EJECT_SPEC: Spec = Spec::new("tTs", "trayclose:t traytoggle:T");
@@ -304,7 +318,7 @@ fn eject(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const VOLNAME: Applet = Applet::new(
     "volname",
     volname,
-    "[DEVICE]\n\nShow the name of a CD or DVD (default: in /dev/cdrom)",
+    "[DEVICE]\n\nPrint the ISO 9660 volume name (default device: /dev/cdrom)",
 );
 
 fn volname(cx: &mut Context<'_>) -> Result<Status> {

@@ -15,14 +15,23 @@ use crate::uuid;
 pub(crate) const MKE2FS: Applet = Applet::new(
     "mke2fs",
     mke2fs,
-    "[-Fnqj] [-t ext2|ext4] [-b BYTES] [-i BYTES] [-N COUNT] [-I BYTES] [-m PERCENT] [-L LABEL] [-U UUID]\n\
-    \tDEVICE [KIB]\n\nMake an ext2 or ext4 file system\n\n\
-    \t-t TYPE\text2 (default), or ext4: with a journal and extents\n\t-j\tAs -t ext4\n\
-    \t-O FEATURE,...\t[^]has_journal, [^]extents\n\
-    \t-b BYTES\tOf a block: 1024, 2048, 4096\n\t-i BYTES\tOf the disk for each inode\n\
-    \t-N COUNT\tOf inodes\n\t-I BYTES\tOf an inode: 128 or 256\n\t-m PERCENT\tReserved for root (5)\n\
-    \t-L LABEL\tName\n\t-U UUID\tInstead of a new one\n\t-n\tOnly say what would be done\n\
-    \t-F\tEven if it is mounted\n\t-q\tSay nothing",
+    "[-Fnqj] [-t ext2|ext4] [-b BYTES] [-i BYTES] [-N COUNT] [-I BYTES] [-m PERCENT] [-L \
+     LABEL] [-U UUID]\n\
+     \tDEVICE [KIB]\n\n\
+     Create an ext2 or ext4 file system\n\n\
+     \t-t TYPE\text2 (default), or ext4: with a journal and extents\n\
+     \t-j\tSame as -t ext4\n\
+     \t-O FEATURE,...\t[^]has_journal, [^]extents\n\
+     \t-b BYTES\tBlock size: 1024, 2048 or 4096\n\
+     \t-i BYTES\tBytes per inode\n\
+     \t-N COUNT\tNumber of inodes\n\
+     \t-I BYTES\tInode size: 128 or 256\n\
+     \t-m PERCENT\tPercentage of blocks reserved for root (default 5)\n\
+     \t-L LABEL\tVolume label\n\
+     \t-U UUID\tFile system UUID (default: random)\n\
+     \t-n\tDry run\n\
+     \t-F\tForce, even if the device is mounted\n\
+     \t-q\tQuiet",
 )
 .at(Place::Sbin);
 /// `mkfs.ext2`
@@ -80,7 +89,9 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
             't' => {
                 let kind = arguments.text()?;
                 if !["ext2", "ext4"].contains(&kind.as_str()) {
-                    return Err(Error::message(format!("can't make {kind}, only ext2 and ext4")));
+                    return Err(Error::message(format!(
+                        "unsupported file system type {kind}: expected ext2 or ext4"
+                    )));
                 }
                 (wishes.journal, wishes.extents) = (kind == "ext4", kind == "ext4");
             }
@@ -127,11 +138,11 @@ impl Wishes {
                 "extent" | "extents" => self.extents = true,
                 "^extent" | "^extents" if !self.journal => self.extents = false,
                 "^extent" | "^extents" => {
-                    return Err(Error::message("a journal is made with extents only"));
+                    return Err(Error::message("has_journal requires the extents feature"));
                 }
                 "" | "none" | "filetype" | "sparse_super" | "large_file" | "ext_attr" => {}
                 other if other.starts_with('^') => {}
-                other => return Err(Error::message(format!("can't make the feature '{other}'"))),
+                other => return Err(Error::message(format!("unsupported feature '{other}'"))),
             }
         }
         Ok(())

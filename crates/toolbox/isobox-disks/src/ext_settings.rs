@@ -14,7 +14,7 @@ use crate::uuid;
 pub(crate) const E2LABEL: Applet = Applet::new(
     "e2label",
     e2label,
-    "DEVICE [LABEL]\n\nShow or set the name of an ext2, ext3 or ext4 file system",
+    "DEVICE [LABEL]\n\nShow or set the label of an ext2, ext3 or ext4 file system",
 )
 .at(Place::Sbin);
 
@@ -23,10 +23,13 @@ pub(crate) const TUNE2FS: Applet = Applet::new(
     "tune2fs",
     tune2fs,
     "[-l] [-c MOUNTS] [-C COUNT] [-i DAYS] [-m PERCENT] [-L LABEL] DEVICE\n\n\
-    Show or change settings of an ext2, ext3 or ext4 file system\n\n\
-    \t-l\tShow\n\t-c MOUNTS\tCheck it after so many mounts\n\t-C COUNT\tSo many mounts have been\n\
-    \t-i DAYS\tCheck it after so much time (also N followed by w or m)\n\
-    \t-m PERCENT\tReserved for root\n\t-L LABEL\tName",
+     Show or change parameters of an ext2, ext3 or ext4 file system\n\n\
+     \t-l\tList the superblock\n\
+     \t-c MOUNTS\tMaximum mount count between checks\n\
+     \t-C COUNT\tSet the current mount count\n\
+     \t-i DAYS\tMaximum interval between checks (suffix w: weeks, m: months)\n\
+     \t-m PERCENT\tPercentage of blocks reserved for root\n\
+     \t-L LABEL\tVolume label",
 )
 .at(Place::Sbin);
 
@@ -49,7 +52,10 @@ impl Superblock {
         let mut record = Record::new(1024);
         let is_read = file.read_exact_at(&mut record.0, AT).is_ok();
         if !is_read || record.0[56..58] != [0x53, 0xef] {
-            return Err(Error::message(format!("{}: no ext2, ext3 or ext4", path.display())));
+            return Err(Error::message(format!(
+                "{}: not an ext2, ext3 or ext4 file system",
+                path.display()
+            )));
         }
         Ok(Self { file, record })
     }
@@ -61,7 +67,7 @@ impl Superblock {
     fn set_label(&mut self, cx: &mut Context<'_>, label: &OsStr) {
         let bytes = label.as_encoded_bytes();
         if bytes.len() > LABEL_BYTES {
-            cx.warn(&Error::message("the label is too long, and was cut"));
+            cx.warn(&Error::message("label too long, truncating"));
         }
         let mut field = [0; LABEL_BYTES];
         for (to, from) in field.iter_mut().zip(bytes) {

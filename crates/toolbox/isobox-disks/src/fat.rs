@@ -12,9 +12,12 @@ pub(crate) const MKDOSFS: Applet = Applet::new(
     "mkdosfs",
     mkdosfs,
     "[-v] [-F 12|16|32] [-n LABEL] [-i VOLUME_ID] [-s SECTORS] DEVICE [KIB]\n\n\
-    Make a FAT file system\n\n\
-    \t-F BITS\tOf a table's entry (32, if the disk is large enough)\n\t-n LABEL\tName\n\
-    \t-i HEX\tSerial number\n\t-s SECTORS\tOf a cluster\n\t-v\tSay what is made",
+     Create a FAT file system\n\n\
+     \t-F BITS\tFAT size (default 32 if the device is large enough)\n\
+     \t-n LABEL\tVolume label\n\
+     \t-i HEX\tVolume ID\n\
+     \t-s SECTORS\tSectors per cluster\n\
+     \t-v\tVerbose",
 )
 .at(Place::Sbin);
 /// `mkfs.vfat`
@@ -100,7 +103,7 @@ fn mkdosfs(cx: &mut Context<'_>) -> Result<Status> {
             'F' => {
                 let value = number::unsigned(&arguments.value())?;
                 if ![12, 16, 32].contains(&value) {
-                    return Err(Error::usage("-F is 12, 16 or 32"));
+                    return Err(Error::usage("-F must be 12, 16 or 32"));
                 }
                 bits = Some(value);
             }
@@ -125,7 +128,7 @@ fn mkdosfs(cx: &mut Context<'_>) -> Result<Status> {
     let layout =
         Layout::choose(sectors, bits, per_cluster).ok_or_else(|| match (bits, per_cluster) {
             (None, None) => target.too_small(),
-            _ => Error::message("the disk has too few or too many clusters for that"),
+            _ => Error::message("the cluster count is out of range for this FAT size"),
         })?;
     let random = uuid::random_bytes();
     let serial =

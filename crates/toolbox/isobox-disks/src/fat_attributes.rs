@@ -9,8 +9,9 @@ use isopod_sys::requests::{FAT_ATTRIBUTES, SET_FAT_ATTRIBUTES, exchange};
 pub(crate) const FATATTR: Applet = Applet::new(
     "fatattr",
     fatattr,
-    "[-+rhsvda]... FILE...\n\nShow or change attributes of files on FAT\n\n\
-    \t-, +\tRemove, add these: read-only, hidden, system, volume, directory, archived",
+    "[-+rhsvda]... FILE...\n\n\
+     Show or change file attributes on a FAT file system\n\n\
+     \t-, +\tClear or set: read-only, hidden, system, volume label, directory, archive",
 )
 .at(Place::Bin);
 

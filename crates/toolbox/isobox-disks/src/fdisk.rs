@@ -15,9 +15,11 @@ use crate::{devices, uuid};
 pub(crate) const FDISK: Applet = Applet::new(
     "fdisk",
     fdisk,
-    "[-u] DISK\n   or: fdisk -l [DISK]...\n\n\
-    Change the partition table of DISK by commands (m lists them), or show tables\n\n\
-    \t-l\tShow\n\t-u\tIn sectors, as always",
+    "[-u] DISK\n   \
+     or: fdisk -l [DISK]...\n\n\
+     Edit or list MBR and GPT partition tables (command m shows help)\n\n\
+     \t-l\tList the superblock\n\
+     \t-u\tUse sectors as units (always on)",
 )
 .at(Place::Sbin);
 
@@ -516,7 +518,7 @@ impl<'a> Session<'a> {
             self.table.parts.iter().enumerate().filter(|(_, part)| part.sectors > 0).collect();
         for (at, (index, part)) in there.iter().enumerate() {
             if part.end() >= self.table.sectors {
-                writeln!(cx.stdout, "Partition {} ends behind the disk", index + 1)?;
+                writeln!(cx.stdout, "Partition {} extends past the end of the disk", index + 1)?;
             }
             for (other, second) in &there[at + 1..] {
                 let within = part.is_extended() && *other >= 4;

@@ -12,10 +12,15 @@ pub(crate) const FSCK: Applet = Applet::new(
     "fsck",
     fsck,
     "[-ANRTVM] [-t TYPE] [OPTION]... [FILESYSTEM]...\n\n\
-    Check file systems by the programs fsck.TYPE\n\n\
-    \t-A\tAll of /etc/fstab that have a turn there\n\t-R\tBut not the root\n\t-M\tNothing that is mounted\n\
-    \t-N\tOnly say what would be done\n\t-T\tNo title\n\t-V\tSay what is done\n\t-t TYPE\tThis type\n\
-    \tOther options are the program's own",
+     Check file systems by running fsck.TYPE\n\n\
+     \t-A\tCheck all entries of /etc/fstab with a nonzero pass number\n\
+     \t-R\tWith -A, skip the root file system\n\
+     \t-M\tSkip mounted file systems\n\
+     \t-N\tDry run\n\
+     \t-T\tDo not print the title\n\
+     \t-V\tVerbose\n\
+     \t-t TYPE\tFile system type\n\
+     \tOther options are passed to fsck.TYPE",
 )
 .at(Place::Sbin)
 .fails_with(8);

@@ -12,10 +12,15 @@ use isopod_sys::requests::{self, command, exchange};
 pub(crate) const HDPARM: Applet = Applet::new(
     "hdparm",
     hdparm,
-    "[-agrfztTiI] [-aN] [-rN] DISK...\n\nShow settings of disks (-agr), and how fast they are\n\n\
-    \t-a\tSectors read ahead; with N set them\n\t-r\tWhether it is read-only; with N make it so (1) or not (0)\n\
-    \t-g\tIts form\n\t-f\tWrite and forget what is cached\n\t-z\tRead the partition table again\n\
-    \t-t, -T\tTime reads of the disk, of the cache\n\t-i, -I\tWhat an ATA disk says of itself",
+    "[-agrfztTiI] [-aN] [-rN] DISK...\n\n\
+     Get or set disk parameters (default -agr), or measure read speed\n\n\
+     \t-a\tGet readahead in sectors, or set it to N\n\
+     \t-r\tGet the read-only flag, or set it to N (0 or 1)\n\
+     \t-g\tShow the geometry\n\
+     \t-f\tFlush buffers\n\
+     \t-z\tReread the partition table\n\
+     \t-t, -T\tTime device reads, cache reads\n\
+     \t-i, -I\tShow ATA identification data",
 )
 .at(Place::Sbin);
 

@@ -17,13 +17,21 @@ pub(crate) const LOSETUP: Applet = Applet::new(
     "[-rP] [-o OFFSET] {-f [--show] | DEVICE} FILE\n   \
      or: losetup -d DEVICE... | -D | -c DEVICE\n   \
      or: losetup [-a] [-l] [-j FILE] [-f] [DEVICE]\n\n\
-    Make FILE a block device, or show and detach such devices\n\n\
-    \t-f\tThe next free device: use it, or without FILE only show it\n\t--show\tTell which it is\n\
-    \t-o OFFSET\tStart there in FILE\n\t--sizelimit BYTES\tOnly so much of FILE\n\
-    \t-b BYTES\tSize of a sector\n\t-r\tRead-only\n\t-P\tLook for partitions\n\
-    \t--direct-io\tPast the cache\n\
-    \t-d\tDetach DEVICEs\n\t-D\tDetach all\n\t-c\tFILE has another size now\n\
-    \t-a\tShow all in use\n\t-j FILE\tOnly those of FILE\n\t-l\tAs a table",
+     Set up, list or detach loop devices\n\n\
+     \t-f\tUse the first free device; without FILE, print its name\n\
+     \t--show\tPrint the device name after setup\n\
+     \t-o OFFSET\tStart at OFFSET in FILE\n\
+     \t--sizelimit BYTES\tLimit the device to BYTES\n\
+     \t-b BYTES\tLogical sector size\n\
+     \t-r\tRead-only\n\
+     \t-P\tScan for partitions\n\
+     \t--direct-io\tOpen FILE with O_DIRECT\n\
+     \t-d\tDetach DEVICEs\n\
+     \t-D\tDetach all\n\
+     \t-c\tReread the size of the backing file\n\
+     \t-a\tList all used devices\n\
+     \t-j FILE\tList the devices backed by FILE\n\
+     \t-l\tTable output",
 )
 .at(Place::Sbin);
 

@@ -10,11 +10,19 @@ use crate::{columns, probe};
 pub(crate) const LSBLK: Applet = Applet::new(
     "lsblk",
     lsblk,
-    "[-abdflnpr] [-o COLUMN,...] [DEVICE]...\n\nShow block devices\n\n\
-    \t-a\tEmpty ones as well\n\t-b\tSizes in bytes\n\t-d\tWithout what depends on them\n\
-    \t-f\tWhat is on them\n\t-l\tAs a list\n\t-n\tNo header\n\t-p\tWhole paths\n\t-r\tFor programs\n\
-    \t-o\tColumns: NAME MAJ:MIN RM SIZE RO TYPE MOUNTPOINTS FSTYPE LABEL UUID PARTLABEL PARTUUID\n\
-    \t\tMODEL SERIAL KNAME PKNAME PATH TRAN",
+    "[-abdflnpr] [-o COLUMN,...] [DEVICE]...\n\n\
+     List block devices\n\n\
+     \t-a\tInclude empty devices\n\
+     \t-b\tSizes in bytes\n\
+     \t-d\tOmit partitions and holders\n\
+     \t-f\tShow file system information\n\
+     \t-l\tList format\n\
+     \t-n\tNo header\n\
+     \t-p\tPrint full device paths\n\
+     \t-r\tRaw format\n\
+     \t-o\tColumns: NAME MAJ:MIN RM SIZE RO TYPE MOUNTPOINTS FSTYPE LABEL UUID PARTLABEL \
+     PARTUUID\n\
+     \t\tMODEL SERIAL KNAME PKNAME PATH TRAN",
 )
 .at(Place::Bin);
 

@@ -9,8 +9,11 @@ use crate::formatting::{Record, Target, operands};
 pub(crate) const MKFS_MINIX: Applet = Applet::new(
     "mkfs.minix",
     mkfs,
-    "[-v] [-n 14|30] [-i INODES] DEVICE [KIB]\n\nMake a MINIX file system\n\n\
-    \t-n LENGTH\tOf names, at most (30)\n\t-i INODES\tHow many\n\t-v\tVersion 2",
+    "[-v] [-n 14|30] [-i INODES] DEVICE [KIB]\n\n\
+     Create a MINIX file system\n\n\
+     \t-n LENGTH\tMaximum file name length (default 30)\n\
+     \t-i INODES\tNumber of inodes\n\
+     \t-v\tVersion 2",
 )
 .at(Place::Sbin);
 
@@ -47,7 +50,7 @@ fn mkfs(cx: &mut Context<'_>) -> Result<Status> {
         }
     }
     if ![14, 30].contains(&name_length) {
-        return Err(Error::usage("-n is 14 or 30"));
+        return Err(Error::usage("-n must be 14 or 30"));
     }
     let (path, kib) = operands(arguments)?;
     let target = Target::open(&path, kib.as_deref(), false)?;
@@ -66,7 +69,7 @@ fn mkfs(cx: &mut Context<'_>) -> Result<Status> {
     let first = loop {
         let first = 2 + inode_map + zone_map + inode_blocks;
         if first >= blocks {
-            return Err(Error::message("too many inodes for that size"));
+            return Err(Error::message("too many inodes for this file system size"));
         }
         let needed = (blocks - first + 1).div_ceil(BITS);
         if needed <= zone_map {

@@ -21,20 +21,26 @@ pub(crate) const MOUNT: Applet = Applet::new(
     "mount",
     mount,
     "[-afilnrvw] [-t TYPE,...] [-T FILE] [-O OPTION,...] [-o OPTION,...] [SOURCE] [DIR]\n\n\
-    Mount the file system on SOURCE at DIR, or show what is mounted\n\n\
-    \t-a\tAll of /etc/fstab (but those with noauto)\n\t-f\tDo everything but mount\n\
-    \t-i\tDo not run a helper (mount.TYPE)\n\t-l\tShow labels as well\n\
-    \t-r\tRead-only\n\t-w\tFor writing (default)\n\t-v\tSay what is done\n\
-    \t-t TYPE\tOf this type, or one of these; found out if not given\n\
-    \t-T FILE\tRead FILE instead of /etc/fstab\n\
-    \t-O OPT\tWith -a: only what has these options\n\
-    \t-L LABEL, -U UUID\tWhat has this label or UUID\n\
-    \t-B, -R, -M\tAs -o bind, rbind, move\n\
-    \t-m\tMake DIR if it is not there\n\
-    \t--make-[r]{shared|slave|private|unbindable} DIR\tWhere mounts in DIR appear as well\n\
-    -o OPTION: ro sync dirsync noatime nodiratime relatime strictatime lazytime nodev noexec nosuid\n\
-    \tnosymfollow (and their opposites), bind rbind move remount, loop offset=N sizelimit=N,\n\
-    \t[r]shared [r]slave [r]private [r]unbindable, and those of the file system",
+     Mount SOURCE at DIR, or list mounts\n\n\
+     \t-a\tMount all entries of /etc/fstab except noauto ones\n\
+     \t-f\tDry run\n\
+     \t-i\tDo not run a helper (mount.TYPE)\n\
+     \t-l\tShow labels\n\
+     \t-r\tRead-only\n\
+     \t-w\tRead-write (default)\n\
+     \t-v\tVerbose\n\
+     \t-t TYPE\tFile system type or list of types (default: detect)\n\
+     \t-T FILE\tRead FILE instead of /etc/fstab\n\
+     \t-O OPT\tWith -a, mount only entries with option OPT\n\
+     \t-L LABEL, -U UUID\tSelect the device by label or UUID\n\
+     \t-B, -R, -M\tSame as -o bind, rbind, move\n\
+     \t-m\tCreate DIR if it is missing\n\
+     \t--make-[r]{shared|slave|private|unbindable} DIR\tSet mount propagation\n\
+     -o OPTION: ro sync dirsync noatime nodiratime relatime strictatime lazytime nodev \
+     noexec nosuid\n\
+     \tnosymfollow (and their opposites), bind rbind move remount, loop offset=N \
+     sizelimit=N,\n\
+     \t[r]shared [r]slave [r]private [r]unbindable, and file system specific options",
 )
 .at(Place::Bin);
 
@@ -334,13 +340,11 @@ impl Settings {
         let mut data = options.data.clone();
         data.extend(network::address_option(&entry.kind, &source, &data)?);
         let data = std::ffi::CString::new(data.join(","))
-            .map_err(|_| Error::usage("an option holds a zero byte"))?;
+            .map_err(|_| Error::usage("a mount option contains a NUL byte"))?;
         let kinds = kinds_to_try(&entry.kind, &source);
         if kinds.is_empty() {
             let source = source.display();
-            return Err(Error::message(format!(
-                "can't find out the file system's type on {source}"
-            )));
+            return Err(Error::message(format!("can't detect the file system type of {source}")));
         }
         let mut outcome = Err(Errno::NODEV);
         for kind in &kinds {
@@ -415,7 +419,7 @@ fn attach(
         Some(path) => LoopDevice::attach_at(path.as_ref(), file.as_fd(), &setup),
         None => LoopDevice::attach_part(file.as_fd(), &setup),
     }
-    .map_err(|error| Error::doing("can't make a loop device of", source, error))
+    .map_err(|error| Error::doing("can't set up a loop device for", source, error))
 }
 
 /// Types that the kernel has now, and whether they need a device.

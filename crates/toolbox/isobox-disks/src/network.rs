@@ -37,7 +37,7 @@ pub(crate) fn address_option(
     })?;
     let host = host.trim_matches(['[', ']']);
     let address = address_of(host).ok_or_else(|| {
-        let hint = "give its address, or name it in /etc/hosts";
+        let hint = "use its IP address, or add it to /etc/hosts";
         Error::message(format!("{host}: unknown host; {hint}"))
     })?;
     Ok(Some(format!("{option}={address}")))

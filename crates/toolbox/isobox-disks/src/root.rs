@@ -12,9 +12,9 @@ pub(crate) const SWITCH_ROOT: Applet = Applet::new(
     "switch_root",
     switch_root,
     "[-c CONSOLE] NEW_ROOT NEW_INIT [ARGUMENT]...\n\n\
-    Delete the initial RAM disk, make NEW_ROOT the root and become NEW_INIT.\n\
-    Only for the first process, and NEW_ROOT must be mounted.\n\n\
-    \t-c DEV\tStandard streams are this device of the new root",
+     Delete the initramfs, make NEW_ROOT the root and execute NEW_INIT.\n\
+     Must run as PID 1. NEW_ROOT must be a mount point.\n\n\
+     \t-c DEV\tReopen standard input, output and error on DEV in the new root",
 )
 .at(Place::Sbin);
 /// `run-init`
@@ -22,8 +22,9 @@ pub(crate) const RUN_INIT: Applet = Applet::new(
     "run-init",
     switch_root,
     "[-n] [-c CONSOLE] NEW_ROOT NEW_INIT [ARGUMENT]...\n\n\
-    Delete the initial RAM disk, make NEW_ROOT the root and become NEW_INIT\n\n\
-    \t-c DEV\tStandard streams are this device of the new root\n\t-n\tOnly see whether it would work",
+     Delete the initramfs, make NEW_ROOT the root and execute NEW_INIT\n\n\
+     \t-c DEV\tReopen standard input, output and error on DEV in the new root\n\
+     \t-n\tDry run",
 )
 .at(Place::Sbin);
 
@@ -116,7 +117,7 @@ fn take_console(cx: &mut Context<'_>, path: &OsString) {
 
 /// `nuke`
 pub(crate) const NUKE: Applet =
-    Applet::new("nuke", nuke, "DIR...\n\nDelete DIRs and all in them").at(Place::Bin);
+    Applet::new("nuke", nuke, "DIR...\n\nRemove DIRs recursively").at(Place::Bin);
 
 fn nuke(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
@@ -139,7 +140,8 @@ fn nuke(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const PIVOT_ROOT: Applet = Applet::new(
     "pivot_root",
     pivot_root,
-    "NEW_ROOT PUT_OLD\n\nMake NEW_ROOT the root, and show the old one at PUT_OLD",
+    "NEW_ROOT PUT_OLD\n\n\
+     Make NEW_ROOT the root mount and move the old one to PUT_OLD",
 )
 .at(Place::Sbin);
 

@@ -14,8 +14,10 @@ use crate::{tags, uuid};
 pub(crate) const MKSWAP: Applet = Applet::new(
     "mkswap",
     mkswap,
-    "[-L LABEL] [-U UUID] DEVICE [KIB]\n\nMake a swap area\n\n\
-    \t-L LABEL\tName\n\t-U UUID\tInstead of a new one",
+    "[-L LABEL] [-U UUID] DEVICE [KIB]\n\n\
+     Create a swap area\n\n\
+     \t-L LABEL\tVolume label\n\
+     \t-U UUID\tFile system UUID (default: random)",
 )
 .at(Place::Sbin);
 
@@ -64,7 +66,7 @@ fn mkswap(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const RESUME: Applet = Applet::new(
     "resume",
     resume,
-    "DEVICE [OFFSET]\n\nGo on with a machine that was suspended to DEVICE, if there is one on it",
+    "DEVICE [OFFSET]\n\nResume from a hibernation image on DEVICE, if there is one",
 )
 .at(Place::Bin);
 
@@ -92,15 +94,24 @@ fn resume(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const SWAPON: Applet = Applet::new(
     "swapon",
     swapon,
-    "[-aesv] [-p PRIORITY] [-d[POLICY]] [DEVICE]...\n\nStart swapping on DEVICEs, or show where it is done\n\n\
-    \t-a\tOn all of /etc/fstab\n\t-e\tPass over what is missing\n\t-p N\tPriority; the highest is used first\n\
-    \t-d\tDiscard blocks: when it starts (-donce), when they are free (-dpages), or both\n\t-s\tShow",
+    "[-aesv] [-p PRIORITY] [-d[POLICY]] [DEVICE]...\n\n\
+     Enable swap on DEVICEs, or list swap areas\n\n\
+     \t-a\tEnable all swap entries of /etc/fstab\n\
+     \t-e\tSkip devices that do not exist\n\
+     \t-p N\tPriority; the highest is used first\n\
+     \t-d\tDiscard at activation (-donce), freed pages (-dpages), or both\n\
+     \t-s\tList swap areas",
 )
 .at(Place::Sbin);
 /// `swapoff`
-pub(crate) const SWAPOFF: Applet =
-    Applet::new("swapoff", swapoff, "[-a] [DEVICE]...\n\nStop swapping on DEVICEs\n\n\t-a\tOn all")
-        .at(Place::Sbin);
+pub(crate) const SWAPOFF: Applet = Applet::new(
+    "swapoff",
+    swapoff,
+    "[-a] [DEVICE]...\n\n\
+        Disable swap on DEVICEs\n\n\
+        \t-a\tDisable all swap areas",
+)
+.at(Place::Sbin);
 
 const SWAP_SPEC: Spec =
     Spec::new("aesvp:d::", "all:a ifexists:e summary:s show:s verbose:v priority=:p discard=?:d");
@@ -217,7 +228,7 @@ fn swapoff(cx: &mut Context<'_>) -> Result<Status> {
 }
 
 fn call(device: &OsStr, action: impl Fn(&std::ffi::CStr) -> std::io::Result<()>) -> Result<()> {
-    let path =
-        CString::new(device.as_bytes()).map_err(|_| Error::usage("a name holds a zero byte"))?;
+    let path = CString::new(device.as_bytes())
+        .map_err(|_| Error::usage("a file name contains a NUL byte"))?;
     action(&path).map_err(|error| Error::path(device, error))
 }

@@ -85,10 +85,11 @@ pub(crate) const BLKID: Applet = Applet::new(
     "blkid",
     blkid,
     "[-s TAG]... [-o FORMAT] [-t TAG=VALUE] [-L LABEL | -U UUID] [DEVICE]...\n\n\
-    Show what is on DEVICEs, or on all\n\n\
-    \t-s TAG\tOnly this: LABEL UUID TYPE PARTLABEL PARTUUID PTTYPE PTUUID\n\
-    \t-o FORMAT\tfull (default), value, device, export, udev\n\
-    \t-t TAG=VALUE\tOnly devices with this\n\t-L, -U\tThe device of a label or UUID",
+     Print the type, label and UUID of DEVICEs (default: all block devices)\n\n\
+     \t-s TAG\tShow only TAG: LABEL UUID TYPE PARTLABEL PARTUUID PTTYPE PTUUID\n\
+     \t-o FORMAT\tfull (default), value, device, export, udev\n\
+     \t-t TAG=VALUE\tShow only devices with this tag\n\
+     \t-L, -U\tFind a device by label or UUID",
 )
 .at(Place::Sbin)
 .fails_with(2);

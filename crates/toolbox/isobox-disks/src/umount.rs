@@ -14,11 +14,17 @@ use crate::table::{self, Entry};
 pub(crate) const UMOUNT: Applet = Applet::new(
     "umount",
     umount,
-    "[-adflnrRv] [-t TYPE,...] [-O OPTION,...] {SOURCE | DIR}...\n\nUnmount file systems\n\n\
-    \t-a\tAll\n\t-l\tAt once out of sight, for good when nobody uses it any more\n\
-    \t-f\tBy force: a server that does not answer\n\t-r\tMake it read-only if it is busy\n\
-    \t-d\tDetach the loop device\n\t-R\tWhat is mounted below DIR as well\n\
-    \t-t TYPE\tOnly these types\n\t-O OPT\tOnly what has these options\n\t-v\tSay what is done",
+    "[-adflnrRv] [-t TYPE,...] [-O OPTION,...] {SOURCE | DIR}...\n\n\
+     Unmount file systems\n\n\
+     \t-a\tAll\n\
+     \t-l\tLazy unmount: detach now, clean up when no longer busy\n\
+     \t-f\tForce, for an unreachable server\n\
+     \t-r\tRemount read-only if busy\n\
+     \t-d\tDetach the loop device\n\
+     \t-R\tUnmount recursively\n\
+     \t-t TYPE\tUnmount only these file system types\n\
+     \t-O OPT\tUnmount only file systems with option OPT\n\
+     \t-v\tVerbose",
 )
 .at(Place::Bin);
 

@@ -21,10 +21,10 @@ pub(crate) const DIFF: Applet = Applet::new(
     diff,
     "[-abBdiNpqrTstw] [-u|-c|--normal] [-U N] [-C N] [-L LABEL] [-S FILE] [-x PATTERN]\n\
      \tFILE1 FILE2\n\n\
-     Compare files line by line and output the differences between them\n\n\
+     Compare files line by line\n\n\
      \t-u,-U N\tUnified output with N lines of context (3); the default\n\
      \t-c,-C N\tContext output\n\
-     \t--normal\tOutput without context\n\
+     \t--normal\tNormal diff format\n\
      \t-q\tOutput only whether files differ\n\
      \t-s\tReport when two files are the same\n\
      \t-a\tTreat all files as text\n\
@@ -33,14 +33,14 @@ pub(crate) const DIFF: Applet = Applet::new(
      \t-B\tIgnore changes whose lines are all blank\n\
      \t-i\tIgnore case differences\n\
      \t--strip-trailing-cr\tIgnore carriage returns at the end of lines\n\
-     \t-d\tTry hard to find a smaller set of changes\n\
+     \t-d\tFind a minimal diff\n\
      \t-r\tRecurse\n\
      \t-N\tTreat absent files as empty\n\
      \t-S FILE\tStart with FILE when comparing directories\n\
-     \t-x PATTERN\tLeave out files of directories whose names match\n\
+     \t-x PATTERN\tExclude files that match PATTERN\n\
      \t-L LABEL\tUse LABEL instead of the file's name\n\
      \t-p\tShow which C function a change is in\n\
-     \t-T\tMake tabs line up by prefixing a tab when necessary\n\
+     \t-T\tPrefix lines with a tab, so that tabs align\n\
      \t-t\tExpand tabs to spaces in output",
 )
 .fails_with(2);

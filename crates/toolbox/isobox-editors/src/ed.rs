@@ -18,9 +18,9 @@ pub(crate) const ED: Applet = Applet::new(
     "ed",
     ed,
     "[-s] [-p PROMPT] [FILE]\n\n\
-     Edit lines of text\n\n\
-     \t-s\tDon't write byte counts and the prompt of !\n\
-     \t-p PROMPT\tWrite PROMPT when a command is expected",
+     Line-oriented text editor\n\n\
+     \t-s\tSuppress byte counts and the ! prompt\n\
+     \t-p PROMPT\tUse PROMPT as the command prompt",
 )
 .at(Place::Bin);
 

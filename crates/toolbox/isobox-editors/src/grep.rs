@@ -12,7 +12,8 @@ use options::Grep;
 pub(crate) const GREP: Applet = Applet::new(
     "grep",
     grep,
-    "[-HhnlLoqvsrRiwFEPxcz] [-m N] [-A|B|C N] { PATTERN | -e PATTERN... | -f FILE... } [FILE]...\n\n\
+    "[-HhnlLoqvsrRiwFEPxcz] [-m N] [-A|B|C N] { PATTERN | -e PATTERN... | -f FILE... } \
+     [FILE]...\n\n\
      Search for PATTERN in FILEs (or stdin)\n\n\
      \t-H\tAdd 'filename:' prefix\n\
      \t-h\tDo not add 'filename:' prefix\n\
@@ -22,7 +23,7 @@ pub(crate) const GREP: Applet = Applet::new(
      \t-L\tShow only names of files that don't match\n\
      \t-c\tShow only count of matching lines\n\
      \t-o\tShow only the matching part of line\n\
-     \t-q\tQuiet. Return 0 if PATTERN is found, 1 otherwise\n\
+     \t-q\tPrint nothing; exit with 0 on a match, 1 otherwise\n\
      \t-v\tSelect non-matching lines\n\
      \t-s\tSuppress open and read errors\n\
      \t-r\tRecurse\n\
@@ -35,7 +36,7 @@ pub(crate) const GREP: Applet = Applet::new(
      \t-P\tPATTERN is a Perl regexp\n\
      \t-z\tNUL terminated input\n\
      \t-Z\tEnd file names with NUL\n\
-     \t-I\tSkip files with NUL bytes\n\
+     \t-I\tSkip binary files\n\
      \t-m N\tMatch up to N times per file\n\
      \t-A N\tPrint N lines of trailing context\n\
      \t-B N\tPrint N lines of leading context\n\
@@ -43,9 +44,9 @@ pub(crate) const GREP: Applet = Applet::new(
      \t-e PTRN\tPattern to match\n\
      \t-f FILE\tRead pattern from file\n\
      \t--include GLOB, --exclude GLOB, --exclude-dir GLOB\n\
-     \t\tWith -r: files to search, to leave out, directories to leave out\n\
+     \t\tWith -r: files to search, files to skip, directories to skip\n\
      \t--color[=always|auto|never]\n\
-     \t\tMark what matches",
+     \t\tHighlight matches",
 )
 .at(Place::Bin)
 .fails_with(2);

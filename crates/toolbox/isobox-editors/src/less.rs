@@ -15,18 +15,18 @@ pub(crate) const LESS: Applet = Applet::new(
     "less",
     less,
     "[-EFIMNRSX~] [-p TEXT] [+COMMAND] [FILE]...\n\n\
-     Show FILEs, or standard input, page by page\n\n\
+     View FILEs or standard input one screen at a time\n\n\
      \t-E\tQuit at the end of the last file\n\
-     \t-F\tQuit if all fits on one screen\n\
-     \t-I,-i\tSearches ignore case\n\
-     \t-M,-m\tSay where in the file one is\n\
+     \t-F\tQuit if the file fits on one screen\n\
+     \t-I,-i\tIgnore case in searches\n\
+     \t-M,-m\tShow the position in the status line\n\
      \t-N\tNumber lines\n\
-     \t-R\tShow colours\n\
-     \t-S\tCut off long lines\n\
-     \t-X\tLeave the text on the screen at the end\n\
-     \t-~\tLeave lines behind the end empty\n\
-     \t-p TEXT\tStart at TEXT\n\n\
-     h shows the keys",
+     \t-R\tPass color escape sequences through\n\
+     \t-S\tTruncate long lines\n\
+     \t-X\tDo not clear the screen on exit\n\
+     \t-~\tDo not show ~ past the end of the file\n\
+     \t-p TEXT\tStart at the first match of TEXT\n\n\
+     Press h for a list of keys",
 );
 
 const SPEC: Spec = Spec::new(

@@ -23,17 +23,17 @@ pub(crate) const PATCH: Applet = Applet::new(
      Apply a unified, context or normal diff\n\n\
      \t-p N\tStrip N leading components from file names\n\
      \t-i DIFF\tRead DIFF instead of stdin\n\
-     \t-d DIR\tWork in DIR\n\
+     \t-d DIR\tChange to DIR first\n\
      \t-R\tReverse patch\n\
      \t-N\tIgnore already applied patches\n\
      \t-E\tRemove output files if they become empty\n\
-     \t-F N\tLines of context that may be wrong on each side (2)\n\
-     \t-l\tRuns of blanks match each other\n\
-     \t-b\tKeep the old file as FILE.orig\n\
+     \t-F N\tMaximum fuzz factor (default 2)\n\
+     \t-l\tIgnore changes in whitespace\n\
+     \t-b\tBack up the original as FILE.orig\n\
      \t-o FILE\tWrite the result to FILE\n\
-     \t-r FILE\tWrite what does not apply to FILE instead of to FILE.rej\n\
-     \t-s\tSay nothing but errors\n\
-     \t--dry-run\tDon't change files",
+     \t-r FILE\tWrite rejected hunks to FILE instead of FILE.rej\n\
+     \t-s\tSilent, except for errors\n\
+     \t--dry-run\tDo not change any file",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -27,18 +27,18 @@ pub(crate) const SED: Applet = Applet::new(
     sed,
     "[-i[SFX]] [-nrEsuz] [-f FILE]... [-e CMD]... [FILE]...\n\
      or: sed [-i[SFX]] [-nrEsuz] CMD [FILE]...\n\n\
-     \t-e CMD\tAdd CMD to sed commands to be executed\n\
-     \t-f FILE\tAdd FILE contents to sed commands to be executed\n\
-     \t-i[SFX]\tEdit files in-place (otherwise write to stdout)\n\
-     \t\tOptionally back files up, appending SFX\n\
+     \t-e CMD\tAdd CMD to the script\n\
+     \t-f FILE\tAdd the contents of FILE to the script\n\
+     \t-i[SFX]\tEdit files in place\n\
+     \t\tWith SFX, keep a backup with that suffix\n\
      \t-n\tSuppress automatic printing of pattern space\n\
      \t-r,-E\tUse extended regex syntax\n\
-     \t-s\tFiles are separate: line numbers and $ are each file's own\n\
-     \t-u\tWrite every line at once\n\
-     \t-z\tLines end with NUL\n\
-     \t-l N\tLength of lines that 'l' prints\n\n\
-     If no -e or -f, the first non-option argument is the sed command string.\n\
-     Remaining arguments are input files (stdin if none).",
+     \t-s\tTreat files separately, not as one stream\n\
+     \t-u\tUnbuffered output\n\
+     \t-z\tLines are NUL-terminated\n\
+     \t-l N\tLine-wrap length for the 'l' command\n\n\
+     Without -e or -f, the first operand is the script.\n\
+     Without FILEs, read standard input.",
 )
 .at(Place::Bin);
 

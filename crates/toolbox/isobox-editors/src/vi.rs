@@ -34,9 +34,9 @@ pub(crate) const VI: Applet = Applet::new(
     "vi",
     vi,
     "[-R] [-c COMMAND]... [FILE]...\n\n\
-     Edit FILEs on the screen\n\n\
-     \t-c COMMAND\tRun COMMAND first, as if typed after a colon ($EXINIT and ~/.exrc too)\n\
-     \t-R\tRead only",
+     Visual text editor\n\n\
+     \t-c COMMAND\tRun the ex COMMAND at startup ($EXINIT and ~/.exrc are also read)\n\
+     \t-R\tRead-only",
 )
 .at(Place::Bin);
 

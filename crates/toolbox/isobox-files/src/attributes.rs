@@ -13,10 +13,10 @@ pub(crate) const SETFATTR: Applet = Applet::new(
     setfattr,
     "[-h] {-n NAME [-v VALUE] | -x NAME} FILE...\n\n\
      Set or remove extended attributes\n\n\
-     \t-n NAME\tThe attribute, such as user.note\n\
-     \t-v VALUE\tIts value; 0x... in hexadecimal, 0s... in base64\n\
-     \t-x NAME\tRemove it\n\
-     \t-h\tOf links",
+     \t-n NAME\tAttribute name, such as user.note\n\
+     \t-v VALUE\tAttribute value; 0x... is hexadecimal\n\
+     \t-x NAME\tRemove the attribute\n\
+     \t-h\tDo not follow symlinks",
 );
 
 /// See the usage text.
@@ -25,12 +25,12 @@ pub(crate) const GETFATTR: Applet = Applet::new(
     getfattr,
     "[-hd] [-n NAME] [-m -] [--only-values] [-e text|hex] FILE...\n\n\
      Print extended attributes\n\n\
-     \t-d\tWith their values\n\
-     \t-n NAME\tOnly this one, with its value\n\
-     \t-m -\tOf all name spaces, not only user\n\
-     \t-e F\tValues as text or hex\n\
-     \t--only-values\tOnly values\n\
-     \t-h\tOf links",
+     \t-d\tDump names and values\n\
+     \t-n NAME\tDump only this attribute\n\
+     \t-m -\tInclude all namespaces, not only user\n\
+     \t-e F\tValue encoding: text or hex\n\
+     \t--only-values\tPrint values only\n\
+     \t-h\tDo not follow symlinks",
 );
 
 /// See the usage text.
@@ -38,10 +38,10 @@ pub(crate) const LSATTR: Applet = Applet::new(
     "lsattr",
     lsattr,
     "[-Rad] [FILE]...\n\n\
-     Print the flags of files\n\n\
-     \t-R\tTrees\n\
-     \t-a\tAlso names that begin with a dot\n\
-     \t-d\tDirectories themselves",
+     List file attributes\n\n\
+     \t-R\tRecurse\n\
+     \t-a\tInclude hidden files\n\
+     \t-d\tList directories themselves, not their contents",
 );
 
 /// See the usage text.
@@ -49,10 +49,12 @@ pub(crate) const CHATTR: Applet = Applet::new(
     "chattr",
     chattr,
     "[-R] {+|-|=}FLAGS FILE...\n\n\
-     Change the flags of files: a append only, i immutable, A no time of access, c compress,\n\
-     d no dump, s secure removal, S synchronous, D synchronous directory, t no tail, T top of a tree,\n\
-     j journal data, u keep when removed, C no copy on write, P project\n\n\
-     \t-R\tTrees",
+     Change file attributes: a append only, i immutable, A no atime updates, c compress,\n\
+     d no dump, s secure deletion, S synchronous, D synchronous directory, t no tail \
+     merging,\n\
+     T top of hierarchy, j data journaling, u undeletable, C no copy-on-write, P project \
+     hierarchy\n\n\
+     \t-R\tRecurse",
 );
 
 const SETFATTR_OPTIONS: Spec = Spec::new("hn:v:x:", "name=:n value=:v remove=:x no-dereference:h");
@@ -115,7 +117,7 @@ fn decoded(text: &[u8]) -> Result<Vec<u8>> {
     }
     if text.starts_with(b"0s") || text.starts_with(b"0S") {
         return Err(Error::message(
-            "values in base64 are not supported: use 0x and hexadecimal digits",
+            "base64 values are not supported: use 0x and hexadecimal digits",
         ));
     }
     let text = text.strip_prefix(b"\"").and_then(|text| text.strip_suffix(b"\"")).unwrap_or(text);
@@ -133,7 +135,7 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
             'n' => (only, dump) = (Some(arguments.value()), true),
             'm' => {
                 if arguments.value() != "-" {
-                    return Err(Error::message("of -m only '-' is supported"));
+                    return Err(Error::message("only '-m -' is supported"));
                 }
                 all = true;
             }

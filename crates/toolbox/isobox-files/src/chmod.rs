@@ -15,24 +15,24 @@ pub(crate) const CHMOD: Applet = Applet::new(
     chmod,
     "[-Rcvf] {MODE[,MODE]... | --reference FILE} FILE...\n\n\
      Change permissions; MODE is octal or [ugoa]{+|-|=}[rwxXst]\n\n\
-     \t-R\tOf trees\n\
-     \t-c\tName files that are changed\n\
-     \t-v\tName all files\n\
-     \t-f\tNo messages of failures",
+     \t-R\tRecurse\n\
+     \t-c\tReport changed files\n\
+     \t-v\tReport every file\n\
+     \t-f\tSuppress error messages",
 )
 .at(Place::Bin);
 
 const OWNER_USAGE: &str = "[-RhLHPcvf] {OWNER | --reference FILE} FILE...\n\n\
-     Change the owner (USER, USER:GROUP, USER: or :GROUP; chgrp: GROUP) of files\n\n\
-     \t-R\tOf trees\n\
-     \t-h\tOf links, not of what they point to\n\
-     \t-H\tWith -R, follow links that are named\n\
-     \t-L\tWith -R, follow all links\n\
-     \t-P\tWith -R, follow none (default)\n\
-     \t-c\tName files that are changed\n\
-     \t-v\tName all files\n\
-     \t-f\tNo messages of failures\n\
-     \t--from OWNER\tOnly files that belong to OWNER";
+    Change the owner (USER, USER:GROUP, USER: or :GROUP; chgrp: GROUP) of files\n\n\
+    \t-R\tRecurse\n\
+    \t-h\tChange symlinks, not their targets\n\
+    \t-H\tWith -R, follow symlinks on the command line\n\
+    \t-L\tWith -R, follow all symlinks\n\
+    \t-P\tWith -R, do not follow symlinks (default)\n\
+    \t-c\tReport changed files\n\
+    \t-v\tReport every file\n\
+    \t-f\tSuppress error messages\n\
+    \t--from OWNER\tChange only files owned by OWNER";
 
 /// See the usage text.
 pub(crate) const CHOWN: Applet = Applet::new("chown", chown, OWNER_USAGE).at(Place::Bin);
@@ -205,7 +205,7 @@ fn run(cx: &mut Context<'_>, job: &Job, operands: Vec<OsString>) -> Result<Statu
         if job.recursive && job.preserve_root && operand.as_bytes().iter().all(|&byte| byte == b'/')
         {
             cx.report(&Error::message(
-                "it is dangerous to operate recursively on '/' (--no-preserve-root would)",
+                "it is dangerous to operate recursively on '/' (use --no-preserve-root to override)",
             ));
             continue;
         }

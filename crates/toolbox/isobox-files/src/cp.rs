@@ -14,30 +14,30 @@ pub(crate) const CP: Applet = Applet::new(
     cp,
     "[-arRdPLHpfinlsuvxTb] SOURCE... {DEST | -t DIRECTORY}\n\n\
      Copy files\n\n\
-     \t-a\tAll attributes, trees, links as links (-dR --preserve=all)\n\
-     \t-r, -R\tTrees too\n\
-     \t-d\tLinks as links, and hard links among the SOURCEs\n\
-     \t-P\tLinks as links (default with -R)\n\
-     \t-L\tFollow all links\n\
-     \t-H\tFollow links that are named\n\
-     \t-p\tKeep permissions, owner and times\n\
-     \t--preserve[=LIST]\tKeep mode, ownership, timestamps, links, xattr, all\n\
-     \t--no-preserve=LIST\tDo not keep these\n\
-     \t-f\tReplace targets that cannot be written\n\
-     \t-i\tAsk before overwriting\n\
+     \t-a\tArchive: same as -dR --preserve=all\n\
+     \t-r, -R\tRecurse\n\
+     \t-d\tPreserve symlinks and hard links\n\
+     \t-P\tDo not follow symlinks (default with -R)\n\
+     \t-L\tFollow all symlinks\n\
+     \t-H\tFollow symlinks on the command line\n\
+     \t-p\tPreserve mode, ownership and timestamps\n\
+     \t--preserve[=LIST]\tPreserve mode, ownership, timestamps, links, xattr or all\n\
+     \t--no-preserve=LIST\tDo not preserve these attributes\n\
+     \t-f\tRemove destinations that cannot be opened\n\
+     \t-i\tPrompt before overwriting\n\
      \t-n\tNever overwrite\n\
-     \t-l, -s\tMake hard or symbolic links, no copies\n\
-     \t-u\tOnly files newer than the target\n\
-     \t-x\tStay on the file system\n\
-     \t-v\tName files that are copied\n\
-     \t-t DIR\tInto DIR\n\
-     \t-T\tDEST is not a directory to copy into\n\
-     \t-b, -S SUFFIX\tKeep what is overwritten with a suffix (~)\n\
-     \t--parents\tUse the whole path of SOURCE below DEST\n\
-     \t--remove-destination\tRemove targets first\n\
-     \t--sparse=WHEN\tMake holes: auto, always, never\n\
-     \t--reflink[=WHEN]\tShare content: auto\n\
-     \t--attributes-only\tNo content",
+     \t-l, -s\tCreate hard links or symlinks instead of copies\n\
+     \t-u\tCopy only if the source is newer\n\
+     \t-x\tStay on one file system\n\
+     \t-v\tVerbose\n\
+     \t-t DIR\tTarget directory\n\
+     \t-T\tTreat DEST as a file, not a directory\n\
+     \t-b, -S SUFFIX\tBack up overwritten files (default suffix ~)\n\
+     \t--parents\tRecreate the path of SOURCE under DEST\n\
+     \t--remove-destination\tRemove each destination before copying\n\
+     \t--sparse=WHEN\tCreate sparse files: auto, always or never\n\
+     \t--reflink[=WHEN]\tUse copy-on-write clones: auto\n\
+     \t--attributes-only\tCopy attributes, but no data",
 )
 .at(Installed::Bin);
 
@@ -110,9 +110,7 @@ fn cp(cx: &mut Context<'_>) -> Result<Status> {
             '\x06' => match arguments.optional_value() {
                 Some(when) if when == "auto" => {}
                 _ => {
-                    return Err(Error::message(
-                        "--reflink=always and never are not supported: it is auto",
-                    ));
+                    return Err(Error::message("only --reflink=auto is supported"));
                 }
             },
             '\x07' => style.attributes_only = true,
@@ -157,7 +155,7 @@ fn keep(preserve: &mut Preserve, list: &str, wanted: bool) -> Result<()> {
             "all" => *preserve = if wanted { ALL } else { Preserve::default() },
             _ => {
                 return Err(Error::message(format!(
-                    "cannot keep '{part}': expected mode, ownership, timestamps, links, xattr or all"
+                    "cannot preserve '{part}': expected mode, ownership, timestamps, links, xattr or all"
                 )));
             }
         }
@@ -204,7 +202,7 @@ pub(crate) fn target_of(
     };
     if let Some(path) = given {
         if no_directory {
-            return Err(Error::usage("-t and -T exclude each other"));
+            return Err(Error::usage("-t and -T are mutually exclusive"));
         }
         if operands.is_empty() {
             return Err(Error::usage("missing file operand"));

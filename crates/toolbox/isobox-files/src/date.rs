@@ -10,16 +10,17 @@ pub(crate) const DATE: Applet = Applet::new(
     date,
     "[-uR] [-I[SPEC]] [-d DATE | -r FILE | -f FILE] [+FORMAT] [[-s] TIME]\n\n\
      Print or set the date\n\n\
-     \t-d DATE\tDATE, not now\n\
-     \t-r FILE\tThe time FILE was changed\n\
-     \t-f FILE\tEach line of FILE as with -d\n\
-     \t-s TIME\tSet the clock\n\
+     \t-d DATE\tPrint DATE instead of the current time\n\
+     \t-r FILE\tPrint the modification time of FILE\n\
+     \t-f FILE\tLike -d for each line of FILE\n\
+     \t-s TIME\tSet the system clock\n\
      \t-u\tUTC\n\
-     \t-R\tAs in mail\n\
+     \t-R\tRFC 5322 format\n\
      \t-I[SPEC]\tISO 8601: date, hours, minutes, seconds or ns\n\
      \t--rfc-3339 SPEC\tdate, seconds or ns\n\
-     \t-D FORMAT\tDATE and TIME have this format of strptime\n\n\
-     TIME and DATE: @SECONDS, YYYY-MM-DD hh:mm[:ss], hh:mm, [YYYY.]MM.DD-hh:mm, MMDDhhmm[[YY]YY][.ss]\n\
+     \t-D FORMAT\tParse DATE and TIME with this strptime format\n\n\
+     TIME and DATE: @SECONDS, YYYY-MM-DD hh:mm[:ss], hh:mm, [YYYY.]MM.DD-hh:mm, \
+     MMDDhhmm[[YY]YY][.ss]\n\
      (to set), 2 days ago, next monday...",
 )
 .at(Place::Bin);
@@ -30,9 +31,9 @@ pub(crate) const CAL: Applet = Applet::new(
     cal,
     "[-jmy] [[MONTH] YEAR]\n\n\
      Print a calendar\n\n\
-     \t-j\tDays of the year\n\
+     \t-j\tShow Julian days (day of the year)\n\
      \t-m\tWeeks begin on Monday\n\
-     \t-y\tThe whole year",
+     \t-y\tShow the whole year",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -16,14 +16,16 @@ pub(crate) const DD: Applet = Applet::new(
     "[if=FILE] [of=FILE] [ibs=N obs=N | bs=N] [count=N] [skip=N] [seek=N] [cbs=N]\n\
      \t[conv=LIST] [iflag=LIST] [oflag=LIST] [status=none|noxfer|progress]\n\n\
      Copy and convert\n\n\
-     \tif=, of=\tFiles, not standard input and output\n\
-     \tibs=, obs=, bs=\tBytes to read, write, both at a time (512)\n\
+     \tif=, of=\tInput and output file (default: standard input and output)\n\
+     \tibs=, obs=, bs=\tInput, output and common block size (default 512)\n\
      \tcount=\tBlocks to copy\n\
-     \tskip=, seek=\tBlocks to pass over in the input, the output\n\
-     \tconv=\tnotrunc noerror sync fsync fdatasync swab lcase ucase sparse excl nocreat block unblock\n\
+     \tskip=, seek=\tBlocks to skip in the input, in the output\n\
+     \tconv=\tnotrunc noerror sync fsync fdatasync swab lcase ucase sparse excl nocreat \
+     block unblock\n\
      \tiflag=\tskip_bytes count_bytes fullblock direct nonblock noatime nofollow directory\n\
      \toflag=\tseek_bytes append direct dsync sync nonblock nofollow\n\n\
-     N may end in c (1) w (2) b (512) k M G (1024...) kB MB GB (1000...), and be a product: 2x512",
+     N may end in c (1) w (2) b (512) k M G (1024...) kB MB GB (1000...), and be a \
+     product: 2x512",
 )
 .at(Place::Bin);
 
@@ -150,7 +152,7 @@ fn parse(words: Vec<OsString>) -> Result<Plan> {
     }
     let both = |a, b| Plan::has(&plan.conv, a) && Plan::has(&plan.conv, b);
     if both("block", "unblock") || both("lcase", "ucase") || both("excl", "nocreat") {
-        return Err(Error::message("conv= has two that exclude each other"));
+        return Err(Error::message("conv= has mutually exclusive values"));
     }
     if (Plan::has(&plan.conv, "block") || Plan::has(&plan.conv, "unblock")) && plan.cbs == 0 {
         return Err(Error::message("conv=block and unblock need cbs=N"));

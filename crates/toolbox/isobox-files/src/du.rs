@@ -14,20 +14,20 @@ pub(crate) const DU: Applet = Applet::new(
     "du",
     du,
     "[-aHLPcdlsxhmkbS0t] [FILE]...\n\n\
-     Sum up the space of trees\n\n\
-     \t-a\tFiles too\n\
-     \t-s\tOnly the sum of each FILE\n\
-     \t-c\tThe sum of all\n\
-     \t-d N\tDirectories at most N levels deep\n\
-     \t-h, -k, -m\tFor people, in KiB (default), in MiB\n\
-     \t-b\tBytes of content, not of disk\n\
-     \t--apparent-size\tContent, not disk\n\
-     \t-l\tFiles with several names each time\n\
-     \t-L, -H, -P\tFollow links; those that are named; none (default)\n\
-     \t-x\tStay on the file system\n\
-     \t-S\tDirectories without those in them\n\
-     \t-t N\tOnly what has at least N bytes\n\
-     \t-B N\tIn blocks of N bytes\n\
+     Summarize disk usage\n\n\
+     \t-a\tList files as well as directories\n\
+     \t-s\tPrint only a total for each FILE\n\
+     \t-c\tPrint a grand total\n\
+     \t-d N\tPrint directories at most N levels deep\n\
+     \t-h, -k, -m\tHuman-readable sizes, KiB (default), MiB\n\
+     \t-b\tApparent size in bytes\n\
+     \t--apparent-size\tApparent size instead of disk usage\n\
+     \t-l\tCount hard links each time\n\
+     \t-L, -H, -P\tFollow all symlinks, those on the command line, none (default)\n\
+     \t-x\tStay on one file system\n\
+     \t-S\tDo not include the size of subdirectories\n\
+     \t-t N\tOmit entries smaller than N bytes\n\
+     \t-B N\tBlock size\n\
      \t--exclude PATTERN\n\
      \t-0\tEnd lines with NUL",
 );
@@ -37,16 +37,16 @@ pub(crate) const DF: Applet = Applet::new(
     "df",
     df,
     "[-PkmhTail] [-B SIZE] [-t TYPE] [-x TYPE] [FILE]...\n\n\
-     Print the space of file systems\n\n\
-     \t-k, -m, -h, -H\tIn KiB (default), in MiB, for people (1024, 1000)\n\
-     \t-B N\tIn blocks of N bytes\n\
-     \t-P\tIn the format of POSIX\n\
-     \t-T\tTypes\n\
-     \t-t TYPE, -x TYPE\tOnly, not those of a type\n\
-     \t-i\tFiles, not space\n\
-     \t-a\tAll, even those without space\n\
-     \t-l\tOnly local ones\n\
-     \t--total\tThe sum",
+     Show file system space usage\n\n\
+     \t-k, -m, -h, -H\tKiB (default), MiB, human-readable (powers of 1024, of 1000)\n\
+     \t-B N\tBlock size\n\
+     \t-P\tPOSIX output format\n\
+     \t-T\tShow file system types\n\
+     \t-t TYPE, -x TYPE\tInclude, exclude file systems of TYPE\n\
+     \t-i\tShow inodes instead of blocks\n\
+     \t-a\tInclude pseudo file systems\n\
+     \t-l\tShow local file systems only\n\
+     \t--total\tPrint a grand total",
 )
 .at(Place::Bin);
 

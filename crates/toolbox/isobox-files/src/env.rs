@@ -11,11 +11,11 @@ pub(crate) const ENV: Applet = Applet::new(
     "env",
     env,
     "[-i0v] [-u NAME]... [-C DIR] [-S STRING] [-] [NAME=VALUE]... [PROGRAM [ARGUMENT]...]\n\n\
-     Print the environment, or run a program in a changed one\n\n\
-     \t-, -i\tBegin with an empty one\n\
-     \t-u NAME\tWithout NAME\n\
-     \t-C DIR\tIn directory DIR\n\
-     \t-S STR\tSplit STR into words\n\
+     Print the environment, or run PROGRAM in a modified one\n\n\
+     \t-, -i\tStart with an empty environment\n\
+     \t-u NAME\tUnset NAME\n\
+     \t-C DIR\tChange to DIR\n\
+     \t-S STR\tSplit STR into arguments\n\
      \t-0\tEnd lines with NUL",
 )
 .fails_with(125);
@@ -24,7 +24,9 @@ pub(crate) const ENV: Applet = Applet::new(
 pub(crate) const PRINTENV: Applet = Applet::new(
     "printenv",
     printenv,
-    "[-0] [NAME]...\n\nPrint variables of the environment\n\n\t-0\tEnd lines with NUL",
+    "[-0] [NAME]...\n\n\
+     Print environment variables\n\n\
+     \t-0\tEnd lines with NUL",
 )
 .at(Place::Bin)
 .in_process();
@@ -34,7 +36,7 @@ pub(crate) const NOHUP: Applet = Applet::new(
     "nohup",
     nohup,
     "PROGRAM [ARGUMENT]...\n\n\
-     Run a program that goes on when the terminal goes away; output goes to nohup.out",
+     Run PROGRAM with SIGHUP ignored; terminal output goes to nohup.out",
 )
 .fails_with(125);
 
@@ -43,8 +45,8 @@ pub(crate) const NICE: Applet = Applet::new(
     "nice",
     nice,
     "[-n ADJUST] [PROGRAM [ARGUMENT]...]\n\n\
-     Run a program with lower priority, or print the priority\n\n\
-     \t-n N\tLower by N (10)",
+     Run PROGRAM with adjusted niceness, or print the niceness\n\n\
+     \t-n N\tAdd N to the niceness (default 10)",
 )
 .at(Place::Bin)
 .fails_with(125);
@@ -54,9 +56,9 @@ pub(crate) const RENICE: Applet = Applet::new(
     "renice",
     renice,
     "[-n] PRIORITY [[-p|-g|-u] ID...]...\n\n\
-     Change priorities\n\n\
-     \t-n\tAdd PRIORITY to what it is\n\
-     \t-p, -g, -u\tThe IDs that follow are processes, groups, users",
+     Change the niceness of running processes\n\n\
+     \t-n\tAdd PRIORITY to the current niceness\n\
+     \t-p, -g, -u\tThe IDs that follow are PIDs, process groups, users",
 );
 
 const ENV_OPTIONS: Spec = Spec::new(
@@ -257,7 +259,7 @@ fn nice(cx: &mut Context<'_>) -> Result<Status> {
     let words = arguments.operands();
     if words.is_empty() {
         if adjustment.is_some() {
-            return Err(Error::usage("a priority needs a program"));
+            return Err(Error::usage("a program is required with an adjustment"));
         }
         let now = rustix::process::getpriority_process(None)
             .map_err(|errno| Error::message(isobox_applet::errno_text(&errno.into())))?;
@@ -331,7 +333,7 @@ fn renice(cx: &mut Context<'_>) -> Result<Status> {
         }
     }
     if priority.is_none() || !any {
-        return Err(Error::usage("expected a priority and ids"));
+        return Err(Error::usage("expected a priority and IDs"));
     }
     Ok(cx.status())
 }

@@ -20,29 +20,29 @@ pub(crate) const FIND: Applet = Applet::new(
     "find",
     find,
     "[-HLP] [PATH]... [EXPRESSION]\n\n\
-     Walk the trees below PATHs (.) and do what EXPRESSION says (-print)\n\n\
-     \t-L, -follow\tFollow links\n\
-     \t-H\tFollow links that are named\n\
-     \t-xdev, -mount\tStay on the file system\n\
-     \t-maxdepth N, -mindepth N\tAt most, at least N levels below PATH\n\
-     \t-depth, -d\tA directory after what is in it\n\
+     Search PATHs (default .) recursively and evaluate EXPRESSION (default -print)\n\n\
+     \t-L, -follow\tFollow symlinks\n\
+     \t-H\tFollow symlinks on the command line\n\
+     \t-xdev, -mount\tStay on one file system\n\
+     \t-maxdepth N, -mindepth N\tDescend at most, at least N levels\n\
+     \t-depth, -d\tProcess a directory's contents before the directory\n\
      Operators: ( A ), ! A, A [-a] B, A -o B, A , B\n\
      Tests; N is +N (more), -N (less) or N:\n\
      \t-name, -iname, -path, -ipath, -lname, -ilname PATTERN\n\
-     \t-regex, -iregex REGEX\tOf the whole path; -regextype TYPE\n\
+     \t-regex, -iregex REGEX\tMatch the whole path; see also -regextype TYPE\n\
      \t-type, -xtype [fdlbcps]\n\
-     \t-perm [-/+]MODE\tAll, any or exactly these bits\n\
+     \t-perm [-/+]MODE\tAll, any or exactly these permission bits\n\
      \t-readable, -writable, -executable\n\
-     \t-mtime, -atime, -ctime N\tDays; -mmin, -amin, -cmin N minutes\n\
+     \t-mtime, -atime, -ctime N\tAge in days; -mmin, -amin, -cmin N: in minutes\n\
      \t-newer, -anewer, -cnewer FILE; -newerXY REFERENCE\n\
      \t-user, -group NAME; -uid, -gid N; -nouser, -nogroup\n\
      \t-size N[bcwkMG], -empty, -links N, -inum N, -samefile FILE, -fstype TYPE\n\
      \t-true, -false\n\
      Actions:\n\
      \t-print, -print0, -printf FORMAT, -ls, -fprint, -fprint0, -fprintf, -fls FILE\n\
-     \t-exec, -ok PROGRAM ARGUMENT... ;\tRun it for each file {}\n\
-     \t-exec PROGRAM ARGUMENT... {} +\tRun it for many files\n\
-     \t-execdir, -okdir\tThe same in the file's directory\n\
+     \t-exec, -ok PROGRAM ARGUMENT... ;\tRun PROGRAM for each file, substituted for {}\n\
+     \t-exec PROGRAM ARGUMENT... {} +\tRun PROGRAM with many files at once\n\
+     \t-execdir, -okdir\tLike -exec and -ok, in the file's directory\n\
      \t-delete, -prune, -quit",
 );
 

@@ -18,17 +18,17 @@ pub(crate) const INSTALL: Applet = Applet::new(
     install,
     "[-cdDpTvbC] [-g GROUP] [-o USER] [-m MODE] SOURCE... {DEST | -t DIRECTORY}\n\n\
      Copy files and set their attributes\n\n\
-     \t-d\tMake directories\n\
-     \t-D\tMake the directories of DEST\n\
-     \t-m MODE\tPermissions (rwxr-xr-x)\n\
-     \t-o USER, -g GROUP\tOwner\n\
-     \t-p\tKeep times\n\
-     \t-C\tLeave a target alone that is the same already\n\
-     \t-t DIR\tInto DIR\n\
-     \t-T\tDEST is not a directory to copy into\n\
-     \t-b, -S SUFFIX\tKeep what is overwritten with a suffix (~)\n\
-     \t-v\tName what is made\n\
-     \t-c\tNothing: for old scripts",
+     \t-d\tCreate directories\n\
+     \t-D\tCreate the parent directories of DEST\n\
+     \t-m MODE\tPermissions (default 0755)\n\
+     \t-o USER, -g GROUP\tSet ownership\n\
+     \t-p\tPreserve timestamps\n\
+     \t-C\tSkip destinations that are already identical\n\
+     \t-t DIR\tTarget directory\n\
+     \t-T\tTreat DEST as a file, not a directory\n\
+     \t-b, -S SUFFIX\tBack up overwritten files (default suffix ~)\n\
+     \t-v\tVerbose\n\
+     \t-c\tIgnored",
 );
 
 const OPTIONS: Spec = Spec::new(

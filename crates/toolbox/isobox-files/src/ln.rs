@@ -14,17 +14,17 @@ pub(crate) const LN: Applet = Applet::new(
     "ln",
     ln,
     "[-sfnbTvriLP] [-S SUF] TARGET... {LINK | -t DIRECTORY}\n\n\
-     Make LINK a link to TARGET, or links in a directory\n\n\
-     \t-s\tSymbolic links\n\
-     \t-f\tReplace what is there\n\
-     \t-i\tAsk before that\n\
-     \t-n\tA LINK that is a link to a directory is no directory to link into\n\
-     \t-r\tSymbolic links relative to where they are\n\
-     \t-b, -S SUF\tKeep what is replaced with a suffix (~)\n\
-     \t-t DIR\tInto DIR\n\
-     \t-T\tLINK is not a directory to link into\n\
-     \t-L, -P\tHard links to what links point to, or to the links (default)\n\
-     \t-v\tName the links",
+     Create LINK to TARGET, or links to TARGETs in a directory\n\n\
+     \t-s\tCreate symlinks instead of hard links\n\
+     \t-f\tRemove existing destinations\n\
+     \t-i\tPrompt before removing destinations\n\
+     \t-n\tTreat a LINK that is a symlink to a directory as a file\n\
+     \t-r\tMake symlinks relative to their location\n\
+     \t-b, -S SUF\tBack up existing destinations (default suffix ~)\n\
+     \t-t DIR\tTarget directory\n\
+     \t-T\tTreat LINK as a file, not a directory\n\
+     \t-L, -P\tFollow, do not follow (default) TARGETs that are symlinks\n\
+     \t-v\tVerbose",
 )
 .at(Place::Bin);
 

@@ -18,25 +18,26 @@ pub(crate) const LS: Applet = Applet::new(
     "ls",
     ls,
     "[-1AaBbCcdFfGghikLHlmNnopQqRrSsTtUuvXxw] [FILE]...\n\n\
-     List directories\n\n\
-     \t-1\tA line each\n\
-     \t-C, -x, -m\tIn columns, in rows, with commas\n\
-     \t-a, -A\tAlso names that begin with a dot; without . and ..\n\
-     \t-B\tNot names that end in ~\n\
-     \t-l\tType, permissions, links, owner, group, size, time\n\
-     \t-n, -g, -o\tWith numbers of users; without owner; without group\n\
-     \t-h, --si\tSizes for people\n\
-     \t-i, -s\tNumber of the file, blocks\n\
-     \t-F, -p\tMark types with */=@|; directories with /\n\
-     \t-d\tDirectories themselves\n\
-     \t-R\tTrees\n\
-     \t-L, -H\tFollow links; those that are named\n\
-     \t-t, -S, -X, -v, -U\tSort by time, size, extension, version, not at all\n\
-     \t-c, -u\tTime of change, of access\n\
-     \t-r\tReverse\n\
-     \t-f\tAll, unsorted\n\
-     \t-q, -b, -Q, -N\tNames with ?, with escapes, in quotes, as they are\n\
-     \t-w N\tColumns\n\
+     List directory contents\n\n\
+     \t-1\tOne entry per line\n\
+     \t-C, -x, -m\tList by columns, by rows, comma-separated\n\
+     \t-a, -A\tInclude hidden files; -A omits . and ..\n\
+     \t-B\tOmit backups (names ending in ~)\n\
+     \t-l\tLong format\n\
+     \t-n, -g, -o\tLong format with numeric IDs, without owner, without group\n\
+     \t-h, --si\tHuman-readable sizes\n\
+     \t-i, -s\tShow inode numbers, allocated blocks\n\
+     \t-F, -p\tAppend a type indicator (*/=@|); append / to directories\n\
+     \t-d\tList directories themselves, not their contents\n\
+     \t-R\tRecurse\n\
+     \t-L, -H\tFollow all symlinks, those on the command line\n\
+     \t-t, -S, -X, -v, -U\tSort by time, size, extension, version; do not sort\n\
+     \t-c, -u\tUse ctime, atime\n\
+     \t-r\tReverse the order\n\
+     \t-f\tList all entries, unsorted\n\
+     \t-q, -b, -Q, -N\tPrint unprintable characters as ?, escape them, quote names, print \
+     names literally\n\
+     \t-w N\tOutput width\n\
      \t--full-time, --time-style=STYLE\tfull-iso, long-iso, iso, locale or +FORMAT\n\
      \t--group-directories-first\n\
      \t--color[=always|never|auto]",

@@ -13,10 +13,10 @@ pub(crate) const MKDIR: Applet = Applet::new(
     "mkdir",
     mkdir,
     "[-pv] [-m MODE] DIRECTORY...\n\n\
-     Make directories\n\n\
+     Create directories\n\n\
      \t-m MODE\tPermissions\n\
-     \t-p\tTheir parents too; what exists is fine\n\
-     \t-v\tName what is made",
+     \t-p\tCreate parents as needed; no error if the directory exists\n\
+     \t-v\tVerbose",
 )
 .at(Place::Bin)
 .in_process();
@@ -27,9 +27,9 @@ pub(crate) const RMDIR: Applet = Applet::new(
     rmdir,
     "[-pv] DIRECTORY...\n\n\
      Remove empty directories\n\n\
-     \t-p\tTheir parents too\n\
-     \t-v\tName what is removed\n\
-     \t--ignore-fail-on-non-empty\tDirectories that are not empty are no failure",
+     \t-p\tAlso remove parent directories\n\
+     \t-v\tVerbose\n\
+     \t--ignore-fail-on-non-empty\tIgnore directories that are not empty",
 )
 .at(Place::Bin)
 .in_process();

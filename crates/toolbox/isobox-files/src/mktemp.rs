@@ -12,14 +12,14 @@ pub(crate) const MKTEMP: Applet = Applet::new(
     "mktemp",
     mktemp,
     "[-dqut] [-p DIR] [--suffix SUF] [TEMPLATE]\n\n\
-     Make a file for its owner only, and print its name. TEMPLATE (tmp.XXXXXXXXXX) has at least\n\
-     three X, which are replaced\n\n\
-     \t-d\tA directory\n\
-     \t-q\tNo messages\n\
-     \t-u\tOnly print a name (which others may take)\n\
-     \t-p DIR\tIn DIR\n\
-     \t-t\tIn $TMPDIR or /tmp\n\
-     \t--suffix SUF\tSUF after the X",
+     Create a private temporary file and print its name. TEMPLATE (default tmp.XXXXXXXXXX)\n\
+     must contain at least three consecutive X\n\n\
+     \t-d\tCreate a directory\n\
+     \t-q\tQuiet\n\
+     \t-u\tPrint a name without creating anything (unsafe)\n\
+     \t-p DIR\tCreate it in DIR\n\
+     \t-t\tCreate it in $TMPDIR or /tmp\n\
+     \t--suffix SUF\tAppend SUF to TEMPLATE",
 )
 .at(Place::Bin)
 .in_process();

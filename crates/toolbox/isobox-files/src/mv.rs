@@ -16,14 +16,14 @@ pub(crate) const MV: Applet = Applet::new(
     mv,
     "[-finuvTb] SOURCE... {DEST | -t DIRECTORY}\n\n\
      Rename or move files\n\n\
-     \t-f\tNever ask\n\
-     \t-i\tAsk before overwriting\n\
+     \t-f\tDo not prompt before overwriting\n\
+     \t-i\tPrompt before overwriting\n\
      \t-n\tNever overwrite\n\
-     \t-u\tOnly files newer than the target\n\
-     \t-v\tName files that are moved\n\
-     \t-t DIR\tInto DIR\n\
-     \t-T\tDEST is not a directory to move into\n\
-     \t-b, -S SUFFIX\tKeep what is overwritten with a suffix (~)",
+     \t-u\tCopy only if the source is newer\n\
+     \t-v\tVerbose\n\
+     \t-t DIR\tTarget directory\n\
+     \t-T\tTreat DEST as a file, not a directory\n\
+     \t-b, -S SUFFIX\tBack up overwritten files (default suffix ~)",
 )
 .at(Installed::Bin);
 

@@ -10,7 +10,9 @@ use rustix::fs::{AtFlags, FallocateFlags, FileType, Mode, OFlags};
 pub(crate) const MKFIFO: Applet = Applet::new(
     "mkfifo",
     mkfifo,
-    "[-m MODE] NAME...\n\nMake named pipes\n\n\t-m MODE\tPermissions (a=rw)",
+    "[-m MODE] NAME...\n\n\
+     Create FIFOs (named pipes)\n\n\
+     \t-m MODE\tPermissions (a=rw)",
 );
 
 /// See the usage text.
@@ -18,7 +20,7 @@ pub(crate) const MKNOD: Applet = Applet::new(
     "mknod",
     mknod,
     "[-m MODE] NAME TYPE [MAJOR MINOR]\n\n\
-     Make a device or a named pipe; TYPE is b (block), c or u (character), p (pipe)\n\n\
+     Create a device node or FIFO; TYPE is b (block), c or u (character), or p (FIFO)\n\n\
      \t-m MODE\tPermissions (a=rw)",
 )
 .at(Place::Bin);
@@ -29,11 +31,12 @@ pub(crate) const TRUNCATE: Applet = Applet::new(
     truncate,
     "[-co] {-s SIZE | -r FILE} FILE...\n\n\
      Shrink or extend files to a size\n\n\
-     \t-s SIZE\tBytes, with a suffix (k, M, G, kB...); + extends, - shrinks, < at most, > at least,\n\
+     \t-s SIZE\tBytes, with a suffix (k, M, G, kB...); + extends, - shrinks, < at most, > \
+     at least,\n\
      \t\t/ rounds down, % rounds up\n\
-     \t-r FILE\tThe size of FILE\n\
-     \t-o\tSIZE is in blocks of the file system\n\
-     \t-c\tMake no files",
+     \t-r FILE\tUse the size of FILE\n\
+     \t-o\tSIZE is in I/O blocks\n\
+     \t-c\tDo not create files",
 );
 
 /// See the usage text.
@@ -41,13 +44,13 @@ pub(crate) const FALLOCATE: Applet = Applet::new(
     "fallocate",
     fallocate,
     "[-ndpzc] [-o OFFSET] -l LENGTH FILE\n\n\
-     Reserve space for a file\n\n\
-     \t-o N\tWhere it begins\n\
-     \t-l N\tHow much\n\
+     Preallocate space for a file\n\n\
+     \t-o N\tOffset\n\
+     \t-l N\tLength\n\
      \t-n\tKeep the file's size\n\
-     \t-p\tMake a hole instead\n\
-     \t-z\tMake zeros instead\n\
-     \t-c\tTake the range out instead",
+     \t-p\tPunch a hole\n\
+     \t-z\tZero the range\n\
+     \t-c\tCollapse the range",
 );
 
 /// See the usage text.
@@ -55,9 +58,9 @@ pub(crate) const SYNC: Applet = Applet::new(
     "sync",
     sync,
     "[-df] [FILE]...\n\n\
-     Write what is cached (of FILEs) to the disks\n\n\
-     \t-d\tOnly their data\n\
-     \t-f\tThe file systems that hold them",
+     Flush cached writes (of FILEs) to storage\n\n\
+     \t-d\tSync file data only (fdatasync)\n\
+     \t-f\tSync the file systems that contain FILEs",
 )
 .at(Place::Bin);
 
@@ -65,7 +68,9 @@ pub(crate) const SYNC: Applet = Applet::new(
 pub(crate) const FSYNC: Applet = Applet::new(
     "fsync",
     fsync,
-    "[-d] FILE...\n\nWrite what is cached of FILEs to the disk\n\n\t-d\tOnly their data",
+    "[-d] FILE...\n\n\
+     Flush cached writes of FILEs to storage\n\n\
+     \t-d\tSync file data only (fdatasync)",
 );
 
 const MODE_OPTIONS: Spec = Spec::new("m:", "mode=:m");
@@ -130,7 +135,7 @@ fn mknod(cx: &mut Context<'_>) -> Result<Status> {
     };
     let expected = if kind == FileType::Fifo { 2 } else { 4 };
     if operands.len() != expected {
-        return Err(Error::usage("devices take a major and a minor number, and pipes none"));
+        return Err(Error::usage("device nodes require major and minor numbers; FIFOs take none"));
     }
     let device = if kind == FileType::Fifo {
         0

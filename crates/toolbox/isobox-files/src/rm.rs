@@ -14,14 +14,14 @@ pub(crate) const RM: Applet = Applet::new(
     rm,
     "[-irfdvI] FILE...\n\n\
      Remove files\n\n\
-     \t-i\tAsk before each\n\
-     \t-I\tAsk once before many, or before trees\n\
-     \t-f\tNever ask; files that do not exist are no failure\n\
-     \t-r, -R\tTrees too\n\
-     \t-d\tEmpty directories too\n\
-     \t-v\tName what is removed\n\
+     \t-i\tPrompt before each removal\n\
+     \t-I\tPrompt once before removing many files or recursing\n\
+     \t-f\tNever prompt; ignore missing files\n\
+     \t-r, -R\tRecurse\n\
+     \t-d\tRemove empty directories\n\
+     \t-v\tVerbose\n\
      \t--one-file-system\tStay on the file system of each FILE\n\
-     \t--no-preserve-root\tEven /",
+     \t--no-preserve-root\tAllow removing /",
 )
 .at(Place::Bin);
 
@@ -95,7 +95,7 @@ fn rm(cx: &mut Context<'_>) -> Result<Status> {
         }
         let dir = cx.dir;
         if style.recursive && !style.root_too && is_root(dir, operand) {
-            cx.report(&Error::message("refusing to remove / (--no-preserve-root would)"));
+            cx.report(&Error::message("refusing to remove / (use --no-preserve-root to override)"));
             continue;
         }
         remove(cx, dir, operand, operand, &style, None)?;

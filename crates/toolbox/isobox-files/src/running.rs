@@ -15,10 +15,10 @@ pub(crate) const TIMEOUT: Applet = Applet::new(
     timeout,
     "[-s SIGNAL] [-k SECONDS] [--foreground] SECONDS PROGRAM [ARGUMENT]...\n\n\
      Run PROGRAM and signal it after SECONDS. The exit status is that of PROGRAM\n\n\
-     \t-s SIG\tThe signal to send (TERM)\n\
+     \t-s SIG\tSignal to send (default TERM)\n\
      \t-k N\tSend KILL N seconds later\n\
-     \t--foreground\tLet it read from the terminal\n\
-     \t-v\tSay that a signal is sent",
+     \t--foreground\tSignal only PROGRAM, not its process group\n\
+     \t-v\tReport each signal sent",
 )
 .fails_with(125);
 
@@ -27,12 +27,13 @@ pub(crate) const TIME: Applet = Applet::new(
     "time",
     time,
     "[-vpa] [-o FILE] [-f FORMAT] PROGRAM [ARGUMENT]...\n\n\
-     Run a program and print how long it took\n\n\
-     \t-p\tIn the format of POSIX\n\
-     \t-v\tAll that is known\n\
-     \t-f F\tFormat: %e %E real, %U user, %S system time, %P share, %M memory, %x status, %C command\n\
-     \t-o FILE\tTo FILE\n\
-     \t-a\tAppend to it",
+     Run PROGRAM and report its resource usage\n\n\
+     \t-p\tPOSIX output format\n\
+     \t-v\tVerbose\n\
+     \t-f F\tFormat: %e %E real, %U user, %S system time, %P CPU percentage, %M max RSS, \
+     %x status, %C command\n\
+     \t-o FILE\tWrite the report to FILE\n\
+     \t-a\tAppend to FILE",
 )
 .fails_with(125);
 
@@ -41,10 +42,10 @@ pub(crate) const WATCH: Applet = Applet::new(
     "watch",
     watch,
     "[-te] [-n SECONDS] PROGRAM [ARGUMENT]...\n\n\
-     Run a program again and again, on a cleared screen\n\n\
-     \t-n N\tEvery N seconds (2)\n\
+     Run PROGRAM periodically and show its output full-screen\n\n\
+     \t-n N\tInterval in seconds (default 2)\n\
      \t-t\tNo header\n\
-     \t-e\tEnd when it fails",
+     \t-e\tExit if PROGRAM fails",
 );
 
 /// See the usage text.
@@ -52,20 +53,20 @@ pub(crate) const FLOCK: Applet = Applet::new(
     "flock",
     flock,
     "[-sxun] [-w SECONDS] [-E STATUS] FD | {FILE {-c COMMAND | PROGRAM [ARGUMENT]...}}\n\n\
-     Lock a file while a program runs\n\n\
-     \t-s\tShared\n\
-     \t-x\tExclusive (default)\n\
+     Lock a file descriptor, or lock FILE while PROGRAM runs\n\n\
+     \t-s\tShared lock\n\
+     \t-x\tExclusive lock (default)\n\
      \t-u\tUnlock\n\
-     \t-n\tFail if it is locked\n\
+     \t-n\tFail instead of waiting\n\
      \t-w N\tFail after N seconds\n\
-     \t-E N\tFail with status N (1)",
+     \t-E N\tExit status on conflict (default 1)",
 );
 
 /// See the usage text.
 pub(crate) const SLEEP: Applet = Applet::new(
     "sleep",
     sleep,
-    "NUMBER[smhd]...\n\nWait for the sum of these times; seconds have no suffix",
+    "NUMBER[smhd]...\n\nPause for the sum of the durations (default unit: seconds)",
 )
 .at(Place::Bin);
 
@@ -77,7 +78,10 @@ pub(crate) const USLEEP: Applet =
 pub(crate) const WHICH: Applet = Applet::new(
     "which",
     which,
-    "[-as] COMMAND...\n\nPrint where commands are on PATH\n\n\t-a\tAll of them\n\t-s\tPrint nothing",
+    "[-as] COMMAND...\n\n\
+     Locate COMMANDs in PATH\n\n\
+     \t-a\tPrint all matches\n\
+     \t-s\tPrint nothing",
 );
 
 const TIMEOUT_OPTIONS: Spec =

@@ -12,13 +12,13 @@ pub(crate) const SHRED: Applet = Applet::new(
     shred,
     "[-fuzvx] [-n N] [-s SIZE] FILE...\n\n\
      Overwrite FILEs with random bytes\n\n\
-     \t-n N\tN times (3)\n\
-     \t-z\tAt last with zeros\n\
-     \t-u\tRemove them\n\
-     \t-f\tEven those that may not be written\n\
-     \t-s SIZE\tSo many bytes\n\
+     \t-n N\tNumber of passes (default 3)\n\
+     \t-z\tAdd a final pass of zeros\n\
+     \t-u\tRemove FILEs afterwards\n\
+     \t-f\tMake FILEs writable if necessary\n\
+     \t-s SIZE\tOverwrite only SIZE bytes\n\
      \t-x\tDo not round up to whole blocks\n\
-     \t-v\tName what is done",
+     \t-v\tVerbose",
 );
 
 const OPTIONS: Spec =

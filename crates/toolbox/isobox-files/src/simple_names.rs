@@ -11,7 +11,7 @@ pub(crate) const DIRNAME: Applet = Applet::new(
     "dirname",
     dirname,
     "[-z] NAME...\n\n\
-     Print NAMEs without their last part\n\n\
+     Strip the last component from each NAME\n\n\
      \t-z\tEnd lines with NUL",
 )
 .in_process();
@@ -21,19 +21,20 @@ pub(crate) const LINK: Applet =
     Applet::new("link", link, "FILE NEW\n\nMake NEW a hard link to FILE");
 
 /// See the usage text.
-pub(crate) const UNLINK: Applet = Applet::new("unlink", unlink, "FILE\n\nRemove the name FILE");
+pub(crate) const UNLINK: Applet =
+    Applet::new("unlink", unlink, "FILE\n\nRemove FILE with unlink(2)");
 
 /// See the usage text.
 pub(crate) const READLINK: Applet = Applet::new(
     "readlink",
     readlink,
     "[-fnvzemqs] FILE...\n\n\
-     Print where a symbolic link points\n\n\
-     \t-f\tThe absolute name without any link; its last part may not exist\n\
-     \t-e\tThe same, and all of it must exist\n\
-     \t-m\tThe same, and nothing need exist\n\
-     \t-n\tNo newline at the end\n\
-     \t-v\tSay why it failed\n\
+     Print the target of a symlink\n\n\
+     \t-f\tCanonicalize; the last component may be missing\n\
+     \t-e\tCanonicalize; all components must exist\n\
+     \t-m\tCanonicalize; components may be missing\n\
+     \t-n\tNo trailing newline\n\
+     \t-v\tReport errors\n\
      \t-z\tEnd lines with NUL",
 );
 
@@ -42,13 +43,13 @@ pub(crate) const REALPATH: Applet = Applet::new(
     "realpath",
     realpath,
     "[-emsqz] [--relative-to DIR] FILE...\n\n\
-     Print absolute names without links, . and ..\n\n\
-     \t-e\tAll of it must exist\n\
-     \t-m\tNothing need exist\n\
-     \t-s\tDo not follow links\n\
-     \t-q\tNo messages\n\
-     \t--relative-to DIR\tThe name as seen from DIR\n\
-     \t--relative-base DIR\tThe same for names below DIR only\n\
+     Print canonical absolute paths\n\n\
+     \t-e\tAll components must exist\n\
+     \t-m\tComponents may be missing\n\
+     \t-s\tDo not resolve symlinks\n\
+     \t-q\tQuiet\n\
+     \t--relative-to DIR\tPrint paths relative to DIR\n\
+     \t--relative-base DIR\tPrint paths under DIR relative to it\n\
      \t-z\tEnd lines with NUL",
 );
 
@@ -57,9 +58,9 @@ pub(crate) const PATHCHK: Applet = Applet::new(
     "pathchk",
     pathchk,
     "[-pP] NAME...\n\n\
-     Check whether files could have these names\n\n\
-     \t-p\tOn every POSIX system\n\
-     \t-P\tAnd that no name is empty or has a part that begins with -",
+     Check that file names are valid and portable\n\n\
+     \t-p\tCheck against POSIX limits\n\
+     \t-P\tReject empty names and components with a leading -",
 )
 .in_process()
 .at(Place::UsrBin);
@@ -171,7 +172,11 @@ fn realpath(cx: &mut Context<'_>) -> Result<Status> {
             'e' => need = canonical::Need::All,
             'm' => need = canonical::Need::Nothing,
             's' => follow = false,
-            'L' => return Err(Error::message("-L is not supported: links are followed first")),
+            'L' => {
+                return Err(Error::message(
+                    "-L is not supported: symlinks are resolved before '..'",
+                ));
+            }
             'q' => quiet = true,
             'z' => end = 0,
             't' => relative_to = Some(arguments.value()),
@@ -246,7 +251,7 @@ fn wrong_with(cx: &Context<'_>, name: &OsStr, portable: bool, strict: bool) -> O
         return Some("empty file name".into());
     }
     if strict && parts.clone().any(|part| part.starts_with(b"-")) {
-        return Some("a part begins with '-' in file name".into());
+        return Some("leading '-' in a component of file name".into());
     }
     let (longest_path, longest_part) = if portable { (255, 14) } else { (4095, 255) };
     if portable
@@ -263,7 +268,7 @@ fn wrong_with(cx: &Context<'_>, name: &OsStr, portable: bool, strict: bool) -> O
     }
     if let Some(long) = parts.find(|part| part.len() > longest_part) {
         return Some(format!(
-            "limit {longest_part} exceeded by length {} of a part of file name",
+            "limit {longest_part} exceeded by length {} of file name component",
             long.len()
         ));
     }

@@ -15,16 +15,19 @@ pub(crate) const STAT: Applet = Applet::new(
     "stat",
     stat,
     "[-Lft] [-c FORMAT | --printf FORMAT] FILE...\n\n\
-     Print what is known of files, or with -f of file systems\n\n\
-     \t-L\tFollow links\n\
-     \t-f\tOf the file system\n\
-     \t-t\tIn one line\n\
-     \t-c F\tIn this format, and a newline\n\
-     \t--printf F\tIn this format, with escapes\n\n\
-     %a %A permissions, %b blocks of %B bytes, %d %D device, %f mode, %F type, %g %G group, %h links,\n\
-     %i inode, %m mount point, %n %N name, %o best block, %s size, %t %T device's numbers, %u %U owner,\n\
+     Show file or file system status\n\n\
+     \t-L\tFollow symlinks\n\
+     \t-f\tShow file system status\n\
+     \t-t\tTerse output\n\
+     \t-c F\tUse format F, followed by a newline\n\
+     \t--printf F\tUse format F, with backslash escapes\n\n\
+     %a %A permissions, %b blocks of %B bytes, %d %D device, %f mode, %F type, %g %G \
+     group, %h links,\n\
+     %i inode, %m mount point, %n %N name, %o I/O size, %s size, %t %T major and minor, \
+     %u %U owner,\n\
      %w birth, %x access, %y modification, %z change (%W %X %Y %Z in seconds).\n\
-     File systems: %a %b %f blocks for users, all, free, %c %d nodes, free, %i id, %l longest name,\n\
+     File systems: %a %b %f available, total, free blocks, %c %d total, free inodes, %i \
+     ID, %l name length,\n\
      %n name, %s %S block size, %t %T type",
 )
 .at(Place::Bin);

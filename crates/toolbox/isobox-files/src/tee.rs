@@ -14,13 +14,13 @@ pub(crate) const TEE: Applet = Applet::new(
     "[-aip] [FILE]...\n\n\
      Copy standard input to FILEs and to standard output\n\n\
      \t-a\tAppend to FILEs\n\
-     \t-i\tGo on after an interrupt\n\
-     \t-p\tGo on when a reader of a pipe is gone",
+     \t-i\tIgnore SIGINT\n\
+     \t-p\tContinue after a write to a broken pipe",
 );
 
 /// See the usage text.
 pub(crate) const YES: Applet =
-    Applet::new("yes", yes, "[STRING]...\n\nPrint a line with STRING, or y, again and again");
+    Applet::new("yes", yes, "[STRING]...\n\nPrint STRING (default y) repeatedly");
 
 const OPTIONS: Spec = Spec::new("aip", "append:a ignore-interrupts:i output-error=?:p");
 

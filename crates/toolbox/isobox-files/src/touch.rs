@@ -9,14 +9,14 @@ pub(crate) const TOUCH: Applet = Applet::new(
     "touch",
     touch,
     "[-camhf] [-d DATE] [-t STAMP] [-r FILE] FILE...\n\n\
-     Set the times of FILEs to now; make those that do not exist\n\n\
-     \t-a\tOnly the time of access\n\
-     \t-m\tOnly the time of modification\n\
-     \t-c\tMake no files\n\
-     \t-h\tThe times of links, not of what they point to\n\
-     \t-d DATE\tTo DATE\n\
-     \t-t STAMP\tTo [[CC]YY]MMDDhhmm[.ss]\n\
-     \t-r FILE\tTo the times of FILE",
+     Update the timestamps of FILEs, creating missing ones\n\n\
+     \t-a\tChange only the access time\n\
+     \t-m\tChange only the modification time\n\
+     \t-c\tDo not create files\n\
+     \t-h\tChange symlinks, not their targets\n\
+     \t-d DATE\tUse DATE\n\
+     \t-t STAMP\tUse [[CC]YY]MMDDhhmm[.ss]\n\
+     \t-r FILE\tUse the timestamps of FILE",
 )
 .at(Place::Bin);
 

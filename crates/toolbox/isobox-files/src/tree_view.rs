@@ -11,13 +11,13 @@ pub(crate) const TREE: Applet = Applet::new(
     "tree",
     tree_applet,
     "[-adfi] [-L LEVEL] [DIRECTORY]...\n\n\
-     Draw trees of directories\n\n\
-     \t-a\tAlso names that begin with a dot\n\
-     \t-d\tOnly directories\n\
-     \t-f\tWhole paths\n\
-     \t-i\tNo lines\n\
-     \t-L N\tAt most N levels\n\
-     \t--noreport\tNo sum at the end",
+     List directory contents as a tree\n\n\
+     \t-a\tInclude hidden files\n\
+     \t-d\tList directories only\n\
+     \t-f\tPrint full paths\n\
+     \t-i\tDo not indent\n\
+     \t-L N\tDescend at most N levels\n\
+     \t--noreport\tOmit the file and directory count",
 );
 
 const OPTIONS: Spec = Spec::new("adfiL:", "noreport:r");

@@ -11,22 +11,23 @@ use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status, number,
 pub(crate) const XARGS: Applet = Applet::new(
     "xargs",
     xargs,
-    "[-0rtpxo] [-a FILE] [-d CHAR] [-E STR] [-I STR] [-L N] [-n N] [-P N] [-s N] [PROGRAM [ARGUMENT]...]\n\n\
-     Run PROGRAM (echo) with words from standard input\n\n\
-     \t-0\tWords end in NUL\n\
-     \t-d C\tWords end in C\n\
-     \t-a FILE\tFrom FILE\n\
-     \t-E STR, -e[STR]\tSTR ends the input\n\
-     \t-I STR, -i[STR]\tRun it for each line, with STR ({}) replaced by it\n\
-     \t-L N, -l[N]\tAt most N lines at a time\n\
-     \t-n N\tAt most N words at a time\n\
-     \t-s N\tAt most N bytes at a time\n\
-     \t-P N\tUp to N at the same time (0: as many as there are)\n\
-     \t-r\tDo not run it without words\n\
-     \t-t\tPrint the commands\n\
-     \t-p\tAsk before each\n\
-     \t-x\tEnd if words do not fit\n\
-     \t-o\tPrograms read from the terminal",
+    "[-0rtpxo] [-a FILE] [-d CHAR] [-E STR] [-I STR] [-L N] [-n N] [-P N] [-s N] [PROGRAM \
+     [ARGUMENT]...]\n\n\
+     Run PROGRAM (default echo) with arguments read from standard input\n\n\
+     \t-0\tInput items are NUL-terminated\n\
+     \t-d C\tInput items are separated by C\n\
+     \t-a FILE\tRead items from FILE\n\
+     \t-E STR, -e[STR]\tStop reading at STR\n\
+     \t-I STR, -i[STR]\tRun once per line, replacing STR (default {}) with it\n\
+     \t-L N, -l[N]\tAt most N input lines per command\n\
+     \t-n N\tAt most N arguments per command\n\
+     \t-s N\tAt most N bytes per command line\n\
+     \t-P N\tRun up to N processes in parallel (0: no limit)\n\
+     \t-r\tDo not run PROGRAM if the input is empty\n\
+     \t-t\tPrint each command before running it\n\
+     \t-p\tPrompt before each command\n\
+     \t-x\tExit if the size limit is exceeded\n\
+     \t-o\tReopen standard input as /dev/tty for PROGRAM",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -45,7 +45,9 @@ fn arp(cx: &mut Context<'_>) -> Result<Status> {
             _ => {
                 let name = arguments.text()?;
                 if name != "inet" && name != "ether" {
-                    return Err(Error::message(format!("{name}: only inet and ether have ARP")));
+                    return Err(Error::message(format!(
+                        "{name}: only inet and ether are supported"
+                    )));
                 }
             }
         }
@@ -99,9 +101,9 @@ fn way_to(kernel: &Kernel, address: IpAddr) -> Result<u32> {
         w.put(1, &octets(address));
     })?;
     let route = route.unwrap_or_default();
-    isopod_netlink::Attributes::find(&route, 12, 4)
-        .and_then(isopod_netlink::number)
-        .ok_or_else(|| Error::message(format!("no way to {address}: name an interface with -i")))
+    isopod_netlink::Attributes::find(&route, 12, 4).and_then(isopod_netlink::number).ok_or_else(
+        || Error::message(format!("no route to {address}: specify an interface with -i")),
+    )
 }
 
 fn show(

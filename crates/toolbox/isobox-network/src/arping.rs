@@ -19,17 +19,17 @@ pub(crate) const ARPING: Applet = Applet::new(
     "arping",
     arping,
     "[-fqbDUA] [-c CNT] [-w TIMEOUT] [-I IFACE] [-s SRC_IP] DST_IP\n\n\
-    Send ARP requests or replies\n\n\
-    \t-f\tQuit on the first ARP reply\n\
-    \t-q\tQuiet\n\
-    \t-b\tKeep broadcasting, don't go unicast\n\
-    \t-D\tExit with 1 if DST_IP replies\n\
-    \t-U\tUnsolicited ARP mode, update your neighbors\n\
-    \t-A\tARP answer mode, update your neighbors\n\
-    \t-c N\tStop after sending N ARP requests\n\
-    \t-w TIMEOUT\tSeconds to wait for ARP replies\n\
-    \t-I IFACE\tInterface to use (eth0)\n\
-    \t-s SRC_IP\tSender IP address",
+     Send ARP requests or replies\n\n\
+     \t-f\tQuit on the first ARP reply\n\
+     \t-q\tQuiet\n\
+     \t-b\tSend broadcasts only\n\
+     \t-D\tDuplicate address detection: exit with 1 if DST_IP replies\n\
+     \t-U\tSend gratuitous ARP requests\n\
+     \t-A\tSend gratuitous ARP replies\n\
+     \t-c N\tStop after sending N ARP requests\n\
+     \t-w TIMEOUT\tSeconds to wait for ARP replies\n\
+     \t-I IFACE\tInterface to use (eth0)\n\
+     \t-s SRC_IP\tSender IP address",
 )
 .at(Place::UsrSbin)
 .fails_with(2);
@@ -233,7 +233,7 @@ fn own_address(device: &str, target: Ipv4Addr) -> Result<Ipv4Addr> {
         socket.connect(SocketAddr::new(target.into(), 1025))?;
         socket.local_addr()
     });
-    match found.map_err(|error| failed("find the own address", &error))?.ip() {
+    match found.map_err(|error| failed("determine the source address", &error))?.ip() {
         std::net::IpAddr::V4(address) => Ok(address),
         std::net::IpAddr::V6(_) => Err(Error::message("no IP address configured")),
     }

@@ -12,23 +12,25 @@ use crate::rtnetlink::{DEL_LINK, Kernel, Link, NEW_LINK, colons, link, link_head
 pub(crate) const BRCTL: Applet = Applet::new(
     "brctl",
     brctl,
-    "COMMAND [BRIDGE [ARGS]]\n\nManage ethernet bridges\nCommands:\n\
-    \tshow [BRIDGE]...\tShow bridges\n\
-    \taddbr BRIDGE\tCreate BRIDGE\n\
-    \tdelbr BRIDGE\tDelete BRIDGE\n\
-    \taddif BRIDGE IFACE\tAdd IFACE to BRIDGE\n\
-    \tdelif BRIDGE IFACE\tDelete IFACE from BRIDGE\n\
-    \tshowmacs BRIDGE\tList MAC addresses\n\
-    \tshowstp BRIDGE\tShow STP info\n\
-    \tstp BRIDGE 1/yes/on|0/no/off\tSet STP on/off\n\
-    \tsetageing BRIDGE SECONDS\tSet ageing time\n\
-    \tsetfd BRIDGE SECONDS\tSet bridge forward delay\n\
-    \tsethello BRIDGE SECONDS\tSet hello time\n\
-    \tsetmaxage BRIDGE SECONDS\tSet max message age\n\
-    \tsetbridgeprio BRIDGE PRIO\tSet bridge priority\n\
-    \tsetportprio BRIDGE IFACE PRIO\tSet port priority\n\
-    \tsetpathcost BRIDGE IFACE COST\tSet path cost\n\
-    \thairpin BRIDGE IFACE on|off\tSend back by the port that it came by",
+    "COMMAND [BRIDGE [ARGS]]\n\n\
+     Manage ethernet bridges\n\
+     Commands:\n\
+     \tshow [BRIDGE]...\tShow bridges\n\
+     \taddbr BRIDGE\tCreate BRIDGE\n\
+     \tdelbr BRIDGE\tDelete BRIDGE\n\
+     \taddif BRIDGE IFACE\tAdd IFACE to BRIDGE\n\
+     \tdelif BRIDGE IFACE\tDelete IFACE from BRIDGE\n\
+     \tshowmacs BRIDGE\tList MAC addresses\n\
+     \tshowstp BRIDGE\tShow STP info\n\
+     \tstp BRIDGE 1/yes/on|0/no/off\tSet STP on/off\n\
+     \tsetageing BRIDGE SECONDS\tSet ageing time\n\
+     \tsetfd BRIDGE SECONDS\tSet bridge forward delay\n\
+     \tsethello BRIDGE SECONDS\tSet hello time\n\
+     \tsetmaxage BRIDGE SECONDS\tSet max message age\n\
+     \tsetbridgeprio BRIDGE PRIO\tSet bridge priority\n\
+     \tsetportprio BRIDGE IFACE PRIO\tSet port priority\n\
+     \tsetpathcost BRIDGE IFACE COST\tSet path cost\n\
+     \thairpin BRIDGE IFACE on|off\tSet hairpin mode",
 )
 .at(Place::UsrSbin);
 

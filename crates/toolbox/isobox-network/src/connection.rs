@@ -112,7 +112,7 @@ pub(crate) fn set_timeout(stream: &TcpStream, timeout: Duration) -> Result<()> {
     stream
         .set_read_timeout(timeout)
         .and_then(|()| stream.set_write_timeout(timeout))
-        .map_err(|error| failed("set a time limit", &error))
+        .map_err(|error| failed("set the timeout", &error))
 }
 
 /// `can't DO: why`

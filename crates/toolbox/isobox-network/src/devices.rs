@@ -14,10 +14,13 @@ use crate::rtnetlink::{DEL_LINK, Kernel, NEW_LINK, flags, link, link_header, mac
 pub(crate) const VCONFIG: Applet = Applet::new(
     "vconfig",
     vconfig,
-    "COMMAND [OPTIONS]\n\nCreate and remove virtual ethernet devices\n\n\
-    \tadd IFACE VLAN_ID\n\trem VLAN_NAME\n\tset_flag IFACE 0|1 VLAN_QOS\n\
-    \tset_egress_map VLAN_NAME SKB_PRIO VLAN_QOS\n\
-    \tset_ingress_map VLAN_NAME SKB_PRIO VLAN_QOS",
+    "COMMAND [OPTIONS]\n\n\
+     Create and remove VLAN interfaces\n\n\
+     \tadd IFACE VLAN_ID\n\
+     \trem VLAN_NAME\n\
+     \tset_flag IFACE 0|1 VLAN_QOS\n\
+     \tset_egress_map VLAN_NAME SKB_PRIO VLAN_QOS\n\
+     \tset_ingress_map VLAN_NAME SKB_PRIO VLAN_QOS",
 )
 .at(Place::Sbin);
 
@@ -65,7 +68,7 @@ fn vconfig(cx: &mut Context<'_>) -> Result<Status> {
         ["rem", name] => {
             let link = kernel.link(name)?;
             if link.kind().0 != "vlan" {
-                return Err(Error::message(format!("{name} is no VLAN")));
+                return Err(Error::message(format!("{name} is not a VLAN interface")));
             }
             kernel.change(DEL_LINK, 0, |w| w.raw(&link_header(0, link.index, 0, 0)))?;
         }
@@ -101,14 +104,14 @@ pub(crate) const TUNCTL: Applet = Applet::new(
     "tunctl",
     tunctl,
     "[-f DEVICE] [-t NAME | -d NAME] [-u USER] [-g GROUP] [-b] [-n]\n\n\
-    Create or delete TUN/TAP interfaces\n\n\
-    \t-f DEV\tTUN device (/dev/net/tun)\n\
-    \t-t NAME\tCreate NAME (tapN)\n\
-    \t-d NAME\tDelete NAME\n\
-    \t-u USER\tSet its owner\n\
-    \t-g GROUP\tSet its group\n\
-    \t-n\tIP packets (tun) instead of Ethernet frames (tap)\n\
-    \t-b\tPrint the name only",
+     Create or delete TUN/TAP interfaces\n\n\
+     \t-f DEV\tTUN device (/dev/net/tun)\n\
+     \t-t NAME\tCreate NAME (tapN)\n\
+     \t-d NAME\tDelete NAME\n\
+     \t-u USER\tSet its owner\n\
+     \t-g GROUP\tSet its group\n\
+     \t-n\tCreate a TUN instead of a TAP interface\n\
+     \t-b\tPrint the name only",
 )
 .at(Place::Sbin);
 
@@ -168,9 +171,9 @@ pub(crate) const NAMEIF: Applet = Applet::new(
     "nameif",
     nameif,
     "[-s] [-c FILE] [IFNAME HWADDR]...\n\n\
-    Rename network interface while it in the down state.\n\
-    The device with address HWADDR is renamed to IFNAME.\n\n\
-    \t-c FILE\tConfiguration file (default: /etc/mactab)",
+     Rename network interfaces by MAC address. They must be down.\n\
+     The interface with address HWADDR gets the name IFNAME.\n\n\
+     \t-c FILE\tConfiguration file (default: /etc/mactab)",
 )
 .at(Place::Sbin);
 
@@ -192,7 +195,7 @@ fn nameif(cx: &mut Context<'_>) -> Result<Status> {
         words = lines.flat_map(str::split_whitespace).map(str::to_owned).collect();
     }
     if !words.len().is_multiple_of(2) {
-        return Err(Error::usage("a name and an address belong together"));
+        return Err(Error::usage("expected pairs of IFNAME and HWADDR"));
     }
     let kernel = Kernel::open()?;
     for pair in words.chunks(2) {
@@ -214,9 +217,11 @@ fn nameif(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const IFENSLAVE: Applet = Applet::new(
     "ifenslave",
     ifenslave,
-    "[-cdf] MASTER_IFACE SLAVE_IFACE...\n\nConfigure network interfaces for parallel routing\n\n\
-    \t-c\tChange active slave\n\t-d\tRemove slave interface from bonding device\n\
-    \t-f\tForce, even if interface is not Ethernet",
+    "[-cdf] MASTER_IFACE SLAVE_IFACE...\n\n\
+     Attach interfaces to a bonding device\n\n\
+     \t-c\tChange active slave\n\
+     \t-d\tRemove slave interface from bonding device\n\
+     \t-f\tForce, even if interface is not Ethernet",
 )
 .at(Place::Sbin);
 

@@ -14,10 +14,11 @@ pub(crate) const ETHER_WAKE: Applet = Applet::new(
     "ether-wake",
     ether_wake,
     "[-b] [-i IFACE] [-p aa:bb:cc:dd[:ee:ff]/a.b.c.d] MAC\n\n\
-    Send a magic packet to wake up sleeping machines.\n\
-    MAC must be a station address (00:11:22:33:44:55) or a hostname with a known 'ether' address.\n\n\
-    \t-b\tBroadcast the packet\n\t-i IFACE\tInterface to use (default eth0)\n\
-    \t-p PASSWORD\tAppend four or six byte PASSWORD to the packet",
+     Send a Wake-on-LAN packet.\n\
+     MAC is an Ethernet address, or a host name listed in /etc/ethers.\n\n\
+     \t-b\tBroadcast the packet\n\
+     \t-i IFACE\tInterface to use (default eth0)\n\
+     \t-p PASSWORD\tAppend four or six byte PASSWORD to the packet",
 )
 .at(Place::UsrSbin);
 

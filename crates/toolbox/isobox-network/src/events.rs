@@ -30,7 +30,7 @@ impl Events {
     pub(crate) fn new() -> Result<Self> {
         hold_signals()
             .and_then(|mask| SignalFd::new().map(|signals| Self { signals, mask }))
-            .map_err(|error| failed("take signals", &error))
+            .map_err(|error| failed("set up signal handling", &error))
     }
 
     /// Waits until there is a signal, whose number is returned, or one of the files is readable,

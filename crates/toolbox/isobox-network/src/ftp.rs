@@ -141,17 +141,23 @@ pub(crate) const FTPGET: Applet = Applet::new(
     "ftpget",
     ftpget,
     "[-cv] [-u USER] [-p PASSWORD] [-P PORT] HOST [LOCAL_FILE] REMOTE_FILE\n\n\
-    Fetch a file by FTP\n\n\
-    \t-c\tGo on where an earlier run ended\n\t-v\tShow what the server says\n\
-    \t-u USER\tLog in as USER\n\t-p PASSWORD\n\t-P PORT\tThe server's port (21)",
+     Download a file over FTP\n\n\
+     \t-c\tResume a partial transfer\n\
+     \t-v\tVerbose\n\
+     \t-u USER\tLog in as USER\n\
+     \t-p PASSWORD\n\
+     \t-P PORT\tServer port (default 21)",
 );
 /// `ftpput`
 pub(crate) const FTPPUT: Applet = Applet::new(
     "ftpput",
     ftpput,
     "[-v] [-u USER] [-p PASSWORD] [-P PORT] HOST [REMOTE_FILE] LOCAL_FILE\n\n\
-    Send a file by FTP\n\n\t-v\tShow what the server says\n\
-    \t-u USER\tLog in as USER\n\t-p PASSWORD\n\t-P PORT\tThe server's port (21)",
+     Upload a file over FTP\n\n\
+     \t-v\tVerbose\n\
+     \t-u USER\tLog in as USER\n\
+     \t-p PASSWORD\n\
+     \t-P PORT\tServer port (default 21)",
 );
 
 const SPEC: Spec = Spec::new("cvu:p:P:", "continue:c verbose:v username=:u password=:p port=:P");

@@ -23,13 +23,15 @@ pub(crate) const FTPD: Applet = Applet::new(
     "ftpd",
     ftpd,
     "[-wv] [-a USER] [-t SEC] [DIR]\n\n\
-    Anonymous FTP server: whoever logs in sees the files below DIR.\n\
-    It is an inetd service, inetd.conf line:\n\
-    \t21 stream tcp nowait root ftpd ftpd /files/to/serve\n\
-    Can be run from tcpsvd:\n\
-    \ttcpsvd -vE 0.0.0.0 21 ftpd /files/to/serve\n\n\
-    \t-w\tAllow upload\n\t-a USER\tAccess files as USER\n\
-    \t-v\tLog errors to stderr\n\t-t SEC\tIdle timeout (120)",
+     Anonymous FTP server for DIR, without authentication.\n\
+     Run it from inetd:\n\
+     \t21 stream tcp nowait root ftpd ftpd /srv/ftp\n\
+     or from tcpsvd:\n\
+     \ttcpsvd -vE 0.0.0.0 21 ftpd /srv/ftp\n\n\
+     \t-w\tAllow upload\n\
+     \t-a USER\tAccess files as USER\n\
+     \t-v\tLog errors to stderr\n\
+     \t-t SEC\tIdle timeout (120)",
 )
 .at(Place::UsrSbin);
 
@@ -304,5 +306,5 @@ impl Session<'_, '_> {
 }
 
 fn ended(whole: bool) -> String {
-    if whole { "226 Operation successful" } else { "426 The transfer was cut off" }.to_owned()
+    if whole { "226 Operation successful" } else { "426 Transfer aborted" }.to_owned()
 }

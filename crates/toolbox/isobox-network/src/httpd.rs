@@ -27,19 +27,19 @@ pub(crate) const HTTPD: Applet = Applet::new(
     "httpd",
     httpd,
     "[-ifv[v]] [-c CONFFILE] [-p [IP:]PORT] [-u USER[:GRP]] [-r REALM] [-h HOME]\n\
-    or httpd -d/-e/-m STRING\n\n\
-    Listen for incoming HTTP requests\n\n\
-    \t-i\tInetd mode\n\
-    \t-f\tRun in the foreground\n\
-    \t-v[v]\tVerbose\n\
-    \t-p [IP:]PORT\tBind to IP:PORT (*:80)\n\
-    \t-u USER[:GRP]\tSet uid and gid after binding to the port\n\
-    \t-r REALM\tRealm of basic authentication\n\
-    \t-h HOME\tHome directory (.)\n\
-    \t-c FILE\tConfiguration file ({/etc,HOME}/httpd.conf)\n\
-    \t-e STRING\tEncode STRING for HTML\n\
-    \t-d STRING\tDecode STRING from a URL\n\
-    \t-m STRING\tEncrypt STRING with MD5 for the configuration file",
+     or httpd -d/-e/-m STRING\n\n\
+     HTTP server for static files and CGI\n\n\
+     \t-i\tInetd mode\n\
+     \t-f\tRun in the foreground\n\
+     \t-v[v]\tVerbose\n\
+     \t-p [IP:]PORT\tBind to IP:PORT (*:80)\n\
+     \t-u USER[:GRP]\tSet uid and gid after binding to the port\n\
+     \t-r REALM\tRealm for basic authentication\n\
+     \t-h HOME\tHome directory (.)\n\
+     \t-c FILE\tConfiguration file ({/etc,HOME}/httpd.conf)\n\
+     \t-e STRING\tHTML-encode STRING\n\
+     \t-d STRING\tURL-decode STRING\n\
+     \t-m STRING\tPrint the MD5 crypt hash of STRING, for httpd.conf",
 )
 .at(Place::UsrSbin);
 

@@ -18,9 +18,9 @@ use methods::{Method, expand};
 const USAGE: &str = "[-nmvf] [-i FILE] -a | IFACE...\n\n\
     \t-a\tConfigure all interfaces\n\
     \t-i FILE\tUse FILE instead of /etc/network/interfaces\n\
-    \t-n\tDry run (note: doesn't disable mappings)\n\
+    \t-n\tDry run (mappings still run)\n\
     \t-m\tDon't run any mappings\n\
-    \t-v\tPrint out what would happen before doing it\n\
+    \t-v\tVerbose\n\
     \t-f\tForce";
 
 /// `ifup`

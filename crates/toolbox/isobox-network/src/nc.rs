@@ -20,23 +20,24 @@ pub(crate) const NC: Applet = Applet::new(
     "nc",
     nc,
     "[OPTIONS] HOST PORT\n\
-    or: nc [OPTIONS] -l [-p] PORT\n\n\
-    Connect standard input and output with a network connection\n\n\
-    \t-l\tListen for a connection\n\
-    \t-ll, -lk\tGo on listening after it\n\
-    \t-p PORT\tLocal port\n\
-    \t-s ADDR\tLocal address\n\
-    \t-e PROG\tRun PROG with the connection as input and output; what follows are its arguments\n\
-    \t-u\tUDP\n\
-    \t-U\tThe host is the path of a Unix socket\n\
-    \t-z\tOnly see whether somebody listens; PORT may be a range FIRST-LAST\n\
-    \t-w SEC\tGive up after SEC seconds, also when nothing moves\n\
-    \t-q SEC\tQuit SEC seconds after the end of input\n\
-    \t-i SEC\tWait SEC seconds before the first line is sent\n\
-    \t-f FILE\tUse FILE (such as /dev/ttyS0) instead of the network\n\
-    \t-n\tNo names, only addresses\n\
-    \t-v\tSay what happens\n\
-    \t-4, -6\tIPv4 or IPv6 only",
+     or: nc [OPTIONS] -l [-p] PORT\n\n\
+     Connect standard input and output to a socket\n\n\
+     \t-l\tListen for a connection\n\
+     \t-ll, -lk\tKeep listening after a connection closes\n\
+     \t-p PORT\tLocal port\n\
+     \t-s ADDR\tLocal address\n\
+     \t-e PROG\tRun PROG with the connection as standard input and output (must be the \
+     last option)\n\
+     \t-u\tUDP\n\
+     \t-U\tUse a Unix domain socket; HOST is its path\n\
+     \t-z\tScan without sending data; PORT may be a range FIRST-LAST\n\
+     \t-w SEC\tConnect and idle timeout\n\
+     \t-q SEC\tQuit SEC seconds after the end of input\n\
+     \t-i SEC\tWait SEC seconds before the first line is sent\n\
+     \t-f FILE\tUse FILE (such as /dev/ttyS0) instead of the network\n\
+     \t-n\tDo not resolve names\n\
+     \t-v\tVerbose\n\
+     \t-4, -6\tIPv4 or IPv6 only",
 );
 
 const SPEC: Spec = Spec::new("lkp:s:eunvzUw:q:i:f:46N", "listen:l udp:u verbose:v wait=:w exec:e");
@@ -307,7 +308,7 @@ fn serve(cx: &mut Context<'_>, options: &Options, socket: OwnedFd) -> Result<Sta
     let stdout: BorrowedFd<'_> = cx.stdout.fd();
     let socket = socket.as_fd();
     let idle = Some(options.wait).filter(|wait| !wait.is_zero());
-    let broken = |error: std::io::Error| failed("carry data", &error);
+    let broken = |error: std::io::Error| failed("relay data", &error);
     if let Some(linger) = options.linger {
         // First what is to be sent; then what comes for so long.
         let mut ways = [Way::new(socket, stdout), Way::new(cx.stdin, socket)];

@@ -12,18 +12,21 @@ use crate::sockets::{self, ESTABLISHED, LISTENS, Owner, Socket};
 pub(crate) const NETSTAT: Applet = Applet::new(
     "netstat",
     netstat,
-    "[-ral] [-tuwx] [-enWp]\n\nDisplay networking information\n\n\
-    \t-r\tRouting table\n\
-    \t-a\tAll sockets\n\
-    \t-l\tListening sockets\n\t\tElse: connected sockets\n\
-    \t-t\tTCP sockets\n\
-    \t-u\tUDP sockets\n\
-    \t-w\tRaw sockets\n\
-    \t-x\tUnix sockets\n\t\tElse: all socket types\n\
-    \t-e\tOther or more information\n\
-    \t-n\tDon't resolve names\n\
-    \t-W\tWide display\n\
-    \t-p\tShow process and program name",
+    "[-ral] [-tuwx] [-enWp]\n\n\
+     Display networking information\n\n\
+     \t-r\tRouting table\n\
+     \t-a\tAll sockets\n\
+     \t-l\tListening sockets\n\
+     \t\tDefault: connected sockets\n\
+     \t-t\tTCP sockets\n\
+     \t-u\tUDP sockets\n\
+     \t-w\tRaw sockets\n\
+     \t-x\tUnix sockets\n\
+     \t\tDefault: all socket types\n\
+     \t-e\tExtended information\n\
+     \t-n\tDon't resolve names\n\
+     \t-W\tWide display\n\
+     \t-p\tShow process and program name",
 )
 .at(Place::Bin);
 

@@ -86,7 +86,7 @@ fn ntpd(cx: &mut Context<'_>) -> Result<Status> {
         options.peers.extend(servers);
     }
     if options.peers.is_empty() && !serve {
-        return Err(Error::usage("no peers: name one with -p"));
+        return Err(Error::usage("no peers: specify one with -p"));
     }
     let socket = serve.then(|| listen(interface.as_deref())).transpose()?;
     if urgent {
@@ -268,7 +268,7 @@ fn ask(peer: &str) -> Result<Sample> {
     socket.connect(target).map_err(broken)?;
     socket.set_read_timeout(Some(ANSWER_TIME)).map_err(broken)?;
     let mut best: Option<Sample> = None;
-    let mut failure = Error::message("no answer that knows the time");
+    let mut failure = Error::message("no reply from a synchronized server");
     for _ in 0..BURST {
         let mut cookie = [0; 8];
         rustix::rand::getrandom(&mut cookie, rustix::rand::GetRandomFlags::empty())

@@ -5,12 +5,10 @@ use std::net::IpAddr;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 
 /// `hostid`
-pub(crate) const HOSTID: Applet =
-    Applet::new("hostid", hostid, "\n\nPrint out a unique 32-bit identifier for the machine");
+pub(crate) const HOSTID: Applet = Applet::new("hostid", hostid, "\n\nPrint the numeric host ID");
 /// `dnsdomainname`
 pub(crate) const DNSDOMAINNAME: Applet =
-    Applet::new("dnsdomainname", dnsdomainname, "\n\nShow the domain of this machine's name")
-        .at(Place::Bin);
+    Applet::new("dnsdomainname", dnsdomainname, "\n\nPrint the DNS domain name").at(Place::Bin);
 
 const NONE: Spec = Spec::new("", "");
 
@@ -48,7 +46,7 @@ fn full_name(name: String) -> Result<String> {
     }
     let addresses = isopod_dns::lookup(&name).unwrap_or_default();
     let full = addresses.first().and_then(|address| isopod_dns::name_of(*address));
-    full.ok_or_else(|| Error::message("the name of this machine has no address"))
+    full.ok_or_else(|| Error::message("the host name does not resolve to an address"))
 }
 
 fn addresses(name: &str) -> Result<String> {
@@ -68,9 +66,13 @@ fn dnsdomainname(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const HOSTNAME: Applet = Applet::new(
     "hostname",
     hostname,
-    "[-sdfi] [-F FILE | NAME]\n\nShow or set the name of the machine\n\n\
-    \t-s\tUp to the first dot\n\t-d\tAfter it\n\t-f\tWith its domain, by the hosts file or DNS\n\
-    \t-i\tIts addresses\n\t-F FILE\tSet it to what is in FILE",
+    "[-sdfi] [-F FILE | NAME]\n\n\
+     Show or set the host name\n\n\
+     \t-s\tShort name, up to the first dot\n\
+     \t-d\tDNS domain name\n\
+     \t-f\tFully qualified domain name\n\
+     \t-i\tAddresses of the host name\n\
+     \t-F FILE\tSet the host name from FILE",
 )
 .at(Place::Bin);
 
@@ -101,7 +103,7 @@ fn hostname(cx: &mut Context<'_>) -> Result<Status> {
     }
     if let Some(name) = new {
         rustix::system::sethostname(name.as_bytes())
-            .map_err(|errno| Error::doing("can't set the name to", &name, errno))?;
+            .map_err(|errno| Error::doing("can't set the host name to", &name, errno))?;
         return Ok(Status::SUCCESS);
     }
     let name = name();

@@ -35,7 +35,7 @@ fn pscan(cx: &mut Context<'_>) -> Result<Status> {
     }
     let host = arguments.operands_between(1, 1)?.remove(0).to_string_lossy().into_owned();
     if last < first {
-        return Err(Error::usage("the first port lies behind the last"));
+        return Err(Error::usage("the first port is greater than the last"));
     }
     let address = resolve_one(&host, None)?;
     writeln!(cx.stdout, "Scanning {host} ports {first} to {last}\n Port\tProto\tState\tService")?;

@@ -15,11 +15,11 @@ pub(crate) const ROUTE: Applet = Applet::new(
     "route",
     route,
     "[-ne] [-A inet[6]] [{add|del} [-net|-host] TARGET [netmask MASK]\n\
-    \t[gw GATEWAY] [metric N] [mss BYTES] [window BYTES] [reject] [IFACE]]\n\n\
-    Show or edit kernel routing tables\n\n\
-    \t-n\tDon't resolve names\n\
-    \t-e\tDisplay other or more information\n\
-    \t-A inet[6]\tSelect address family",
+     \t[gw GATEWAY] [metric N] [mss BYTES] [window BYTES] [reject] [IFACE]]\n\n\
+     Show or edit kernel routing tables\n\n\
+     \t-n\tDon't resolve names\n\
+     \t-e\tExtended information\n\
+     \t-A inet[6]\tSelect address family",
 )
 .at(Place::Sbin);
 

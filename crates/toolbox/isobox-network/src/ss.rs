@@ -14,14 +14,23 @@ use filter::Filter;
 pub(crate) const SS: Applet = Applet::new(
     "ss",
     ss,
-    "[-tuwx] [-alnpe46HOs] [state STATE] [FILTER]\n\nShow sockets\n\n\
-    \t-t\tTCP\n\t-u\tUDP\n\t-w\tRaw\n\t-x\tUnix\n\
-    \t-a\tAll\n\t-l\tOnly those that listen\n\t\tElse: only connected ones\n\
-    \t-n\tDon't resolve names of services\n\
-    \t-r\tResolve names of hosts\n\
-    \t-p\tShow processes\n\t-e\tShow user and inode\n\
-    \t-4, -6\tOnly IPv4 or IPv6\n\t-H\tNo header\n\t-s\tOnly a summary\n\n\
-    FILTER: sport = :80, dport != :22, src 10.0.0.0/8, dst ADDR, with and, or, not, ( )",
+    "[-tuwx] [-alnpe46HOs] [state STATE] [FILTER]\n\n\
+     Show sockets\n\n\
+     \t-t\tTCP\n\
+     \t-u\tUDP\n\
+     \t-w\tRaw\n\
+     \t-x\tUnix\n\
+     \t-a\tAll\n\
+     \t-l\tListening sockets\n\
+     \t\tDefault: connected sockets\n\
+     \t-n\tDo not resolve service names\n\
+     \t-r\tResolve host names\n\
+     \t-p\tShow processes\n\
+     \t-e\tShow user and inode\n\
+     \t-4, -6\tOnly IPv4 or IPv6\n\
+     \t-H\tNo header\n\
+     \t-s\tPrint a summary\n\n\
+     FILTER: sport = :80, dport != :22, src 10.0.0.0/8, dst ADDR, with and, or, not, ( )",
 );
 
 const SPEC: Spec = Spec::new(

@@ -17,10 +17,10 @@ pub(crate) const SSL_CLIENT: Applet = Applet::new(
     "ssl_client",
     ssl_client,
     "[-e] [-n SNI] [--no-check-certificate] HOST[:PORT]\n\n\
-    Connect standard input and output with a TLS server\n\n\
-    \t-n SNI\tName to ask for and to find in the certificate (HOST)\n\
-    \t-e\tQuit at the end of input\n\
-    \t--no-check-certificate\tAccept any certificate",
+     Connect standard input and output to a TLS server\n\n\
+     \t-n SNI\tServer name for SNI and certificate verification (default HOST)\n\
+     \t-e\tQuit at the end of input\n\
+     \t--no-check-certificate\tDo not verify the server's certificate",
 );
 
 const SPEC: Spec = Spec::new("en:", "no-check-certificate:k ca-certificate=:a sni=:n");
@@ -41,7 +41,7 @@ fn ssl_client(cx: &mut Context<'_>) -> Result<Status> {
     let number = number.map_or(Ok(443), |number| port(number, "tcp"))?;
     let socket = dial(host, number, Duration::ZERO)?;
     let stream = Stream::secure(socket, name.as_deref().unwrap_or(host), &trust)?;
-    carry(cx, stream, quit).map_err(|error| failed("carry data", &error))?;
+    carry(cx, stream, quit).map_err(|error| failed("relay data", &error))?;
     Ok(Status::SUCCESS)
 }
 

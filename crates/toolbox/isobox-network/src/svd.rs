@@ -15,16 +15,16 @@ use crate::connection::{failed, port, resolve_one};
 use crate::events::{CHILD_ENDED, Event, Events, HANG_UP, INTERRUPT, TERMINATE, reap};
 
 const USAGE: &str = "[-hEv] [-c N] [-C N[:MSG]] [-b N] [-u USER] [-l NAME] IP PORT PROG [ARG]...\n\n\
-    Create a socket, bind to IP:PORT and listen for incoming connections.\n\
+    Listen on IP:PORT.\n\
     Run PROG for each connection.\n\n\
     \tIP PORT\tIP:PORT to listen on ('0': all addresses)\n\
     \tPROG ARGS\tProgram to run\n\
     \t-u USER[:GRP]\tChange to user/group after bind\n\
     \t-c N\tUp to N connections simultaneously (30)\n\
-    \t-b N\tAllow backlog of approximately N TCP SYNs (20)\n\
-    \t-C N[:MSG]\tAllow only up to N connections from the same IP:\n\
-    \t\tnew connections from this IP address are closed\n\
-    \t\timmediately, MSG is written to the peer before close\n\
+    \t-b N\tListen backlog (default 20)\n\
+    \t-C N[:MSG]\tAccept at most N connections per client address;\n\
+    \t\tfurther connections receive MSG\n\
+    \t\tand are closed\n\
     \t-E\tDon't set up environment\n\
     \t-h\tLook up peer's hostname\n\
     \t-l NAME\tLocal hostname (else look up local hostname)\n\

@@ -21,13 +21,15 @@ use crate::telnet::{DO, DONT, ECHO, IAC, NO_GO_AHEAD, SB, SE, WILL, WINDOW, WONT
 pub(crate) const TELNETD: Applet = Applet::new(
     "telnetd",
     telnetd,
-    "[OPTIONS]\n\nHandle incoming telnet connections\n\n\
-    \t-l LOGIN\tExec LOGIN on connect\n\
-    \t-f ISSUE_FILE\tDisplay ISSUE_FILE instead of /etc/issue\n\
-    \t-K\tClose connection as soon as login exits\n\
-    \t-p PORT\tPort to listen on. Default 23\n\
-    \t-b ADDR[:PORT]\tAddress to bind to\n\
-    \t-F\tRun in foreground\n\t-i\tInetd mode",
+    "[OPTIONS]\n\n\
+     Telnet server\n\n\
+     \t-l LOGIN\tExec LOGIN on connect\n\
+     \t-f ISSUE_FILE\tDisplay ISSUE_FILE instead of /etc/issue\n\
+     \t-K\tClose connection as soon as login exits\n\
+     \t-p PORT\tPort to listen on. Default 23\n\
+     \t-b ADDR[:PORT]\tAddress to bind to\n\
+     \t-F\tRun in foreground\n\
+     \t-i\tInetd mode",
 )
 .at(Place::UsrSbin);
 
@@ -92,7 +94,7 @@ struct Session {
 
 impl Session {
     fn run(&self, cx: &mut Context<'_>, socket: &TcpStream) -> Result<()> {
-        let broken = |errno: Errno| failed("make a terminal", &errno.into());
+        let broken = |errno: Errno| failed("allocate a pseudoterminal", &errno.into());
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)
             .map_err(broken)?;
         grantpt(&terminal).and_then(|()| unlockpt(&terminal)).map_err(broken)?;

@@ -16,19 +16,25 @@ use crate::connection::{any, failed, port, resolve_one};
 pub(crate) const TFTP: Applet = Applet::new(
     "tftp",
     tftp,
-    "[OPTIONS] HOST [PORT]\n\nTransfer a file from/to tftp server\n\n\
-    \t-l FILE\tLocal FILE\n\t-r FILE\tRemote FILE\n\t-g\tGet file\n\t-p\tPut file\n\
-    \t-b SIZE\tTransfer blocks in bytes",
+    "[OPTIONS] HOST [PORT]\n\n\
+     TFTP client\n\n\
+     \t-l FILE\tLocal FILE\n\
+     \t-r FILE\tRemote FILE\n\
+     \t-g\tGet file\n\
+     \t-p\tPut file\n\
+     \t-b SIZE\tBlock size in bytes",
 );
 /// `tftpd`
 pub(crate) const TFTPD: Applet = Applet::new(
     "tftpd",
     tftpd,
     "[-cr] [-u USER] [DIR]\n\n\
-    Transfer a file on tftp client's request\n\n\
-    tftpd is an inetd service: its standard input is a UDP socket with a request.\n\
-    udpsvd -vE 0 69 tftpd /files/to/serve\n\n\
-    \t-r\tProhibit upload\n\t-c\tAllow file creation via upload\n\t-u\tAccess files as USER",
+     TFTP server\n\n\
+     Run it from inetd or udpsvd; standard input must be a UDP socket:\n\
+     udpsvd -vE 0 69 tftpd /srv/tftp\n\n\
+     \t-r\tProhibit upload\n\
+     \t-c\tAllow file creation via upload\n\
+     \t-u\tAccess files as USER",
 )
 .at(Place::UsrSbin);
 
@@ -68,14 +74,14 @@ fn tftp(cx: &mut Context<'_>) -> Result<Status> {
     let words = arguments.operands_between(1, 2)?;
     let gets = match verb {
         Some(verb) => verb == 'g',
-        None => return Err(Error::usage("say -g or -p")),
+        None => return Err(Error::usage("-g or -p is required")),
     };
     let last = |name: &OsString| isobox_applet::tree::last_part(name).to_owned();
     let (local, remote) = match (local, remote) {
         (Some(local), Some(remote)) => (local, remote),
         (Some(local), None) => (local.clone(), last(&local)),
         (None, Some(remote)) => (last(&remote), remote),
-        (None, None) => return Err(Error::usage("say which file with -l or -r")),
+        (None, None) => return Err(Error::usage("-l FILE or -r FILE is required")),
     };
     let address = resolve_one(&words[0].to_string_lossy(), None)?;
     let number = words.get(1).map_or(Ok(69), |word| port(&word.to_string_lossy(), "udp"))?;
@@ -126,7 +132,7 @@ struct Peer {
 impl Peer {
     /// Sends a packet until an answer comes that `fits`.
     fn exchange(&mut self, packet: &[u8], fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
-        let broken = |error: io::Error| failed("speak with the other side", &error);
+        let broken = |error: io::Error| failed("communicate with the peer", &error);
         let mut buffer = vec![0; MOST_BLOCK + 4];
         for attempt in 0..TRIES {
             self.socket.send_to(packet, self.address).map_err(broken)?;

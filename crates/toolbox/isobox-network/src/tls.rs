@@ -58,16 +58,16 @@ impl Trust {
         };
         let file = found.ok_or_else(|| {
             Error::message(
-                "this system has no list of certificate authorities: install ca-certificates, \
-                 name a file in SSL_CERT_FILE, or do without the check (--no-check-certificate)",
+                "no CA certificates found: install ca-certificates, set SSL_CERT_FILE, or use --no-check-certificate",
             )
         })?;
         let known = isopod_tls::read_certificates(file).map_err(unusable)?;
         let mut roots = RootCertStore::empty();
         // One certificate of a system's list that is odd does not make the others unusable.
         roots.add_parsable_certificates(known);
-        isopod_tls::trusting(roots, provider)
-            .map_err(|error| Error::doing("can't trust", file, io::Error::other(error)))
+        isopod_tls::trusting(roots, provider).map_err(|error| {
+            Error::doing("can't load CA certificates from", file, io::Error::other(error))
+        })
     }
 }
 
@@ -87,7 +87,7 @@ fn reason(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::Other(_),
-        )) => "its certificate is not from an authority that is trusted here".to_owned(),
+        )) => "the certificate is not signed by a trusted CA".to_owned(),
         Some(other) => other.to_string(),
         None => errno_text(error),
     }
@@ -104,9 +104,9 @@ impl Stream {
     pub(crate) fn secure(mut socket: TcpStream, host: &str, trust: &Trust) -> Result<Self> {
         let settings = Arc::new(trust.settings()?);
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-            .map_err(|_| Error::message(format!("'{host}' is no name that a certificate has")))?;
+            .map_err(|_| Error::message(format!("'{host}' is not a valid TLS server name")))?;
         let refused =
-            |why: String| Error::message(format!("no secure connection with {host}: {why}"));
+            |why: String| Error::message(format!("TLS handshake with {host} failed: {why}"));
         let mut session =
             ClientConnection::new(settings, name).map_err(|error| refused(error.to_string()))?;
         while session.is_handshaking() {

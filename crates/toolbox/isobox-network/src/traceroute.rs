@@ -21,11 +21,11 @@ const USAGE: &str = "[-46FIlnrv] [-f 1ST_TTL] [-m MAXTTL] [-q PROBES] [-p PORT]\
     \t-4,-6\tForce IPv4 or IPv6\n\
     \t-F\tDon't fragment\n\
     \t-I\tSend ICMP ECHO instead of UDP datagrams\n\
-    \t-l\tShow the hop limit of the returned packet\n\
+    \t-l\tShow the TTL of each reply\n\
     \t-n\tShow numeric addresses\n\
-    \t-r\tSend directly to a host on the same link\n\
-    \t-f N\tFirst number of hops (1)\n\
-    \t-m N\tMost hops (30)\n\
+    \t-r\tBypass the routing table\n\
+    \t-f N\tInitial TTL (default 1)\n\
+    \t-m N\tMaximum TTL (default 30)\n\
     \t-q N\tProbes per hop (3)\n\
     \t-p N\tFirst UDP port number (33434)\n\
     \t-s IP\tSource address\n\
@@ -187,7 +187,7 @@ impl<'o> Tracer<'o> {
         // A missing way is known before anything is shown.
         UdpSocket::bind(source)
             .and_then(|probe| probe.connect(SocketAddr::new(target, options.port)))
-            .map_err(|error| failed("reach it", &error))?;
+            .map_err(|error| failed("reach the host", &error))?;
         let tracer = Self {
             options,
             target,
@@ -306,7 +306,7 @@ impl<'o> Tracer<'o> {
                 Ok(0) => return Ok(None),
                 Ok(_) => {}
                 Err(Errno::INTR) => continue,
-                Err(errno) => return Err(failed("wait for answers", &errno.into())),
+                Err(errno) => return Err(failed("wait for replies", &errno.into())),
             }
             let datagram = interfaces::receive_with_hops(self.receiver.as_fd(), &mut buffer)
                 .map_err(|error| failed("receive", &error))?;

@@ -25,27 +25,27 @@ pub(crate) const WGET: Applet = Applet::new(
     "wget",
     wget,
     "[-cqS] [--spider] [-O FILE] [-o LOGFILE] [--header STR]\n\
-    \t[--post-data STR | --post-file FILE] [-Y on/off]\n\
-    \t[--no-check-certificate] [--ca-certificate FILE]\n\
-    \t[-P DIR] [-U AGENT] [-T SEC] URL...\n\n\
-    Retrieve files by HTTP, HTTPS or FTP\n\n\
-    \t--spider\tOnly check that the file is there\n\
-    \t--header STR\tAdd STR (of form 'header: value') to the headers\n\
-    \t--post-data STR\tSend STR with the method POST\n\
-    \t--post-file FILE\tSend FILE with the method POST\n\
-    \t--method NAME\tUse this method\n\
-    \t--no-check-certificate\tAccept any certificate\n\
-    \t--ca-certificate FILE\tTrust the authorities in FILE\n\
-    \t--max-redirect N\tFollow at most N redirections (16)\n\
-    \t-c\tContinue an aborted transfer\n\
-    \t-q\tQuiet\n\
-    \t-P DIR\tSave to DIR (.)\n\
-    \t-S\tShow what the server answers\n\
-    \t-T SEC\tGive up after SEC seconds without data (900)\n\
-    \t-O FILE\tSave to FILE ('-': standard output)\n\
-    \t-o LOGFILE\tLog messages to LOGFILE\n\
-    \t-U STR\tUse STR for the User-Agent header\n\
-    \t-Y on/off\tUse the proxies in http_proxy, https_proxy, ftp_proxy",
+     \t[--post-data STR | --post-file FILE] [-Y on/off]\n\
+     \t[--no-check-certificate] [--ca-certificate FILE]\n\
+     \t[-P DIR] [-U AGENT] [-T SEC] URL...\n\n\
+     Download files over HTTP, HTTPS or FTP\n\n\
+     \t--spider\tOnly check that the URL exists\n\
+     \t--header STR\tAdd the header STR ('Name: value')\n\
+     \t--post-data STR\tSend STR in a POST request\n\
+     \t--post-file FILE\tSend FILE in a POST request\n\
+     \t--method NAME\tHTTP method\n\
+     \t--no-check-certificate\tDo not verify the server's certificate\n\
+     \t--ca-certificate FILE\tTrust the CA certificates in FILE\n\
+     \t--max-redirect N\tFollow at most N redirects (default 16)\n\
+     \t-c\tResume a partial download\n\
+     \t-q\tQuiet\n\
+     \t-P DIR\tSave to DIR (.)\n\
+     \t-S\tPrint the server's response headers\n\
+     \t-T SEC\tNetwork timeout in seconds (default 900)\n\
+     \t-O FILE\tSave to FILE ('-': standard output)\n\
+     \t-o LOGFILE\tLog messages to LOGFILE\n\
+     \t-U STR\tUse STR for the User-Agent header\n\
+     \t-Y on/off\tUse the proxies in http_proxy, https_proxy, ftp_proxy",
 );
 
 const SPEC: Spec = Spec::new(
@@ -205,7 +205,7 @@ impl Download<'_, '_> {
             };
         }
         let Some(mut response) = self.http(url, proxy, &mut from)? else {
-            self.say("the file is complete already\n");
+            self.say("the file is already fully retrieved\n");
             return Ok(());
         };
         if self.options.spider {
@@ -330,7 +330,7 @@ impl Download<'_, '_> {
                     let user = url.user.take().filter(|_| url.same_server(&next));
                     url = Url { user: next.user.clone().or(user), ..next };
                     if url.scheme.is_ftp() {
-                        return Err(Error::message("a redirection from HTTP to FTP"));
+                        return Err(Error::message("refusing a redirect from HTTP to FTP"));
                     }
                 }
                 _ => return Err(refusal(&response)),

@@ -61,7 +61,7 @@ fn query(
         let mut stream = dial(host, port, Duration::from_secs(60))?;
         stream
             .write_all(format!("{prefix}{name}\r\n").as_bytes())
-            .map_err(|error| failed("send the question", &error))?;
+            .map_err(|error| failed("send the query", &error))?;
         let mut reader = BufReader::new(stream);
         let (mut text, mut known, mut next) = (String::new(), false, None);
         while let Some(line) = wire::line(&mut reader)?.filter(|_| text.len() < MOST_BYTES) {

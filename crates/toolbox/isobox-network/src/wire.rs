@@ -18,7 +18,7 @@ pub(crate) fn line(reader: &mut dyn BufRead) -> Result<Option<String>> {
     if bytes.last() == Some(&b'\n') {
         bytes.pop();
     } else if bytes.len() as u64 == MAX_LINE_BYTES {
-        return Err(Error::message("the other side sent a line without end"));
+        return Err(Error::message("line from the peer is too long"));
     }
     if bytes.last() == Some(&b'\r') {
         bytes.pop();

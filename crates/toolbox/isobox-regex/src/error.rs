@@ -36,7 +36,7 @@ pub struct TooComplex;
 
 impl std::fmt::Display for TooComplex {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("exceeded the limit of steps for backtracking")
+        f.write_str("backtracking limit exceeded")
     }
 }
 

@@ -16,13 +16,18 @@ use crate::daemon::{self, Events};
 pub(crate) const ACPID: Applet = Applet::new(
     "acpid",
     acpid,
-    "[-df] [-c CONFDIR] [-l LOGFILE] [-a ACTIONFILE] [-M MAPFILE] [-e PROC_EVENT_FILE] \
-    [-p PIDFILE]\n\nListen to ACPI events and spawn specific helpers on event arrival\n\n\
-    \t-d\tLog to stderr, not log file (implies -f)\n\t-f\tRun in foreground\n\
-    \t-c DIR\tConfig directory [/etc/acpi]\n\t-e FILE\t/proc event file [/dev/input/event*]\n\
-    \t-l FILE\tLog file [/var/log/acpid.log]\n\t-p FILE\tPid file [/var/run/acpid.pid]\n\
-    \t-a FILE\tAction file [/etc/acpid.conf]\n\t-M FILE\tMap file [/etc/acpi.map]\n\n\
-    Accept and ignore compatibility options -g -m -s -S -v",
+    "[-df] [-c CONFDIR] [-l LOGFILE] [-a ACTIONFILE] [-M MAPFILE] [-e PROC_EVENT_FILE] [-p \
+     PIDFILE]\n\n\
+     Run handlers for ACPI events\n\n\
+     \t-d\tLog to stderr, not log file (implies -f)\n\
+     \t-f\tRun in foreground\n\
+     \t-c DIR\tConfig directory [/etc/acpi]\n\
+     \t-e FILE\t/proc event file [/dev/input/event*]\n\
+     \t-l FILE\tLog file [/var/log/acpid.log]\n\
+     \t-p FILE\tPid file [/var/run/acpid.pid]\n\
+     \t-a FILE\tAction file [/etc/acpid.conf]\n\
+     \t-M FILE\tMap file [/etc/acpi.map]\n\n\
+     Accept and ignore compatibility options -g -m -s -S -v",
 )
 .at(Place::Sbin);
 

@@ -50,7 +50,7 @@ pub(crate) fn start(
     prepare: &mut dyn FnMut(&mut Context<'_>) -> Result<()>,
 ) -> Result<i32> {
     cx.stdout.flush()?;
-    match fork().map_err(|error| Error::doing("can't make", "a process", error))? {
+    match fork().map_err(|error| Error::doing("can't create", "a process", error))? {
         Fork::Parent(pid) => Ok(pid),
         Fork::Child(_guard) => {
             fresh_signals::restore();
@@ -77,7 +77,7 @@ impl Events {
     /// Holds back all signals from now on.
     pub(crate) fn new() -> Result<Self> {
         let held = signals::hold_signals().and_then(|_| SignalFd::new());
-        held.map(Self).map_err(|error| Error::doing("can't hold", "signals", error))
+        held.map(Self).map_err(|error| Error::doing("can't block", "signals", error))
     }
 
     /// Waits for a signal, for something to read, or until the time is up. The number of a signal

@@ -11,11 +11,14 @@ pub(crate) const RUN_PARTS: Applet = Applet::new(
     "run-parts",
     run_parts,
     "[-a ARG]... [-u UMASK] [--reverse] [--test] [--exit-on-error] [--list] DIRECTORY\n\n\
-    Run a bunch of scripts in DIRECTORY\n\n\
-    \t-a ARG\tPass ARG as argument to scripts\n\t-u UMASK\tSet UMASK before running scripts\n\
-    \t-v\tSay what is run\n\t--reverse\tReverse execution order\n\t--test\tDry run\n\
-    \t--exit-on-error\tExit if a script exits with non-zero\n\
-    \t--list\tPrint names of matching files even if they are not executable",
+     Run the executable files in DIRECTORY\n\n\
+     \t-a ARG\tPass ARG as argument to scripts\n\
+     \t-u UMASK\tSet UMASK before running scripts\n\
+     \t-v\tVerbose\n\
+     \t--reverse\tReverse execution order\n\
+     \t--test\tDry run\n\
+     \t--exit-on-error\tExit if a script exits with non-zero\n\
+     \t--list\tPrint names of matching files even if they are not executable",
 )
 .at(Place::Bin);
 

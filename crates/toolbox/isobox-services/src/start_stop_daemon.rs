@@ -21,26 +21,37 @@ use crate::daemon;
 pub(crate) const START_STOP_DAEMON: Applet = Applet::new(
     "start-stop-daemon",
     start_stop_daemon,
-    "-S|-K|-T [OPTIONS] [-- ARGS]\n\nSearch for matching processes, and then\n\
-    -S: start a process unless a matching process is found\n-K: stop all matching processes\n\
-    -T: exit with 0 if there is one, with 1 if only the pidfile is there, with 3 otherwise\n\n\
-    Process matching:\n\
-    \t-u USERNAME|UID\tMatch only this user's processes\n\
-    \t-n NAME\tMatch processes with NAME in /proc/PID/stat\n\
-    \t-x EXECUTABLE\tMatch processes with this program\n\
-    \t-p FILE\tMatch a process with PID from FILE\n\
-    \t--pid PID, --ppid PID\tMatch this process, or its children\n\
-    \tAll specified conditions must match\n\
-    -S only:\n\
-    \t-x EXECUTABLE\tProgram to run\n\t-a NAME\tZeroth argument\n\t-b\tBackground\n\
-    \t-O FILE\tAppend stdout and stderr to FILE\n\t-N N\tChange nice level\n\
-    \t-c USER[:[GRP]]\tChange user/group\n\t-r DIR\tChange root to DIR\n\
-    \t-d DIR\tChange to DIR\n\t-k MASK\tSet umask\n\
-    \t-m\tWrite PID to pidfile specified by -p\n\
-    -K only:\n\
-    \t-s SIG\tSignal to send\n\t-t\tMatch only, exit with 0 if found\n\
-    \t-R TIME|SIG/TIME/...\tWait for the end, and send the next signal\n\
-    Other:\n\t-o\tExit with status 0 if nothing is done\n\t-v\tVerbose\n\t-q\tQuiet",
+    "-S|-K|-T [OPTIONS] [-- ARGS]\n\n\
+     Search for matching processes, and then\n\
+     -S: start a process unless a matching process is found\n\
+     -K: stop all matching processes\n\
+     -T: report status: 0 running, 1 not running but the pidfile exists, 3 not running\n\n\
+     Process matching:\n\
+     \t-u USERNAME|UID\tMatch only this user's processes\n\
+     \t-n NAME\tMatch processes with NAME in /proc/PID/stat\n\
+     \t-x EXECUTABLE\tMatch processes with this program\n\
+     \t-p FILE\tMatch a process with PID from FILE\n\
+     \t--pid PID, --ppid PID\tMatch this process, or its children\n\
+     \tAll specified conditions must match\n\
+     -S only:\n\
+     \t-x EXECUTABLE\tProgram to run\n\
+     \t-a NAME\tZeroth argument\n\
+     \t-b\tBackground\n\
+     \t-O FILE\tAppend stdout and stderr to FILE\n\
+     \t-N N\tChange nice level\n\
+     \t-c USER[:[GRP]]\tChange user/group\n\
+     \t-r DIR\tChange root to DIR\n\
+     \t-d DIR\tChange to DIR\n\
+     \t-k MASK\tSet umask\n\
+     \t-m\tWrite PID to pidfile specified by -p\n\
+     -K only:\n\
+     \t-s SIG\tSignal to send\n\
+     \t-t\tMatch only, exit with 0 if found\n\
+     \t-R TIME|SIG/TIME/...\tWait for the process to exit, escalating through the signals\n\
+     Other:\n\
+     \t-o\tExit with status 0 if nothing is done\n\
+     \t-v\tVerbose\n\
+     \t-q\tQuiet",
 )
 .at(Place::Sbin);
 
@@ -173,7 +184,7 @@ fn start_stop_daemon(cx: &mut Context<'_>) -> Result<Status> {
     }
     match options.what {
         'S' => start(cx, options, words),
-        'K' | 'T' if !options.chooses() => Err(Error::usage("which process? -x, -p, -u or -n")),
+        'K' | 'T' if !options.chooses() => Err(Error::usage("one of -x, -p, -u, -n is required")),
         'K' => stop(cx, &options),
         'T' => {
             let found = !options.find()?.is_empty();
@@ -305,7 +316,7 @@ fn stop(cx: &mut Context<'_>, options: &Options) -> Result<Status> {
     }
     cx.stdout.flush()?;
     if !options.test && !options.retry.is_empty() && !gone(options)? {
-        return Err(Error::status(format!("{whom} refuses to end"), 2));
+        return Err(Error::status(format!("{whom} did not exit"), 2));
     }
     if options.remove_pidfile
         && let Some(path) = &options.pidfile
@@ -371,7 +382,7 @@ fn start(cx: &mut Context<'_>, mut options: Options, words: Vec<OsString>) -> Re
     cx.stdout.flush()?;
     // Twice, so that the service leads no session and cannot get a terminal by accident. The pipe
     // is closed when the service runs, or says that it does not.
-    let failed = |error| Error::doing("can't make", "a process", error);
+    let failed = |error| Error::doing("can't create", "a process", error);
     let (mut reader, writer) = std::io::pipe().map_err(failed)?;
     let child = match fork().map_err(failed)? {
         Fork::Parent(child) => child,

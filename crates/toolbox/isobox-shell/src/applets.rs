@@ -8,32 +8,65 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 pub static APPLETS: &[Applet] = &[
     SH,
     SH.named("ash"),
-    Applet::new("echo", echo, "[-neE] [ARG]...\n\nPrint ARGs to stdout\n\n\t-n\tNo trailing newline\n\t-e\tInterpret backslash escapes\n\t-E\tDon't interpret them (default)")
-        .at(Place::Bin)
-        .in_process()
-        .with_own_help(),
-    Applet::new("printf", printf, "FORMAT [ARG]...\n\nFormat and print ARG(s) according to FORMAT (a-la C printf)").in_process(),
+    Applet::new(
+        "echo",
+        echo,
+        "[-neE] [ARG]...\n\n\
+        Print ARGs to stdout\n\n\
+        \t-n\tNo trailing newline\n\
+        \t-e\tInterpret backslash escapes\n\
+        \t-E\tDo not interpret backslash escapes (default)",
+    )
+    .at(Place::Bin)
+    .in_process()
+    .with_own_help(),
+    Applet::new(
+        "printf",
+        printf,
+        "FORMAT [ARG]...\n\nPrint ARGs according to FORMAT, as printf(3) does",
+    )
+    .in_process(),
     crate::getopt::GETOPT,
-    Applet::new("pwd", pwd, "[-LP]\n\nPrint the full name of the directory\n\n\t-L\tAs $PWD has it, links and all").at(Place::Bin),
+    Applet::new(
+        "pwd",
+        pwd,
+        "[-LP]\n\n\
+        Print the current directory\n\n\
+        \t-L\tUse $PWD, even if it contains symlinks",
+    )
+    .at(Place::Bin),
     TEST,
     TEST.named("["),
     TEST.named("[["),
-    Applet::new("true", success, "\n\nReturn an exit code of TRUE (0)").at(Place::Bin).in_process().with_own_help(),
-    Applet::new("false", failure, "\n\nReturn an exit code of FALSE (1)").at(Place::Bin).in_process().with_own_help(),
+    Applet::new("true", success, "\n\nExit with status 0")
+        .at(Place::Bin)
+        .in_process()
+        .with_own_help(),
+    Applet::new("false", failure, "\n\nExit with status 1")
+        .at(Place::Bin)
+        .in_process()
+        .with_own_help(),
 ];
 
 const SH: Applet = Applet::new(
     "sh",
     crate::start::applet,
-    "[-il] [-abCefhmnuvx] [-o OPTION] [-c 'SCRIPT' [ARG0 ARGS] | FILE ARGS | -s ARGS]\n\nUnix shell interpreter",
+    "[-il] [-abCefhmnuvx] [-o OPTION] [-c 'SCRIPT' [ARG0 ARGS] | FILE ARGS | -s ARGS]\n\n\
+     POSIX shell, compatible with BusyBox ash",
 )
 .at(Place::Bin)
 .fails_with(2);
 
-const TEST: Applet = Applet::new("test", test, "EXPRESSION\n\nCheck file types, compare values etc. Return a 0/1 exit code\ndepending on logical value of EXPRESSION")
-    .in_process()
-    .fails_with(2)
-    .with_own_help();
+const TEST: Applet = Applet::new(
+    "test",
+    test,
+    "EXPRESSION\n\n\
+    Test file types and compare values. Exit with 0 if EXPRESSION is true,\n\
+    1 if it is false, and 2 on error",
+)
+.in_process()
+.fails_with(2)
+.with_own_help();
 
 fn echo(cx: &mut Context<'_>) -> Result<Status> {
     let mut out = Vec::new();
@@ -87,7 +120,7 @@ fn pwd(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         logical = option == 'L';
     }
-    let fail = |errno: rustix::io::Errno| Error::doing("can't tell", "directory", errno);
+    let fail = |errno: rustix::io::Errno| Error::doing("can't get", "the current directory", errno);
     let here = rustix::fs::stat(".").map_err(fail)?;
     let named = cx.variables.get("PWD").filter(|name| {
         let is_here = |at: rustix::fs::Stat| (at.st_dev, at.st_ino) == (here.st_dev, here.st_ino);

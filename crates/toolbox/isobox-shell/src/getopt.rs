@@ -10,16 +10,16 @@ pub(crate) const GETOPT: Applet = Applet::new(
     "getopt",
     getopt,
     "[-aqQTu] [-l LONG,...] [-n NAME] [-s SHELL] {OPTIONS | -o OPTIONS --} [WORD]...\n\n\
-     Print WORDs with the options in front, quoted for 'eval set --'\n\n\
-     \t-o OPTS\tLetters of options, with : if one needs a value, :: if it may have one\n\
-     \t-l LONG\tNames of long options, the same way\n\
-     \t-a\tLong options may begin with one dash\n\
-     \t-n NAME\tWho speaks in messages\n\
-     \t-q\tNo messages\n\
-     \t-Q\tMessages only\n\
-     \t-s SHELL\tWhose quotes: sh, bash\n\
-     \t-u\tNo quotes\n\
-     \t-T\tExit with 4: this one knows long options",
+     Parse command-line options and print them quoted for 'eval set --'\n\n\
+     \t-o OPTS\tShort options; : marks a required argument, :: an optional one\n\
+     \t-l LONG\tLong options, comma-separated\n\
+     \t-a\tAllow long options with a single dash\n\
+     \t-n NAME\tProgram name for error messages\n\
+     \t-q\tQuiet\n\
+     \t-Q\tSuppress normal output\n\
+     \t-s SHELL\tQuoting style: sh or bash\n\
+     \t-u\tDo not quote the output\n\
+     \t-T\tTest for enhanced getopt: exit with status 4",
 )
 .fails_with(2);
 
@@ -71,7 +71,7 @@ fn getopt(cx: &mut Context<'_>) -> Result<Status> {
                     let shell = arguments.text()?;
                     if !matches!(shell.as_str(), "sh" | "bash") {
                         return Err(Error::message(format!(
-                            "no quotes for '{shell}': expected sh or bash"
+                            "unknown shell '{shell}': expected sh or bash"
                         )));
                     }
                 }

@@ -28,7 +28,7 @@ impl Shell {
     pub(crate) fn pipeline(&mut self, elements: &[Node]) -> Run {
         let pump = match self.files.pipes_for_captures() {
             Ok(pump) => pump,
-            Err(error) => return self.fail(format!("can't make a pipe: {}", errno_text(error))),
+            Err(error) => return self.fail(format!("can't create a pipe: {}", errno_text(error))),
         };
         let kept = self.close_in_copy.len();
         self.close_in_copy.extend(pump.readers());
@@ -45,7 +45,7 @@ impl Shell {
                     Ok((reader, writer)) => (Some(reader), Some(writer)),
                     Err(error) => {
                         failure =
-                            Some(self.fail(format!("can't make a pipe: {}", errno_text(error))));
+                            Some(self.fail(format!("can't create a pipe: {}", errno_text(error))));
                         break;
                     }
                 }
@@ -268,7 +268,7 @@ impl Shell {
     pub(crate) fn process_substitution(&mut self, node: &Rc<Node>, reads: bool) -> Run<Vec<u8>> {
         let (reader, writer) = match pipe() {
             Ok(ends) => ends,
-            Err(error) => return self.fail(format!("can't make a pipe: {}", errno_text(error))),
+            Err(error) => return self.fail(format!("can't create a pipe: {}", errno_text(error))),
         };
         let (own, theirs, their_number) =
             if reads { (reader, writer, 1) } else { (writer, reader, 0) };

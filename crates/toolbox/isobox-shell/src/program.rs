@@ -69,7 +69,7 @@ impl Shell {
             Ok(pump) => pump,
             Err(error) => {
                 return self
-                    .fail(format!("can't make a pipe: {}", crate::shell::errno_text(error)));
+                    .fail(format!("can't create a pipe: {}", crate::shell::errno_text(error)));
             }
         };
         let outcome = self.spawn(path, &strings, &self.files.actions(), 0);
@@ -156,7 +156,7 @@ impl Shell {
             Ok(pump) => pump,
             Err(error) => {
                 return self
-                    .fail(format!("can't make a pipe: {}", crate::shell::errno_text(error)));
+                    .fail(format!("can't create a pipe: {}", crate::shell::errno_text(error)));
             }
         };
         let outcome = self.spawn(&own, &strings, &self.files.actions(), 0);
@@ -192,7 +192,7 @@ impl Shell {
                     Ok(file) => Some((index, self.files.put(1, Slot::Owned(Rc::new(file))))),
                     Err(error) => {
                         return self.fail(format!(
-                            "can't make a file: {}",
+                            "can't create a temporary file: {}",
                             crate::shell::errno_text(error)
                         ));
                     }

@@ -70,7 +70,7 @@ impl Shell {
             Ok(file) => Ok(Some(owned(file))),
             Err(error) => {
                 let why = isobox_applet::errno_text(&error);
-                self.warn(format!("can't make a here-document: {why}").as_bytes());
+                self.warn(format!("can't create a here-document: {why}").as_bytes());
                 Ok(None)
             }
         }

@@ -159,7 +159,7 @@ impl Shell {
             Ok(pump) => pump,
             Err(error) => {
                 return self
-                    .fail(format!("can't make a pipe: {}", crate::shell::errno_text(error)));
+                    .fail(format!("can't create a pipe: {}", crate::shell::errno_text(error)));
             }
         };
         let kept = self.close_in_copy.len();

@@ -133,7 +133,7 @@ impl Parser<'_> {
     fn term(&mut self) -> Result {
         self.depth += 1;
         if self.depth > MAX_DEPTH || isobox_applet::stack::is_low() {
-            return Err(b"expression too deep".to_vec());
+            return Err(b"expression nested too deeply".to_vec());
         }
         let truth = self.term_inner();
         self.depth -= 1;

@@ -163,7 +163,7 @@ fn openvt(cx: &mut Context<'_>) -> Result<Status> {
     if switch {
         activate(&console, number)?;
     }
-    let failed = |error| Error::doing("can't make", "a process", error);
+    let failed = |error| Error::doing("can't create", "a process", error);
     let child = match fork().map_err(failed)? {
         Fork::Parent(child) => child,
         Fork::Child(_guard) => {
@@ -250,7 +250,7 @@ fn beep(cx: &mut Context<'_>) -> Result<Status> {
         for left in (0..count).rev() {
             let steps = CLOCK.checked_div(frequency).unwrap_or(0) as usize;
             device::set(speaker.as_fd(), Number::Sound, steps)
-                .map_err(|error| Error::doing("can't make", "a sound", error))?;
+                .map_err(|error| Error::doing("can't play", "the tone", error))?;
             std::thread::sleep(Duration::from_millis(length));
             device::set(speaker.as_fd(), Number::Sound, 0).ok();
             if left > 0 {

@@ -104,7 +104,7 @@ fn parse(text: &[u8]) -> std::result::Result<Font, &'static str> {
         table = (mode & 2 != 0).then_some(false);
         (start, size, height) = (4, u32::from(bytes), u32::from(bytes));
     } else if text.starts_with(&[0x72, 0xb5, 0x4a, 0x86]) {
-        let field = |at| word(at).ok_or("the header is cut off");
+        let field = |at| word(at).ok_or("truncated header");
         table = (field(12)? & 1 != 0).then_some(true);
         count = field(16)?;
         (start, size, height) = (field(8)? as usize, field(20)?, field(24)?);

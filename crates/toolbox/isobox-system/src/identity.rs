@@ -7,9 +7,13 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, utmp};
 pub(crate) const ID: Applet = Applet::new(
     "id",
     id,
-    "[-ugGnr] [USER]\n\nShow numbers and names of a user and its groups\n\n\
-    \t-u\tThe user only\n\t-g\tThe group only\n\t-G\tAll groups only\n\
-    \t-n\tNames instead of numbers\n\t-r\tThe real ones, not the effective ones",
+    "[-ugGnr] [USER]\n\n\
+     Print user and group IDs\n\n\
+     \t-u\tPrint only the user ID\n\
+     \t-g\tPrint only the group ID\n\
+     \t-G\tPrint all group IDs\n\
+     \t-n\tPrint names instead of numbers\n\
+     \t-r\tPrint real instead of effective IDs",
 );
 
 const SPEC: Spec = Spec::new("ugGnra", "user:u group:g groups:G name:n real:r");
@@ -63,13 +67,13 @@ fn id(cx: &mut Context<'_>) -> Result<Status> {
             'r' => real = true,
             'a' => {}
             option if what.is_some_and(|other| other != option) => {
-                return Err(Error::usage("only one of -u, -g, -G can be shown"));
+                return Err(Error::usage("only one of -u, -g, -G may be given"));
             }
             option => what = Some(option),
         }
     }
     if (by_name || real) && what.is_none() {
-        return Err(Error::usage("-n and -r go with -u, -g or -G"));
+        return Err(Error::usage("-n and -r require -u, -g or -G"));
     }
     let operands = arguments.operands_between(0, 1)?;
     let identity = match operands.first() {
@@ -127,13 +131,13 @@ fn whole(identity: &Identity, names: &mut Names) -> String {
 
 /// `whoami`
 pub(crate) const WHOAMI: Applet =
-    Applet::new("whoami", whoami, "\n\nShow the name of the effective user").in_process();
+    Applet::new("whoami", whoami, "\n\nPrint the effective user name").in_process();
 /// `groups`
 pub(crate) const GROUPS: Applet =
-    Applet::new("groups", groups, "[USER]\n\nShow the names of a user's groups").in_process();
+    Applet::new("groups", groups, "[USER]\n\nPrint the groups that a user belongs to").in_process();
 /// `logname`
 pub(crate) const LOGNAME: Applet =
-    Applet::new("logname", logname, "\n\nShow the name by which one has logged in").in_process();
+    Applet::new("logname", logname, "\n\nPrint the login name").in_process();
 
 const NONE: Spec = Spec::new("", "");
 

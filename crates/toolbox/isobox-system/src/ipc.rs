@@ -9,17 +9,29 @@ use isopod_sys::ipc::{Kind, queue_capacity, remove, semaphore};
 pub(crate) const IPCS: Applet = Applet::new(
     "ipcs",
     ipcs,
-    "[-aqms] [-tcplu]\n   or: ipcs -q|-m|-s -i ID\n\nShow queues, shared memory and semaphores of System V\n\n\
-    \t-q\tQueues\n\t-m\tShared memory\n\t-s\tSemaphores\n\t-a\tAll (default)\n\
-    \t-t\tTheir times\n\t-c\tWho made them\n\t-p\tProcesses that used them\n\
-    \t-l\tLimits\n\t-u\tSums\n\t-i ID\tAll about one",
+    "[-aqms] [-tcplu]\n   \
+     or: ipcs -q|-m|-s -i ID\n\n\
+     Show System V IPC message queues, shared memory and semaphores\n\n\
+     \t-q\tMessage queues\n\
+     \t-m\tShared memory\n\
+     \t-s\tSemaphores\n\
+     \t-a\tAll (default)\n\
+     \t-t\tShow times\n\
+     \t-c\tShow creators and owners\n\
+     \t-p\tShow PIDs\n\
+     \t-l\tShow limits\n\
+     \t-u\tShow a usage summary\n\
+     \t-i ID\tShow details of one resource",
 );
 /// `ipcrm`
 pub(crate) const IPCRM: Applet = Applet::new(
     "ipcrm",
     ipcrm,
-    "[-qms ID]... [-QMS KEY]... [-a]\n\nRemove queues, shared memory and semaphores of System V\n\n\
-    \t-q, -m, -s\tThe queue, memory, semaphores of an identifier\n\t-Q, -M, -S\tThose of a key\n\t-a\tAll",
+    "[-qms ID]... [-QMS KEY]... [-a]\n\n\
+     Remove System V IPC message queues, shared memory or semaphores\n\n\
+     \t-q, -m, -s\tRemove a queue, shared memory segment, semaphore set by ID\n\
+     \t-Q, -M, -S\tLikewise by key\n\
+     \t-a\tAll",
 );
 
 const IPCS_SPEC: Spec = Spec::new(

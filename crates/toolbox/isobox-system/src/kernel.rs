@@ -11,10 +11,15 @@ use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 pub(crate) const SYSCTL: Applet = Applet::new(
     "sysctl",
     sysctl,
-    "[-enNq] {-a | -p [FILE]... | [-w] KEY[=VALUE]...}\n\nShow or set what the kernel is set to\n\n\
-    \t-a\tAll\n\t-p\tSet what FILEs say (default /etc/sysctl.conf)\n\t-w\tOnly set\n\
-    \t-n\tValues only\n\t-N\tKeys only\n\t-e\tDo not complain of unknown keys\n\
-    \t-q\tDo not show what is set",
+    "[-enNq] {-a | -p [FILE]... | [-w] KEY[=VALUE]...}\n\n\
+     Show or set kernel parameters\n\n\
+     \t-a\tAll\n\
+     \t-p\tLoad settings from FILEs (default /etc/sysctl.conf)\n\
+     \t-w\tWrite: all arguments are KEY=VALUE\n\
+     \t-n\tPrint values only\n\
+     \t-N\tPrint keys only\n\
+     \t-e\tIgnore unknown keys\n\
+     \t-q\tDo not print the values that are set",
 )
 .at(Place::Sbin);
 
@@ -202,7 +207,7 @@ fn key_of(path: &Path) -> String {
 
 /// `lsmod`
 pub(crate) const LSMOD: Applet =
-    Applet::new("lsmod", lsmod, "\n\nList the kernel's modules").at(Place::Sbin);
+    Applet::new("lsmod", lsmod, "\n\nList loaded kernel modules").at(Place::Sbin);
 
 const NONE: Spec = Spec::new("", "");
 
@@ -227,10 +232,12 @@ fn lsmod(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const MOUNTPOINT: Applet = Applet::new(
     "mountpoint",
     mountpoint,
-    "[-qdnx] PATH\n\nTell whether something is mounted on PATH\n\n\
-    \t-q\tOnly the exit status\n\t-d\tThe numbers of the file system's device\n\
-    \t-n\tIts name, and PATH\n\
-    \t-x\tThe numbers of the block device that PATH is",
+    "[-qdnx] PATH\n\n\
+     Check whether PATH is a mount point\n\n\
+     \t-q\tQuiet\n\
+     \t-d\tPrint the major:minor number of the file system\n\
+     \t-n\tPrint the device name and PATH\n\
+     \t-x\tPrint the major:minor number of the block device PATH",
 )
 .at(Place::Bin);
 

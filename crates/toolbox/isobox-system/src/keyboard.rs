@@ -113,13 +113,13 @@ const MODES: [&str; 5] =
 fn mode(console: &OwnedFd) -> Result<usize> {
     let mut mode = [0; 4];
     device::exchange(console.as_fd(), Record::KeyboardMode, &mut mode)
-        .map_err(|error| Error::doing("can't get", "the keyboard's mode", error))?;
+        .map_err(|error| Error::doing("can't get", "the keyboard mode", error))?;
     Ok(u32::from_ne_bytes(mode) as usize)
 }
 
 fn set_mode(console: &OwnedFd, mode: usize) -> Result<()> {
     device::set(console.as_fd(), Number::SetKeyboardMode, mode)
-        .map_err(|error| Error::doing("can't set", "the keyboard's mode", error))?;
+        .map_err(|error| Error::doing("can't set", "the keyboard mode", error))?;
     Ok(())
 }
 
@@ -155,7 +155,7 @@ fn setkeycodes(cx: &mut Context<'_>) -> Result<Status> {
     while arguments.next()?.is_some() {}
     let words = arguments.operands_between(2, usize::MAX)?;
     if words.len() % 2 == 1 {
-        return Err(Error::usage("a scancode without keycode"));
+        return Err(Error::usage("missing keycode after the last scancode"));
     }
     let mut pairs = Vec::new();
     for pair in words.chunks_exact(2) {

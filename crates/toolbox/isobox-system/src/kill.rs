@@ -12,8 +12,8 @@ pub(crate) const KILL: Applet = Applet::new(
     "kill",
     kill,
     "[-l [NUMBER|NAME]...] [-s SIGNAL|-SIGNAL] PID...\n\n\
-    Send a signal (default: TERM) to processes; -PID: to a group\n\n\
-    \t-l\tList names of signals, or say what NUMBER or NAME is",
+     Send a signal (default TERM) to processes; -PID selects a process group\n\n\
+     \t-l\tList signals, or convert between a signal's name and number",
 )
 .at(Place::Bin);
 

@@ -8,9 +8,11 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 pub(crate) const LAST: Applet = Applet::new(
     "last",
     last,
-    "[-W] [-f FILE] [-n COUNT]\n\nShow listing of the last users that logged into the system\n\n\
-    \t-W\tDisplay with no host column truncation\n\
-    \t-f FILE\tRead from FILE instead of /var/log/wtmp\n\t-n COUNT\tShow so many lines at most",
+    "[-W] [-f FILE] [-n COUNT]\n\n\
+     Show recent logins\n\n\
+     \t-W\tDo not truncate host names\n\
+     \t-f FILE\tRead from FILE instead of /var/log/wtmp\n\
+     \t-n COUNT\tShow at most COUNT lines",
 );
 
 const SPEC: Spec = Spec::new("Wf:n:", "fullnames:W file=:f limit=:n");

@@ -8,16 +8,23 @@ use isobox_applet::{Applet, Context, Place, Result, Spec, Status};
 pub(crate) const UNAME: Applet = Applet::new(
     "uname",
     uname,
-    "[-amnrspvio]\n\nShow what the system is\n\n\
-    \t-a\tAll\n\t-m\tThe machine\n\t-n\tIts name\n\t-r\tThe kernel's release\n\
-    \t-s\tThe kernel's name (default)\n\t-v\tThe kernel's version\n\
-    \t-p\tThe processor\n\t-i\tThe platform\n\t-o\tThe operating system",
+    "[-amnrspvio]\n\n\
+     Print system information\n\n\
+     \t-a\tAll\n\
+     \t-m\tMachine architecture\n\
+     \t-n\tHost name\n\
+     \t-r\tKernel release\n\
+     \t-s\tKernel name (default)\n\
+     \t-v\tKernel version\n\
+     \t-p\tProcessor type\n\
+     \t-i\tHardware platform\n\
+     \t-o\tOperating system",
 )
 .at(Place::Bin)
 .in_process();
 /// `arch`
 pub(crate) const ARCH: Applet =
-    Applet::new("arch", arch, "\n\nShow what machine this is").at(Place::Bin).in_process();
+    Applet::new("arch", arch, "\n\nPrint the machine architecture").at(Place::Bin).in_process();
 
 const UNAME_SPEC: Spec = Spec::new(
     "amnrspvio",

@@ -8,11 +8,14 @@ use crate::process::{self, Process};
 pub(crate) const PMAP: Applet = Applet::new(
     "pmap",
     pmap,
-    "[-xq] PID...\n\nShow what the memory of processes is\n\n\t-x\tAlso how much is there, and changed\n\t-q\tNo header and sum",
+    "[-xq] PID...\n\n\
+     Show the memory maps of processes\n\n\
+     \t-x\tAlso show resident and dirty sizes\n\
+     \t-q\tOmit the header and total",
 );
 /// `pwdx`
 pub(crate) const PWDX: Applet =
-    Applet::new("pwdx", pwdx, "PID...\n\nShow the current directories of processes");
+    Applet::new("pwdx", pwdx, "PID...\n\nPrint the working directories of processes");
 
 const PMAP_SPEC: Spec = Spec::new("xq", "extended:x quiet:q");
 const NONE: Spec = Spec::new("", "");

@@ -9,8 +9,13 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 pub(crate) const FREE: Applet = Applet::new(
     "free",
     free,
-    "[-bkmgh]\n\nShow how much memory is used\n\n\
-    \t-b\tIn bytes\n\t-k\tIn KiB (default)\n\t-m\tIn MiB\n\t-g\tIn GiB\n\t-h\tIn fit units",
+    "[-bkmgh]\n\n\
+     Show memory usage\n\n\
+     \t-b\tIn bytes\n\
+     \t-k\tIn KiB (default)\n\
+     \t-m\tIn MiB\n\
+     \t-g\tIn GiB\n\
+     \t-h\tHuman-readable sizes",
 );
 
 const FREE_SPEC: Spec = Spec::new("bkmgh", "bytes:b kibi:k mebi:m gibi:g human:h");
@@ -67,8 +72,10 @@ fn meminfo() -> Result<HashMap<String, u64>> {
 pub(crate) const UPTIME: Applet = Applet::new(
     "uptime",
     uptime,
-    "[-ps]\n\nShow since when the machine is up, and its load\n\n\
-    \t-p\tOnly for how long, in words\n\t-s\tSince when",
+    "[-ps]\n\n\
+     Show the uptime and load averages\n\n\
+     \t-p\tPrint only the uptime, in words\n\
+     \t-s\tPrint the boot time",
 );
 
 const UPTIME_SPEC: Spec = Spec::new("ps", "pretty:p since:s");
@@ -141,8 +148,10 @@ fn in_words(seconds: i64) -> String {
 pub(crate) const NPROC: Applet = Applet::new(
     "nproc",
     nproc,
-    "[--all] [--ignore=N]\n\nShow how many processors this process may use\n\n\
-    \t--all\tHow many there are\n\t--ignore=N\tN fewer, but at least one",
+    "[--all] [--ignore=N]\n\n\
+     Print the number of available CPUs\n\n\
+     \t--all\tPrint the number of installed CPUs\n\
+     \t--ignore=N\tExclude N CPUs, leaving at least one",
 )
 .in_process();
 

@@ -13,7 +13,9 @@ use rustix::fs::{Mode, OFlags};
 pub(crate) const WALL: Applet = Applet::new(
     "wall",
     wall,
-    "[-n] [FILE]\n\nWrite content of FILE or stdin to all logged-in users\n\n\t-n\tWithout a first line",
+    "[-n] [FILE]\n\n\
+     Write content of FILE or stdin to all logged-in users\n\n\
+     \t-n\tDo not print the banner",
 );
 /// `mesg`
 pub(crate) const MESG: Applet = Applet::new(

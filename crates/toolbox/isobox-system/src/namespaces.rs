@@ -45,16 +45,26 @@ pub(crate) const UNSHARE: Applet = Applet::new(
     "unshare",
     unshare,
     "[-muinpUCTfrc] [-R DIR] [-w DIR] [PROGRAM [ARGUMENT]...]\n\n\
-    Run a program (default: the shell) in new namespaces\n\n\
-    \t-m, --mount[=FILE]\tMounts\n\t-u, --uts[=FILE]\tHost name\n\t-i, --ipc[=FILE]\tSystem V IPC\n\
-    \t-n, --net[=FILE]\tNetwork\n\t-p, --pid[=FILE]\tProcesses (those that PROGRAM starts)\n\
-    \t-U, --user[=FILE]\tUsers\n\t-C, --cgroup[=FILE]\tControl groups\n\t-T, --time[=FILE]\tClocks since the start\n\
-    \t\tWith FILE the namespace stays there when nobody is in it\n\
-    \t-f\tPROGRAM is another process, the first of -p\n\t-r, -c\tThe user is root there, or keeps his number\n\
-    \t--map-users=INNER,OUTER,COUNT, --map-groups=...\n\t--mount-proc[=DIR]\tMount /proc anew\n\
-    \t--propagation slave|shared|private|unchanged\n\t--setgroups allow|deny\n\
-    \t--kill-child[=SIGNAL]\tPROGRAM ends with unshare\n\t-R DIR\tRoot directory\n\t-w DIR\tDirectory\n\
-    \t-S UID, -G GID\tUser and group",
+     Run a program (default: the shell) in new namespaces\n\n\
+     \t-m, --mount[=FILE]\tMount namespace\n\
+     \t-u, --uts[=FILE]\tUTS namespace (host name)\n\
+     \t-i, --ipc[=FILE]\tIPC namespace\n\
+     \t-n, --net[=FILE]\tNetwork namespace\n\
+     \t-p, --pid[=FILE]\tPID namespace (for children of PROGRAM)\n\
+     \t-U, --user[=FILE]\tUser namespace\n\
+     \t-C, --cgroup[=FILE]\tCgroup namespace\n\
+     \t-T, --time[=FILE]\tTime namespace\n\
+     \t\tWith FILE, a bind mount makes the namespace persistent\n\
+     \t-f\tFork before running PROGRAM; with -p it becomes PID 1\n\
+     \t-r, -c\tMap the current user to root, or to the same ID\n\
+     \t--map-users=INNER,OUTER,COUNT, --map-groups=...\n\
+     \t--mount-proc[=DIR]\tMount a new procfs (default DIR: /proc)\n\
+     \t--propagation slave|shared|private|unchanged\n\
+     \t--setgroups allow|deny\n\
+     \t--kill-child[=SIGNAL]\tSignal PROGRAM when unshare exits\n\
+     \t-R DIR\tRoot directory\n\
+     \t-w DIR\tWorking directory\n\
+     \t-S UID, -G GID\tUser and group",
 );
 
 const UNSHARE_SPEC: Spec = Spec::new(
@@ -116,7 +126,7 @@ fn unshare(cx: &mut Context<'_>) -> Result<Status> {
             '5' => {
                 let text = arguments.text()?;
                 if !["allow", "deny"].contains(&text.as_str()) {
-                    return Err(Error::usage("--setgroups is allow or deny"));
+                    return Err(Error::usage("--setgroups must be allow or deny"));
                 }
                 plan.set_groups = Some(text);
             }
@@ -191,7 +201,7 @@ impl Gate {
 }
 
 fn no_process(error: std::io::Error) -> Error {
-    Error::doing("can't make", "a process", error)
+    Error::doing("can't create", "a process", error)
 }
 
 impl Plan {
@@ -259,7 +269,7 @@ impl Plan {
                     let source = format!("/proc/{own}/ns/{name}");
                     File::options().append(true).create(true).open(file).ok();
                     if let Err(errno) = mount_bind(&source, file) {
-                        cx.warn(&Error::doing("can't keep the namespace at", file, errno));
+                        cx.warn(&Error::doing("can't bind-mount the namespace at", file, errno));
                         status = 1;
                     }
                 }
@@ -344,14 +354,23 @@ pub(crate) const NSENTER: Applet = Applet::new(
     "nsenter",
     nsenter,
     "[-t PID] [-amuinpUCTF] [-r[DIR]] [-w[DIR]] [-S UID] [-G GID] [PROGRAM [ARGUMENT]...]\n\n\
-    Run a program (default: the shell) in the namespaces of another process\n\n\
-    \t-t PID\tThat process\n\t-a\tAll of its namespaces\n\
-    \t-m[FILE]\tMounts\n\t-u[FILE]\tHost name\n\t-i[FILE]\tSystem V IPC\n\t-n[FILE]\tNetwork\n\
-    \t-p[FILE]\tProcesses\n\t-U[FILE]\tUsers\n\t-C[FILE]\tControl groups\n\t-T[FILE]\tClocks\n\
-    \t\tFILE is a namespace that was kept\n\
-    \t-r[DIR]\tRoot directory, that of PID without DIR\n\t-w[DIR]\tDirectory, likewise\n\
-    \t-S UID, -G GID\tUser and group\n\t--preserve-credentials\tNeither, even with -U\n\
-    \t-F\tPROGRAM is no other process, even with -p",
+     Run a program (default: the shell) in the namespaces of another process\n\n\
+     \t-t PID\tTarget process\n\
+     \t-a\tEnter all namespaces\n\
+     \t-m[FILE]\tMount namespace\n\
+     \t-u[FILE]\tUTS namespace (host name)\n\
+     \t-i[FILE]\tIPC namespace\n\
+     \t-n[FILE]\tNetwork namespace\n\
+     \t-p[FILE]\tPID namespace\n\
+     \t-U[FILE]\tUser namespace\n\
+     \t-C[FILE]\tCgroup namespace\n\
+     \t-T[FILE]\tTime namespace\n\
+     \t\tFILE is a namespace file, such as /proc/PID/ns/net\n\
+     \t-r[DIR]\tRoot directory (default: the target's)\n\
+     \t-w[DIR]\tWorking directory (default: the target's)\n\
+     \t-S UID, -G GID\tUser and group\n\
+     \t--preserve-credentials\tDo not change UID and GID, even with -U\n\
+     \t-F\tDo not fork, even with -p",
 );
 
 const NSENTER_SPEC: Spec = Spec::new(

@@ -13,7 +13,7 @@ use crate::signals;
 
 /// `lsof`
 pub(crate) const LSOF: Applet =
-    Applet::new("lsof", lsof, "[-p PID,...] [FILE]...\n\nShow open files: process, program, file");
+    Applet::new("lsof", lsof, "[-p PID,...] [FILE]...\n\nList open files");
 
 const LSOF_SPEC: Spec = Spec::new("p:nPw", "");
 
@@ -66,9 +66,13 @@ fn lsof(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const FUSER: Applet = Applet::new(
     "fuser",
     fuser,
-    "[-mks46] [-SIGNAL] {FILE | PORT/PROTOCOL}...\n\nFind processes that use files or ports\n\n\
-    \t-m\tAny file of the file system that FILE is on\n\t-k\tKill them\n\t-s\tOnly the exit status\n\
-    \t-4, -6\tOnly ports of IPv4, IPv6\n\t-SIGNAL\tFor -k: this one instead of KILL",
+    "[-mks46] [-SIGNAL] {FILE | PORT/PROTOCOL}...\n\n\
+     Find processes that use files or ports\n\n\
+     \t-m\tMatch any file on the file system that contains FILE\n\
+     \t-k\tKill the processes found\n\
+     \t-s\tSilent\n\
+     \t-4, -6\tSearch only IPv4, IPv6 sockets\n\
+     \t-SIGNAL\tWith -k, send SIGNAL instead of KILL",
 );
 
 const FUSER_SPEC: Spec = Spec::new("mks46vcn:", "mount:m kill:k silent:s namespace=:n");

@@ -17,26 +17,42 @@ pub(crate) const PGREP: Applet = Applet::new(
     "pgrep",
     pgrep,
     "[-flaxivnoc] [-d DELIM] [-P PID] [-u USER] [-g PGID] [-s SID] [-t TTY] [PATTERN]\n\n\
-    Show the numbers of processes whose name matches a regular expression\n\n\
-    \t-l\tThe name as well\n\t-a\tThe command line as well\n\t-d DELIM\tBetween numbers\n\
-    \t-f\tMatch the whole command line, not the name\n\
-    \t-x\tMatch all of it\n\t-i\tUpper and lower case are the same\n\
-    \t-v\tAll that do not match\n\t-n\tThe newest only\n\t-o\tThe oldest only\n\
-    \t-P PID\tChildren of these\n\t-u USER\tOf these users\n\t-g PGID\tOf these groups\n\
-    \t-s SID\tOf these sessions\n\t-t TTY\tOn these terminals\n\t-c\tCount them",
+     Print the PIDs of processes whose name matches a regular expression\n\n\
+     \t-l\tAlso print the process name\n\
+     \t-a\tAlso print the command line\n\
+     \t-d DELIM\tOutput delimiter\n\
+     \t-f\tMatch against the full command line\n\
+     \t-x\tRequire an exact match\n\
+     \t-i\tIgnore case\n\
+     \t-v\tInvert the match\n\
+     \t-n\tSelect the newest process\n\
+     \t-o\tSelect the oldest process\n\
+     \t-P PID\tMatch parent PIDs\n\
+     \t-u USER\tMatch users\n\
+     \t-g PGID\tMatch process groups\n\
+     \t-s SID\tMatch sessions\n\
+     \t-t TTY\tMatch controlling terminals\n\
+     \t-c\tPrint the number of matches",
 );
 /// `pkill`
 pub(crate) const PKILL: Applet = Applet::new(
     "pkill",
     pgrep,
     "[-SIGNAL] [-fxivnoce] [-P PID] [-u USER] [-g PGID] [-s SID] [-t TTY] [PATTERN]\n\n\
-    Send a signal (default: TERM) to processes whose name matches a regular expression\n\n\
-    \t-e\tSay which\n\
-    \t-f\tMatch the whole command line, not the name\n\
-    \t-x\tMatch all of it\n\t-i\tUpper and lower case are the same\n\
-    \t-v\tAll that do not match\n\t-n\tThe newest only\n\t-o\tThe oldest only\n\
-    \t-P PID\tChildren of these\n\t-u USER\tOf these users\n\t-g PGID\tOf these groups\n\
-    \t-s SID\tOf these sessions\n\t-t TTY\tOn these terminals\n\t-c\tCount them",
+     Send a signal (default: TERM) to processes whose name matches a regular expression\n\n\
+     \t-e\tPrint each process that is signaled\n\
+     \t-f\tMatch against the full command line\n\
+     \t-x\tRequire an exact match\n\
+     \t-i\tIgnore case\n\
+     \t-v\tInvert the match\n\
+     \t-n\tSelect the newest process\n\
+     \t-o\tSelect the oldest process\n\
+     \t-P PID\tMatch parent PIDs\n\
+     \t-u USER\tMatch users\n\
+     \t-g PGID\tMatch process groups\n\
+     \t-s SID\tMatch sessions\n\
+     \t-t TTY\tMatch controlling terminals\n\
+     \t-c\tPrint the number of matches",
 );
 
 const SPEC: Spec = Spec::new(
@@ -212,8 +228,10 @@ pub(crate) fn user_list(text: &str) -> Result<Vec<u32>> {
 pub(crate) const PIDOF: Applet = Applet::new(
     "pidof",
     pidof,
-    "[-s] [-o PID]... NAME...\n\nShow the numbers of processes that have these names\n\n\
-    \t-s\tOne only\n\t-o PID\tNot this one (%PPID: not the caller)",
+    "[-s] [-o PID]... NAME...\n\n\
+     Print the PIDs of processes with the given names\n\n\
+     \t-s\tPrint only one PID\n\
+     \t-o PID\tOmit PID (%PPID: the parent of pidof)",
 )
 .at(Place::Bin);
 
@@ -259,8 +277,9 @@ pub(crate) const KILLALL5: Applet = Applet::new(
     "killall5",
     killall5,
     "[-l] [-SIGNAL] [-o PID]...\n\n\
-    Send a signal (default: TERM) to all processes but those of this session\n\n\
-    \t-l\tList names of signals\n\t-o PID\tNot to this one",
+     Send a signal (default TERM) to all processes outside the current session\n\n\
+     \t-l\tList signals\n\
+     \t-o PID\tOmit PID",
 )
 .at(Place::Sbin);
 
@@ -321,8 +340,10 @@ fn named(name: &OsString) -> Vec<Process> {
 pub(crate) const KILLALL: Applet = Applet::new(
     "killall",
     killall,
-    "[-lq] [-SIGNAL|-s SIGNAL] NAME...\n\nSend a signal (default: TERM) to processes by name\n\n\
-    \t-l\tList names of signals\n\t-q\tDo not complain if there is no such process",
+    "[-lq] [-SIGNAL|-s SIGNAL] NAME...\n\n\
+     Send a signal (default: TERM) to processes by name\n\n\
+     \t-l\tList signals\n\
+     \t-q\tDo not report missing processes",
 );
 
 const KILLALL_SPEC: Spec = Spec::new("lqs:", "list:l quiet:q signal=:s");

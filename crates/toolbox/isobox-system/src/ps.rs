@@ -13,11 +13,15 @@ pub(crate) const PS: Applet = Applet::new(
     "ps",
     ps,
     "[-efAT] [-o COL1,COL2=HEADER]... [-p PID,...] [-u USER,...] [-C NAME,...] [--no-headers]\n\n\
-    Show processes: all, unless some are chosen\n\n\
-    \t-f\tFull format\n\t-o\tThese columns: args cls comm egid etime euid gid group lstart nice nlwp\n\
-    \t\tpcpu pgid pid pmem ppid rss sid stat state stime time tid tty uid user vsz\n\
-    \t-p\tThese processes\n\t-u\tOf these users\n\t-C\tWith these names\n\t-T\tThreads as well\n\
-    \ta u x\tAs BSD has them: u for users and shares",
+     List processes (default: all)\n\n\
+     \t-f\tFull format\n\
+     \t-o\tOutput columns: args cls comm egid etime euid gid group lstart nice nlwp\n\
+     \t\tpcpu pgid pid pmem ppid rss sid stat state stime time tid tty uid user vsz\n\
+     \t-p\tSelect by PID\n\
+     \t-u\tSelect by user\n\
+     \t-C\tSelect by command name\n\
+     \t-T\tShow threads\n\
+     \ta u x\tBSD-style options; u selects the user-oriented format",
 )
 .at(Place::Bin);
 

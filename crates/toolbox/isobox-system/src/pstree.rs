@@ -11,8 +11,10 @@ use crate::process::{self, Process};
 pub(crate) const PSTREE: Applet = Applet::new(
     "pstree",
     pstree,
-    "[-ap] [PID|USER]\n\nShow processes as a tree: all, those below PID, or of USER\n\n\
-    \t-a\tTheir arguments\n\t-p\tTheir numbers; none are shown as one",
+    "[-ap] [PID|USER]\n\n\
+     Show the process tree, optionally from PID or for USER\n\n\
+     \t-a\tShow command lines\n\
+     \t-p\tShow PIDs and do not merge identical subtrees",
 );
 
 const SPEC: Spec = Spec::new("ap", "arguments:a show-pids:p");

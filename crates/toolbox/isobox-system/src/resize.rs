@@ -10,7 +10,8 @@ use rustix::termios::{LocalModes, OptionalActions, Winsize, tcgetattr, tcsetattr
 pub(crate) const RESIZE: Applet = Applet::new(
     "resize",
     resize,
-    "\n\nAsk the terminal how large it is, tell the kernel, and print commands for a shell",
+    "\n\nQuery the terminal size, set it in the kernel, and print shell commands for COLUMNS \
+     and LINES",
 );
 const NONE: Spec = Spec::new("", "");
 

@@ -11,10 +11,17 @@ use isopod_sys::priorities::{
 pub(crate) const CHRT: Applet = Applet::new(
     "chrt",
     chrt,
-    "[-rfobi] {PRIORITY PROGRAM [ARGUMENT]... | -p [PRIORITY] PID}\n   or: chrt -m\n\n\
-    Show or set how a process is scheduled, or run a program so\n\n\
-    \t-r\tReal time, in turns (default)\n\t-f\tReal time, first come\n\t-o\tAs usual\n\t-b\tIn batches\n\
-    \t-i\tWhen nothing else runs\n\t-R\tNot for its children\n\t-p\tA process that is there\n\t-m\tShow the priorities",
+    "[-rfobi] {PRIORITY PROGRAM [ARGUMENT]... | -p [PRIORITY] PID}\n   \
+     or: chrt -m\n\n\
+     Show or set the scheduling policy of a process, or run PROGRAM with one\n\n\
+     \t-r\tSCHED_RR (default)\n\
+     \t-f\tSCHED_FIFO\n\
+     \t-o\tSCHED_OTHER\n\
+     \t-b\tSCHED_BATCH\n\
+     \t-i\tSCHED_IDLE\n\
+     \t-R\tSet SCHED_RESET_ON_FORK\n\
+     \t-p\tOperate on an existing PID\n\
+     \t-m\tShow the valid priority ranges",
 );
 
 const CHRT_SPEC: Spec =
@@ -64,7 +71,7 @@ fn chrt(cx: &mut Context<'_>) -> Result<Status> {
         if let Some(priority) = words.first() {
             let outcome = set_scheduler(target, policy | reset, pid(priority)?);
             outcome.map_err(|error| {
-                Error::doing("can't set the policy of", target.to_string(), error)
+                Error::doing("can't set the scheduling policy of", target.to_string(), error)
             })?;
             show(cx, target, "new")?;
         }
@@ -84,8 +91,9 @@ fn chrt(cx: &mut Context<'_>) -> Result<Status> {
 
 fn show(cx: &mut Context<'_>, target: i32, which: &str) -> Result<()> {
     let found = scheduler(target);
-    let (policy, priority) = found
-        .map_err(|error| Error::doing("can't get the policy of", target.to_string(), error))?;
+    let (policy, priority) = found.map_err(|error| {
+        Error::doing("can't get the scheduling policy of", target.to_string(), error)
+    })?;
     let number = policy & !RESET_ON_FORK;
     let name = POLICIES.iter().find(|(_, known, _)| *known == number).map_or("?", |found| found.2);
     let reset = if policy & RESET_ON_FORK == 0 { "" } else { "|SCHED_RESET_ON_FORK" };
@@ -97,10 +105,13 @@ fn show(cx: &mut Context<'_>, target: i32, which: &str) -> Result<()> {
 pub(crate) const IONICE: Applet = Applet::new(
     "ionice",
     ionice,
-    "[-c CLASS] [-n PRIORITY] [-t] {[-p] PID... | -P GROUP... | -u UID... | [PROGRAM [ARGUMENT]...]}\n\n\
-    Show or set how a process gets to the disk, or run a program so\n\n\
-    \t-c\t1 or realtime, 2 or best-effort, 3 or idle\n\t-n\tFrom 0 (first) to 7\n\t-t\tGo on if that fails\n\
-    \t-p, -P, -u\tProcesses, groups or users",
+    "[-c CLASS] [-n PRIORITY] [-t] {[-p] PID... | -P GROUP... | -u UID... | [PROGRAM \
+     [ARGUMENT]...]}\n\n\
+     Show or set the I/O scheduling class of a process, or run PROGRAM with one\n\n\
+     \t-c\tClass: 1 or realtime, 2 or best-effort, 3 or idle\n\
+     \t-n\tPriority, from 0 (highest) to 7\n\
+     \t-t\tIgnore failures to set the priority\n\
+     \t-p, -P, -u\tOperate on PIDs, process groups, users",
 )
 .at(Place::Bin);
 

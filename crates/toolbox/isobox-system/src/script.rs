@@ -18,9 +18,13 @@ use rustix::termios::{OptionalActions, tcgetattr, tcgetwinsize, tcsetattr, tcset
 pub(crate) const SCRIPT: Applet = Applet::new(
     "script",
     script,
-    "[-aefq] [-t[FILE]] [-c PROG] [OUTFILE]\n\nDefault OUTFILE is 'typescript'\n\n\
-    \t-a\tAppend output\n\t-c PROG\tRun PROG, not shell\n\t-e\tExit as PROG does\n\
-    \t-q\tQuiet\n\t-t[FILE]\tSend timing to stderr or FILE",
+    "[-aefq] [-t[FILE]] [-c PROG] [OUTFILE]\n\n\
+     Default OUTFILE is 'typescript'\n\n\
+     \t-a\tAppend output\n\
+     \t-c PROG\tRun PROG, not shell\n\
+     \t-e\tReturn the exit status of PROG\n\
+     \t-q\tQuiet\n\
+     \t-t[FILE]\tSend timing to stderr or FILE",
 );
 /// `scriptreplay`
 pub(crate) const SCRIPTREPLAY: Applet = Applet::new(
@@ -109,7 +113,7 @@ fn start(cx: &mut Context<'_>, words: &[OsString]) -> Result<(OwnedFd, i32)> {
     if let Ok(size) = tcgetwinsize(cx.stdin) {
         tcsetwinsize(&side, size).ok();
     }
-    let failed = |error| Error::doing("can't make", "a process", error);
+    let failed = |error| Error::doing("can't create", "a process", error);
     match fork().map_err(failed)? {
         Fork::Parent(child) => Ok((terminal, child)),
         Fork::Child(_guard) => {

@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Place, Result, Spec, Status, utmp};
 
 /// `users`
 pub(crate) const USERS: Applet =
-    Applet::new("users", list_users, "\n\nShow the names of those who are logged in");
+    Applet::new("users", list_users, "\n\nPrint the names of logged-in users");
 
 const NONE: Spec = Spec::new("", "");
 
@@ -27,7 +27,7 @@ fn list_users(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const RUNLEVEL: Applet = Applet::new(
     "runlevel",
     runlevel,
-    "[FILE]\n\nShow the runlevel before this one (N: none) and this one",
+    "[FILE]\n\nPrint the previous (N: none) and current runlevel",
 )
 .at(Place::Sbin);
 
@@ -52,7 +52,10 @@ fn runlevel(cx: &mut Context<'_>) -> Result<Status> {
 pub(crate) const WHO: Applet = Applet::new(
     "who",
     who,
-    "[-Hq]\n\nShow who is logged in\n\n\t-H\tHeaders\n\t-q\tNames and their number only",
+    "[-Hq]\n\n\
+     Show who is logged in\n\n\
+     \t-H\tPrint column headers\n\
+     \t-q\tPrint only user names and their count",
 );
 
 const WHO_SPEC: Spec = Spec::new("aHq", "all:a heading:H count:q");
@@ -85,8 +88,7 @@ fn who(cx: &mut Context<'_>) -> Result<Status> {
 }
 
 /// `w`
-pub(crate) const W: Applet =
-    Applet::new("w", w, "\n\nShow who is logged in, and for how long idle");
+pub(crate) const W: Applet = Applet::new("w", w, "\n\nShow logged-in users and their idle times");
 
 fn w(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);

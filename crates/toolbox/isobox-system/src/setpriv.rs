@@ -14,12 +14,18 @@ use rustix::thread::{
 pub(crate) const SETPRIV: Applet = Applet::new(
     "setpriv",
     setpriv,
-    "[OPTION]... PROGRAM [ARGUMENT]...\n\nRun a program with other rights\n\n\
-    \t-d, --dump\tShow those of this process\n\t--nnp, --no-new-privs\tSet-user-id bits give none\n\
-    \t--inh-caps, --ambient-caps, --bounding-set CAP,...\tCapabilities: +chown, -kill, -all\n\
-    \t--reuid, --regid USER\tUser and group\n\t--groups GROUP,...\n\t--clear-groups, --keep-groups\n\
-    \t--init-groups\tThose of the user\n\t--pdeathsig SIGNAL\tWhen its parent ends\n\
-    \t--reset-env\tAn environment as after a login",
+    "[OPTION]... PROGRAM [ARGUMENT]...\n\n\
+     Run PROGRAM with different privileges\n\n\
+     \t-d, --dump\tShow the current privileges\n\
+     \t--nnp, --no-new-privs\tSet no_new_privs\n\
+     \t--inh-caps, --ambient-caps, --bounding-set CAP,...\tCapabilities: +chown, -kill, \
+     -all\n\
+     \t--reuid, --regid USER\tSet the real and effective UID, GID\n\
+     \t--groups GROUP,...\n\
+     \t--clear-groups, --keep-groups\n\
+     \t--init-groups\tSet supplementary groups from /etc/group\n\
+     \t--pdeathsig SIGNAL\tParent death signal\n\
+     \t--reset-env\tReset the environment to login defaults",
 )
 .at(Place::Bin);
 
@@ -171,7 +177,7 @@ impl Plan {
                     .map_err(fail("can't change the bounding set"))?;
             }
         }
-        let ids = fail("can't become that user");
+        let ids = fail("can't set user and group IDs");
         if self.init_groups
             && let Some(uid) = self.uid
             && let Some(user) = users::users().into_iter().find(|user| user.uid == uid)

@@ -6,15 +6,16 @@ use isobox_applet::{Applet, Context, Error, Result, Status};
 pub(crate) const SETTERM: Applet = Applet::new(
     "setterm",
     setterm,
-    "[OPTION VALUE]...\n\nSet attributes of the terminal that standard output is\n\n\
-    \t--reset, --initialize, --default, --store\n\
-    \t--clear [all|rest]\n\
-    \t--cursor, --linewrap, --inversescreen, --repeat, --appcursorkeys on|off\n\
-    \t--bold, --half-bright, --blink, --reverse, --underline on|off\n\
-    \t--foreground, --background COLOR|default\n\
-    \t--ulcolor, --hbcolor COLOR\n\
-    \t--blank MINUTES, --powerdown MINUTES\n\
-    \t--bfreq HERTZ, --blength MILLISECONDS",
+    "[OPTION VALUE]...\n\n\
+     Set terminal attributes\n\n\
+     \t--reset, --initialize, --default, --store\n\
+     \t--clear [all|rest]\n\
+     \t--cursor, --linewrap, --inversescreen, --repeat, --appcursorkeys on|off\n\
+     \t--bold, --half-bright, --blink, --reverse, --underline on|off\n\
+     \t--foreground, --background COLOR|default\n\
+     \t--ulcolor, --hbcolor COLOR\n\
+     \t--blank MINUTES, --powerdown MINUTES\n\
+     \t--bfreq HERTZ, --blength MILLISECONDS",
 );
 
 const COLORS: [&str; 8] = ["black", "red", "green", "yellow", "blue", "magenta", "cyan", "white"];

@@ -12,9 +12,11 @@ use rustix::thread::CpuSet;
 pub(crate) const SETSID: Applet = Applet::new(
     "setsid",
     setsid,
-    "[-cfw] PROGRAM [ARGUMENT]...\n\nRun a program in a session of its own\n\n\
-    \t-c\tStandard input becomes its terminal\n\t-f\tAlways in another process\n\
-    \t-w\tWait for that, and exit as it does",
+    "[-cfw] PROGRAM [ARGUMENT]...\n\n\
+     Run PROGRAM in a new session\n\n\
+     \t-c\tMake standard input the controlling terminal\n\
+     \t-f\tAlways fork\n\
+     \t-w\tWait for PROGRAM and return its exit status",
 )
 .fails_with(125);
 
@@ -36,7 +38,7 @@ fn setsid(cx: &mut Context<'_>) -> Result<Status> {
     if !always && !leads {
         return Err(in_session(cx, &words, terminal));
     }
-    let failed = |error| Error::doing("can't make", "a process", error);
+    let failed = |error| Error::doing("can't create", "a process", error);
     match fork().map_err(failed)? {
         Fork::Parent(child) if wait => Ok(outcome(child)),
         Fork::Parent(_) => Ok(Status::SUCCESS),
@@ -54,10 +56,10 @@ fn setsid(cx: &mut Context<'_>) -> Result<Status> {
 /// Makes a session and becomes the program; returns only if that fails.
 fn in_session(cx: &mut Context<'_>, words: &[OsString], terminal: bool) -> Error {
     if let Err(errno) = rustix::process::setsid() {
-        return Error::doing("can't make", "a session", errno);
+        return Error::doing("can't create", "a session", errno);
     }
     if terminal && let Err(errno) = rustix::process::ioctl_tiocsctty(cx.stdin) {
-        return Error::doing("can't take", "the terminal", errno);
+        return Error::doing("can't set", "the controlling terminal", errno);
     }
     program::execute(cx, words, None)
 }
@@ -131,7 +133,7 @@ fn group_list(text: &str) -> Result<Vec<Gid>> {
 }
 
 fn become_user(owner: (Option<u32>, Option<u32>), groups: Option<Vec<Gid>>) -> Result<()> {
-    let fail = |errno| Error::doing("can't become", "that user", errno);
+    let fail = |errno| Error::doing("can't set", "user and group IDs", errno);
     let groups = groups.unwrap_or_default();
     rustix::thread::set_thread_groups(&groups).map_err(fail)?;
     set_ids(owner.0, owner.1)
@@ -139,7 +141,7 @@ fn become_user(owner: (Option<u32>, Option<u32>), groups: Option<Vec<Gid>>) -> R
 
 /// Changes the user and the group, or only one; the group first, while it is allowed.
 pub(crate) fn set_ids(uid: Option<u32>, gid: Option<u32>) -> Result<()> {
-    let fail = |errno| Error::doing("can't become", "that user", errno);
+    let fail = |errno| Error::doing("can't set", "user and group IDs", errno);
     if let Some(gid) = gid.map(Gid::from_raw) {
         rustix::thread::set_thread_res_gid(gid, gid, gid).map_err(fail)?;
     }
@@ -154,8 +156,10 @@ pub(crate) const TASKSET: Applet = Applet::new(
     "taskset",
     taskset,
     "[-ap] [HEXMASK | -c LIST] {PID | PROGRAM [ARGUMENT]...}\n\n\
-    Show or set on which processors a process runs, or run a program on them\n\n\
-    \t-p\tA process that is there\n\t-a\tAll its threads\n\t-c\tA list such as 0,2-3, not a mask",
+     Show or set the CPU affinity of a process, or run PROGRAM with one\n\n\
+     \t-p\tOperate on an existing PID\n\
+     \t-a\tOperate on all threads\n\
+     \t-c\tUse a CPU list such as 0,2-3 instead of a mask",
 );
 
 const TASKSET_SPEC: Spec = Spec::new("+apc", "pid:p all-tasks:a cpu-list:c");

@@ -15,22 +15,31 @@ use crate::memory::uptime_seconds;
 pub(crate) const VMSTAT: Applet = Applet::new(
     "vmstat",
     vmstat,
-    "[-anw] [-S UNIT] [SECONDS [COUNT]]\n\nShow processes, memory, disks and processors\n\n\
-    \t-a\tActive and inactive memory\n\t-n\tOne header only\n\t-S UNIT\tk (1000), K (default), m, M",
+    "[-anw] [-S UNIT] [SECONDS [COUNT]]\n\n\
+     Report process, memory, I/O and CPU statistics\n\n\
+     \t-a\tActive and inactive memory\n\
+     \t-n\tPrint the header only once\n\
+     \t-S UNIT\tk (1000), K (default), m, M",
 );
 /// `iostat`
 pub(crate) const IOSTAT: Applet = Applet::new(
     "iostat",
     iostat,
-    "[-cdtzkm] [ALL | DISK...] [SECONDS [COUNT]]\n\nShow how busy processors and disks are\n\n\
-    \t-c\tOnly processors\n\t-d\tOnly disks\n\t-t\tThe time\n\t-z\tNot what does nothing\n\
-    \t-k, -m\tIn KiB, MiB instead of blocks",
+    "[-cdtzkm] [ALL | DISK...] [SECONDS [COUNT]]\n\n\
+     Report CPU and disk I/O statistics\n\n\
+     \t-c\tCPU statistics only\n\
+     \t-d\tDisk statistics only\n\
+     \t-t\tPrint a timestamp\n\
+     \t-z\tOmit idle devices\n\
+     \t-k, -m\tIn KiB, MiB instead of blocks",
 );
 /// `mpstat`
 pub(crate) const MPSTAT: Applet = Applet::new(
     "mpstat",
     mpstat,
-    "[-P N,...|ALL] [SECONDS [COUNT]]\n\nShow how busy processors are\n\n\t-P\tThese, one by one",
+    "[-P N,...|ALL] [SECONDS [COUNT]]\n\n\
+     Report CPU statistics\n\n\
+     \t-P\tReport these CPUs individually",
 );
 
 const VMSTAT_SPEC: Spec = Spec::new("anwS:", "active:a one-header:n unit=:S wide:w");
@@ -86,7 +95,8 @@ fn vmstat(cx: &mut Context<'_>) -> Result<Status> {
                 let text = arguments.value();
                 let units = [("k", 1000), ("K", 1024), ("m", 1_000_000), ("M", 1 << 20)];
                 let found = units.iter().find(|(name, _)| text == *name);
-                unit = found.ok_or_else(|| isobox_applet::Error::usage("-S is k, K, m or M"))?.1;
+                unit =
+                    found.ok_or_else(|| isobox_applet::Error::usage("-S must be k, K, m or M"))?.1;
             }
             _ => {}
         }

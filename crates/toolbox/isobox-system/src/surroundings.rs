@@ -12,21 +12,22 @@ use rustix::fs::Advice;
 pub(crate) const SETARCH: Applet = Applet::new(
     "setarch",
     setarch,
-    "ARCHITECTURE [-R] [PROGRAM [ARGUMENT]...]\n\nRun a program that sees another architecture\n\n\
-    \t-R\tAddresses are not random",
+    "ARCHITECTURE [-R] [PROGRAM [ARGUMENT]...]\n\n\
+     Run PROGRAM with a different reported architecture (personality)\n\n\
+     \t-R\tDisable address space randomization",
 );
 /// `linux32`
 pub(crate) const LINUX32: Applet = Applet::new(
     "linux32",
     setarch,
-    "[-R] [PROGRAM [ARGUMENT]...]\n\nRun a program that sees a 32-bit machine",
+    "[-R] [PROGRAM [ARGUMENT]...]\n\nRun PROGRAM with the 32-bit personality",
 )
 .at(Place::Bin);
 /// `linux64`
 pub(crate) const LINUX64: Applet = Applet::new(
     "linux64",
     setarch,
-    "[-R] [PROGRAM [ARGUMENT]...]\n\nRun a program that sees a 64-bit machine",
+    "[-R] [PROGRAM [ARGUMENT]...]\n\nRun PROGRAM with the 64-bit personality",
 )
 .at(Place::Bin);
 
@@ -133,7 +134,7 @@ fn ttysize(cx: &mut Context<'_>) -> Result<Status> {
 
 /// `readahead`
 pub(crate) const READAHEAD: Applet =
-    Applet::new("readahead", readahead, "FILE...\n\nRead FILEs into the cache, in the background")
+    Applet::new("readahead", readahead, "FILE...\n\nPreload FILEs into the page cache")
         .at(Place::UsrSbin);
 
 const NONE: Spec = Spec::new("", "");

@@ -6,13 +6,15 @@ use isobox_applet::{Applet, Context, Result, Spec, Status};
 pub(crate) const TTY: Applet = Applet::new(
     "tty",
     tty,
-    "[-s]\n\nShow the name of the terminal that standard input is\n\n\t-s\tOnly the exit status",
+    "[-s]\n\n\
+     Print the name of the terminal on standard input\n\n\
+     \t-s\tSilent",
 )
 .fails_with(2);
 /// `clear`
 pub(crate) const CLEAR: Applet = Applet::new("clear", clear, "\n\nClear the screen");
 /// `reset`
-pub(crate) const RESET: Applet = Applet::new("reset", reset, "\n\nReset the screen");
+pub(crate) const RESET: Applet = Applet::new("reset", reset, "\n\nReset the terminal");
 
 const TTY_SPEC: Spec = Spec::new("s", "silent:s quiet:s");
 

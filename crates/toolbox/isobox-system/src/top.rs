@@ -17,9 +17,13 @@ use crate::process::{self, Process};
 pub(crate) const TOP: Applet = Applet::new(
     "top",
     top,
-    "[-bH] [-n COUNT] [-d SECONDS]\n\nShow the busiest processes\n\n\
-    \t-b\tOne list after the other, all of it\n\t-n COUNT\tSo many\n\t-d SECONDS\tPause (5)\n\t-H\tThreads\n\n\
-    Keys: P M T N sort by processor, memory, time, number; R the other way; H threads; Q ends",
+    "[-bH] [-n COUNT] [-d SECONDS]\n\n\
+     Show processes by CPU usage\n\n\
+     \t-b\tBatch mode\n\
+     \t-n COUNT\tExit after COUNT updates\n\
+     \t-d SECONDS\tDelay between updates (default 5)\n\
+     \t-H\tShow threads\n\n\
+     Keys: P M T N sort by CPU, memory, time, PID; R reverses; H toggles threads; Q quits",
 );
 
 const SPEC: Spec = Spec::new("bHn:d:m", "");

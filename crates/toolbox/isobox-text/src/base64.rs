@@ -7,10 +7,10 @@ pub(crate) const BASE64: Applet = Applet::new(
     "base64",
     base64,
     "[-di] [-w COLUMNS] [FILE]\n\n\
-     Write FILE or standard input in base64\n\n\
+     Encode or decode base64\n\n\
      \t-d\tDecode\n\
-     \t-i\tWhen decoding, ignore what is not of the alphabet\n\
-     \t-w N\tBreak lines after N characters (76; 0: never)",
+     \t-i\tWhen decoding, ignore non-alphabet characters\n\
+     \t-w N\tWrap lines at N characters (default 76, 0: never)",
 )
 .at(Place::Bin);
 
@@ -19,10 +19,10 @@ pub(crate) const BASE32: Applet = Applet::new(
     "base32",
     base32,
     "[-di] [-w COLUMNS] [FILE]\n\n\
-     Write FILE or standard input in base32\n\n\
+     Encode or decode base32\n\n\
      \t-d\tDecode\n\
-     \t-i\tWhen decoding, ignore what is not of the alphabet\n\
-     \t-w N\tBreak lines after N characters (76; 0: never)",
+     \t-i\tWhen decoding, ignore non-alphabet characters\n\
+     \t-w N\tWrap lines at N characters (default 76, 0: never)",
 );
 
 /// See the usage text.
@@ -30,11 +30,11 @@ pub(crate) const BASENC: Applet = Applet::new(
     "basenc",
     basenc,
     "--ENCODING [-di] [-w COLUMNS] [FILE]\n\n\
-     Write FILE or standard input in an encoding\n\n\
+     Encode or decode FILE or standard input\n\n\
      \t--base64, --base64url, --base32, --base32hex, --base16, --base2msbf, --base2lsbf\n\
      \t-d\tDecode\n\
-     \t-i\tWhen decoding, ignore what is not of the alphabet\n\
-     \t-w N\tBreak lines after N characters (76; 0: never)",
+     \t-i\tWhen decoding, ignore non-alphabet characters\n\
+     \t-w N\tWrap lines at N characters (default 76, 0: never)",
 );
 
 const OPTIONS: Spec = Spec::new("diw:", "decode:d ignore-garbage:i wrap=:w");

@@ -10,14 +10,14 @@ pub(crate) const CAT: Applet = Applet::new(
      Print FILEs to stdout\n\n\
      \t-n\tNumber output lines\n\
      \t-b\tNumber nonempty lines\n\
-     \t-s\tOnly one empty line where there are several\n\
+     \t-s\tSqueeze repeated empty lines\n\
      \t-v\tShow nonprinting characters as ^x or M-x\n\
      \t-t\t...and tabs as ^I\n\
      \t-e\t...and end lines with $\n\
      \t-T\tShow tabs as ^I\n\
      \t-E\tEnd lines with $\n\
      \t-A\tSame as -vte\n\
-     \t-u\tWrite without delay (as is done anyway)",
+     \t-u\tUnbuffered output (always on)",
 )
 .at(Place::Bin);
 

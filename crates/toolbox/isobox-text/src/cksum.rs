@@ -8,7 +8,7 @@ pub(crate) const CKSUM: Applet = Applet::new(
     "cksum",
     cksum,
     "[FILE]...\n\n\
-     Print the CRC checksum of POSIX and the size of FILEs",
+     Print the POSIX CRC and size of FILEs",
 );
 
 /// See the usage text.
@@ -16,7 +16,7 @@ pub(crate) const CRC32: Applet = Applet::new(
     "crc32",
     crc32,
     "[FILE]...\n\n\
-     Print the CRC-32 checksum, that of zip and gzip, of FILEs",
+     Print the CRC-32 of FILEs, as used by zip and gzip",
 );
 
 /// See the usage text.
@@ -25,8 +25,8 @@ pub(crate) const SUM: Applet = Applet::new(
     sum,
     "[-rs] [FILE]...\n\n\
      Print a checksum and the number of blocks of FILEs\n\n\
-     \t-r\tThe algorithm of BSD, blocks of 1024 bytes (default)\n\
-     \t-s\tThe algorithm of System V, blocks of 512 bytes",
+     \t-r\tBSD algorithm, 1024-byte blocks (default)\n\
+     \t-s\tSystem V algorithm, 512-byte blocks",
 );
 
 const NONE: Spec = Spec::new("", "");

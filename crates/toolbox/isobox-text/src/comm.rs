@@ -10,13 +10,13 @@ pub(crate) const COMM: Applet = Applet::new(
     comm,
     "[-123z] FILE1 FILE2\n\n\
      Compare sorted files: lines in FILE1 only, in FILE2 only, in both\n\n\
-     \t-1\tNot those in FILE1 only\n\
-     \t-2\tNot those in FILE2 only\n\
-     \t-3\tNot those in both\n\
-     \t--total\tCount the lines at the end\n\
-     \t--output-delimiter STR\tBetween the columns (TAB)\n\
-     \t--check-order, --nocheck-order\tWhether unsorted input is an error\n\
-     \t-z\tLines end in NUL",
+     \t-1\tSuppress lines unique to FILE1\n\
+     \t-2\tSuppress lines unique to FILE2\n\
+     \t-3\tSuppress lines common to both\n\
+     \t--total\tPrint a summary\n\
+     \t--output-delimiter STR\tColumn separator (default TAB)\n\
+     \t--check-order, --nocheck-order\tCheck, do not check that the input is sorted\n\
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -12,18 +12,20 @@ pub(crate) const CUT: Applet = Applet::new(
     "cut",
     cut,
     "{-b LIST | -c LIST | -f LIST | -F LIST} [-d SEP] [-O SEP] [-snDz] [FILE]...\n\n\
-     Print parts of each line; LIST is N, N-M, N- or -M, with commas between\n\n\
+     Print selected parts of each line; LIST is a comma-separated list of N, N-M, N- or \
+     -M\n\n\
      \t-b LIST\tBytes\n\
      \t-c LIST\tCharacters\n\
      \t-f LIST\tFields\n\
-     \t-F LIST\tFields between matches of the expression SEP (blanks); -O is a space\n\
-     \t-d SEP\tWhat separates fields (TAB)\n\
-     \t-O SEP\tWhat is printed between them (as -d)\n\
-     \t-s\tLeave out lines without SEP\n\
-     \t-D\tThe same, and print fields in the order of LIST\n\
-     \t--complement\tThe parts that LIST does not name\n\
-     \t-n\tDo not split characters (they are bytes)\n\
-     \t-z\tLines end in NUL",
+     \t-F LIST\tFields separated by the regex SEP (default whitespace); -O defaults to a \
+     space\n\
+     \t-d SEP\tInput field delimiter (default TAB)\n\
+     \t-O SEP\tOutput field delimiter (default: same as -d)\n\
+     \t-s\tOmit lines without a delimiter\n\
+     \t-D\tLike -s, and print fields in the order of LIST\n\
+     \t--complement\tInvert the selection\n\
+     \t-n\tIgnored\n\
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new(

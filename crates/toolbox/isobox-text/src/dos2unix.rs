@@ -10,9 +10,9 @@ pub(crate) const DOS2UNIX: Applet = Applet::new(
     "dos2unix",
     dos2unix,
     "[-ud] [FILE]...\n\n\
-     Convert FILEs in place, or standard input, from the ends of lines of DOS to those of Unix\n\n\
-     \t-u\tTo Unix\n\
-     \t-d\tTo DOS",
+     Convert line endings from CRLF to LF, in place or on standard input\n\n\
+     \t-u\tConvert to LF\n\
+     \t-d\tConvert to CRLF",
 );
 
 /// See the usage text.
@@ -20,9 +20,9 @@ pub(crate) const UNIX2DOS: Applet = Applet::new(
     "unix2dos",
     unix2dos,
     "[-ud] [FILE]...\n\n\
-     Convert FILEs in place, or standard input, from the ends of lines of Unix to those of DOS\n\n\
-     \t-u\tTo Unix\n\
-     \t-d\tTo DOS",
+     Convert line endings from LF to CRLF, in place or on standard input\n\n\
+     \t-u\tConvert to LF\n\
+     \t-d\tConvert to CRLF",
 );
 
 const OPTIONS: Spec = Spec::new("ud", "d2u:u u2d:d");

@@ -9,8 +9,8 @@ pub(crate) const EXPAND: Applet = Applet::new(
     "expand",
     expand,
     "[-i] [-t STOPS] [FILE]...\n\n\
-     Replace tabs by spaces\n\n\
-     \t-i\tOnly those before other characters\n\
+     Convert tabs to spaces\n\n\
+     \t-i\tConvert only leading tabs\n\
      \t-t N\tTab stops every N columns, or at N,N,N...",
 );
 

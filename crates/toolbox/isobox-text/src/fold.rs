@@ -7,10 +7,10 @@ pub(crate) const FOLD: Applet = Applet::new(
     "fold",
     fold,
     "[-bs] [-w WIDTH] [FILE]...\n\n\
-     Break lines that are longer than 80 columns\n\n\
-     \t-b\tCount bytes: tabs and backspaces are nothing special\n\
-     \t-s\tBreak after blanks\n\
-     \t-w N\tColumns",
+     Wrap long lines (default width 80)\n\n\
+     \t-b\tCount bytes instead of columns\n\
+     \t-s\tBreak at spaces\n\
+     \t-w N\tOutput width",
 );
 
 const OPTIONS: Spec = Spec::new("bcsw:0123456789", "bytes:b characters:c spaces:s width=:w");

@@ -10,17 +10,17 @@ pub(crate) const JOIN: Applet = Applet::new(
     "join",
     join,
     "[-iz] [-a N] [-v N] [-e STR] [-j N] [-1 N] [-2 N] [-o LIST] [-t CHAR] FILE1 FILE2\n\n\
-     Join lines of sorted files that are equal in a field\n\n\
-     \t-1 N, -2 N, -j N\tThe field of FILE1, of FILE2, of both (1)\n\
-     \t-a N\tPrint also lines of file N without a partner\n\
-     \t-v N\tPrint only those\n\
-     \t-o LIST\tFields to print: 0, 1.N, 2.N with commas, or auto\n\
-     \t-e STR\tIn place of missing fields\n\
-     \t-t CHAR\tWhat separates fields\n\
+     Join lines of two sorted files on a common field\n\n\
+     \t-1 N, -2 N, -j N\tJoin field of FILE1, FILE2, both (default 1)\n\
+     \t-a N\tAlso print unpairable lines of file N\n\
+     \t-v N\tPrint only unpairable lines of file N\n\
+     \t-o LIST\tOutput format: a comma-separated list of 0, 1.N, 2.N, or auto\n\
+     \t-e STR\tReplace missing fields with STR\n\
+     \t-t CHAR\tField separator\n\
      \t-i\tIgnore case\n\
-     \t--header\tThe first lines are headers\n\
-     \t--check-order, --nocheck-order\tWhether unsorted input is an error\n\
-     \t-z\tLines end in NUL",
+     \t--header\tTreat the first line of each file as a header\n\
+     \t--check-order, --nocheck-order\tCheck, do not check that the input is sorted\n\
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new(

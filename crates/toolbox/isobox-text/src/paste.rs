@@ -9,10 +9,11 @@ pub(crate) const PASTE: Applet = Applet::new(
     "paste",
     paste,
     "[-sz] [-d LIST] [FILE]...\n\n\
-     Join the lines of FILEs with tabs between\n\n\
-     \t-d LIST\tUse the characters of LIST in turn (\\n \\t \\\\ \\0)\n\
-     \t-s\tAll lines of a file in one line\n\
-     \t-z\tLines end in NUL",
+     Merge corresponding lines of FILEs, separated by tabs\n\n\
+     \t-d LIST\tUse the characters of LIST in turn (\\n \
+     \\t \\\\ \\0)\n\
+     \t-s\tSerial: join all lines of each file\n\
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new("d:sz", "delimiters=:d serial:s zero-terminated:z");

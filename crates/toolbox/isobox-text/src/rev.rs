@@ -7,8 +7,8 @@ pub(crate) const REV: Applet = Applet::new(
     "rev",
     rev,
     "[-0] [FILE]...\n\n\
-     Print lines with their characters in reverse order\n\n\
-     \t-0\tLines end in NUL",
+     Reverse the characters of each line\n\n\
+     \t-0\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new("0", "zero:0");

@@ -9,8 +9,8 @@ pub(crate) const SEQ: Applet = Applet::new(
     "[-w] [-s SEP] [-f FORMAT] [FIRST [STEP]] LAST\n\n\
      Print numbers from FIRST (1) to LAST by STEP (1)\n\n\
      \t-w\tPad with zeros to the same width\n\
-     \t-s SEP\tSEP between numbers, not newline\n\
-     \t-f FMT\tFormat of printf for a floating-point number",
+     \t-s SEP\tSeparator (default newline)\n\
+     \t-f FMT\tprintf-style floating-point format",
 );
 
 fn seq(cx: &mut Context<'_>) -> Result<Status> {

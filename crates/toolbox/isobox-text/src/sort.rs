@@ -20,27 +20,27 @@ pub(crate) const SORT: Applet = Applet::new(
     sort,
     "[-bdfiMnghVRrsuzcCm] [-o FILE] [-k KEY]... [-t CHAR] [-S SIZE] [-T DIR] [FILE]...\n\n\
      Sort lines\n\n\
-     \t-n\tAs numbers\n\
-     \t-g\tAs floating-point numbers\n\
-     \t-h\tAs sizes (2K, 1G)\n\
-     \t-M\tAs names of months\n\
-     \t-V\tAs versions\n\
-     \t-R\tIn random order, equal lines together\n\
-     \t-b\tIgnore blanks in front\n\
-     \t-d\tCompare blanks, letters and digits only\n\
+     \t-n\tNumeric sort\n\
+     \t-g\tGeneral numeric (floating-point) sort\n\
+     \t-h\tHuman-readable size sort (2K, 1G)\n\
+     \t-M\tMonth sort\n\
+     \t-V\tVersion sort\n\
+     \t-R\tRandom order, keeping equal keys together\n\
+     \t-b\tIgnore leading blanks\n\
+     \t-d\tDictionary order: compare only blanks, letters and digits\n\
      \t-f\tIgnore case\n\
-     \t-i\tIgnore what cannot be printed\n\
-     \t-r\tReverse\n\
-     \t-k F[.C][OPTS][,F[.C][OPTS]]\tSort by a part of the line\n\
-     \t-t C\tWhat separates fields\n\
-     \t-s\tKeep the order of lines that compare equal\n\
-     \t-u\tOne of lines that compare equal\n\
-     \t-c, -C\tOnly check that the input is sorted (-C: without a message)\n\
-     \t-m\tMerge files that are sorted\n\
+     \t-i\tIgnore nonprinting characters\n\
+     \t-r\tReverse the order\n\
+     \t-k F[.C][OPTS][,F[.C][OPTS]]\tSort key\n\
+     \t-t C\tField separator\n\
+     \t-s\tStable sort\n\
+     \t-u\tPrint only the first of equal lines\n\
+     \t-c, -C\tCheck that the input is sorted (-C: silently)\n\
+     \t-m\tMerge already sorted files\n\
      \t-o F\tWrite to F, which may be one of the FILEs\n\
-     \t-S SIZE\tMemory to use\n\
-     \t-T DIR\tWhere temporary files go\n\
-     \t-z\tLines end in NUL",
+     \t-S SIZE\tMemory buffer size\n\
+     \t-T DIR\tDirectory for temporary files\n\
+     \t-z\tLines are NUL-terminated",
 )
 .fails_with(2)
 .at(Place::UsrBin);
@@ -157,7 +157,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
     let mut operands = arguments.operands();
     if let Some(list) = &request.list {
         if !operands.is_empty() {
-            return Err(Error::usage("FILEs and --files0-from exclude each other"));
+            return Err(Error::usage("FILEs and --files0-from are mutually exclusive"));
         }
         let mut bytes = Vec::new();
         cx.open(list)?.read_to_end(&mut bytes).map_err(|error| Error::path(list, error))?;
@@ -169,7 +169,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
     }
     if let Some(tell) = request.check {
         let [name] = &operands[..] else {
-            return Err(Error::usage("one file at most can be checked"));
+            return Err(Error::usage("only one file can be checked"));
         };
         return check(cx, &plan, name, tell);
     }

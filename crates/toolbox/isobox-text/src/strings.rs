@@ -8,13 +8,13 @@ pub(crate) const STRINGS: Applet = Applet::new(
     "strings",
     strings,
     "[-afow] [-t o|d|x] [-n LEN] [FILE]...\n\n\
-     Print runs of printable characters\n\n\
-     \t-f\tName the file in front\n\
-     \t-o\tThe offset in octal in front\n\
-     \t-t R\tThe offset in base 8, 10 or 16\n\
-     \t-n N\tRuns of at least N characters (4)\n\
-     \t-w\tLine ends belong to runs\n\
-     \t-a\tThe whole file (as is done anyway)",
+     Print the printable strings in FILEs\n\n\
+     \t-f\tPrefix each string with the file name\n\
+     \t-o\tPrefix each string with its octal offset\n\
+     \t-t R\tPrefix the offset in radix o, d or x\n\
+     \t-n N\tMinimum string length (default 4)\n\
+     \t-w\tTreat all whitespace as printable\n\
+     \t-a\tScan the whole file (always on)",
 );
 
 const OPTIONS: Spec = Spec::new(

@@ -13,7 +13,8 @@ pub(crate) struct Tabs {
 impl Tabs {
     /// A number, or a list of columns of which the last may be `/N` or `+N`.
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let bad = || Error::message(format!("invalid tab stops '{text}': expected rising numbers"));
+        let bad =
+            || Error::message(format!("invalid tab stops '{text}': expected ascending numbers"));
         let mut tabs = Self { stops: Vec::new(), every: None };
         let parts: Vec<&str> = text.split([',', ' ']).filter(|part| !part.is_empty()).collect();
         for part in &parts {

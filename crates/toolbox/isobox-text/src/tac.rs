@@ -9,9 +9,9 @@ pub(crate) const TAC: Applet = Applet::new(
     "tac",
     tac,
     "[-b] [-s STRING] [FILE]...\n\n\
-     Print FILEs, the last line first\n\n\
-     \t-b\tThe separator stands before a record\n\
-     \t-s STRING\tSTRING ends a record, not newline",
+     Print the lines of FILEs in reverse order\n\n\
+     \t-b\tThe separator precedes each record\n\
+     \t-s STRING\tRecord separator (default newline)",
 );
 
 const OPTIONS: Spec = Spec::new("bs:", "before:b separator=:s");

@@ -10,11 +10,12 @@ pub(crate) const TR: Applet = Applet::new(
     tr,
     "[-cCdst] SET1 [SET2]\n\n\
      Translate, squeeze or delete characters from standard input\n\n\
-     \t-c, -C\tUse the characters that are not in SET1\n\
+     \t-c, -C\tUse the complement of SET1\n\
      \t-d\tDelete characters of SET1\n\
-     \t-s\tWrite repeats of a character of the last SET once\n\
-     \t-t\tUse no more of SET1 than SET2 is long\n\n\
-     A SET holds characters, a-z, [:alpha:], [=e=], [x*N], \\n, \\012",
+     \t-s\tSqueeze repeated characters of the last SET\n\
+     \t-t\tTruncate SET1 to the length of SET2\n\n\
+     A SET holds characters, a-z, [:alpha:], [=e=], [x*N], \\n\
+     , \\012",
 );
 
 const OPTIONS: Spec =
@@ -148,7 +149,7 @@ fn expand(text: &[u8], length: usize) -> Result<Vec<u8>> {
             let (end, next) = character(text, at + 1);
             if start > end {
                 return Err(Error::message(format!(
-                    "the range {}-{} runs backwards",
+                    "the range {}-{} is in reverse order",
                     char::from(start),
                     char::from(end)
                 )));
@@ -182,7 +183,7 @@ fn class(text: &[u8], at: usize) -> Result<Option<(Vec<u8>, usize)>> {
         };
     }
     let test = isobox_applet::glob::class_test(name).ok_or_else(|| {
-        Error::about("unknown class of characters", std::ffi::OsStr::from_bytes(name))
+        Error::about("unknown character class", std::ffi::OsStr::from_bytes(name))
     })?;
     Ok(Some(((0..=255).filter(test).collect(), next)))
 }

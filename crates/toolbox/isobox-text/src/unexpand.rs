@@ -9,9 +9,9 @@ pub(crate) const UNEXPAND: Applet = Applet::new(
     "unexpand",
     unexpand,
     "[-af] [-t STOPS] [FILE]...\n\n\
-     Replace blanks at the start of lines by tabs\n\n\
-     \t-a\tAll runs of two and more blanks\n\
-     \t-f\tOnly those at the start, even with -t\n\
+     Convert leading spaces to tabs\n\n\
+     \t-a\tConvert all runs of two or more blanks\n\
+     \t-f\tConvert only leading blanks, even with -t\n\
      \t-t N\tTab stops every N columns, or at N,N,N... (implies -a)",
 );
 

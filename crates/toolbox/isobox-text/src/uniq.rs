@@ -9,16 +9,16 @@ pub(crate) const UNIQ: Applet = Applet::new(
     "uniq",
     uniq,
     "[-cduiDz] [-f N] [-s N] [-w N] [FILE [OUTFILE]]\n\n\
-     Print one of adjacent lines that are equal\n\n\
-     \t-c\tWith their number in front\n\
-     \t-d\tOnly lines that are repeated\n\
-     \t-D\tOnly those, all of them\n\
-     \t-u\tOnly lines that are not\n\
+     Filter adjacent duplicate lines\n\n\
+     \t-c\tPrefix lines with their count\n\
+     \t-d\tPrint one copy of each duplicated line\n\
+     \t-D\tPrint all duplicated lines\n\
+     \t-u\tPrint only unique lines\n\
      \t-i\tIgnore case\n\
-     \t-f N\tIgnore the first N fields\n\
-     \t-s N\t...and then N characters\n\
+     \t-f N\tSkip the first N fields\n\
+     \t-s N\tSkip the first N characters\n\
      \t-w N\tCompare at most N characters\n\
-     \t-z\tLines end in NUL",
+     \t-z\tLines are NUL-terminated",
 );
 
 const OPTIONS: Spec = Spec::new(

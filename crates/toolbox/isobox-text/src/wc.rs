@@ -64,7 +64,7 @@ fn wc(cx: &mut Context<'_>) -> Result<Status> {
     let mut operands = arguments.operands();
     if let Some(list) = list {
         if !operands.is_empty() {
-            return Err(Error::usage("FILEs and --files0-from exclude each other"));
+            return Err(Error::usage("FILEs and --files0-from are mutually exclusive"));
         }
         operands = names(cx, &list)?;
     }

@@ -128,9 +128,9 @@ fn overview(cx: &mut Context<'_>) -> Result<Status> {
         cx.stdout,
         "{}Licensed under Apache-2.0. Part of isopod.\n\n\
          Usage: isobox {USAGE}\n\n\
-         \tisobox holds many common Unix commands in one executable.\n\
-         \tIt does what the name means by which it is called: make a link to\n\
-         \tit for every function, or give the function's name first.\n\n\
+         \tisobox is a multi-call binary that contains many Unix utilities.\n\
+         \tIt runs the applet named by argv[0], so create a link for each applet,\n\
+         \tor pass the applet's name as the first argument.\n\n\
          Currently defined functions:\n",
         banner()
     )?;

@@ -16,7 +16,7 @@ $ insmod 2>/dev/null
 % root
 $ echo x >f.ko; gzip f.ko; insmod ./f.ko.gz 2>/dev/null; echo $?; echo x >g.ko.xz; insmod ./g.ko.xz 2>&1 | tail -n 1
 1
-insmod: ./g.ko.xz: can't decompress it
+insmod: ./g.ko.xz: decompression failed
 ~ busybox: has statuses of its own
 ~ gnu: says it differently
 

@@ -34,7 +34,7 @@ pub(crate) fn crypt(password: &[u8], setting: &str) -> Result<String> {
         Some("1") => Ok(digest::md5(password, &setting[3..])),
         None => des::crypt(password, setting).ok_or_else(|| Error::message("bad salt")),
         Some(other) => Err(Error::message(format!(
-            "passwords of method ${other}$ are not supported: use sha512, sha256 or md5"
+            "password hash method ${other}$ is not supported: use sha512, sha256 or md5"
         ))),
     }
 }

@@ -42,9 +42,9 @@ impl<R: BufRead> Reader<R> {
     pub(crate) fn next(&mut self) -> io::Result<Option<Member>> {
         if !self.started {
             let magic: [u8; 8] =
-                self.stream.exact().map_err(|_| corrupt("not an ar archive: it is too short"))?;
+                self.stream.exact().map_err(|_| corrupt("not an ar archive: file too short"))?;
             if magic != *MAGIC {
-                return Err(corrupt("not an ar archive: it does not begin with !<arch>"));
+                return Err(corrupt("not an ar archive: missing !<arch> signature"));
             }
             self.started = true;
         }
@@ -57,7 +57,7 @@ impl<R: BufRead> Reader<R> {
             let at = self.stream.offset;
             let header: [u8; 60] = self.stream.exact()?;
             if &header[58..] != b"`\n" {
-                return Err(corrupt(format!("no header of a member at byte {at}")));
+                return Err(corrupt(format!("invalid member header at byte {at}")));
             }
             let number = |from: usize, to: usize, radix| number(&header[from..to], radix, at);
             let mut member = Member {
@@ -75,8 +75,8 @@ impl<R: BufRead> Reader<R> {
             if let Some(length) = member.name.strip_prefix(b"#1/") {
                 let length = number_of(length, 10, at)?;
                 let size = member.size.checked_sub(length);
-                member.size =
-                    size.ok_or_else(|| corrupt(format!("name beyond its member at byte {at}")))?;
+                member.size = size
+                    .ok_or_else(|| corrupt(format!("name longer than its member at byte {at}")))?;
                 let mut name = self.stream.bytes(length, NAME_BYTES, "a name")?;
                 name.truncate(memchr::memchr(0, &name).unwrap_or(name.len()));
                 member.name = name;
@@ -109,7 +109,7 @@ impl<R: BufRead> Reader<R> {
         let rest = usize::try_from(place).ok().and_then(|place| self.table.get(place..));
         let rest = rest.filter(|rest| !rest.is_empty());
         let rest =
-            rest.ok_or_else(|| corrupt(format!("no name {place} in the table, at byte {at}")))?;
+            rest.ok_or_else(|| corrupt(format!("invalid name table offset {place} at byte {at}")))?;
         let end = memchr::memchr(b'\n', rest).unwrap_or(rest.len());
         Ok(rest[..end].to_vec())
     }

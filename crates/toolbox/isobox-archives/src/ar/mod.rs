@@ -20,12 +20,19 @@ pub(crate) const AR: Applet = Applet::new(
     "ar",
     ar,
     "p|t|x|r|q|d[ovcuDU] ARCHIVE [FILE]...\n\n\
-    Make, list, unpack or change ar archives\n\n\
-    \tp\tPrint members\n\tt\tList\n\tx\tUnpack\n\
-    \tr\tReplace or add FILEs\n\tq\tAdd FILEs at the end\n\td\tDelete members\n\
-    \to\tRestore times\n\tv\tSay more\n\tc\tDo not say that the archive is new\n\
-    \tu\tReplace only older members\n\
-    \tD\tNo times and owners (default)\n\tU\tTimes and owners of the files",
+     Create, list, extract or modify ar archives\n\n\
+     \tp\tPrint members\n\
+     \tt\tList\n\
+     \tx\tExtract\n\
+     \tr\tReplace or add FILEs\n\
+     \tq\tAppend FILEs\n\
+     \td\tDelete members\n\
+     \to\tRestore modification times\n\
+     \tv\tVerbose\n\
+     \tc\tDo not warn when creating the archive\n\
+     \tu\tReplace only older members\n\
+     \tD\tDeterministic: store zero timestamps and owners (default)\n\
+     \tU\tStore actual timestamps and owners",
 );
 
 const SPEC: Spec = Spec::new("ptxrqdovcuDUS", "");
@@ -85,7 +92,7 @@ fn ar(cx: &mut Context<'_>) -> Result<Status> {
             }
         };
         if options.action.replace(action).is_some_and(|other| other != action) {
-            return Err(Error::usage("only one of p, t, x, r, q, d can be done"));
+            return Err(Error::usage("only one of p, t, x, r, q, d may be given"));
         }
     }
     let mut operands = arguments.operands_between(1, usize::MAX)?;
@@ -184,7 +191,7 @@ fn new_unpacker(cx: &Context<'_>, options: &Options) -> Result<Unpacker> {
 
 fn unpack(unpacker: &mut Unpacker, member: &Member, reader: &mut Reader<Input<'_>>) -> Result<()> {
     if member.name.is_empty() || member.name.contains(&b'/') || member.name == b".." {
-        let phrase = [b"not a fit name for a file: ", &member.name[..]].concat();
+        let phrase = [b"unsafe file name: ", &member.name[..]].concat();
         return Err(Error::bytes(phrase));
     }
     let entry = Entry {

@@ -129,10 +129,10 @@ impl<'a> GzipReader<'a> {
         }
         let crc = std::mem::take(&mut self.crc).sum();
         if words[0] != crc {
-            return Err(corrupt("crc error: the data are damaged"));
+            return Err(corrupt("crc error: corrupt data"));
         }
         if words[1] != self.length {
-            return Err(corrupt("length error: the data are damaged"));
+            return Err(corrupt("length error: corrupt data"));
         }
         self.state = State::Next;
         Ok(())

@@ -117,7 +117,9 @@ impl Codec {
             Self::Xz => Box::new(XzWriter::new(output, small(6))?),
             Self::Lzma => Box::new(LzmaWriter::new(output, small(6))?),
             Self::Zstd => Box::new(ZstdWriter::new(output, level.unwrap_or(3))?),
-            Self::Lzw => return Err(io::Error::other("the format of compress is only read")),
+            Self::Lzw => {
+                return Err(io::Error::other("writing the compress (.Z) format is not supported"));
+            }
         })
     }
 }

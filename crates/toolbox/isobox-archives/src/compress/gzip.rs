@@ -10,15 +10,20 @@ use crate::codec::{Codec, GzipReader};
 
 const USAGE: &str = "[-cdfklnNqrtv1-9] [-S SUFFIX] [FILE]...\n\n\
     Compress FILEs (or standard input) with gzip, or decompress them\n\n\
-    \t-d\tDecompress\n\t-t\tTest that FILEs are intact\n\
+    \t-d\tDecompress\n\
+    \t-t\tTest integrity\n\
     \t-l\tList sizes and names\n\
-    \t-c\tWrite to standard output, keep FILEs\n\t-k\tKeep FILEs\n\
-    \t-f\tOverwrite files; follow links; let data go to a terminal;\n\
-    \t\twith -dc: copy what is not compressed\n\
-    \t-n\tNeither remember nor restore name and time\n\
-    \t-N\tRemember them (default), restore them\n\
-    \t-r\tGo into directories\n\t-S SUFX\tUse this suffix instead of .gz\n\
-    \t-1..-9\tEffort (default 6)\n\t-v\tSay what was done\n\t-q\tNo warnings";
+    \t-c\tWrite to standard output, keep FILEs\n\
+    \t-k\tKeep FILEs\n\
+    \t-f\tForce: overwrite files, follow symlinks, write to a terminal;\n\
+    \t\twith -dc, pass uncompressed input through\n\
+    \t-n\tDo not save or restore the original name and timestamp\n\
+    \t-N\tSave (default) and restore them\n\
+    \t-r\tRecurse into directories\n\
+    \t-S SUFX\tUse this suffix instead of .gz\n\
+    \t-1..-9\tCompression level (default 6)\n\
+    \t-v\tVerbose\n\
+    \t-q\tSuppress warnings";
 /// `gzip`
 pub(crate) const GZIP: Applet = Applet::new("gzip", gzip, USAGE).at(Place::Bin);
 /// `gunzip`

@@ -23,12 +23,16 @@ const BUFFER: usize = 256 << 10;
 
 const BZIP2_USAGE: &str = "[-cdfkqstvz1-9] [FILE]...\n\n\
     Compress FILEs (or standard input) with bzip2, or decompress them\n\n\
-    \t-z\tCompress\n\t-d\tDecompress\n\t-t\tTest that FILEs are intact\n\
-    \t-c\tWrite to standard output, keep FILEs\n\t-k\tKeep FILEs\n\
-    \t-f\tOverwrite files; follow links; let data go to a terminal\n\
-    \t-s\tUse less memory: blocks of 200,000 bytes when compressing\n\
-    \t-1..-9\tSize of blocks in 100,000 bytes (default 9)\n\
-    \t-v\tSay what was done\n\t-q\tNo warnings";
+    \t-z\tCompress\n\
+    \t-d\tDecompress\n\
+    \t-t\tTest integrity\n\
+    \t-c\tWrite to standard output, keep FILEs\n\
+    \t-k\tKeep FILEs\n\
+    \t-f\tForce: overwrite files, follow symlinks, write to a terminal\n\
+    \t-s\tUse less memory (200 kB blocks when compressing)\n\
+    \t-1..-9\tBlock size in units of 100 kB (default 9)\n\
+    \t-v\tVerbose\n\
+    \t-q\tSuppress warnings";
 /// `bzip2`
 pub(crate) const BZIP2: Applet = Applet::new("bzip2", bzip2, BZIP2_USAGE);
 /// `bunzip2`
@@ -58,13 +62,18 @@ fn bzip2(cx: &mut Context<'_>) -> Result<Status> {
 
 const XZ_USAGE: &str = "[-cdefkqtvz0-9] [-F xz|lzma|auto] [FILE]...\n\n\
     Compress FILEs (or standard input) with xz or lzma, or decompress them\n\n\
-    \t-z\tCompress\n\t-d\tDecompress\n\t-t\tTest that FILEs are intact\n\
-    \t-c\tWrite to standard output, keep FILEs\n\t-k\tKeep FILEs\n\
-    \t-f\tOverwrite files; follow links; let data go to a terminal\n\
-    \t-F FMT\tFormat of the compressed data\n\
-    \t-0..-9\tEffort (default 6)\n\t-e\tMore of it: the next level\n\
-    \t-T N\tThreads: one is used whatever N is\n\
-    \t-v\tSay what was done\n\t-q\tNo warnings";
+    \t-z\tCompress\n\
+    \t-d\tDecompress\n\
+    \t-t\tTest integrity\n\
+    \t-c\tWrite to standard output, keep FILEs\n\
+    \t-k\tKeep FILEs\n\
+    \t-f\tForce: overwrite files, follow symlinks, write to a terminal\n\
+    \t-F FMT\tFile format: xz, lzma or auto\n\
+    \t-0..-9\tCompression level (default 6)\n\
+    \t-e\tExtreme: use the next higher level\n\
+    \t-T N\tThread count (ignored)\n\
+    \t-v\tVerbose\n\
+    \t-q\tSuppress warnings";
 /// `xz`
 pub(crate) const XZ: Applet = Applet::new("xz", xz, XZ_USAGE);
 /// `unxz`

@@ -9,14 +9,19 @@ use crate::codec::Codec;
 
 const USAGE: &str = "[-cdfkqtv1-19] [--ultra -22] [--fast[=N]] [--rm] [-o FILE] [FILE]...\n\n\
     Compress FILEs (or standard input) with zstd, or decompress them\n\n\
-    \t-z\tCompress\n\t-d\tDecompress\n\t-t\tTest that FILEs are intact\n\
-    \t-c\tWrite to standard output\n\t-o FILE\tWrite to FILE\n\
-    \t-k\tKeep FILEs (default)\n\t--rm\tRemove FILEs when done\n\
-    \t-f\tOverwrite files; follow links; let data go to a terminal\n\
-    \t-1..-19\tEffort (default 3); up to -22 with --ultra\n\
-    \t--fast[=N]\tLess effort than -1\n\
-    \t-T N\tThreads: one is used whatever N is\n\
-    \t-v\tSay what was done\n\t-q\tNo warnings";
+    \t-z\tCompress\n\
+    \t-d\tDecompress\n\
+    \t-t\tTest integrity\n\
+    \t-c\tWrite to standard output\n\
+    \t-o FILE\tWrite to FILE\n\
+    \t-k\tKeep FILEs (default)\n\
+    \t--rm\tRemove FILEs when done\n\
+    \t-f\tForce: overwrite files, follow symlinks, write to a terminal\n\
+    \t-1..-19\tCompression level (default 3); up to -22 with --ultra\n\
+    \t--fast[=N]\tUse a level faster than -1\n\
+    \t-T N\tThread count (ignored)\n\
+    \t-v\tVerbose\n\
+    \t-q\tSuppress warnings";
 /// `zstd`
 pub(crate) const ZSTD: Applet = Applet::new("zstd", zstd, USAGE);
 /// `unzstd`

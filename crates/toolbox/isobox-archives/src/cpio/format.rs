@@ -72,7 +72,7 @@ pub(crate) fn next(stream: &mut Stream<impl BufRead>) -> io::Result<Option<Membe
     };
     let mut path = stream.bytes(fields.name_bytes, NAME_BYTES, "a name")?;
     if path.pop() != Some(0) || path.contains(&0) {
-        return Err(corrupt(format!("the name at byte {at} does not end in its only NUL")));
+        return Err(corrupt(format!("the name at byte {at} is not properly NUL-terminated")));
     }
     stream.align(fields.alignment)?;
     if path == TRAILER {
@@ -97,7 +97,7 @@ pub(crate) fn next(stream: &mut Stream<impl BufRead>) -> io::Result<Option<Membe
         ..Entry::plain(&path, kind, fields.mode & 0o7777)
     };
     if kind == Kind::Symlink {
-        entry.link = stream.bytes(fields.size, NAME_BYTES, "a link's target")?;
+        entry.link = stream.bytes(fields.size, NAME_BYTES, "symlink target")?;
         stream.align(fields.alignment)?;
         (entry.size, entry.stored) = (0, 0);
     }

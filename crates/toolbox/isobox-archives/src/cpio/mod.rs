@@ -18,24 +18,28 @@ pub(crate) const CPIO: Applet = Applet::new(
     "cpio",
     cpio,
     "-i [-tdmuvf0] [-H FMT] [-F FILE] [-D DIR] [-R USER[:GROUP]] [-E FILE] [PATTERN]...\n   \
-    or: cpio -o [-0vL] [-H FMT] [-F FILE] [-D DIR] [-R USER[:GROUP]] <NAMES\n   \
-    or: cpio -p [-0dmuvlL] [-R USER[:GROUP]] DIR <NAMES\n\n\
-    Unpack (-i), list (-t), make (-o) cpio archives, or copy files (-p)\n\n\
-    \t-H FMT\tFormat: newc (default), crc, odc\n\
-    \t-F FILE\tThe archive, instead of standard input or output\n\
-    \t-D DIR\tGo to DIR first\n\
-    \t-d\tMake directories as needed\n\t-m\tRestore times\n\
-    \t-u\tReplace newer files, too\n\
-    \t-f\tAll but what matches PATTERNs\n\t-E FILE\tMore PATTERNs from FILE\n\
-    \t-0\tNames end in a NUL\n\t-L\tStore what links point to\n\t-l\tLink instead of copying\n\
-    \t-R USER\tOwner of everything\n\
-    \t-v\tNames of files; with -t all about them\n\
-    \t--renumber-inodes\tNumber inodes from 0 in archive order\n\
-    \t--ignore-devno\tStore device number 0\n\
-    \t--reproducible\tBoth of the above\n\
-    \t--quiet\tDo not say how many blocks there were\n\
-    \t--absolute-filenames\tUnpack to absolute names as well\n\
-    \t--no-preserve-owner\tFiles belong to who unpacks them",
+     or: cpio -o [-0vL] [-H FMT] [-F FILE] [-D DIR] [-R USER[:GROUP]] <NAMES\n   \
+     or: cpio -p [-0dmuvlL] [-R USER[:GROUP]] DIR <NAMES\n\n\
+     Extract (-i), list (-t) or create (-o) cpio archives, or copy files (-p)\n\n\
+     \t-H FMT\tFormat: newc (default), crc, odc\n\
+     \t-F FILE\tUse FILE instead of standard input or output\n\
+     \t-D DIR\tChange to DIR first\n\
+     \t-d\tCreate leading directories\n\
+     \t-m\tRestore modification times\n\
+     \t-u\tOverwrite files unconditionally\n\
+     \t-f\tSelect files that do not match PATTERNs\n\
+     \t-E FILE\tRead more PATTERNs from FILE\n\
+     \t-0\tFile names are NUL-terminated\n\
+     \t-L\tFollow symlinks\n\
+     \t-l\tCreate hard links instead of copying\n\
+     \t-R USER\tSet the owner of all files\n\
+     \t-v\tVerbose; with -t, long listing\n\
+     \t--renumber-inodes\tNumber inodes from 0 in archive order\n\
+     \t--ignore-devno\tStore device number 0\n\
+     \t--reproducible\tBoth of the above\n\
+     \t--quiet\tDo not print the block count\n\
+     \t--absolute-filenames\tAllow extraction to absolute paths\n\
+     \t--no-preserve-owner\tDo not restore ownership",
 )
 .at(Place::Bin);
 

@@ -52,7 +52,7 @@ fn unpack_one(
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
     if name.first().is_none_or(|first| !first.is_ascii_alphanumeric()) || !name.iter().all(is_plain)
     {
-        return Err(Error::about("no proper name of a package in", package));
+        return Err(Error::about("missing or invalid package name in", package));
     }
     let old = database.find(&name).ok().and_then(|at| field(&database.packages[at], "Version"));
     let doing = match &old {
@@ -129,7 +129,7 @@ pub(super) fn configure(
     if let Some(need) = database.unmet(&control, THERE).filter(|_| !force.depends) {
         let name = String::from_utf8_lossy(name);
         return Err(Error::message(format!(
-            "package {name} depends on {need}, which is not there"
+            "package {name} depends on {need}, which is not installed"
         )));
     }
     let version = field(&control, "Version").unwrap_or_default();

@@ -16,14 +16,22 @@ use database::Database;
 pub(crate) const DPKG: Applet = Applet::new(
     "dpkg",
     dpkg,
-    "[-F OPT] -i|-u PACKAGE...\n   or: dpkg [-F OPT] -C|-r|-P NAME...\n   \
-    or: dpkg -l [PATTERN]...\n   or: dpkg -s|-L NAME...\n   or: dpkg -c|-x|-e|-f|-I|-b ... (see dpkg-deb)\n\n\
-    Install, remove and list Debian packages\n\n\
-    \t-i\tInstall\n\t-u, --unpack\tInstall, but do not configure\n\t-C, --configure\tConfigure\n\
-    \t-r\tRemove all but configuration files\n\t-P\tRemove all\n\
-    \t-l\tList packages\n\t-s\tAll that is recorded of one\n\t-L\tIts files\n\
-    \t-F depends\tDependencies need not be met\n\
-    \t-F confnew\tReplace configuration files (confold, default: keep them)",
+    "[-F OPT] -i|-u PACKAGE...\n   \
+     or: dpkg [-F OPT] -C|-r|-P NAME...\n   \
+     or: dpkg -l [PATTERN]...\n   \
+     or: dpkg -s|-L NAME...\n   \
+     or: dpkg -c|-x|-e|-f|-I|-b ... (see dpkg-deb)\n\n\
+     Install, remove and list Debian packages\n\n\
+     \t-i\tInstall\n\
+     \t-u, --unpack\tInstall, but do not configure\n\
+     \t-C, --configure\tConfigure\n\
+     \t-r\tRemove packages, keep configuration files\n\
+     \t-P\tPurge packages, including configuration files\n\
+     \t-l\tList packages\n\
+     \t-s\tShow a package's status\n\
+     \t-L\tList a package's files\n\
+     \t-F depends\tIgnore unmet dependencies\n\
+     \t-F confnew\tReplace configuration files (confold, default: keep them)",
 )
 .at(Place::UsrBin);
 

@@ -18,11 +18,15 @@ pub(crate) use rpm2cpio::RPM2CPIO;
 pub(crate) const RPM: Applet = Applet::new(
     "rpm",
     rpm,
-    "-i PACKAGE...\n   or: rpm -qp[ilcd] PACKAGE...\n\n\
-    Unpack RPM packages (without their scripts), or show what they are\n\n\
-    \t-i\tUnpack; a configuration file that is there is kept as FILE.rpmorig\n\
-    \t-qp\tName and version\n\t-qpi\tAll about it\n\
-    \t-qpl\tFiles\n\t-qpc\tConfiguration files\n\t-qpd\tDocuments",
+    "-i PACKAGE...\n   \
+     or: rpm -qp[ilcd] PACKAGE...\n\n\
+     Install or query RPM packages; scriptlets are not run\n\n\
+     \t-i\tInstall; an existing configuration file is saved as FILE.rpmorig\n\
+     \t-qp\tShow name and version\n\
+     \t-qpi\tShow package information\n\
+     \t-qpl\tList files\n\
+     \t-qpc\tList configuration files\n\
+     \t-qpd\tList documentation files",
 )
 .at(Place::Bin);
 

@@ -72,14 +72,14 @@ pub(super) fn open(mut input: Input<'_>) -> io::Result<(Header, Box<dyn Read + '
     stream.align(8)?;
     let header = section(&mut stream, "header")?;
     let codec = Codec::detect(input.peek(MAGIC_BYTES)?)
-        .ok_or_else(|| corrupt("the archive's compression is not known"))?;
+        .ok_or_else(|| corrupt("unknown payload compression"))?;
     Ok((header, codec.reader(input)?))
 }
 
 fn section(stream: &mut Stream<impl BufRead>, what: &str) -> io::Result<Header> {
     let intro: [u8; 16] = stream.exact()?;
     if !intro.starts_with(&[0x8e, 0xad, 0xe8, 1]) {
-        return Err(corrupt(format!("no {what} where it should be")));
+        return Err(corrupt(format!("missing {what}")));
     }
     let index = stream.bytes(u64::from(word(&intro, 2)) * 16, HEADER_BYTES, what)?;
     let data = stream.bytes(word(&intro, 3).into(), HEADER_BYTES, what)?;

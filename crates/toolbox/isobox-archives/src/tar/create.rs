@@ -45,7 +45,7 @@ pub(crate) fn pack_into(
 /// Appends to an archive, everything or what is newer there.
 pub(super) fn append(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     let Some(name) = &options.archive else {
-        return Err(Error::usage("an archive to extend is named by -f"));
+        return Err(Error::usage("appending requires -f ARCHIVE"));
     };
     let flags = OFlags::RDWR | OFlags::CREATE;
     let file = cx.open_with(name, flags, Mode::from_raw_mode(0o666))?;
@@ -53,7 +53,7 @@ pub(super) fn append(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     let input = Input::from(file.try_clone().map_err(fail)?);
     let (archive, is_packed) = open(input, options.codec).map_err(fail)?;
     if is_packed {
-        return Err(Error::message("compressed archives cannot be extended"));
+        return Err(Error::message("cannot append to a compressed archive"));
     }
     let mut reader = Reader::new(archive, &Limits::default()).with_global_headers();
     let mut times = HashMap::new();

@@ -23,30 +23,40 @@ use options::Action;
 pub(crate) const TAR: Applet = Applet::new(
     "tar",
     tar,
-    "c|x|t|r|u [-zjJaZvpPOkmhoSi] [-f FILE] [-C DIR] [-T FILE] [-X FILE] [LONGOPT]... [FILE]...\n\n\
-    Make, unpack, list or extend tar archives\n\n\
-    \tc\tMake\n\tx\tUnpack\n\tt\tList\n\tr\tAppend\n\tu\tAppend what is newer\n\
-    \t-f FILE\tName of the archive ('-' or none: standard input or output)\n\
-    \t-C DIR\tGo to DIR before what follows\n\
-    \t-z\tgzip\n\t-j\tbzip2\n\t-J\txz\n\t--lzma\n\t--zstd\n\
-    \t-a\tCompression by the archive's name (it is detected when reading)\n\
-    \t-v\tNames of files; twice: all about them\n\
-    \t-O\tUnpack to standard output\n\
-    \t-k\tDo not replace files; --skip-old-files: nor complain;\n\
-    \t\t--keep-newer-files; --overwrite\n\
-    \t-p\tPermissions without regard to the umask (root: default)\n\
-    \t-o\tDo not restore owners (others than root: default)\n\
-    \t-m\tDo not restore times\n\
-    \t-P\tKeep leading '/' and '..' of names, follow all links\n\
-    \t-h\tStore what links point to\n\t-S\tStore sparse files as such\n\
-    \t-i\tIgnore blocks of zeros: several archives in a row\n\
-    \t-T FILE\tNames of files from FILE (--null: each ends in a NUL)\n\
-    \t-X FILE\tPatterns of names to leave out; --exclude PATTERN, --exclude-vcs\n\
-    \t--strip-components N, --transform s/RE/NEW/[gi], --numeric-owner, --xattrs,\n\
-    \t--no-recursion, --one-file-system, --hard-dereference,\n\
-    \t--[no-]wildcards, --[no-]anchored\n\
-    \t-H, --format gnu|pax|ustar|v7, -b N (record of N blocks, default 20)\n\
-    \t--owner, --group, --mode, --mtime, --clamp-mtime, --sort name|none",
+    "c|x|t|r|u [-zjJaZvpPOkmhoSi] [-f FILE] [-C DIR] [-T FILE] [-X FILE] [LONGOPT]... \
+     [FILE]...\n\n\
+     Create, extract, list or append to tar archives\n\n\
+     \tc\tCreate\n\
+     \tx\tExtract\n\
+     \tt\tList\n\
+     \tr\tAppend\n\
+     \tu\tAppend files that are newer than their archived copy\n\
+     \t-f FILE\tArchive file (default '-': standard input or output)\n\
+     \t-C DIR\tChange to DIR for the operands that follow\n\
+     \t-z\tgzip\n\
+     \t-j\tbzip2\n\
+     \t-J\txz\n\
+     \t--lzma\n\
+     \t--zstd\n\
+     \t-a\tChoose compression by file suffix (detected when reading)\n\
+     \t-v\tVerbose; twice for a long listing\n\
+     \t-O\tExtract to standard output\n\
+     \t-k\tDo not overwrite files; see also --skip-old-files,\n\
+     \t\t--keep-newer-files, --overwrite\n\
+     \t-p\tPreserve permissions, ignoring the umask (default for root)\n\
+     \t-o\tDo not restore ownership (default except for root)\n\
+     \t-m\tDo not restore modification times\n\
+     \t-P\tKeep leading '/' and '..' in names, and follow all symlinks\n\
+     \t-h\tFollow symlinks\n\
+     \t-S\tHandle sparse files efficiently\n\
+     \t-i\tIgnore zero blocks, to read concatenated archives\n\
+     \t-T FILE\tRead file names from FILE (--null: NUL-terminated)\n\
+     \t-X FILE\tRead exclude patterns from FILE; see also --exclude PATTERN, --exclude-vcs\n\
+     \t--strip-components N, --transform s/RE/NEW/[gi], --numeric-owner, --xattrs,\n\
+     \t--no-recursion, --one-file-system, --hard-dereference,\n\
+     \t--[no-]wildcards, --[no-]anchored\n\
+     \t-H, --format gnu|pax|ustar|v7, -b N (record of N blocks, default 20)\n\
+     \t--owner, --group, --mode, --mtime, --clamp-mtime, --sort name|none",
 )
 .at(Place::Bin);
 

@@ -313,7 +313,7 @@ impl Reading {
 
     fn act(&mut self, action: Action) -> Result<()> {
         if self.action.is_some_and(|other| other != action) {
-            return Err(Error::usage("only one of c, x, t, r, u can be done"));
+            return Err(Error::usage("only one of c, x, t, r, u may be given"));
         }
         self.action = Some(action);
         Ok(())
@@ -338,7 +338,7 @@ impl Reading {
         // A list of names may be empty, as in the usual way to an archive of nothing.
         if options.action == Action::Create && options.operands.is_empty() && self.lists.is_empty()
         {
-            return Err(Error::usage("no files to make an archive of"));
+            return Err(Error::usage("refusing to create an empty archive"));
         }
         // The last first, so that the places of the others stay.
         for (list, place, directories) in self.lists.into_iter().rev() {

@@ -240,7 +240,7 @@ impl Unpacking {
         }
         if let Kind::Other(flag) = entry.kind {
             let phrase = format!(
-                "unknown file type '{}', unpacked as a file: ",
+                "unknown file type '{}', extracted as a regular file: ",
                 char::from(flag).escape_default()
             );
             cx.warn(&Error::bytes([phrase.as_bytes(), &entry.path].concat()));

@@ -51,7 +51,7 @@ impl Transform {
                 let end = flags.iter().position(|&byte| byte == b';').unwrap_or(flags.len());
                 scope = Scope(0);
                 if !flags[..end].iter().all(|&flag| scope.set(flag)) {
-                    return Err(bad(text, "after flags= come r, s and h"));
+                    return Err(bad(text, "flags= accepts only r, s and h"));
                 }
                 rest = &flags[end..];
             } else {
@@ -93,7 +93,7 @@ impl Transform {
             None
         };
         let (Some(pattern), Some(replacement)) = (part(), part()) else {
-            return Err(bad("the delimiter has to stand three times"));
+            return Err(bad("missing delimiter"));
         };
         let (mut global, mut ignore_case, mut syntax) = (false, false, Syntax::Basic);
         let end = rest.iter().position(|&byte| byte == b';').unwrap_or(rest.len());
@@ -115,7 +115,7 @@ impl Transform {
             Part::Text(_) => 0,
         });
         if most.max().unwrap_or(0) > regex.groups() {
-            return Err(bad("the replacement names a group that is not there"));
+            return Err(bad("invalid back reference in the replacement"));
         }
         Ok((Self { regex, replacement, global, scope }, &rest[end..]))
     }

@@ -69,7 +69,8 @@ impl<'a> File<'a> {
         let mut members = Vec::new();
         for number in 0..count {
             let mut header = [0; ENTRY_BYTES];
-            let cut = |_| corrupt(format!("the directory ends before entry {number} of {count}"));
+            let cut =
+                |_| corrupt(format!("the central directory ends before entry {number} of {count}"));
             section.read_exact(&mut header).map_err(cut)?;
             members.push(member(&header, &mut section, shift)?);
         }
@@ -82,12 +83,13 @@ impl<'a> File<'a> {
         let start = self.length - tail_bytes;
         let mut tail = vec![0; tail_bytes as usize];
         self.section(start, tail_bytes)?.read_exact(&mut tail)?;
-        let none = || corrupt("no end of a zip directory: not a zip archive, or cut off");
+        let none =
+            || corrupt("end of central directory not found: not a zip archive, or truncated");
         let at = memchr::memmem::rfind(&tail, b"PK\x05\x06").ok_or_else(none)?;
         let end = tail.get(at..at + END_BYTES).ok_or_else(none)?;
         let end_offset = start + at as u64;
         if u16_at(end, 4) != 0 && u16_at(end, 4) != 0xffff {
-            return Err(corrupt("archives in several parts are not supported"));
+            return Err(corrupt("multi-part archives are not supported"));
         }
         let mut count = u64::from(u16_at(end, 10));
         let mut length = u64::from(u32_at(end, 12));
@@ -99,19 +101,19 @@ impl<'a> File<'a> {
         {
             let large: [u8; 56] = self.at(u64_at(&bytes, 8))?;
             if !large.starts_with(b"PK\x06\x06") {
-                return Err(corrupt("the end of the zip64 directory is not where it should be"));
+                return Err(corrupt("invalid zip64 end of central directory locator"));
             }
             count = u64_at(&large, 32);
             length = u64_at(&large, 40);
             offset = u64_at(&large, 48);
             directory_end = u64_at(&bytes, 8);
         }
-        let begin = directory_end
-            .checked_sub(length)
-            .ok_or_else(|| corrupt(format!("a directory of {length} bytes does not fit")))?;
+        let begin = directory_end.checked_sub(length).ok_or_else(|| {
+            corrupt(format!("central directory size {length} exceeds the archive"))
+        })?;
         let shift = begin
             .checked_sub(offset)
-            .ok_or_else(|| corrupt(format!("no directory at byte {offset}")))?;
+            .ok_or_else(|| corrupt(format!("no central directory at byte {offset}")))?;
         if count > length / ENTRY_BYTES as u64 {
             return Err(corrupt(format!("{count} entries do not fit into {length} bytes")));
         }
@@ -132,11 +134,11 @@ impl<'a> File<'a> {
 
 fn member(header: &[u8], section: &mut Section<'_>, shift: u64) -> io::Result<Member> {
     if !header.starts_with(b"PK\x01\x02") {
-        return Err(corrupt("an entry of the directory is damaged"));
+        return Err(corrupt("corrupt central directory entry"));
     }
     let mut part = |at: usize| {
         let mut bytes = vec![0; usize::from(u16_at(header, at))];
-        section.read_exact(&mut bytes).map_err(|_| corrupt("the directory is cut off"))?;
+        section.read_exact(&mut bytes).map_err(|_| corrupt("truncated central directory"))?;
         Ok::<_, io::Error>(bytes)
     };
     let (name, extra, _comment) = (part(28)?, part(30)?, part(32)?);

@@ -20,12 +20,18 @@ pub(crate) const UNZIP: Applet = Applet::new(
     "unzip",
     unzip,
     "[-lvtpnojqK] [-d DIR] FILE[.zip] [PATTERN]... [-x PATTERN...]\n\n\
-    List or unpack a zip archive (-: from standard input)\n\n\
-    \t-l\tList\n\t-v\tList with all there is to say\n\t-t\tTest\n\
-    \t-p\tWrite to standard output, and nothing else\n\
-    \t-n\tNever replace files\n\t-o\tReplace files without asking\n\
-    \t-j\tDo not make directories\n\t-K\tKeep set-id and sticky bits\n\
-    \t-q\tSay less\n\t-d DIR\tUnpack into DIR\n\t-x\tAll but what matches PATTERNs after it",
+     List or extract a ZIP archive (-: standard input)\n\n\
+     \t-l\tList\n\
+     \t-v\tList verbosely\n\
+     \t-t\tTest integrity\n\
+     \t-p\tExtract to standard output\n\
+     \t-n\tNever overwrite files\n\
+     \t-o\tOverwrite files without prompting\n\
+     \t-j\tDiscard directory paths\n\
+     \t-K\tKeep setuid, setgid and sticky bits\n\
+     \t-q\tQuiet\n\
+     \t-d DIR\tExtract into DIR\n\
+     \t-x\tExclude files that match the PATTERNs that follow",
 );
 
 const SPEC: Spec = Spec::new("lvtpnojqKd:x", "");
@@ -321,7 +327,7 @@ impl Unzipping {
                 Answer::Skip => return Ok(()),
                 Answer::Replace => {}
                 Answer::Rename(path) => {
-                    let refused = || Error::bytes([b"not a fit name: ", &path[..]].concat());
+                    let refused = || Error::bytes([b"unsafe file name: ", &path[..]].concat());
                     entry.path =
                         clean(&path).filter(|path| !path.is_empty()).ok_or_else(refused)?;
                 }
@@ -459,17 +465,17 @@ impl Read for Checked<'_> {
         }
         let count = self.input.read(target)?;
         if count as u64 > self.left {
-            return Err(corrupt("the data are longer than the directory says"));
+            return Err(corrupt("data is longer than its recorded size"));
         }
         self.left -= count as u64;
         self.crc.update(&target[..count]);
         if count == 0 {
             self.ended = true;
             if self.left > 0 {
-                return Err(corrupt("the data are shorter than the directory says"));
+                return Err(corrupt("data is shorter than its recorded size"));
             }
             if self.crc.sum() != self.expected {
-                return Err(corrupt("crc error: the data are damaged"));
+                return Err(corrupt("crc error: corrupt data"));
             }
         }
         Ok(count)

@@ -18,10 +18,10 @@ pub(crate) const BC: Applet = Applet::new(
     "bc",
     bc,
     "[-lqsw] [FILE]...\n\n\
-     Calculate with numbers of any length: what FILEs and then standard input say\n\n\
-     \t-l\tWith s(x) c(x) a(x) l(x) e(x) j(n,x) and 20 decimals\n\
+     Arbitrary-precision calculator; runs FILEs, then standard input\n\n\
+     \t-l\tLoad the math library, s(x) c(x) a(x) l(x) e(x) j(n,x), and set scale to 20\n\
      \t-q, -s, -w, -i\tIgnored\n\n\
-     $BC_LINE_LENGTH is where long numbers are broken; 0: nowhere",
+     $BC_LINE_LENGTH sets the output line length (0: no wrapping)",
 );
 
 const OPTIONS: Spec = Spec::new("lqswi", "mathlib:l quiet:q standard:s warn:w interactive:i");

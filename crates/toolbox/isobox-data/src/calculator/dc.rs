@@ -13,13 +13,13 @@ pub(crate) const DC: Applet = Applet::new(
     "dc",
     dc,
     "[-x] [-e SCRIPT]... [-f FILE]... [FILE]...\n\n\
-     Calculate in reverse Polish notation, with numbers of any length\n\n\
+     Arbitrary-precision reverse Polish calculator\n\n\
      \t-e SCRIPT\tRun SCRIPT\n\
      \t-f FILE\tRun FILE\n\
-     \t-x\tRegisters may have long names, after a blank\n\n\
-     + - * / % ^ ~ (quotient and rest) | (power modulo) v (root)\n\
-     p n P f print; c clears, d doubles, r swaps, R drops; k i o set decimals and bases\n\
-     [TEXT] x executes; sR lR SR LR >R <R =R use registers; q Q end; ? reads",
+     \t-x\tAllow multi-character register names\n\n\
+     + - * / % ^ ~ (quotient and remainder) | (modular exponent) v (square root)\n\
+     p n P f print; c clears, d duplicates, r swaps, R pops; k i o set scale and bases\n\
+     [TEXT] x executes; sR lR SR LR >R <R =R use registers; q Q quit; ? reads a line",
 );
 
 const OPTIONS: Spec = Spec::new("xe:f:", "expression=:e file=:f extended-register:x");

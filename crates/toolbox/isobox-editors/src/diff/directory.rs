@@ -88,7 +88,7 @@ fn name_of(kind: FileType) -> &'static str {
         FileType::Socket => "socket",
         FileType::CharacterDevice => "character special file",
         FileType::BlockDevice => "block special file",
-        _ => "file of another kind",
+        _ => "special file",
     }
 }
 

@@ -21,19 +21,19 @@ const HELP: &[u8] = b"\
  b, page up           backward one screen
  d, u                 half a screen forward, backward
  left, right          half a screen to the side
- g, <  and  G, >      to a line: the first, the last
- p, %                 to a place in percent
- F                    to the end, and wait for more; any key stops that
- /TEXT  ?TEXT         look for a regular expression forward, backward
- n, N                 the next match, and the other way
- &TEXT                show only lines that match; nothing behind & shows all
- mA, 'A               mark a place as A and go back there
- :n, :p, :e FILE      the next file, the one before, another one
- =                    where one is
- -S, -N, -R, -i       switch an option
+ g, <  and  G, >      go to line N (default: first, last)
+ p, %                 go to a percentage of the file
+ F                    follow the end of the file; any key stops
+ /TEXT  ?TEXT         search for a regular expression forward, backward
+ n, N                 next match, previous match
+ &TEXT                show only lines that match; & alone shows all
+ mA, 'A               set mark A, go to mark A
+ :n, :p, :e FILE      next file, previous file, open FILE
+ =                    show the current position
+ -S, -N, -R, -i       toggle an option
  v                    edit the file with $VISUAL, $EDITOR or vi
  !COMMAND             run a command
- s FILE               save what came from a pipe
+ s FILE               save piped input to FILE
  h                    this text
  q                    quit
 ";
@@ -600,7 +600,7 @@ impl<'c, 'a> Pager<'c, 'a> {
             Key::Byte(b'-') => {
                 let letter = self.ask("-")?.and_then(|text| text.first().copied());
                 if !letter.is_some_and(|letter| self.options.switch(char::from(letter))) {
-                    self.message = Some("There is no such option".to_owned());
+                    self.message = Some("No such option".to_owned());
                 }
                 self.top.row = 0;
             }
@@ -622,7 +622,7 @@ impl<'c, 'a> Pager<'c, 'a> {
                     self.cx.stdout.put(line)?;
                     self.cx.stdout.put(b"\r\n")?;
                 }
-                self.cx.stdout.put(b"\x1b[7mPress a key to go on\x1b[m")?;
+                self.cx.stdout.put(b"\x1b[7mPress any key to continue\x1b[m")?;
                 self.cx.stdout.flush()?;
                 self.keyboard.key();
             }

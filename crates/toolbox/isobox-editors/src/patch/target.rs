@@ -65,9 +65,9 @@ impl<'d> Target<'d> {
                 candidate.opened(patch)
             }
             (Some(name), None) | (None, Some(name)) => target(&name, &name).opened(patch),
-            (None, None) => Err(Error::message(
-                "the patch names no file: give its name as an operand".to_owned(),
-            )),
+            (None, None) => {
+                Err(Error::message("no file name in the patch: give one as an operand".to_owned()))
+            }
         }
     }
 

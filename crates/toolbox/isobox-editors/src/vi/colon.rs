@@ -69,7 +69,7 @@ impl Editor<'_> {
         self.depth += 1;
         let outcome = match self.depth {
             ..=DEPTH_MAX => self.colon_line(line),
-            _ => fail("Commands run each other too deeply"),
+            _ => fail("Commands nested too deeply"),
         };
         self.depth = self.depth.saturating_sub(1);
         outcome
@@ -152,7 +152,7 @@ impl Editor<'_> {
             return fail("Not that many lines in the file");
         }
         if line.first > line.last {
-            return fail("The first line is behind the last one");
+            return fail("Backwards range");
         }
         Ok(line)
     }
@@ -302,13 +302,13 @@ impl Editor<'_> {
     fn copy_or_move(&mut self, moved: bool, line: &Line<'_>) -> Outcome {
         let (first, last) = (line.first, line.last);
         let Some(to) = self.address(&mut Cursor::new(line.rest))? else {
-            return fail("Move where?");
+            return fail("Missing destination address");
         };
         if to > self.text.len() {
             return fail("Not that many lines in the file");
         }
         if moved && (first + 1..last + 1).contains(&to) {
-            return fail("Lines can't be moved into themselves");
+            return fail("Cannot move lines into themselves");
         }
         let (from, end) = (Position::new(first, 0), Position::new(last, usize::MAX));
         let pieces = self.text.between(from, end);
@@ -395,7 +395,7 @@ impl Editor<'_> {
             };
             match name {
                 Some(name) => expanded.extend_from_slice(name),
-                None => return fail("No file name to put there"),
+                None => return fail("No file name to substitute"),
             }
         }
         self.shell_command.clone_from(&expanded);

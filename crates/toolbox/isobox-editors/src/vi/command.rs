@@ -212,7 +212,7 @@ impl Editor<'_> {
         self.depth += 1;
         if self.depth > 10_000 || times > 10_000 {
             self.depth = 0;
-            return fail("Commands run each other too deeply");
+            return fail("Commands nested too deeply");
         }
         let mut bytes = Vec::new();
         for (index, piece) in register.pieces.iter().enumerate() {

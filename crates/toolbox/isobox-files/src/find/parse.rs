@@ -147,7 +147,7 @@ impl Parser<'_, '_> {
 
     fn primary(&mut self) -> Result<Expression> {
         let Some(word) = self.words.next() else {
-            return Err(Error::message("an expression is missing at the end"));
+            return Err(Error::message("expected an expression after the last operator"));
         };
         let name = word.to_string_lossy().into_owned();
         if name == "(" {
@@ -208,7 +208,7 @@ impl Parser<'_, '_> {
                         | "ed"
                         | "posix-minimal-basic",
                     ) => false,
-                    _ => return Err(Error::about("unknown type of regular expressions", value)),
+                    _ => return Err(Error::about("unknown regular expression type", value)),
                 };
             }
             _ => return Ok(None),
@@ -498,7 +498,7 @@ fn types(text: &OsStr) -> Result<Vec<FileType>> {
             b'c' => Ok(FileType::CharacterDevice),
             b'p' => Ok(FileType::Fifo),
             b's' => Ok(FileType::Socket),
-            _ => Err(Error::about("unknown type of files", text)),
+            _ => Err(Error::about("unknown file type", text)),
         })
         .collect()
 }

@@ -25,32 +25,34 @@ pub(crate) const UDHCPC: Applet = Applet::new(
     "udhcpc",
     udhcpc,
     "[-fbqRB] [-a[MSEC]] [-t N] [-T SEC] [-A SEC|-n]\n\
-    \t[-i IFACE] [-s PROG] [-p PIDFILE]\n\
-    \t[-oC] [-r IP] [-V VENDOR] [-F NAME] [-x OPT:VAL]... [-O OPT]...\n\n\
-    Get an address by DHCP\n\n\
-    \t-i IFACE\tInterface to use (default eth0)\n\
-    \t-s PROG\tRun PROG at DHCP events (default /etc/udhcpc/default.script)\n\
-    \t-p FILE\tCreate pidfile\n\
-    \t-B\tRequest broadcast replies\n\
-    \t-t N\tSend up to N discover packets (default 3)\n\
-    \t-T SEC\tPause between packets (default 3)\n\
-    \t-A SEC\tWait if lease is not obtained (default 20)\n\
-    \t-b\tBackground if lease is not obtained\n\
-    \t-n\tExit if lease is not obtained\n\
-    \t-q\tExit after obtaining lease\n\
-    \t-R\tRelease IP on exit\n\
-    \t-f\tRun in foreground\n\
-    \t-S\tLog to syslog too\n\
-    \t-a[MSEC]\tValidate offered address with ARP ping\n\
-    \t-r IP\tRequest this IP address\n\
-    \t-o\tDon't request any options (unless -O is given)\n\
-    \t-O OPT\tRequest option OPT from server (cumulative)\n\
-    \t-x OPT:VAL\tInclude option OPT in sent packets (cumulative):\n\
-    \t\t-x hostname:bbox, -x lease:3600, -x 0x3d:0100BEEFC0FFEE\n\
-    \t-F NAME\tAsk server to update DNS mapping for NAME\n\
-    \t-V VENDOR\tVendor identifier (default 'udhcp VERSION')\n\
-    \t-C\tDon't send MAC as client identifier\n\
-    Signals:\n\tUSR1\tRenew lease\n\tUSR2\tRelease lease",
+     \t[-i IFACE] [-s PROG] [-p PIDFILE]\n\
+     \t[-oC] [-r IP] [-V VENDOR] [-F NAME] [-x OPT:VAL]... [-O OPT]...\n\n\
+     DHCP client\n\n\
+     \t-i IFACE\tInterface to use (default eth0)\n\
+     \t-s PROG\tRun PROG at DHCP events (default /etc/udhcpc/default.script)\n\
+     \t-p FILE\tCreate pidfile\n\
+     \t-B\tRequest broadcast replies\n\
+     \t-t N\tSend up to N discover packets (default 3)\n\
+     \t-T SEC\tPause between packets (default 3)\n\
+     \t-A SEC\tWait if lease is not obtained (default 20)\n\
+     \t-b\tBackground if lease is not obtained\n\
+     \t-n\tExit if lease is not obtained\n\
+     \t-q\tExit after obtaining lease\n\
+     \t-R\tRelease IP on exit\n\
+     \t-f\tRun in foreground\n\
+     \t-S\tLog to syslog too\n\
+     \t-a[MSEC]\tValidate offered address with ARP ping\n\
+     \t-r IP\tRequest this IP address\n\
+     \t-o\tDon't request any options (unless -O is given)\n\
+     \t-O OPT\tRequest option OPT from server (cumulative)\n\
+     \t-x OPT:VAL\tInclude option OPT in sent packets (cumulative):\n\
+     \t\t-x hostname:web1, -x lease:7200, -x 0x3d:01020000000001\n\
+     \t-F NAME\tAsk server to update DNS mapping for NAME\n\
+     \t-V VENDOR\tVendor identifier (default 'udhcp VERSION')\n\
+     \t-C\tDon't send MAC as client identifier\n\
+     Signals:\n\
+     \tUSR1\tRenew lease\n\
+     \tUSR2\tRelease lease",
 )
 .at(Place::Sbin);
 
@@ -530,7 +532,7 @@ impl Client<'_> {
     /// Goes on in another process; true in the one that does not.
     fn hand_over(&mut self, cx: &mut Context<'_>) -> Result<bool> {
         cx.stdout.flush()?;
-        match fork().map_err(|error| failed("go to the background", &error))? {
+        match fork().map_err(|error| failed("daemonize", &error))? {
             Fork::Parent(pid) => {
                 // Before this one ends, so that who waited for that finds it.
                 if let Some(file) = &self.settings.pid_file {

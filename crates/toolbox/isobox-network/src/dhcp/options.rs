@@ -101,7 +101,7 @@ impl Options {
 
     /// The bytes of a value that somebody wrote.
     pub(crate) fn value(number: u8, words: &str) -> Result<Vec<u8>> {
-        let invalid = || Error::message(format!("bad value '{words}' of an option"));
+        let invalid = || Error::message(format!("bad option value '{words}'"));
         let kind = TABLE.iter().find(|row| row.0 == number).map(|row| row.2);
         let each = |parse: fn(&str) -> Option<Vec<u8>>| {
             let parts = words.split([' ', '\t', ',']).filter(|word| !word.is_empty());

@@ -78,7 +78,7 @@ pub(super) fn run(
     let mut child = command.spawn()?;
     isopod_sys::signals::ignore(isopod_sys::signals::BROKEN_PIPE);
     let (Some(input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
-        return Err(io::Error::other("no pipes"));
+        return Err(io::Error::other("can't create pipes"));
     };
     let begun = &begun[..begun.len().min(usize::try_from(length).unwrap_or(usize::MAX))];
     let body = Way::into(stream.as_fd(), OwnedFd::from(input));
@@ -173,7 +173,7 @@ pub(super) fn pass_on(
         }
     }
     head.push_str("\r\n");
-    let broken = |error: io::Error| connection::failed("pass the request on", &error);
+    let broken = |error: io::Error| connection::failed("forward the request", &error);
     server.write_all(head.as_bytes()).map_err(broken)?;
     let to_server = Way::new(stream.as_fd(), server.as_fd()).begun(begun, u64::MAX);
     relay(&mut [to_server, Way::new(server.as_fd(), stream.as_fd())], None).map_err(broken)

@@ -61,7 +61,7 @@ impl Interfaces {
     fn add_file(&mut self, file: &Path, depth: usize) -> Result<()> {
         let text = std::fs::read_to_string(file).map_err(|error| Error::path(file, error))?;
         if depth > MOST_DEPTH {
-            return Err(Error::about("files name each other:", file));
+            return Err(Error::about("source directives nested too deeply:", file));
         }
         self.add(&text, depth).map_err(|error| match error.into_reason() {
             Reason::Message(text) => Error::message(format!("{}: {text}", file.display())),

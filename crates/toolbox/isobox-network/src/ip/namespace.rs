@@ -102,7 +102,8 @@ fn identity(file: &Path) -> std::io::Result<(u64, u64)> {
 
 fn add(name: &str) -> Result<()> {
     let file = path(name)?;
-    let failed = |error: std::io::Error| Error::doing("can't make network namespace", name, error);
+    let failed =
+        |error: std::io::Error| Error::doing("can't create network namespace", name, error);
     fs::create_dir_all(DIRECTORY).map_err(failed)?;
     let shared = MountPropagationFlags::SHARED | MountPropagationFlags::REC;
     // Mounts made here have to be seen, and to go away, in every mount namespace.

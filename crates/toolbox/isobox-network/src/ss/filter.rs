@@ -65,7 +65,7 @@ impl Filter {
 }
 
 fn bad(word: &str) -> Error {
-    Error::usage(format!("wrong filter at '{word}'"))
+    Error::usage(format!("invalid filter at '{word}'"))
 }
 
 fn states(name: &str) -> Option<Vec<u8>> {
@@ -155,7 +155,7 @@ fn one(words: &mut &[&str], depth: usize) -> Result<Condition> {
             Ok(Condition::Address(*end == "src", prefix, port))
         }
         [word, ..] => Err(bad(word)),
-        [] => Err(Error::usage("the filter is not complete")),
+        [] => Err(Error::usage("incomplete filter")),
     }
 }
 

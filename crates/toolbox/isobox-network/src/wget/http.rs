@@ -120,11 +120,12 @@ pub(super) fn tunnel(stream: &mut Stream, server: &str, authorization: Option<&s
 }
 
 fn first_line(reader: &mut dyn BufRead) -> Result<(u16, String)> {
-    let line = wire::line(reader)?.ok_or_else(|| Error::message("the server sent no answer"))?;
+    let line =
+        wire::line(reader)?.ok_or_else(|| Error::message("empty response from the server"))?;
     let status = line.split_whitespace().nth(1).and_then(|word| word.parse().ok());
     match status {
         Some(status) if line.starts_with("HTTP/") => Ok((status, line)),
-        _ => Err(Error::message(format!("this is no answer of an HTTP server: {line}"))),
+        _ => Err(Error::message(format!("invalid HTTP status line: {line}"))),
     }
 }
 
@@ -141,7 +142,7 @@ fn headers(
         let (name, value) = line.split_once(':').unwrap_or((&line, ""));
         each(&line, &name.to_ascii_lowercase(), value.trim())?;
     }
-    Err(Error::message("the server sends headers without end"))
+    Err(Error::message("too many response headers"))
 }
 
 impl Body {

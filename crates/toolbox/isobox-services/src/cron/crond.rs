@@ -23,11 +23,15 @@ use crate::daemon::{self, Events, PidFile};
 pub(crate) const CROND: Applet = Applet::new(
     "crond",
     crond,
-    "[-fbS] [-l N] [-d N] [-L LOGFILE] [-c DIR]\n\nRun jobs at the times that crontabs say\n\n\
-    \t-f\tRun in foreground\n\t-b\tRun in background (default)\n\
-    \t-S\tLog to syslog (default)\n\t-L FILE\tLog to FILE\n\
-    \t-l N\tSet log level. Most verbose 0, default 8\n\t-d N\tSame, and log to stderr\n\
-    \t-c DIR\tCrontab directory. Default: /var/spool/cron/crontabs",
+    "[-fbS] [-l N] [-d N] [-L LOGFILE] [-c DIR]\n\n\
+     Run scheduled jobs from crontabs\n\n\
+     \t-f\tRun in foreground\n\
+     \t-b\tRun in background (default)\n\
+     \t-S\tLog to syslog (default)\n\
+     \t-L FILE\tLog to FILE\n\
+     \t-l N\tSet log level. Most verbose 0, default 8\n\
+     \t-d N\tSame, and log to stderr\n\
+     \t-c DIR\tCrontab directory. Default: /var/spool/cron/crontabs",
 )
 .at(Place::UsrSbin);
 
@@ -202,7 +206,7 @@ impl Daemon {
         let Ok(file) = File::open(self.directory.join(name)) else { return };
         let Ok(status) = file.metadata() else { return };
         if status.uid() != 0 || !status.is_file() {
-            return self.say(cx, 8, &format!("ignoring file '{name}' (not root's)"));
+            return self.say(cx, 8, &format!("ignoring file '{name}' (not owned by root)"));
         }
         let mut bytes = Vec::new();
         if let Err(error) = file.take(LARGEST).read_to_end(&mut bytes) {
@@ -272,7 +276,7 @@ fn start(cx: &mut Context<'_>, name: &str, job: &Job) -> Result<Running> {
     let mail = match job.variable("MAILTO").filter(|to| !to.is_empty()) {
         Some(to) => {
             let output = memfd_create("cron", MemfdFlags::CLOEXEC)
-                .map_err(|errno| Error::doing("can't keep", "the output", errno))?;
+                .map_err(|errno| Error::doing("can't capture", "the output", errno))?;
             let mut output = File::from(output);
             write!(output, "To: {to}\nSubject: cron: {}\n\n", job.command)
                 .map_err(Error::output)?;

@@ -17,9 +17,14 @@ use crate::daemon;
 pub(crate) const CRONTAB: Applet = Applet::new(
     "crontab",
     crontab,
-    "[-c DIR] [-u USER] [-ler]|[FILE]\n\nShow or change the jobs that crond runs\n\n\
-    \t-c DIR\tCrontab directory\n\t-u USER\tWhose\n\t-l\tList crontab\n\t-e\tEdit crontab\n\
-    \t-r\tDelete crontab\n\tFILE\tReplace crontab by FILE ('-': stdin)",
+    "[-c DIR] [-u USER] [-ler]|[FILE]\n\n\
+     List, edit or replace a user's crontab\n\n\
+     \t-c DIR\tCrontab directory\n\
+     \t-u USER\tOperate on USER's crontab\n\
+     \t-l\tList crontab\n\
+     \t-e\tEdit crontab\n\
+     \t-r\tDelete crontab\n\
+     \tFILE\tReplace crontab by FILE ('-': stdin)",
 )
 .privileged();
 

@@ -57,7 +57,7 @@ fn halt(cx: &mut Context<'_>) -> Result<Status> {
         _ => (daemon::TERM, RebootCommand::Restart),
     };
     if force {
-        reboot(command).map_err(|errno| Error::doing("can't stop", "the system", errno))?;
+        reboot(command).map_err(|errno| Error::doing("can't halt", "the system", errno))?;
     } else {
         caught::kill(1, signal).map_err(|error| Error::doing("can't signal", "init", error))?;
     }

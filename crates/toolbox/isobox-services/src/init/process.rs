@@ -27,11 +27,14 @@ use crate::daemon::{self, Events};
 pub(crate) const INIT: Applet = Applet::new(
     "init",
     init,
-    "[-q | single]\n\nThe first process: starts others as /etc/inittab says, and never ends\n\n\
-    \t-q\tTell the running one to read /etc/inittab again\n\n\
-    Signals:\nHUP: reload /etc/inittab\nTSTP: stop respawning until CONT\n\
-    QUIT: re-exec another init\n\
-    USR1/TERM/USR2/INT: run halt/reboot/poweroff/Ctrl-Alt-Del script",
+    "[-q | single]\n\n\
+     System init (PID 1): starts and supervises the processes in /etc/inittab\n\n\
+     \t-q\tMake the running init reload /etc/inittab\n\n\
+     Signals:\n\
+     HUP: reload /etc/inittab\n\
+     TSTP: stop respawning until CONT\n\
+     QUIT: re-exec another init\n\
+     USR1/TERM/USR2/INT: run halt/reboot/poweroff/Ctrl-Alt-Del script",
 )
 .at(Place::Sbin);
 /// `linuxrc`
@@ -205,7 +208,7 @@ impl Init {
 
     fn start(&self, cx: &mut Context<'_>, at: usize) -> Result<i32> {
         let Entry { kind, terminal, command } = &self.entries[at].entry;
-        match fork().map_err(|error| Error::doing("can't make", "a process", error))? {
+        match fork().map_err(|error| Error::doing("can't create", "a process", error))? {
             Fork::Parent(pid) => Ok(pid),
             Fork::Child(_guard) => {
                 fresh_signals::restore();

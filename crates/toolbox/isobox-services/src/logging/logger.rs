@@ -11,10 +11,13 @@ use super::names::parse_priority;
 pub(crate) const LOGGER: Applet = Applet::new(
     "logger",
     logger,
-    "[-is] [-t TAG] [-p PRIO] [-f FILE] [MESSAGE]\n\nWrite MESSAGE (or stdin) to syslog\n\n\
-    \t-s\tLog to stderr as well as the system log\n\t-i\tAdd the process's number\n\
-    \t-t TAG\tLog using the specified tag (defaults to user name)\n\
-    \t-p PRIO\tPriority (number or FACILITY.LEVEL pair)\n\t-f FILE\tLog the lines of FILE",
+    "[-is] [-t TAG] [-p PRIO] [-f FILE] [MESSAGE]\n\n\
+     Write MESSAGE (or stdin) to syslog\n\n\
+     \t-s\tLog to stderr as well as the system log\n\
+     \t-i\tLog the PID\n\
+     \t-t TAG\tLog using the specified tag (defaults to user name)\n\
+     \t-p PRIO\tPriority (number or FACILITY.LEVEL pair)\n\
+     \t-f FILE\tLog the lines of FILE",
 );
 
 const SPEC: Spec = Spec::new("+p:st:if:", "priority=:p stderr:s tag=:t id=?:i file=:f");

@@ -127,7 +127,10 @@ fn syslogd(cx: &mut Context<'_>) -> Result<Status> {
     let socket = bind()?;
     if let Some(bytes) = memory {
         let log = SharedLog::create(usize::try_from(bytes).unwrap_or(usize::MAX));
-        logger.memory = Some(log.map_err(|error| Error::doing("can't make", "the buffer", error))?);
+        logger.memory =
+            Some(log.map_err(|error| {
+                Error::doing("can't create", "the shared memory buffer", error)
+            })?);
     }
     if kernel {
         let file = OpenOptions::new().write(true).open("/dev/kmsg");

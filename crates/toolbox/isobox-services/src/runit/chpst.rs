@@ -203,7 +203,7 @@ fn read_directory(
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::IsADirectory => {
                 if verbose {
-                    cx.warn(&Error::about("passing over directory", entry.path()));
+                    cx.warn(&Error::about("skipping directory", entry.path()));
                 }
                 continue;
             }

@@ -13,11 +13,8 @@ use super::status::{State, Status, Want};
 use crate::daemon::{self, Ended, Events};
 
 /// `runsv`
-pub(crate) const RUNSV: Applet = Applet::new(
-    "runsv",
-    runsv,
-    "DIR\n\nStart and monitor a service and optionally an appendant log service",
-);
+pub(crate) const RUNSV: Applet =
+    Applet::new("runsv", runsv, "DIR\n\nSupervise a service and its optional log service");
 
 const SPEC: Spec = Spec::new("", "");
 
@@ -57,7 +54,8 @@ fn runsv(cx: &mut Context<'_>) -> Result<Exit> {
         pipe: None,
     };
     if has_log {
-        let pipe = std::io::pipe().map_err(|error| Error::doing("can't make", "a pipe", error))?;
+        let pipe =
+            std::io::pipe().map_err(|error| Error::doing("can't create", "a pipe", error))?;
         pair.pipe = Some(pipe);
     }
     loop {
@@ -237,7 +235,9 @@ impl Pair {
         service.tell()?;
         if quick && service.status.want == Want::Up {
             let name = &self.name;
-            cx.warn(&Error::message(format!("{name}: ended at once, waiting a second")));
+            cx.warn(&Error::message(format!(
+                "{name}: exited immediately, restarting in one second"
+            )));
             std::thread::sleep(Duration::from_secs(1));
         }
         Ok(())

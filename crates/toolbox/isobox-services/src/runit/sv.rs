@@ -17,19 +17,20 @@ use super::status::{State, Status, Want};
 pub(crate) const SV: Applet = Applet::new(
     "sv",
     sv,
-    "[-v] [-w SEC] CMD SERVICE_DIR...\n\nControl services monitored by runsv supervisor.\n\
-    Commands (only first character is enough):\n\n\
-    status: query service status\n\
-    up: if service isn't running, start it. If service stops, restart it\n\
-    once: like 'up', but if service stops, don't restart it\n\
-    down: send TERM and CONT signals. If ./run exits, start ./finish\n\
-    \tif it exists. After it stops, don't restart service\n\
-    exit: send TERM and CONT signals to service and log service. If they exit,\n\
-    \trunsv exits too\n\
-    pause, cont, hup, alarm, interrupt, quit, 1, 2, term, kill: send\n\
-    STOP, CONT, HUP, ALRM, INT, QUIT, USR1, USR2, TERM, KILL signal to service\n\
-    start, stop, restart, shutdown, check, try-restart, force-stop, force-restart,\n\
-    force-reload, force-shutdown: the same and wait for it",
+    "[-v] [-w SEC] CMD SERVICE_DIR...\n\n\
+     Control services monitored by runsv supervisor.\n\
+     Commands (only first character is enough):\n\n\
+     status: query service status\n\
+     up: if service isn't running, start it. If service stops, restart it\n\
+     once: like 'up', but if service stops, don't restart it\n\
+     down: send TERM and CONT signals. If ./run exits, start ./finish\n\
+     \tif it exists. After it stops, don't restart service\n\
+     exit: send TERM and CONT signals to service and log service. If they exit,\n\
+     \trunsv exits too\n\
+     pause, cont, hup, alarm, interrupt, quit, 1, 2, term, kill: send\n\
+     STOP, CONT, HUP, ALRM, INT, QUIT, USR1, USR2, TERM, KILL signal to service\n\
+     start, stop, restart, shutdown, check, try-restart, force-stop, force-restart,\n\
+     force-reload, force-shutdown: send the command and wait for it to take effect",
 )
 .fails_with(100);
 /// `svc`
@@ -342,7 +343,7 @@ fn svc(cx: &mut Context<'_>) -> Result<Exit> {
     let names = arguments.operands_between(1, usize::MAX)?;
     let names: Vec<String> = names.iter().map(|name| name.to_string_lossy().into_owned()).collect();
     if commands.is_empty() {
-        return Err(Error::usage("what should the services do?"));
+        return Err(Error::usage("missing command"));
     }
     for at in 0..commands.len() {
         let status = control(cx, &commands[at..=at], false, false, Duration::ZERO, &names)?;

@@ -20,18 +20,21 @@ pub(crate) const SVLOGD: Applet = Applet::new(
     "svlogd",
     svlogd,
     "[-tttv] [-r C] [-R CHARS] [-l MATCHLEN] [-b BUFLEN] DIR...\n\n\
-    Read log data from stdin and write to rotated log files in DIRs\n\n\
-    \t-r C\tReplace non-printable characters with C\n\
-    \t-R CHARS\tAlso replace CHARS with C (default _)\n\
-    \t-t\tTimestamp with @tai64n\n\t-tt\tTimestamp with yyyy-mm-dd_hh:mm:ss.sssss\n\
-    \t-ttt\tTimestamp with yyyy-mm-ddThh:mm:ss.sssss\n\t-v\tVerbose\n\n\
-    DIR/config file modifies behavior:\n\
-    sSIZE - when to rotate logs (default 1000000, 0 disables)\n\
-    nNUM - number of files to retain\nNNUM - min number files to retain\n\
-    tSEC - rotate file if it get SEC seconds old\n\
-    !PROG - process rotated log with PROG\n\
-    +,-PATTERN - (de)select line for logging\n\
-    E,ePATTERN - (de)select line for stderr",
+     Read log data from stdin and write to rotated log files in DIRs\n\n\
+     \t-r C\tReplace non-printable characters with C\n\
+     \t-R CHARS\tAlso replace CHARS with C (default _)\n\
+     \t-t\tTimestamp with @tai64n\n\
+     \t-tt\tTimestamp with yyyy-mm-dd_hh:mm:ss.sssss\n\
+     \t-ttt\tTimestamp with yyyy-mm-ddThh:mm:ss.sssss\n\
+     \t-v\tVerbose\n\n\
+     DIR/config file modifies behavior:\n\
+     sSIZE - when to rotate logs (default 1000000, 0 disables)\n\
+     nNUM - number of files to retain\n\
+     NNUM - min number files to retain\n\
+     tSEC - rotate the log after SEC seconds\n\
+     !PROG - process rotated log with PROG\n\
+     +,-PATTERN - (de)select line for logging\n\
+     E,ePATTERN - (de)select line for stderr",
 );
 
 const SPEC: Spec = Spec::new("r:R:l:b:tv", "");

@@ -395,5 +395,5 @@ fn is_value(argument: &Argument) -> bool {
 }
 
 fn wrong_arguments(program: &Program, function: usize) -> Error {
-    Error::message(format!("wrong arguments of {}()", program.name_of(function)))
+    Error::message(format!("wrong arguments to {}()", program.name_of(function)))
 }

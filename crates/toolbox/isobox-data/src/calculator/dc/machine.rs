@@ -333,7 +333,7 @@ impl<'a> Machine<'a> {
 
     /// The register that the program names next: one character, or with `-x` a word after a blank.
     fn register(&mut self) -> Result<usize> {
-        let byte = self.next().ok_or_else(|| failed("a register's name is missing"))?;
+        let byte = self.next().ok_or_else(|| failed("missing register name"))?;
         if self.long_names.is_none() || !byte.is_ascii_whitespace() {
             return Ok(usize::from(byte));
         }
