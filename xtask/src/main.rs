@@ -1,5 +1,6 @@
 //! Repository chores: `cargo xtask test`, `cargo xtask tidy`, `cargo xtask size`.
 
+mod api;
 mod areas;
 mod graph;
 mod size;
@@ -18,8 +19,10 @@ Commands:
   test    Build, check and test the workspace or one area. scripts/test installs what it
           needs first, and its --help lists the arguments.
   tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
-          unsafe code, module documentation, file sizes.
+          unsafe code, module documentation, file sizes, released names.
           UPDATE_EXPECT=1 rewrites the golden graph.
+  api DIR Print the public names of the crates in the checkout DIR. After a release, they
+          go into xtask/golden/released-api.txt, which tidy checks.
   size    Build the toolbox and print what each of its parts adds to the binary.
 ";
 
@@ -31,6 +34,7 @@ fn main() -> ExitCode {
             other => other.map(|_| ()),
         },
         ["tidy"] => tidy(),
+        ["api", checkout] => api::render(Path::new(checkout)).map(|text| print(&text)),
         ["size"] => size::report(&root()).map(|text| print(&text)),
         ["help" | "--help" | "-h"] => {
             print(USAGE);
@@ -54,6 +58,7 @@ fn tidy() -> Result<()> {
     let files = sources::rust_files(&root)?;
     let mut findings = graph.check_layers();
     findings.extend(graph.check_names());
+    findings.extend(api::check(&root)?);
     findings.extend(areas::check_dependencies(&graph));
     findings.extend(areas::check_features(&graph)?);
     findings.extend(graph.check_golden(&root)?);

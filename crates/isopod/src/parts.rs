@@ -3,6 +3,9 @@
 use isopod_command::Part;
 
 /// The parts that the enabled cargo features include, in the order of `--help`.
+///
+/// A part is matched before docker's commands. One that shares a command's name, as `image build`
+/// does, needs [`Part::when`], so that `isopod image build .` still builds a Dockerfile.
 pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "engine")]
     Part::new("engine", "Run the container engine (it starts by itself on first use)", engine)

@@ -32,6 +32,68 @@ fn everything_else_is_for_people() {
     }
 }
 
+const PARTS: [&str; 7] = ["engine", "registry", "runtime", "store", "kv", "kv-admin", "box"];
+
+fn run(arguments: &[&str]) -> (Option<i32>, String) {
+    let output = Command::new(super::isopod()).args(arguments).output().expect("isopod runs");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
+}
+
+#[test]
+fn help_and_man_pages_cover_every_part() {
+    let pages = tempfile::tempdir().expect("a directory");
+    assert_eq!(run(&["man", pages.path().to_str().expect("text")]), (Some(0), String::new()));
+    let page = |name: &str| std::fs::read_to_string(pages.path().join(name)).expect(name);
+    let overview = help("isopod", &[]);
+    for part in PARTS {
+        assert!(overview.contains(&format!("\n  {part} ")), "{part}: {overview}");
+        assert_eq!(run(&["help", part]), run(&[part, "--help"]), "{part}");
+        assert!(page(&format!("isopod-{part}.1")).starts_with(".TH ISOPOD"));
+    }
+    assert!(!overview.contains("supervisor"), "{overview}");
+    assert!(page("isopod-store.1").contains("data\\-dir"));
+    assert!(page("isopod-container-run.1").contains("entrypoint"));
+}
+
+#[test]
+fn a_mistyped_command_gets_a_suggestion() {
+    for (line, meant) in
+        [("stroe", "store"), ("imgaes", "images"), ("volume crate", "volume create")]
+    {
+        let (code, text) = run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(code, Some(1));
+        assert!(text.contains(&format!("Did you mean 'isopod {meant}'?")), "{text}");
+    }
+}
+
+#[test]
+fn completion_offers_commands_parts_and_flags() {
+    for shell in ["zsh", "fish"] {
+        let (_, script) = run(&["completion", shell]);
+        for word in ["volume", "kv-admin", "sig-proxy"] {
+            assert!(script.contains(word), "{shell}: {word}");
+        }
+    }
+    assert_eq!(run(&["completion", "csh"]).0, Some(1));
+    let (_, script) = run(&["completion", "bash"]);
+    for (words, offered) in [
+        ("res", "restart"),
+        ("stor", "store"),
+        ("help regi", "registry"),
+        ("volume in", "inspect"),
+        ("run --entr", "--entrypoint"),
+        ("container ls --no-t", "--no-trunc"),
+    ] {
+        let test = format!(
+            "{script}\nCOMP_WORDS=(isopod {words}) COMP_CWORD=$((${{#COMP_WORDS[@]}}-1)); \
+             _isopod_complete; echo \"${{COMPREPLY[@]}}\""
+        );
+        let output = Command::new("bash").args(["-c", &test]).output().expect("bash runs");
+        assert!(output.stderr.is_empty(), "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), offered, "{words}");
+    }
+}
+
 #[test]
 fn the_binary_is_one_static_file() {
     let bytes = std::fs::read(super::isopod()).expect("reads");

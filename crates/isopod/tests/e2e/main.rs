@@ -4,11 +4,15 @@ mod build_cache;
 mod compose;
 mod dispatch;
 mod documentation;
+mod host;
 mod kills;
 mod kubernetes;
 mod machine;
+mod released;
 mod rootless;
 mod soak;
+mod stock_host;
+mod stored_data;
 mod upgrade;
 mod users;
 

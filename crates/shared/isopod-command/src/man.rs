@@ -41,7 +41,8 @@ impl Program {
                     .map(|name| (format!("{} {name}", self.name), command.summary, body.clone())),
             );
         }
-        for part in self.public_parts() {
+        let is_command = |name| self.commands.iter().any(|command| command.names.contains(&name));
+        for part in self.public_parts().filter(|part| !is_command(part.name)) {
             let body = preformatted(&self.part_help(part)?);
             pages.push((format!("{} {}", self.name, part.name), part.summary, body));
         }

@@ -20,12 +20,14 @@ pub struct Part {
     pub summary: &'static str,
     /// The entry point.
     pub main: Entry,
+    /// Decides from the words after the name whether the part is meant.
+    pub accepts: fn(&[OsString]) -> bool,
 }
 
 impl Part {
     /// Returns a part that people use.
     pub const fn new(name: &'static str, summary: &'static str, main: Entry) -> Self {
-        Self { name, links: &[], summary, main }
+        Self { name, links: &[], summary, main, accepts: |_| true }
     }
 
     /// Returns a part that only the product itself executes.
@@ -36,6 +38,12 @@ impl Part {
     /// Adds the program names that select the part.
     pub const fn links(mut self, links: &'static [&'static str]) -> Self {
         self.links = links;
+        self
+    }
+
+    /// Restricts the part to some arguments, where a command has the same name.
+    pub const fn when(mut self, accepts: fn(&[OsString]) -> bool) -> Self {
+        self.accepts = accepts;
         self
     }
 
@@ -55,7 +63,8 @@ pub fn find_part<'a>(parts: &'a [Part], arguments: &mut Vec<OsString>) -> Option
     if let Some(part) = parts.iter().find(|part| part.links.iter().any(|link| program == *link)) {
         return Some(part);
     }
-    let (part, length) = parts.iter().find_map(|part| Some((part, part.name_length(words)?)))?;
+    let mut named = parts.iter().filter_map(|part| Some((part, part.name_length(words)?)));
+    let (part, length) = named.find(|(part, length)| (part.accepts)(&words[*length..]))?;
     arguments.drain(..length);
     Some(part)
 }
@@ -81,7 +90,7 @@ mod tests {
 
     const PARTS: &[Part] = &[
         Part::new("store", "Store", |_| 1).links(&["etcd"]),
-        Part::new("image build", "Build", |_| 2),
+        Part::new("image build", "Build", |_| 2).when(|words| words != ["."]),
     ];
 
     #[test]
@@ -90,6 +99,7 @@ mod tests {
             ("/bin/etcd image build", Some("store"), "/bin/etcd image build"),
             ("isopod store --help", Some("store"), "store --help"),
             ("isopod image build a.yaml", Some("image build"), "build a.yaml"),
+            ("isopod image build .", None, "isopod image build ."),
             ("isopod image ls", None, "isopod image ls"),
             ("isopod image", None, "isopod image"),
         ] {

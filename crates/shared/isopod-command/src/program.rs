@@ -126,7 +126,7 @@ impl Program {
             return Err(Reply::output(self.overview(stdout().columns())));
         }
         let part = self.public_parts().find_map(|part| Some((part, part.name_length(words)?)));
-        if let Some((part, length)) = part {
+        if let Some((part, length)) = part.filter(|_| self.find(words).is_none()) {
             let words = words[length - 1..].iter().chain(help.iter().filter(|_| wants_help));
             return Ok(Request::Part { part, arguments: words.map(OsString::from).collect() });
         }

@@ -1,0 +1,108 @@
+//! The commands and flags of the last release still exist.
+//!
+//! `released-commands.txt` lists what that release's help pages show. After a release, run this
+//! test on its binary with `UPDATE_EXPECT=1`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
+
+type Commands = BTreeMap<String, BTreeSet<String>>;
+
+/// The first release's `--help` does not list these.
+const UNLISTED: [&str; 3] = ["store", "kv", "kv-admin"];
+
+/// The names under which the binary is another program.
+const LINKS: [&str; 5] = ["dockerd", "etcd", "etcdctl", "etcdutl", "isopod-runtime"];
+
+fn help(program: &str, words: &str) -> String {
+    use std::os::unix::process::CommandExt;
+
+    let mut command = Command::new(super::isopod());
+    let output = command.arg0(program).args(words.split_whitespace()).arg("--help").output();
+    let output = output.expect("isopod runs");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+/// Returns the names in the first column of a help page's indented lines.
+fn first_column(page: &str) -> impl Iterator<Item = &str> {
+    let indented = |line: &&str| (1..=6).contains(&(line.len() - line.trim_start().len()));
+    let lines = page.lines().filter(indented).map(str::trim_start);
+    lines.filter_map(|line| line.split('\t').next()?.split("  ").next())
+}
+
+fn flags(page: &str) -> BTreeSet<String> {
+    let columns = first_column(page).filter(|column| column.starts_with('-'));
+    let words = columns.flat_map(|column| column.split([' ', ',', '=', '[']));
+    words.filter(|word| word.starts_with('-') && word.len() > 1).map(str::to_owned).collect()
+}
+
+/// Returns the commands that a page lists in its sections.
+fn subcommands(page: &str) -> Vec<String> {
+    let is_list = |section: &&str| {
+        let title = section.trim_start_matches('\n').lines().next().unwrap_or_default();
+        let title = title.to_lowercase();
+        let others = ["usage", "name", "version", "option", "flag", "example", "alias", "descr"];
+        title.ends_with(':') && !others.iter().any(|other| title.contains(other))
+    };
+    let is_word = |word: &str| {
+        word.starts_with(|c: char| c.is_ascii_lowercase())
+            && word.chars().all(|c| c.is_ascii_lowercase() || c == '-')
+    };
+    let names = page.split("\n\n").filter(is_list).flat_map(first_column);
+    // In docker's layout a single blank may follow a long name, and descriptions are capitalised.
+    let names = names.map(|name| name.split(' ').take_while(|w| is_word(w)).collect::<Vec<_>>());
+    names.filter(|words| (1..=2).contains(&words.len())).map(|words| words.join(" ")).collect()
+}
+
+fn aliases(page: &str) -> Vec<String> {
+    let line = page.split_once("\nAliases:\n").and_then(|(_, rest)| rest.lines().next());
+    let names = line.into_iter().flat_map(|line| line.trim().split(", "));
+    names.filter_map(|name| name.strip_prefix("isopod ")).map(str::to_owned).collect()
+}
+
+/// Walks the help pages of the commands that `follow` accepts.
+fn crawl(follow: impl Fn(&str) -> bool) -> Commands {
+    let mut commands: Commands = LINKS.map(|name| (name.into(), flags(&help(name, "")))).into();
+    let mut pending: Vec<String> = UNLISTED.into_iter().chain([""]).map(Into::into).collect();
+    while let Some(path) = pending.pop() {
+        let name = format!("isopod {path}").trim_end().to_owned();
+        if commands.contains_key(&name) || path.ends_with("help") || !follow(&name) {
+            continue;
+        }
+        let page = help("isopod", &path);
+        commands.insert(name, flags(&page));
+        pending.extend(aliases(&page));
+        if !path.contains(' ') {
+            let inner = subcommands(&page).into_iter();
+            pending.extend(inner.map(|inner| format!("{path} {inner}").trim_start().to_owned()));
+        }
+    }
+    commands
+}
+
+#[test]
+fn released_commands_and_flags_still_exist() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/released-commands.txt");
+    if std::env::var_os("UPDATE_EXPECT").is_some() {
+        let line = |(name, flags): (String, BTreeSet<String>)| {
+            flags.into_iter().fold(name + ":", |line, flag| line + " " + &flag) + "\n"
+        };
+        std::fs::write(path, crawl(|_| true).into_iter().map(line).collect::<String>())
+            .expect("the list is written");
+    }
+    let released = std::fs::read_to_string(path).expect("the list is read");
+    let released: BTreeMap<&str, &str> =
+        released.lines().filter_map(|l| l.split_once(':')).collect();
+    assert!(released.len() > 100, "the list is incomplete");
+    let current = crawl(|name| released.contains_key(name));
+    let mut gone = Vec::new();
+    for (name, flags) in released {
+        let Some(current) = current.get(name) else {
+            gone.push(name.to_owned());
+            continue;
+        };
+        let missing = flags.split_whitespace().filter(|flag| !current.contains(*flag));
+        gone.extend(missing.map(|flag| format!("{name} {flag}")));
+    }
+    assert!(gone.is_empty(), "released, but no longer in the help:\n{}", gone.join("\n"));
+}

@@ -1,0 +1,266 @@
+//! The module trees of crates, with enough name resolution to follow re-exports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use syn::{ImplItem, Item, TraitItem, Type, UseTree, Visibility};
+
+/// The longest chain of imports that is followed. It ends cycles of glob imports.
+const DEPTH_MAX: usize = 8;
+
+/// The definition that a name stands for.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    Module(usize),
+    /// A function with this many parameters.
+    Function(usize),
+    /// A type, trait or constant, by its module and name.
+    Item(usize, String),
+    /// Something from outside the workspace, or generated.
+    Unknown,
+}
+
+enum Binding {
+    Defined(Target),
+    /// An import or a type alias.
+    Path(Vec<String>),
+}
+
+#[derive(Default)]
+struct Module {
+    parent: Option<usize>,
+    /// Name, whether it is public, and its meaning. The name of a glob import is `*`.
+    names: Vec<(String, bool, Binding)>,
+    /// The path of a type, and public members that this module gives it.
+    members: Vec<(Vec<String>, Vec<String>)>,
+}
+
+#[derive(Default)]
+pub(super) struct Modules {
+    modules: Vec<Module>,
+    crates: BTreeMap<String, usize>,
+}
+
+impl Modules {
+    pub(super) fn add_crate(&mut self, directory: &Path) -> Result<()> {
+        let name = directory.file_name().unwrap_or_default().to_string_lossy().replace('-', "_");
+        let source = directory.join("src");
+        let root = self.add_module(None, &source, &parse(&source.join("lib.rs"))?)?;
+        self.crates.insert(name, root);
+        Ok(())
+    }
+
+    pub(super) fn crates(&self) -> impl Iterator<Item = (String, usize)> {
+        self.crates.clone().into_iter()
+    }
+
+    fn add_module(
+        &mut self,
+        parent: Option<usize>,
+        folder: &Path,
+        items: &[Item],
+    ) -> Result<usize> {
+        let id = self.modules.len();
+        self.modules.push(Module { parent, ..Module::default() });
+        for item in items {
+            let Item::Mod(module) = item else {
+                self.modules[id].add_item(id, item);
+                continue;
+            };
+            let inner = folder.join(module.ident.to_string());
+            let files = [inner.with_extension("rs"), inner.join("mod.rs")];
+            let inner = match (&module.content, files.iter().find(|file| file.is_file())) {
+                (Some((_, items)), _) => self.add_module(Some(id), &inner, items)?,
+                (None, Some(file)) => self.add_module(Some(id), &inner, &parse(file)?)?,
+                (None, None) => continue,
+            };
+            let binding = Binding::Defined(Target::Module(inner));
+            self.modules[id].names.push((
+                module.ident.to_string(),
+                is_public(&module.vis),
+                binding,
+            ));
+        }
+        Ok(id)
+    }
+
+    /// Returns the public methods, fields and variants of every type.
+    pub(super) fn members(&self) -> BTreeMap<Target, BTreeSet<String>> {
+        let mut all: BTreeMap<Target, BTreeSet<String>> = BTreeMap::new();
+        for (id, module) in self.modules.iter().enumerate() {
+            for (path, members) in &module.members {
+                let types = self.resolve(id, path, 0).into_iter();
+                for target in types.filter(|target| matches!(target, Target::Item(..))) {
+                    all.entry(target).or_default().extend(members.iter().cloned());
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns the names that a module exports.
+    pub(super) fn exports(&self, id: usize) -> Vec<(String, Target)> {
+        let mut exports = Vec::new();
+        for (name, _, binding) in self.modules[id].names.iter().filter(|(_, public, _)| *public) {
+            let targets = self.follow(id, binding, 0);
+            if targets.is_empty() && name != "*" {
+                exports.push((name.clone(), Target::Unknown));
+            }
+            for target in targets {
+                match target {
+                    Target::Module(inner) if name == "*" => exports.extend(self.exports(inner)),
+                    _ if name == "*" => {}
+                    target => exports.push((name.clone(), target)),
+                }
+            }
+        }
+        exports
+    }
+
+    fn follow(&self, id: usize, binding: &Binding, depth: usize) -> Vec<Target> {
+        match binding {
+            Binding::Defined(target) => vec![target.clone()],
+            Binding::Path(path) => self.resolve(id, path, depth + 1),
+        }
+    }
+
+    /// Returns several targets where a module and a function share a name.
+    fn resolve(&self, id: usize, path: &[String], depth: usize) -> Vec<Target> {
+        let Some((first, rest)) = path.split_first().filter(|_| depth <= DEPTH_MAX) else {
+            return Vec::new();
+        };
+        let start = match self.crates.get(first) {
+            Some(root) => vec![Target::Module(*root)],
+            None => self.lookup(id, first, depth),
+        };
+        rest.iter().fold(start, |targets, name| {
+            let inside = |target| match target {
+                Target::Module(module) => self.lookup(module, name, depth),
+                _ => Vec::new(),
+            };
+            targets.into_iter().flat_map(inside).collect()
+        })
+    }
+
+    fn lookup(&self, id: usize, name: &str, depth: usize) -> Vec<Target> {
+        let ancestors = std::iter::successors(Some(id), |id| self.modules[*id].parent);
+        let named = |wanted: &str| -> Vec<Target> {
+            let bindings = self.modules[id].names.iter().filter(|(name, ..)| name == wanted);
+            bindings.flat_map(|(.., binding)| self.follow(id, binding, depth)).collect()
+        };
+        match name {
+            "self" => vec![Target::Module(id)],
+            "super" => self.modules[id].parent.map(Target::Module).into_iter().collect(),
+            "crate" => ancestors.last().map(Target::Module).into_iter().collect(),
+            _ if self.modules[id].names.iter().any(|(own, ..)| own == name) => named(name),
+            _ => (named("*").into_iter())
+                .flat_map(|target| match target {
+                    Target::Module(other) if depth < DEPTH_MAX => {
+                        self.lookup(other, name, depth + 1)
+                    }
+                    _ => Vec::new(),
+                })
+                .collect(),
+        }
+    }
+}
+
+impl Module {
+    fn add_item(&mut self, id: usize, item: &Item) {
+        let function =
+            |signature: &syn::Signature| format!("{}/{}", signature.ident, signature.inputs.len());
+        let (ident, visibility, members): (_, _, Vec<String>) = match item {
+            Item::Use(item) => return self.add_use(Vec::new(), &item.tree, is_public(&item.vis)),
+            Item::Fn(item) => {
+                let binding = Binding::Defined(Target::Function(item.sig.inputs.len()));
+                return self.names.push((
+                    item.sig.ident.to_string(),
+                    is_public(&item.vis),
+                    binding,
+                ));
+            }
+            Item::Type(item) => {
+                let binding = Binding::Path(type_path(&item.ty));
+                return self.names.push((item.ident.to_string(), is_public(&item.vis), binding));
+            }
+            Item::Impl(item) => {
+                let members = item.items.iter().filter_map(|member| match member {
+                    ImplItem::Fn(member) if is_public(&member.vis) => Some(function(&member.sig)),
+                    ImplItem::Const(member) if is_public(&member.vis) => {
+                        Some(member.ident.to_string())
+                    }
+                    _ => None,
+                });
+                return self.members.push((type_path(&item.self_ty), members.collect()));
+            }
+            Item::Struct(item) => {
+                let fields = item.fields.iter().filter(|field| is_public(&field.vis));
+                let names = fields.filter_map(|field| Some(field.ident.as_ref()?.to_string()));
+                (&item.ident, &item.vis, names.collect())
+            }
+            Item::Enum(item) => (
+                &item.ident,
+                &item.vis,
+                item.variants.iter().map(|v| v.ident.to_string()).collect(),
+            ),
+            Item::Trait(item) => {
+                let methods = item.items.iter().filter_map(|member| match member {
+                    TraitItem::Fn(member) => Some(function(&member.sig)),
+                    _ => None,
+                });
+                (&item.ident, &item.vis, methods.collect())
+            }
+            Item::Const(item) => (&item.ident, &item.vis, Vec::new()),
+            Item::Static(item) => (&item.ident, &item.vis, Vec::new()),
+            _ => return,
+        };
+        let name = ident.to_string();
+        let binding = Binding::Defined(Target::Item(id, name.clone()));
+        self.names.push((name.clone(), is_public(visibility), binding));
+        self.members.push((vec![name], members));
+    }
+
+    fn add_use(&mut self, mut path: Vec<String>, tree: &UseTree, public: bool) {
+        let name = match tree {
+            UseTree::Path(tree) => {
+                path.push(tree.ident.to_string());
+                return self.add_use(path, &tree.tree, public);
+            }
+            UseTree::Group(group) => {
+                return group
+                    .items
+                    .iter()
+                    .for_each(|tree| self.add_use(path.clone(), tree, public));
+            }
+            UseTree::Name(tree) if tree.ident == "self" => path.last().cloned().unwrap_or_default(),
+            UseTree::Name(tree) => {
+                path.push(tree.ident.to_string());
+                tree.ident.to_string()
+            }
+            UseTree::Rename(tree) => {
+                path.push(tree.ident.to_string());
+                tree.rename.to_string()
+            }
+            UseTree::Glob(_) => "*".to_owned(),
+        };
+        self.names.push((name, public, Binding::Path(path)));
+    }
+}
+
+fn parse(path: &Path) -> Result<Vec<Item>> {
+    let context = || format!("read {}", path.display());
+    let text = std::fs::read_to_string(path).with_context(context)?;
+    Ok(syn::parse_file(&text).with_context(context)?.items)
+}
+
+fn is_public(visibility: &Visibility) -> bool {
+    matches!(visibility, Visibility::Public(_))
+}
+
+fn type_path(ty: &Type) -> Vec<String> {
+    match ty {
+        Type::Path(ty) => ty.path.segments.iter().map(|part| part.ident.to_string()).collect(),
+        _ => Vec::new(),
+    }
+}
