@@ -14,13 +14,13 @@ use crate::session::read_json;
 
 /// Flags that say it.
 pub(crate) static FLAGS: &[Flag] = &[
-    text("host", 'H', "Engine's socket (unix:///PATH or tcp://HOST:PORT)"),
-    text("context", 'c', "Docker's context that names the engine"),
-    boolean("tls", ' ', "Accepted with --tlsverify; alone it would trust any server"),
-    boolean("tlsverify", ' ', "Use TLS, and prove to each other who one is"),
-    text("tlscacert", ' ', "The authority's certificate").default("~/.docker/ca.pem"),
-    text("tlscert", ' ', "The client's certificate").default("~/.docker/cert.pem"),
-    text("tlskey", ' ', "Its key").default("~/.docker/key.pem"),
+    text("host", 'H', "Engine socket to connect to (unix:///PATH or tcp://HOST:PORT)"),
+    text("context", 'c', "Docker context to use"),
+    boolean("tls", ' ', "Use TLS; requires --tlsverify"),
+    boolean("tlsverify", ' ', "Use TLS and verify the remote's certificate"),
+    text("tlscacert", ' ', "CA certificate to trust").default("~/.docker/ca.pem"),
+    text("tlscert", ' ', "TLS client certificate").default("~/.docker/cert.pem"),
+    text("tlskey", ' ', "TLS client key").default("~/.docker/key.pem"),
 ];
 
 /// An engine, and who may start it.
@@ -46,7 +46,7 @@ pub(crate) fn client(program: &str, global: &Parsed, config: &Path) -> Result<Cl
     };
     let on_tcp = matches!(endpoint, Endpoint::Tcp(_));
     if !on_tcp && (global.on("tlsverify") || global.on("tls")) {
-        bail!("--tlsverify is for engines behind tcp://, not for {endpoint}: leave it out");
+        bail!("--tlsverify requires a tcp:// host, not {endpoint}");
     }
     let client = Client::new(endpoint, choice.start, version.as_deref());
     match choice.tls.filter(|_| on_tcp) {
@@ -110,8 +110,8 @@ fn tls_files(
     if !verify {
         if global.on("tls") || variable("DOCKER_TLS").is_some() {
             bail!(
-                "TLS without looking at the server's certificate is not supported, since anybody \
-                 could be the server: give --tlsverify (or set DOCKER_TLS_VERIFY) and --tlscacert"
+                "TLS without certificate verification is not supported: use --tlsverify (or set \
+                 DOCKER_TLS_VERIFY) and --tlscacert"
             );
         }
         return Ok(None);
@@ -172,8 +172,7 @@ fn context(config: &Path, name: &str) -> Result<Choice> {
     let endpoint = metadata.endpoints.docker;
     if endpoint.skip_tls_verify {
         bail!(
-            "context \"{name}\" ({}) does not verify the server's certificate, which is not \
-             supported, since anybody could be the server",
+            "context \"{name}\" ({}) skips TLS verification, which is not supported",
             path.display()
         );
     }

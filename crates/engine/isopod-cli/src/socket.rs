@@ -16,20 +16,20 @@ use crate::template::Value;
 use isopod_client::{Payload, segment};
 
 static CREATE_FLAGS: &[Flag] = &[
-    list("allow", ' ', "What is permitted, such as containers:list,read").named("permissions"),
-    list("label", ' ', "Only objects with this label exist (KEY=VALUE)"),
-    text("path", ' ', "Where the socket lies (default: a directory of its own below /run/isopod)"),
+    list("allow", ' ', "Permissions to grant, such as containers:list,read").named("permissions"),
+    list("label", ' ', "Restrict the socket to objects with this label (KEY=VALUE)"),
+    text("path", ' ', "Socket path (default: /run/isopod/sockets/NAME/api.sock)"),
     text("user", 'u', "Owner of the socket, by name or number"),
     text("group", 'g', "Group that may connect, by name or number"),
 ];
 
-static LIST_FLAGS: &[Flag] = &[boolean("quiet", 'q', "Show names only")];
+static LIST_FLAGS: &[Flag] = &[boolean("quiet", 'q', "Show only names")];
 
 static FORMAT: [Flag; 2] = format_flags();
 
 static INSPECT_FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
 ];
 
 /// All of them.
@@ -38,14 +38,14 @@ pub(crate) const COMMANDS: &[&Command] = &[&CREATE, &LIST, &INSPECT, &REMOVE];
 static CREATE: Command = Command {
     names: &["socket create"],
     usage: "[OPTIONS] NAME",
-    summary: "Create a socket that permits some operations on some objects",
-    details: "Nothing is permitted but what --allow names. Prints the socket's path.",
+    summary: "Create an API socket with limited permissions",
+    details: "Everything that --allow does not grant is denied. Prints the socket's path.",
     examples: &[
         ("socket create watch --allow containers:list,read", "For a monitor"),
         (
             "socket create ci --label team=ci --allow containers:list,read,create,start,attach,remove \
              --allow images:list,read,pull,unlabelled",
-            "For jobs that see nothing but their own containers",
+            "For CI jobs that see only their own containers",
         ),
     ],
     flags: &[CREATE_FLAGS],
@@ -59,7 +59,7 @@ static LIST: Command = Command {
     names: &["socket ls", "socket list"],
     usage: "[OPTIONS]",
     summary: "List limited sockets",
-    examples: &[("socket ls", "Show what each permits")],
+    examples: &[("socket ls", "List sockets and their permissions")],
     flags: &[LIST_FLAGS, &FORMAT],
     operands: Operands::None,
     complete: Names::Files,
@@ -70,8 +70,8 @@ static LIST: Command = Command {
 static INSPECT: Command = Command {
     names: &["socket inspect"],
     usage: "[OPTIONS] SOCKET [SOCKET...]",
-    summary: "Show all about limited sockets",
-    examples: &[("socket inspect -f '{{.AuditLog}}' ci", "Show where requests are recorded")],
+    summary: "Show detailed information about limited sockets",
+    examples: &[("socket inspect -f '{{.AuditLog}}' ci", "Show the path of the audit log")],
     flags: &[INSPECT_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Files,
@@ -82,8 +82,8 @@ static INSPECT: Command = Command {
 static REMOVE: Command = Command {
     names: &["socket rm", "socket remove"],
     usage: "SOCKET [SOCKET...]",
-    summary: "Remove limited sockets, and end their connections",
-    examples: &[("socket rm ci", "Take the permission back")],
+    summary: "Remove limited sockets and close their connections",
+    examples: &[("socket rm ci", "Revoke a socket")],
     operands: Operands::AtLeast(1),
     complete: Names::Files,
     run: |session, flags| Box::pin(remove(session, flags)),

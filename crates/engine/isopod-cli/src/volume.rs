@@ -17,31 +17,31 @@ use crate::system::{Kind, inspect_all};
 use crate::template::Value;
 use isopod_client::{Payload, filters, query, segment};
 
-static CREATE_FLAGS: &[Flag] = &[text("driver", 'd', "Driver of the volume").default("local")];
+static CREATE_FLAGS: &[Flag] = &[text("driver", 'd', "Volume driver").default("local")];
 
 static NEW_FLAGS: &[Flag] = &[
     list("label", ' ', "Label (KEY=VALUE)"),
-    list("opt", 'o', "Option of the driver, such as type=tmpfs").named("map"),
+    list("opt", 'o', "Driver option, such as type=tmpfs").named("map"),
 ];
 
 static LIST_FLAGS: &[Flag] = &[
-    typed("filter", 'f', "filter", "Only those that match, such as dangling=true or label=a"),
-    boolean("quiet", 'q', "Show names only"),
+    typed("filter", 'f', "filter", "Filter, e.g. dangling=true or label=a"),
+    boolean("quiet", 'q', "Show only names"),
 ];
 
 static FORMAT: [Flag; 2] = format_flags();
 
 static INSPECT_FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
 ];
 
-static REMOVE_FLAGS: &[Flag] = &[boolean("force", 'f', "Do not mind if it is not there")];
+static REMOVE_FLAGS: &[Flag] = &[boolean("force", 'f', "Ignore volumes that do not exist")];
 
 static PRUNE_FLAGS: &[Flag] = &[
     boolean("all", 'a', "Remove named volumes too"),
-    typed("filter", ' ', "filter", "Only those that match, such as label=a"),
-    boolean("force", 'f', "Do not ask"),
+    typed("filter", ' ', "filter", "Filter, e.g. label=a"),
+    boolean("force", 'f', "Do not prompt for confirmation"),
 ];
 
 /// All of them.
@@ -54,8 +54,8 @@ static CREATE: Command = Command {
     summary: "Create a volume",
     examples: &[
         ("volume create data", "Create a volume"),
-        ("volume create -o type=tmpfs -o device=tmpfs -o o=size=64m fast", "One in memory"),
-        ("volume create -o size=10g bounded", "One that holds no more than that"),
+        ("volume create -o type=tmpfs -o device=tmpfs -o o=size=64m fast", "Create a tmpfs volume"),
+        ("volume create -o size=10g bounded", "Create a volume with a size limit"),
     ],
     flags: &[CREATE_FLAGS, NEW_FLAGS],
     operands: Operands::AtMost(1),
@@ -67,8 +67,8 @@ static CREATE: Command = Command {
 static CLONE: Command = Command {
     names: &["volume clone"],
     usage: "[OPTIONS] VOLUME NEW",
-    summary: "Copy a volume as it is at one moment; containers that write to it pause meanwhile",
-    examples: &[("volume clone data trial", "Try something on a copy")],
+    summary: "Make a point-in-time copy of a volume, pausing containers that write to it",
+    examples: &[("volume clone data trial", "Clone a volume")],
     flags: &[NEW_FLAGS],
     operands: Operands::Exactly(2),
     complete: Names::Volumes,
@@ -79,8 +79,8 @@ static CLONE: Command = Command {
 static SNAPSHOT: Command = Command {
     names: &["volume snapshot"],
     usage: "[OPTIONS] VOLUME NEW",
-    summary: "Make a clone of a volume that containers can only read",
-    examples: &[("volume snapshot data monday", "Keep what it holds now")],
+    summary: "Make a read-only clone of a volume",
+    examples: &[("volume snapshot data monday", "Take a snapshot")],
     flags: &[NEW_FLAGS],
     operands: Operands::Exactly(2),
     complete: Names::Volumes,
@@ -92,7 +92,7 @@ static LIST: Command = Command {
     names: &["volume ls", "volume list"],
     usage: "[OPTIONS]",
     summary: "List volumes",
-    examples: &[("volume ls --filter dangling=true", "Volumes that no container uses")],
+    examples: &[("volume ls --filter dangling=true", "List unused volumes")],
     flags: &[LIST_FLAGS, &FORMAT],
     operands: Operands::None,
     complete: Names::Files,
@@ -103,8 +103,8 @@ static LIST: Command = Command {
 static INSPECT: Command = Command {
     names: &["volume inspect"],
     usage: "[OPTIONS] VOLUME [VOLUME...]",
-    summary: "Show all about volumes",
-    examples: &[("volume inspect -f '{{.Mountpoint}}' data", "Show where its files are")],
+    summary: "Show detailed information about volumes",
+    examples: &[("volume inspect -f '{{.Mountpoint}}' data", "Show the mount point")],
     flags: &[INSPECT_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Volumes,
@@ -128,7 +128,7 @@ static PRUNE: Command = Command {
     names: &["volume prune"],
     usage: "[OPTIONS]",
     summary: "Remove unused volumes",
-    examples: &[("volume prune -af", "Remove all of them, named ones too")],
+    examples: &[("volume prune -af", "Remove all unused volumes, including named ones")],
     flags: &[PRUNE_FLAGS],
     operands: Operands::None,
     complete: Names::Files,

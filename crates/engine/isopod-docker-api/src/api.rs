@@ -102,7 +102,7 @@ impl Api {
             Ok(result) => result,
             Err(_panicked) => Err(ApiError::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "the engine failed to handle this request; its log tells more",
+                "internal error; see the engine's log",
             )),
         }
     }

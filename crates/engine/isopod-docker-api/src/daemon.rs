@@ -69,7 +69,12 @@ pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32
     {
         return fail(&DaemonError::Rootless(error));
     }
-    let log_level = log::to_stderr(settings.log_level, !settings.raw_logs);
+    let log_level = if settings.json_logs {
+        log::start(settings.log_level, log::Format::Json, &[log::Output::Stderr])
+            .expect("only a log file can fail to open")
+    } else {
+        log::to_stderr(settings.log_level, !settings.raw_logs)
+    };
     match run(settings, extensions, Reload { given, log_level }) {
         Ok(()) => 0,
         Err(error) => fail(&error),

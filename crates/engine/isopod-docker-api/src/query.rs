@@ -59,7 +59,9 @@ impl Query {
         match self.get(key) {
             None | Some("") => Ok(None),
             Some(text) => text.parse().map(Some).map_err(|_| {
-                ApiError::bad_request(format!("invalid value for '{key}': \"{text}\" is no number"))
+                ApiError::bad_request(format!(
+                    "invalid value for '{key}': \"{text}\" is not a number"
+                ))
             }),
         }
     }

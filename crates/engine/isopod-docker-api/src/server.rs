@@ -47,7 +47,7 @@ pub async fn serve(
     gate::open_all(&api);
     stop.await;
     if tokio::time::timeout(GRACE, api.doors.close()).await.is_err() {
-        tracing::info!("stopping with requests under way");
+        tracing::info!("stopping with requests in flight");
     }
 }
 
@@ -192,7 +192,7 @@ async fn connection(stream: Connection, visitor: Visitor) {
         Leave::Upgrade(upgrade) => upgrade.run(stream, ahead).await,
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "an attached stream broke off");
+        tracing::debug!(%error, "attach stream failed");
     }
 }
 

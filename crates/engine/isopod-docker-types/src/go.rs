@@ -137,11 +137,13 @@ impl<'de> Deserialize<'de> for CommandLine {
         #[derive(Deserialize)]
         #[serde(untagged)]
         enum Words {
-            Many(Vec<String>),
+            Many(Vec<Option<String>>),
             One(String),
         }
         Ok(match Words::deserialize(deserializer)? {
-            Words::Many(words) => CommandLine(words),
+            Words::Many(words) => {
+                CommandLine(words.into_iter().map(Option::unwrap_or_default).collect())
+            }
             Words::One(word) => CommandLine(vec![word]),
         })
     }

@@ -28,6 +28,7 @@ mod exec;
 mod filters;
 mod host_config;
 mod image;
+mod lenient;
 mod members;
 mod mount;
 mod network;

@@ -1,6 +1,7 @@
 //! Members of an object, matched with the fields of a struct as Go's `encoding/json` does it:
 //! whatever their capitals. Keys of maps (labels, ports, options) stay as they are.
 
+use crate::lenient::Lenient;
 use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
@@ -79,6 +80,7 @@ impl<'de> MapAccess<'de> for Fields<'_> {
             Value::String(_) if STRING_OR_LIST.contains(&name) => Value::Array(vec![value]),
             other => other,
         };
-        seed.deserialize(value).map_err(|error| Error::custom(format_args!("{name}: {error}")))
+        seed.deserialize(Lenient(value))
+            .map_err(|error| Error::custom(format_args!("{name}: {error}")))
     }
 }

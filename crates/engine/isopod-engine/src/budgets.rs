@@ -113,7 +113,7 @@ impl Engine {
         for image in self.image_budget(limit, GRACE).await?.excess {
             let id = image.id.to_string();
             let names = if image.names.is_empty() { vec![id.clone()] } else { image.names };
-            tracing::info!(id, names = names.join(" "), "an image is given up for the budget");
+            tracing::info!(id, names = names.join(" "), "evicted an image to meet the disk budget");
             for name in names {
                 // Without force: whatever has come to use it meanwhile keeps it.
                 if let Err(error) = self.remove_image(&name, false, true).await {

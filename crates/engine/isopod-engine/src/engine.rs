@@ -187,7 +187,7 @@ fn open_journal(config: &Config) -> Result<Journal> {
             Err(isopod_journal::Error::InUse { .. }) => {
                 return Err(Error::new(
                     crate::ErrorKind::Unavailable,
-                    format_args!("another engine uses {}", config.data_root.display()),
+                    format_args!("{} is in use by another engine", config.data_root.display()),
                 ));
             }
             opened => {
@@ -204,7 +204,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,
-        Err(error) => Err(Error::internal("a task of the engine failed").because(error)),
+        Err(error) => Err(Error::internal("a background task failed").because(error)),
     }
 }
 

@@ -105,6 +105,6 @@ impl Error {
 
 impl From<isopod_journal::Error> for Error {
     fn from(source: isopod_journal::Error) -> Self {
-        Self::internal("the engine's journal could not be written").because(source)
+        Self::internal("failed to write the engine's journal").because(source)
     }
 }

@@ -245,7 +245,7 @@ impl Engine {
                 )
             })?;
         let Reply::ExecStarted { pid } = reply else {
-            return Err(Error::internal("the supervisor answered something else"));
+            return Err(Error::internal("unexpected reply from the supervisor"));
         };
         {
             let mut state = session.state();

@@ -155,7 +155,7 @@ impl Engine {
         match self.plugins_of(points).await {
             Ok(volumes) => unmount(volumes.iter(), user).await,
             Err(error) => {
-                tracing::warn!(container = user, error = %error.full_message(), "volumes stay mounted");
+                tracing::warn!(container = user, error = %error.full_message(), "failed to unmount volumes");
             }
         }
     }
@@ -173,7 +173,7 @@ impl Engine {
 async fn unmount(volumes: impl Iterator<Item = (&String, &Plugin)>, user: &str) {
     for (name, plugin) in volumes {
         if let Err(error) = plugin.unmount(name, user).await {
-            tracing::warn!(container = user, error = %error.full_message(), "a volume stays mounted");
+            tracing::warn!(container = user, error = %error.full_message(), "failed to unmount a volume");
         }
     }
 }

@@ -20,7 +20,7 @@ pub(crate) async fn recover(engine: &Arc<Engine>) -> Result<()> {
     remove_orphans(engine).await?;
     for container in engine.containers.all() {
         if let Err(error) = take_up(engine, &container).await {
-            tracing::error!(container = %container.id, error = %error.full_message(), "could not be taken up");
+            tracing::error!(container = %container.id, error = %error.full_message(), "failed to restore the container");
         }
     }
     for name in names_in(&engine.devices_dir()) {
@@ -28,7 +28,7 @@ pub(crate) async fn recover(engine: &Arc<Engine>) -> Result<()> {
     }
     forget_networks(engine).await?;
     if let Err(error) = engine.reconcile_networks().await {
-        tracing::error!(error = %error.full_message(), "networks could not be brought in line");
+        tracing::error!(error = %error.full_message(), "failed to reconcile networks");
     }
     engine.watch_rules();
     start_by_policy(engine);
@@ -207,7 +207,7 @@ async fn not_running(engine: &Arc<Engine>, container: &Arc<Container>) -> Result
             record.state.pid = 0;
             record.state.exit_code = 255;
             record.state.finished_at = Some(Timestamp::now());
-            record.state.error = "the host went down while the container ran".into();
+            record.state.error = "the host shut down while the container was running".into();
         });
         engine.commit_record(&record).await?;
         container.set_alive(false);
@@ -253,7 +253,7 @@ fn remove_from_runtime(engine: &Engine, id: &str) {
         Err(_) => engine.runtime.delete_remains(id).map(|_| ()),
     };
     if let Err(error) = outcome {
-        tracing::warn!(container = %id, error = %isopod_base::chain(&error), "remains could not be removed");
+        tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove leftover runtime state");
     }
 }
 

@@ -211,7 +211,10 @@ impl OutputStream {
             return Ok(None);
         };
         let Some((stream, length)) = protocol::parse_stream_header(*header) else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the supervisor sent no frame"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "invalid stream frame from the supervisor",
+            ));
         };
         if self.received.len() < 8 + length {
             return Ok(None);

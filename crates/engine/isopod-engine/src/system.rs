@@ -80,7 +80,7 @@ impl Host {
     /// Without root's rights there is only what was given to the user.
     pub(crate) fn detect(rootless: bool) -> Result<Self> {
         let hierarchy = Hierarchy::detect()
-            .map_err(|source| Error::internal("look at the host's cgroups").because(source))?;
+            .map_err(|source| Error::internal("detect the host's cgroups").because(source))?;
         let release = rustix::system::uname().release().to_string_lossy().into_owned();
         let mut numbers =
             release.split(|c: char| !c.is_ascii_digit()).filter_map(|n| n.parse().ok());

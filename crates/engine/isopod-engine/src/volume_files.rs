@@ -31,7 +31,7 @@ pub(crate) fn fill(volume: &Volume, staged: &Path, original: Option<&Volume>) ->
     let failed = |what: &str| Error::io(format!("create {}: {what}", volume.name));
     let root = match size(volume)? {
         Some(bytes) => {
-            Disk::at(staged.join("_data")).create(bytes).map_err(failed("make its disk"))?
+            Disk::at(staged.join("_data")).create(bytes).map_err(failed("create its disk image"))?
         }
         None => File::open(staged.join("_data")).map_err(failed("open its directory"))?.into(),
     };

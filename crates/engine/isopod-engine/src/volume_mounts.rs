@@ -166,7 +166,7 @@ fn with_address(option: &str) -> io::Result<String> {
         .to_socket_addrs()
         .ok()
         .and_then(|all| all.min_by_key(std::net::SocketAddr::is_ipv6));
-    let found = found.ok_or_else(|| io::Error::other(format!("no address is known for {host}")))?;
+    let found = found.ok_or_else(|| io::Error::other(format!("cannot resolve {host}")))?;
     Ok(format!("addr={}", found.ip()))
 }
 

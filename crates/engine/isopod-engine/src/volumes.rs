@@ -200,7 +200,7 @@ impl Engine {
             (self.volumes.root.join(STAGE).join(name), self.volumes.directory(name));
         if place.exists() {
             return Err(Error::conflict(format_args!(
-                "create {name}: {} has files that are no volume's: move them away",
+                "create {name}: {} already exists but is not a volume: move it away",
                 place.display()
             )));
         }
@@ -230,7 +230,7 @@ impl Engine {
         let (new, directory) = (volume.clone(), staged.clone());
         let fill = move || volume_files::fill(&new, &directory, original.as_ref());
         let root = self.while_frozen(writers, fill).await?;
-        let failed = Error::io(format!("create {}: write it to the disk", volume.name));
+        let failed = Error::io(format!("create {}: sync to disk", volume.name));
         blocking(move || volume_files::sync(&root, &staged).map(|()| root).map_err(failed)).await
     }
 
@@ -239,7 +239,8 @@ impl Engine {
         let volume = self.volumes.get(name).ok_or_else(|| Error::no_volume(name))?;
         if volume.is_of_plugin() || volume.options.contains_key("device") {
             return Err(Error::invalid(format_args!(
-                "volume {name} cannot be copied: its files are a plugin's or a device's; copy them in a container"
+                "volume {name} cannot be copied: it is backed by a plugin or a device; copy its \
+                 files in a container"
             )));
         }
         Ok(volume)
@@ -343,7 +344,7 @@ impl Engine {
         if force && volume.is_of_plugin() {
             // What its plugin cannot remove, or is not there to, is forgotten.
             if let Err(error) = self.remove_from_plugin(&volume).await {
-                tracing::warn!(error = %error.full_message(), "a volume is forgotten");
+                tracing::warn!(error = %error.full_message(), "the plugin failed to remove the volume; dropping its record");
             }
             self.commit(Batch::new().delete(key(name))).await?;
             self.volumes.lock().remove(name);
@@ -441,7 +442,7 @@ impl Engine {
             for path in moved {
                 match std::fs::remove_dir_all(&path) {
                     Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                        tracing::warn!(path = %path.display(), %error, "files of a removed volume stay until the next start");
+                        tracing::warn!(path = %path.display(), %error, "failed to delete a volume's files; retrying at the next start");
                     }
                     _ => {}
                 }
@@ -503,7 +504,7 @@ fn check(name: &str, request: &CreateVolume) -> Result<()> {
     if !matches!(request.driver.as_str(), "" | "local") {
         // What names and options mean is the plugin's matter.
         return match name.contains('/') || name.len() > 255 {
-            true => Err(Error::invalid(format_args!("create {name}: invalid name of a volume"))),
+            true => Err(Error::invalid(format_args!("create {name}: invalid volume name"))),
             false => Ok(()),
         };
     }
@@ -526,13 +527,13 @@ fn check(name: &str, request: &CreateVolume) -> Result<()> {
         volume_files::parse_size(name, size)?;
         if request.options.contains_key("device") {
             return Err(Error::invalid(format_args!(
-                "create {name}: the options size and device exclude each other (a tmpfs takes o=size=…)"
+                "create {name}: the options size and device are mutually exclusive (for a tmpfs, use o=size=…)"
             )));
         }
     }
     if request.options.contains_key("from") && request.options.contains_key("device") {
         return Err(Error::invalid(format_args!(
-            "create {name}: the options from and device exclude each other"
+            "create {name}: the options from and device are mutually exclusive"
         )));
     }
     if let Some(value) = request.options.get("readonly").filter(|value| *value != "true") {

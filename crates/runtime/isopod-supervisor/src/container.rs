@@ -39,8 +39,9 @@ impl Container {
         stdio: Stdio,
     ) -> Result<(Self, Spawned), Failure> {
         let runtime = runtime(config);
-        let bundle = std::env::current_dir()
-            .map_err(|error| Failure::other(format!("the run-time directory is gone: {error}")))?;
+        let bundle = std::env::current_dir().map_err(|error| {
+            Failure::other(format!("cannot access the runtime directory: {error}"))
+        })?;
         if passed.rootfs.is_some() {
             // The place that the mount is moved to, in the container's mount namespace only.
             let _ = std::fs::create_dir(file::ROOTFS);

@@ -22,7 +22,7 @@ pub(crate) fn run(mut args: &[OsString]) -> i32 {
         other => other,
     };
     let Some((program, rest)) = args.split_first() else {
-        return complain("nothing to run", &io::ErrorKind::InvalidInput.into(), 127);
+        return complain("no command specified", &io::ErrorKind::InvalidInput.into(), 127);
     };
     match run_program(program, rest, &env) {
         Ok(code) => code,

@@ -228,7 +228,7 @@ pub enum DecodeError {
     #[error("a message of {0} bytes, more than {MESSAGE_LIMIT_BYTES}")]
     TooLong(usize),
     /// It is not of this protocol.
-    #[error("a message of an unknown form")]
+    #[error("malformed message")]
     Malformed(#[source] serde_json::Error),
 }
 

@@ -152,7 +152,7 @@ impl Server {
         if self.exited.is_some() {
             return Err(Failure {
                 kind: FailureKind::NotRunning,
-                message: format!("container {} has ended", self.config.id),
+                message: format!("container {} has exited", self.config.id),
             });
         }
         self.session(&attach.exec)?;

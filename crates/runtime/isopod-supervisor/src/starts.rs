@@ -19,7 +19,7 @@ const MESSAGE_CHARS: usize = 1000;
 impl Server {
     pub(crate) fn start(&mut self) -> Result<Running, Failure> {
         if self.running.is_some() || self.exited.is_some() {
-            return Err(Failure::invalid("the container was started already".to_owned()));
+            return Err(Failure::invalid("the container was already started".to_owned()));
         }
         let passed = std::mem::take(&mut self.passed);
         let bytes = std::fs::read(file::SPEC)
@@ -61,12 +61,13 @@ impl Server {
         }
         let Ok((reader, mut writer)) = io::pipe() else { return Err(failure) };
         let message: String = failure.message.chars().take(MESSAGE_CHARS).collect();
-        if writeln!(writer, "{message}").is_err() {
-            return Err(failure);
-        }
         // A terminal has no FIFOs, and no stderr.
         let outputs = &mut self.sessions[0].outputs;
-        outputs[usize::from(outputs[1].is_some())] = Some(reader.into());
+        let (lane, line_end) = if outputs[1].is_some() { (1, "\n") } else { (0, "\r\n") };
+        if write!(writer, "{message}{line_end}").is_err() {
+            return Err(failure);
+        }
+        outputs[lane] = Some(reader.into());
         self.exec_failed = true;
         Ok(Running { pid: 0, start_ticks: 0, started_at_ns: now_ns() })
     }
@@ -158,7 +159,7 @@ impl Server {
         }
         let key = Some(exec.id.clone());
         if self.sessions.iter().any(|session| session.key == key) {
-            return Err(Failure::invalid(format!("exec session {} exists already", exec.id)));
+            return Err(Failure::invalid(format!("exec session {} already exists", exec.id)));
         }
         let index = self.sessions.len();
         self.sessions.push(Session::new(key.clone()));

@@ -32,7 +32,7 @@ pub(super) fn install_authority(
 ) -> Result<Vec<Made>> {
     if key.exists() {
         bail!(
-            "{} is there, but not its certificate {}: restore that, or remove the key",
+            "{} exists without its certificate {}: restore the certificate or remove the key",
             key.display(),
             certificate.display()
         );
@@ -64,7 +64,7 @@ pub(super) fn install(
     }
     if files.key.exists() {
         bail!(
-            "{} is there, but not its certificate {}: move the key away",
+            "{} exists without its certificate {}: move the key away",
             files.key.display(),
             files.certificate.display()
         );
@@ -95,8 +95,7 @@ pub(super) fn check_authority(authority: &Authority, files: &SideFiles) -> Resul
     let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
     if text.trim() != authority.certificate().trim() {
         bail!(
-            "{} is another authority's: it may be needed for another engine, so give another \
-             directory (--client-dir)",
+            "{} belongs to another CA and may be in use: choose another --client-dir",
             path.display()
         );
     }

@@ -24,16 +24,16 @@ const DAYS: u32 = 825;
 const AUTHORITY_DAYS: u32 = 3650;
 
 static DIRECTORY_FLAGS: &[Flag] =
-    &[text("dir", ' ', "Directory of the authority and the server").default(SERVER_DIRECTORY)];
+    &[text("dir", ' ', "Directory of the CA and server files").default(SERVER_DIRECTORY)];
 
 static CLIENT_FLAGS: &[Flag] =
-    &[text("client-dir", ' ', "Directory of the client's files").default("~/.docker")];
+    &[text("client-dir", ' ', "Directory of the client files").default("~/.docker")];
 
 static DAYS_FLAGS: &[Flag] =
-    &[typed("days", ' ', "uint", "Days that certificates are valid").default("825")];
+    &[typed("days", ' ', "uint", "Validity of certificates in days").default("825")];
 
 static CREATE_FLAGS: &[Flag] =
-    &[typed("ca-days", ' ', "uint", "Days that a new authority is valid").default("3650")];
+    &[typed("ca-days", ' ', "uint", "Validity of a new CA in days").default("3650")];
 
 /// All of them.
 pub(crate) const COMMANDS: &[&Command] = &[&CREATE, &CLIENT, &RENEW, &show::SHOW];
@@ -41,12 +41,12 @@ pub(crate) const COMMANDS: &[&Command] = &[&CREATE, &CLIENT, &RENEW, &show::SHOW
 static CREATE: Command = Command {
     names: &["cert create"],
     usage: "[OPTIONS] [NAME...]",
-    summary: "Create an authority, a server's and a client's certificate",
-    details: "NAME is a host name or an address that clients reach this machine by; its own name \
-              and localhost are always among them. What is there already stays as it is.",
+    summary: "Create a CA, a server certificate and a client certificate",
+    details: "Each NAME is a DNS name or IP address for the server certificate. The hostname and \
+              localhost are always included. Existing files are kept.",
     examples: &[
-        ("cert create", "For clients that call this machine by its name"),
-        ("cert create box.example.com 10.0.0.7", "By other names and addresses too"),
+        ("cert create", "Create certificates for this host's name"),
+        ("cert create box.example.com 10.0.0.7", "Add subject alternative names"),
     ],
     flags: &[DIRECTORY_FLAGS, CLIENT_FLAGS, DAYS_FLAGS, CREATE_FLAGS],
     operands: Operands::AtLeast(0),
@@ -58,9 +58,9 @@ static CREATE: Command = Command {
 static CLIENT: Command = Command {
     names: &["cert client"],
     usage: "[OPTIONS] NAME DIR",
-    summary: "Create a certificate for one more client",
-    details: "DIR gets ca.pem, cert.pem and key.pem, to be copied to the client's ~/.docker.",
-    examples: &[("cert client alice ./alice", "For a person called alice")],
+    summary: "Create another client certificate",
+    details: "Writes ca.pem, cert.pem and key.pem to DIR. Copy them to the client's ~/.docker.",
+    examples: &[("cert client alice ./alice", "Create a certificate for alice")],
     flags: &[DIRECTORY_FLAGS, DAYS_FLAGS],
     operands: Operands::Exactly(2),
     complete: Names::Files,
@@ -71,9 +71,9 @@ static CLIENT: Command = Command {
 static RENEW: Command = Command {
     names: &["cert renew"],
     usage: "[OPTIONS]",
-    summary: "Sign the server's and the client's certificate anew",
-    details: "Names and keys stay. The engine reads certificates when it starts.",
-    examples: &[("cert renew", "Before the certificates end, as 'cert show' tells")],
+    summary: "Renew the server and client certificates",
+    details: "Names and keys are kept. Restart the engine to load the new certificates.",
+    examples: &[("cert renew", "Renew before the expiry that 'cert show' prints")],
     flags: &[DIRECTORY_FLAGS, CLIENT_FLAGS, DAYS_FLAGS],
     operands: Operands::None,
     complete: Names::Files,
@@ -180,14 +180,14 @@ fn renew(session: &Rc<Session>, flags: &Parsed) -> Result<i32> {
         let old = Description::of_file(&files.certificate)?;
         files::check_authority(&authority, &files)?;
         let Some(purpose) = old.purposes.first().copied() else {
-            bail!("{} is for no purpose that is known here", files.certificate.display());
+            bail!("{} is neither a server nor a client certificate", files.certificate.display());
         };
         let request = Request { purpose, name: old.subject, names: old.names, days };
         report(&[replace_certificate(&authority, &request, &files, Timestamp::now())?])?;
         renewed += 1;
     }
     if renewed == 0 {
-        bail!("there is no certificate in {}: create some by 'cert create'", directory.display());
+        bail!("no certificates in {}: run 'cert create'", directory.display());
     }
     Ok(0)
 }
@@ -195,7 +195,7 @@ fn renew(session: &Rc<Session>, flags: &Parsed) -> Result<i32> {
 fn load(directory: &Path) -> Result<Authority> {
     let files = SideFiles::of_server(directory);
     if !files.authority.exists() {
-        bail!("there is no authority in {}: create one by 'cert create'", directory.display());
+        bail!("no CA in {}: run 'cert create'", directory.display());
     }
     Ok(Authority::load(&files.authority, &authority_key(directory))?)
 }

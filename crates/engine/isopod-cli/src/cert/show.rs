@@ -20,10 +20,10 @@ static FORMAT: [Flag; 2] = format_flags();
 pub(super) static SHOW: Command = Command {
     names: &["cert show"],
     usage: "[OPTIONS] [FILE...]",
-    summary: "Show what certificates are for, and until when",
+    summary: "Show the purpose and expiry of certificates",
     examples: &[
         ("cert show", "This machine's own"),
-        ("cert show -o json /etc/isopod/tls/server-cert.pem", "All about one"),
+        ("cert show -o json /etc/isopod/tls/server-cert.pem", "Show one certificate as JSON"),
     ],
     flags: &[DIRECTORY_FLAGS, CLIENT_FLAGS, &FORMAT],
     operands: Operands::AtLeast(0),
@@ -68,7 +68,7 @@ fn own_files(session: &Rc<Session>, flags: &Parsed) -> Result<Vec<PathBuf>> {
     let files = [server.authority, server.certificate, client.certificate];
     let there: Vec<PathBuf> = files.into_iter().filter(|path| path.exists()).collect();
     if there.is_empty() {
-        bail!("there is no certificate in {}: create some by 'cert create'", directory.display());
+        bail!("no certificates in {}: run 'cert create'", directory.display());
     }
     Ok(there)
 }

@@ -15,16 +15,17 @@ use crate::terminal::{DetachKeys, forward_signals};
 use isopod_client::{Payload, query, segment};
 
 static FLAGS: &[Flag] = &[
-    text("detach-keys", ' ', "Keys that leave the container running").default("ctrl-p,ctrl-q"),
+    text("detach-keys", ' ', "Key sequence for detaching from the container")
+        .default("ctrl-p,ctrl-q"),
     boolean("no-stdin", ' ', "Do not attach standard input"),
-    switch_on("sig-proxy", ' ', "Pass signals on to the process"),
+    switch_on("sig-proxy", ' ', "Forward received signals to the process"),
 ];
 
 pub(super) static ATTACH: Command = Command {
     names: &["container attach", "attach"],
     usage: "[OPTIONS] CONTAINER",
     summary: "Attach standard input, output and error to a running container",
-    examples: &[("attach --no-stdin web", "Watch what a container prints")],
+    examples: &[("attach --no-stdin web", "Follow a container's output")],
     flags: &[FLAGS],
     operands: Operands::Exactly(1),
     complete: Names::Running,

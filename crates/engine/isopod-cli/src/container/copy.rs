@@ -22,22 +22,22 @@ use crate::session::{Session, open_error};
 use isopod_client::{Payload, next_piece, query, segment};
 
 static FLAGS: &[Flag] = &[
-    boolean("archive", 'a', "Keep the owner of files"),
-    boolean("follow-link", 'L', "Copy what SRC_PATH leads to if it is a symbolic link"),
-    boolean("quiet", 'q', "Do not say what was copied (without a terminal nothing is said)"),
+    boolean("archive", 'a', "Archive mode: set the owner to the container's user"),
+    boolean("follow-link", 'L', "Follow a symbolic link in SRC_PATH"),
+    boolean("quiet", 'q', "Suppress progress output (the default without a terminal)"),
 ];
 
 pub(super) static COPY: Command = Command {
     names: &["container cp", "cp"],
     usage: "[OPTIONS] CONTAINER:SRC_PATH DEST_PATH|-\n[OPTIONS] SRC_PATH|- CONTAINER:DEST_PATH",
-    summary: "Copy files between a container and here",
+    summary: "Copy files between a container and the local filesystem",
     details: "With - as the source, a tar archive is read from standard input and unpacked in a \
               directory of\nthe container; with - as the destination, one is written to standard \
               output.\nDIR/. means the contents of a directory.",
     examples: &[
-        ("cp web:/etc/nginx/nginx.conf .", "Take a file out"),
-        ("cp site/. web:/usr/share/nginx/html", "Put the contents of a directory in"),
-        ("cp web:/var/log - > log.tar", "Make a tar archive"),
+        ("cp web:/etc/nginx/nginx.conf .", "Copy a file out of a container"),
+        ("cp site/. web:/usr/share/nginx/html", "Copy a directory's contents into a container"),
+        ("cp web:/var/log - > log.tar", "Write a directory as a tar archive"),
     ],
     flags: &[FLAGS],
     operands: Operands::Exactly(2),
@@ -54,7 +54,7 @@ const GO_SPECIAL: u32 = 1 << 26 | 1 << 25 | 1 << 24 | 1 << 21 | 1 << 19;
 
 async fn copy(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let [source, target] = flags.operands.as_slice() else {
-        return Err(anyhow!("two paths are needed"));
+        return Err(anyhow!("expected a source and a destination path"));
     };
     if source.is_empty() {
         bail!("source can not be empty");
@@ -155,7 +155,7 @@ fn path_stat<T>(response: &Response<T>) -> Result<PathStat> {
     let header = response
         .headers()
         .get("X-Docker-Container-Path-Stat")
-        .context("the engine did not say what the path is")?;
+        .context("the response lacks the X-Docker-Container-Path-Stat header")?;
     let json = base64::engine::general_purpose::STANDARD
         .decode(header.as_bytes())
         .context("the engine's X-Docker-Container-Path-Stat is not base64")?;

@@ -18,13 +18,15 @@ use isopod_client::{ClientError, Payload, segment};
 
 static FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run in the background"),
-    text("detach-keys", ' ', "Keys that leave the command running").default("ctrl-p,ctrl-q"),
-    list("env", 'e', "Environment variable: NAME=VALUE, or NAME to pass it on").check(check::env),
-    list("env-file", ' ', "File of environment variables"),
+    text("detach-keys", ' ', "Key sequence for detaching from the command")
+        .default("ctrl-p,ctrl-q"),
+    list("env", 'e', "Set an environment variable (NAME=VALUE, or NAME to inherit it)")
+        .check(check::env),
+    list("env-file", ' ', "Read environment variables from a file"),
     boolean("interactive", 'i', "Keep standard input open"),
-    boolean("privileged", ' ', "Give the command the host's privileges"),
-    boolean("tty", 't', "Give the command a terminal"),
-    text("user", 'u', "User, and group after a colon"),
+    boolean("privileged", ' ', "Run the command with all capabilities"),
+    boolean("tty", 't', "Allocate a pseudo-TTY"),
+    text("user", 'u', "User name or UID, with an optional group (USER[:GROUP])"),
     text("workdir", 'w', "Working directory"),
 ];
 
@@ -35,9 +37,9 @@ pub(super) static EXEC: Command = Command {
     details: "The exit code is that of the command; 126 if it cannot be run, 127 if there is no such \
               command.",
     examples: &[
-        ("exec -it web sh", "Work in a shell in a container"),
+        ("exec -it web sh", "Open a shell in a container"),
         ("exec -u nobody -w /tmp web id", "Run a command as another user"),
-        ("exec -i web sh -c 'cat > /tmp/x'", "Send a file into a command"),
+        ("exec -i web sh -c 'cat > /tmp/x'", "Pipe standard input to a command"),
     ],
     flags: &[FLAGS],
     operands: Operands::AtLeast(2),

@@ -21,8 +21,8 @@ static DIFF_FORMAT: [Flag; 2] = format_flags();
 static COMMIT_FLAGS: &[Flag] = &[
     text("author", 'a', "Author of the image"),
     list("change", 'c', "Dockerfile instruction to apply, such as 'CMD [\"sh\"]'"),
-    text("message", 'm', "Message for the history"),
-    switch_on("pause", 'p', "Freeze the container meanwhile"),
+    text("message", 'm', "Commit message"),
+    switch_on("pause", 'p', "Pause the container during the commit"),
 ];
 
 static EXPORT_FLAGS: &[Flag] = &[text("output", 'o', "Write to a file")];
@@ -31,7 +31,7 @@ pub(super) static DIFF: Command = Command {
     names: &["container diff", "diff"],
     usage: "CONTAINER",
     summary: "Show which files a container added (A), changed (C) and deleted (D)",
-    examples: &[("diff web", "Show what changed")],
+    examples: &[("diff web", "List the changed files")],
     flags: &[&DIFF_FORMAT],
     operands: Operands::Exactly(1),
     complete: Names::Containers,
@@ -42,8 +42,8 @@ pub(super) static DIFF: Command = Command {
 pub(super) static COMMIT: Command = Command {
     names: &["container commit", "commit"],
     usage: "[OPTIONS] CONTAINER [REPOSITORY[:TAG]]",
-    summary: "Make an image of a container's changes",
-    examples: &[("commit -c 'CMD [\"sh\"]' job job:done", "Make an image")],
+    summary: "Create an image from a container's changes",
+    examples: &[("commit -c 'CMD [\"sh\"]' job job:done", "Commit with a new default command")],
     flags: &[COMMIT_FLAGS],
     operands: Operands::Between(1, 2),
     complete: Names::Containers,
@@ -54,8 +54,8 @@ pub(super) static COMMIT: Command = Command {
 pub(super) static EXPORT: Command = Command {
     names: &["container export", "export"],
     usage: "[OPTIONS] CONTAINER",
-    summary: "Write a container's file system as a tar archive",
-    examples: &[("export -o web.tar web", "Write it to a file")],
+    summary: "Export a container's filesystem as a tar archive",
+    examples: &[("export -o web.tar web", "Export to a file")],
     flags: &[EXPORT_FLAGS],
     operands: Operands::Exactly(1),
     complete: Names::Containers,

@@ -14,8 +14,8 @@ use crate::session::{Session, answered};
 use isopod_client::{Payload, query, segment};
 
 static STOP_FLAGS: &[Flag] = &[
-    text("signal", 's', "Signal to send instead of the container's own"),
-    typed("timeout", 't', "int", "Seconds to wait before it is killed; -1 waits for ever"),
+    text("signal", 's', "Signal to send instead of the container's stop signal"),
+    typed("timeout", 't', "int", "Seconds to wait before SIGKILL (-1 for no limit)"),
     // Docker's older name for it.
     typed("time", ' ', "int", "Same as --timeout"),
 ];
@@ -23,17 +23,20 @@ static STOP_FLAGS: &[Flag] = &[
 static KILL_FLAGS: &[Flag] = &[text("signal", 's', "Signal to send").default("KILL")];
 
 static REMOVE_FLAGS: &[Flag] = &[
-    boolean("force", 'f', "Kill it first if it runs"),
+    boolean("force", 'f', "Force removal of a running container (sends SIGKILL)"),
     boolean("link", 'l', "Remove the link"),
-    boolean("volumes", 'v', "Remove its anonymous volumes too"),
+    boolean("volumes", 'v', "Also remove the container's anonymous volumes"),
 ];
 
 pub(super) static STOP: Command = Command {
     names: &["container stop", "stop"],
     usage: "[OPTIONS] CONTAINER [CONTAINER...]",
     summary: "Stop running containers",
-    details: "Sends the stop signal, waits, and kills what is left.",
-    examples: &[("stop web", "Stop a container"), ("stop -t 2 web", "Give it two seconds")],
+    details: "Sends the stop signal, then SIGKILL after the timeout.",
+    examples: &[
+        ("stop web", "Stop a container"),
+        ("stop -t 2 web", "Stop with a two-second timeout"),
+    ],
     flags: &[STOP_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Running,
@@ -47,7 +50,7 @@ pub(super) static STOP: Command = Command {
 pub(super) static RESTART: Command = Command {
     names: &["container restart", "restart"],
     usage: "[OPTIONS] CONTAINER [CONTAINER...]",
-    summary: "Stop containers and start them again",
+    summary: "Restart containers",
     examples: &[("restart web", "Restart a container")],
     flags: &[STOP_FLAGS],
     operands: Operands::AtLeast(1),
@@ -63,7 +66,10 @@ pub(super) static KILL: Command = Command {
     names: &["container kill", "kill"],
     usage: "[OPTIONS] CONTAINER [CONTAINER...]",
     summary: "Send a signal to running containers",
-    examples: &[("kill web", "Kill a container"), ("kill -s HUP web", "Make it read its settings")],
+    examples: &[
+        ("kill web", "Kill a container"),
+        ("kill -s HUP web", "Send SIGHUP to reload the configuration"),
+    ],
     flags: &[KILL_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Running,
@@ -77,7 +83,7 @@ pub(super) static KILL: Command = Command {
 pub(super) static PAUSE: Command = Command {
     names: &["container pause", "pause"],
     usage: "CONTAINER [CONTAINER...]",
-    summary: "Freeze all processes of containers",
+    summary: "Pause all processes in containers",
     examples: &[("pause web", "Freeze a container")],
     operands: Operands::AtLeast(1),
     complete: Names::Running,
@@ -88,8 +94,8 @@ pub(super) static PAUSE: Command = Command {
 pub(super) static UNPAUSE: Command = Command {
     names: &["container unpause", "unpause"],
     usage: "CONTAINER [CONTAINER...]",
-    summary: "Let frozen containers go on",
-    examples: &[("unpause web", "Let a container go on")],
+    summary: "Unpause all processes in containers",
+    examples: &[("unpause web", "Unpause a container")],
     operands: Operands::AtLeast(1),
     complete: Names::Running,
     run: |session, flags| Box::pin(post_each(session, flags.operands, "unpause", String::new())),
@@ -102,7 +108,7 @@ pub(super) static REMOVE: Command = Command {
     summary: "Remove containers",
     examples: &[
         ("rm job", "Remove a stopped container"),
-        ("rm -fv web", "Kill and remove one, with its anonymous volumes"),
+        ("rm -fv web", "Remove a running container and its anonymous volumes"),
     ],
     flags: &[REMOVE_FLAGS],
     operands: Operands::AtLeast(1),
@@ -194,7 +200,7 @@ where
             .map(|name| tokio::task::spawn_local(action(session.clone(), name.clone())))
             .collect();
         for task in tasks {
-            if let Err(error) = task.await.context("a task broke off")? {
+            if let Err(error) = task.await.context("a background task failed")? {
                 if crate::output::is_broken_pipe(&error) {
                     return Err(error);
                 }

@@ -20,11 +20,11 @@ use isopod_client::{filters, query};
 
 static FLAGS: &[Flag] = &[
     boolean("all", 'a', "Show stopped containers too"),
-    typed("filter", 'f', "filter", "Show only those that match, such as status=exited or label=a"),
+    typed("filter", 'f', "filter", "Filter the list, e.g. status=exited or label=a"),
     typed("last", 'n', "int", "Show the last N containers created, in any state").default("-1"),
     boolean("latest", 'l', "Show the last container created, in any state"),
-    boolean("no-trunc", ' ', "Do not shorten ids and commands"),
-    boolean("quiet", 'q', "Show ids only"),
+    boolean("no-trunc", ' ', "Do not truncate output"),
+    boolean("quiet", 'q', "Show only IDs"),
     boolean("size", 's', "Show sizes"),
 ];
 
@@ -36,8 +36,8 @@ pub(super) static LIST: Command = Command {
     summary: "List containers",
     examples: &[
         ("ps", "List running containers"),
-        ("ps -aq --filter status=exited", "The ids of those that ended"),
-        ("ps --format 'table {{.Names}}\\t{{.Status}}'", "A table of your own"),
+        ("ps -aq --filter status=exited", "List the IDs of exited containers"),
+        ("ps --format 'table {{.Names}}\\t{{.Status}}'", "Choose the columns"),
     ],
     flags: &[FLAGS, &FORMAT],
     operands: Operands::None,

@@ -16,22 +16,22 @@ use crate::system::timestamp_query;
 use isopod_client::{Payload, next_piece, query, segment};
 
 static FLAGS: &[Flag] = &[
-    boolean("details", ' ', "Show labels and variables that log options ask for"),
-    boolean("follow", 'f', "Go on as the container writes"),
-    text("since", ' ', "Only lines after a time (2013-01-02T13:23:37Z) or age (42m)"),
-    text("tail", 'n', "Only the last N lines").default("all"),
-    boolean("timestamps", 't', "Show when each line was written"),
-    text("until", ' ', "Only lines before a time or age"),
+    boolean("details", ' ', "Show the attributes selected by log options"),
+    boolean("follow", 'f', "Follow the log output"),
+    text("since", ' ', "Show logs since a timestamp (2013-01-02T13:23:37Z) or duration (42m)"),
+    text("tail", 'n', "Number of lines to show from the end").default("all"),
+    boolean("timestamps", 't', "Show timestamps"),
+    text("until", ' ', "Show logs before a timestamp or duration"),
 ];
 
 pub(super) static LOGS: Command = Command {
     names: &["container logs", "logs"],
     usage: "[OPTIONS] CONTAINER",
-    summary: "Show what a container wrote",
+    summary: "Show a container's logs",
     examples: &[
         ("logs web", "Show everything"),
-        ("logs -f --tail 10 web", "Show the last lines and go on"),
-        ("logs -t --since 5m web", "Show the last five minutes with times"),
+        ("logs -f --tail 10 web", "Show the last ten lines, then follow"),
+        ("logs -t --since 5m web", "Show the last five minutes with timestamps"),
     ],
     flags: &[FLAGS],
     operands: Operands::Exactly(1),

@@ -16,19 +16,19 @@ use crate::args::{Flag, Parsed, boolean, list, nano_cpus, switch_on, text, typed
 
 /// Limits that `create`, `run` and `update` share.
 pub(super) static LIMITS: &[Flag] = &[
-    typed("blkio-weight", ' ', "uint16", "Share of block I/O, 10 to 1000 (0: no opinion)"),
-    typed("cpu-period", ' ', "int", "Period of the CPU quota in microseconds"),
-    typed("cpu-quota", ' ', "int", "CPU time in each period in microseconds"),
-    typed("cpu-rt-period", ' ', "int", "Period of real-time CPU in microseconds"),
-    typed("cpu-rt-runtime", ' ', "int", "Real-time CPU in each period in microseconds"),
-    typed("cpu-shares", 'c', "int", "Share of CPU time relative to other containers"),
+    typed("blkio-weight", ' ', "uint16", "Block I/O weight, 10 to 1000 (0 to disable)"),
+    typed("cpu-period", ' ', "int", "CFS period in microseconds"),
+    typed("cpu-quota", ' ', "int", "CFS quota in microseconds"),
+    typed("cpu-rt-period", ' ', "int", "Real-time CPU period in microseconds"),
+    typed("cpu-rt-runtime", ' ', "int", "Real-time CPU runtime in microseconds"),
+    typed("cpu-shares", 'c', "int", "CPU shares (relative weight)"),
     typed("cpus", ' ', "decimal", "Number of CPUs, such as 1.5"),
     text("cpuset-cpus", ' ', "CPUs to run on, such as 0-3 or 0,1"),
     text("cpuset-mems", ' ', "Memory nodes to use, such as 0-3 or 0,1"),
-    typed("memory", 'm', "bytes", "Most memory, such as 64m or 1.5g"),
-    typed("memory-reservation", ' ', "bytes", "Memory that is left when memory is short"),
-    typed("memory-swap", ' ', "bytes", "Most memory and swap together; -1 for unlimited swap"),
-    typed("pids-limit", ' ', "int", "Most processes and threads; -1 for unlimited"),
+    typed("memory", 'm', "bytes", "Memory limit, such as 64m or 1.5g"),
+    typed("memory-reservation", ' ', "bytes", "Memory soft limit"),
+    typed("memory-swap", ' ', "bytes", "Limit of memory plus swap (-1 for unlimited swap)"),
+    typed("pids-limit", ' ', "int", "Limit of processes and threads (-1 for unlimited)"),
 ];
 
 /// What else `create` and `run` take.
@@ -36,93 +36,108 @@ pub(super) static OPTIONS: &[Flag] = &[
     list("add-host", ' ', "Add a line to /etc/hosts (HOST:IP)").check(check::extra_host),
     list("annotation", ' ', "Annotation for the OCI runtime (KEY=VALUE)").named("map"),
     list("attach", 'a', "Attach to STDIN, STDOUT or STDERR").check(check::attach),
-    list("blkio-weight-device", ' ', "Share of block I/O of a device (PATH:WEIGHT)")
+    list("blkio-weight-device", ' ', "Block I/O weight of a device (PATH:WEIGHT)")
         .check(check::weight_device),
     list("cap-add", ' ', "Add a Linux capability"),
     list("cap-drop", ' ', "Drop a Linux capability"),
-    text("cgroup-parent", ' ', "Parent of the container's cgroup"),
+    text("cgroup-parent", ' ', "Parent cgroup of the container"),
     text("cgroupns", ' ', "Cgroup namespace: host or private"),
-    text("cidfile", ' ', "Write the container's id to this new file"),
-    list("device", ' ', "Give a device of the host (PATH[:PATH][:rwm])"),
-    list("device-cgroup-rule", ' ', "Add a device rule (TYPE MAJOR:MINOR MODE)")
+    text("cidfile", ' ', "Write the container ID to a new file"),
+    list("device", ' ', "Add a host device (PATH[:PATH][:rwm])"),
+    list("device-cgroup-rule", ' ', "Add a device cgroup rule (TYPE MAJOR:MINOR MODE)")
         .check(check::device_rule),
-    list("device-read-bps", ' ', "Most bytes a second read from a device (PATH:RATE)")
+    list("device-read-bps", ' ', "Limit a device's read rate in bytes per second (PATH:RATE)")
         .check(check::throttle_bytes),
-    list("device-read-iops", ' ', "Most reads a second from a device (PATH:RATE)")
+    list("device-read-iops", ' ', "Limit a device's read rate in IOPS (PATH:RATE)")
         .check(check::throttle_count),
-    list("device-write-bps", ' ', "Most bytes a second written to a device (PATH:RATE)")
+    list("device-write-bps", ' ', "Limit a device's write rate in bytes per second (PATH:RATE)")
         .check(check::throttle_bytes),
-    list("device-write-iops", ' ', "Most writes a second to a device (PATH:RATE)")
+    list("device-write-iops", ' ', "Limit a device's write rate in IOPS (PATH:RATE)")
         .check(check::throttle_count),
-    switch_on("disable-content-trust", ' ', "Accepted as docker has it; nothing is signed"),
+    switch_on("disable-content-trust", ' ', "Ignored: content trust is not supported"),
     list("dns", ' ', "DNS server").check(check::ip_address),
-    list("dns-option", ' ', "Option of the DNS resolver"),
+    list("dns-option", ' ', "DNS resolver option"),
     list("dns-search", ' ', "DNS search domain"),
     text("domainname", ' ', "NIS domain name"),
-    text("entrypoint", ' ', "Run this instead of the image's entry point"),
-    list("env", 'e', "Environment variable: NAME=VALUE, or NAME to pass it on").check(check::env),
-    list("env-file", ' ', "File of environment variables"),
-    list("expose", ' ', "Port or range of ports that is exposed"),
-    text("gpus", ' ', "GPUs to give ('all', a number, or device=ID)").named("gpu-request"),
-    list("group-add", ' ', "Further group of the process"),
-    text("health-cmd", ' ', "Command that checks the container's health"),
-    typed("health-interval", ' ', "duration", "Time between checks"),
-    typed("health-retries", ' ', "int", "Failures in a row that mean unhealthy"),
-    typed("health-start-interval", ' ', "duration", "Time between checks while starting"),
-    typed("health-start-period", ' ', "duration", "Time to start, when failures do not count"),
-    typed("health-timeout", ' ', "duration", "Most time for one check"),
-    text("hostname", 'h', "Host name of the container"),
+    text("entrypoint", ' ', "Override the image's ENTRYPOINT"),
+    list("env", 'e', "Set an environment variable (NAME=VALUE, or NAME to inherit it)")
+        .check(check::env),
+    list("env-file", ' ', "Read environment variables from a file"),
+    list("expose", ' ', "Expose a port or a range of ports"),
+    text("gpus", ' ', "GPUs to add ('all', a number, or device=ID)").named("gpu-request"),
+    list("group-add", ' ', "Add a supplementary group"),
+    text("health-cmd", ' ', "Health check command"),
+    typed("health-interval", ' ', "duration", "Interval between health checks"),
+    typed("health-retries", ' ', "int", "Consecutive failures before the container is unhealthy"),
+    typed(
+        "health-start-interval",
+        ' ',
+        "duration",
+        "Interval between health checks in the start period",
+    ),
+    typed(
+        "health-start-period",
+        ' ',
+        "duration",
+        "Start period, in which failed health checks do not count",
+    ),
+    typed("health-timeout", ' ', "duration", "Timeout of one health check"),
+    text("hostname", 'h', "Container hostname"),
     boolean("init", ' ', "Run an init that reaps processes and forwards signals"),
     boolean("interactive", 'i', "Keep standard input open"),
     text("ip", ' ', "IPv4 address"),
     text("ip6", ' ', "IPv6 address"),
     text("ipc", ' ', "IPC namespace: none, private, shareable, host, container:NAME"),
-    text("isolation", ' ', "Accepted as docker has it (Windows)"),
-    typed("kernel-memory", ' ', "bytes", "Accepted as docker has it; kernels ignore it"),
+    text("isolation", ' ', "Isolation technology (only \"default\" on Linux)"),
+    typed("kernel-memory", ' ', "bytes", "Ignored: kernel memory limits are obsolete"),
     list("label", 'l', "Label (KEY=VALUE)").check(check::label),
-    list("label-file", ' ', "File of labels"),
+    list("label-file", ' ', "Read labels from a file"),
     list("link", ' ', "Link to another container"),
     list("link-local-ip", ' ', "Link-local address"),
-    text("log-driver", ' ', "Where output is kept: json-file, local, journald, syslog or none"),
-    list("log-opt", ' ', "Option of the log, such as max-size=10m"),
+    text(
+        "log-driver",
+        ' ',
+        "Log driver: json-file, local, journald, syslog, gelf, fluentd or none",
+    ),
+    list("log-opt", ' ', "Log driver option, such as max-size=10m"),
     text("mac-address", ' ', "MAC address"),
-    typed("memory-swappiness", ' ', "int", "How readily memory is swapped out, 0 to 100")
-        .default("-1"),
-    list("mount", ' ', "Mount something (type=bind,src=/data,dst=/data,readonly)")
+    typed("memory-swappiness", ' ', "int", "Memory swappiness, 0 to 100").default("-1"),
+    list("mount", ' ', "Add a mount (type=bind,src=/data,dst=/data,readonly)")
         .check(check::mount)
         .named("mount"),
-    text("name", ' ', "Name of the container"),
-    list("network", ' ', "Network: host, none, or the name of one").named("network"),
-    list("network-alias", ' ', "Further name of the container in the network"),
-    boolean("no-healthcheck", ' ', "Do not check health, whatever the image says"),
-    boolean("oom-kill-disable", ' ', "Do not kill processes when memory is short (cgroup v1)"),
-    typed("oom-score-adj", ' ', "int", "How readily processes are killed, -1000 to 1000"),
+    text("name", ' ', "Container name"),
+    list("network", ' ', "Network to connect to: a name, host, none or container:NAME")
+        .named("network"),
+    list("network-alias", ' ', "Add a network-scoped alias"),
+    boolean("no-healthcheck", ' ', "Disable the image's HEALTHCHECK"),
+    boolean("oom-kill-disable", ' ', "Disable the OOM killer (cgroup v1)"),
+    typed("oom-score-adj", ' ', "int", "OOM score adjustment, -1000 to 1000"),
     text("pid", ' ', "PID namespace: host or container:NAME"),
     text("platform", ' ', "Platform of the image, such as linux/amd64"),
-    boolean("privileged", ' ', "Give the container the host's privileges"),
-    list("publish", 'p', "Publish a port of the container ([[IP:]PORT:]PORT[/PROTOCOL])"),
+    boolean("privileged", ' ', "Grant all capabilities and access to all host devices"),
+    list("publish", 'p', "Publish a container port ([[IP:]PORT:]PORT[/PROTOCOL])"),
     boolean("publish-all", 'P', "Publish every exposed port"),
-    text("pull", ' ', "When to pull the image: always, missing or never").default("missing"),
-    boolean("quiet", 'q', "Do not show the progress of pulling"),
-    boolean("read-only", ' ', "Make the root file system read-only"),
-    text("restart", ' ', "When to restart: no, on-failure[:MAX], always, unless-stopped")
+    text("pull", ' ', "Pull policy: always, missing or never").default("missing"),
+    boolean("quiet", 'q', "Suppress the pull output"),
+    boolean("read-only", ' ', "Mount the root filesystem read-only"),
+    text("restart", ' ', "Restart policy: no, on-failure[:MAX], always or unless-stopped")
         .default("no"),
-    boolean("rm", ' ', "Remove the container when it ends, with its anonymous volumes"),
+    boolean("rm", ' ', "Remove the container and its anonymous volumes when it exits"),
     text("runtime", ' ', "OCI runtime to use"),
     list("security-opt", ' ', "Security option, such as no-new-privileges or seccomp=FILE"),
     typed("shm-size", ' ', "bytes", "Size of /dev/shm"),
-    text("stop-signal", ' ', "Signal that stops the container"),
-    typed("stop-timeout", ' ', "int", "Seconds from the stop signal to the kill"),
-    list("storage-opt", ' ', "size=10g bounds what is written outside volumes"),
+    text("stop-signal", ' ', "Stop signal"),
+    typed("stop-timeout", ' ', "int", "Seconds between the stop signal and SIGKILL"),
+    list("storage-opt", ' ', "Storage option: size=10g limits the writable layer"),
     list("sysctl", ' ', "Kernel parameter (NAME=VALUE)").check(check::sysctl).named("map"),
     list("tmpfs", ' ', "Mount a tmpfs (PATH[:OPTIONS])"),
-    boolean("tty", 't', "Give the process a terminal"),
+    boolean("tty", 't', "Allocate a pseudo-TTY"),
     list("ulimit", ' ', "Resource limit (NAME=SOFT[:HARD])").check(check::ulimit).named("ulimit"),
-    text("user", 'u', "User, and group after a colon"),
+    text("user", 'u', "User name or UID, with an optional group (USER[:GROUP])"),
     text("userns", ' ', "User namespace: host"),
     text("uts", ' ', "UTS namespace: host"),
-    list("volume", 'v', "Mount a directory or a volume (SOURCE:PATH[:OPTIONS])"),
-    text("volume-driver", ' ', "Driver of new volumes"),
+    list("volume", 'v', "Mount a volume or a host path (SOURCE:PATH[:OPTIONS])"),
+    text("volume-driver", ' ', "Volume driver for new volumes"),
     list("volumes-from", ' ', "Mount the volumes of another container"),
     text("workdir", 'w', "Working directory"),
 ];
@@ -130,7 +145,7 @@ pub(super) static OPTIONS: &[Flag] = &[
 /// The request for an image and the words after it.
 pub(super) fn request(flags: &Parsed) -> Result<ContainerCreateRequest> {
     let (image, command) =
-        flags.operands.split_first().ok_or_else(|| anyhow!("no image was named"))?;
+        flags.operands.split_first().ok_or_else(|| anyhow!("an image is required"))?;
     let published = ports::published(flags.list("publish"))?;
     let mounts = volumes::from_flags(flags.list("volume"))?;
     let host_config = host_config(flags, &published, mounts.binds)?;

@@ -16,15 +16,18 @@ use crate::session::Session;
 use isopod_client::{Payload, filters, query};
 
 static FLAGS: &[Flag] = &[
-    typed("filter", ' ', "filter", "Only those that match, such as until=24h or label=a"),
-    boolean("force", 'f', "Do not ask"),
+    typed("filter", ' ', "filter", "Filter, e.g. until=24h or label=a"),
+    boolean("force", 'f', "Do not prompt for confirmation"),
 ];
 
 pub(super) static PRUNE: Command = Command {
     names: &["container prune"],
     usage: "[OPTIONS]",
     summary: "Remove all stopped containers",
-    examples: &[("container prune -f --filter until=24h", "Remove those older than a day")],
+    examples: &[(
+        "container prune -f --filter until=24h",
+        "Remove containers created over a day ago",
+    )],
     flags: &[FLAGS],
     operands: Operands::None,
     complete: Names::Files,

@@ -21,26 +21,27 @@ use crate::terminal::{DetachKeys, forward_signals};
 use isopod_client::{Payload, segment};
 
 static RUN_FLAGS: &[Flag] = &[
-    boolean("detach", 'd', "Run in the background and print the container's id"),
-    text("detach-keys", ' ', "Keys that leave the container running").default("ctrl-p,ctrl-q"),
-    switch_on("sig-proxy", ' ', "Pass signals on to the process"),
+    boolean("detach", 'd', "Run in the background and print the container ID"),
+    text("detach-keys", ' ', "Key sequence for detaching from the container")
+        .default("ctrl-p,ctrl-q"),
+    switch_on("sig-proxy", ' ', "Forward received signals to the process"),
 ];
 
 pub(super) static RUN: Command = Command {
     names: &["container run", "run"],
     usage: "[OPTIONS] IMAGE [COMMAND] [ARG...]",
     summary: "Create and run a new container from an image",
-    details: "The exit code is that of the command; 125 if the container could not be made, 126 if \
+    details: "The exit code is that of the command; 125 if the container cannot be created, 126 if \
               its command\ncannot be run, 127 if there is no such command.",
     examples: &[
-        ("run --rm debian:12 cat /etc/os-release", "Run one command and leave nothing behind"),
-        ("run --rm -it debian:12 bash", "Work in a shell"),
+        ("run --rm debian:12 cat /etc/os-release", "Run a command, then remove the container"),
+        ("run --rm -it debian:12 bash", "Open an interactive shell"),
         (
             "run -d --name web --network host --read-only --tmpfs /run -m 64m nginx",
             "A web server in the background, with limits",
         ),
-        ("run --rm -v /srv/data:/data:ro debian:12 ls /data", "Give it a directory of the host"),
-        ("run --rm -v notes:/notes -w /notes debian:12 touch x", "Give it a named volume"),
+        ("run --rm -v /srv/data:/data:ro debian:12 ls /data", "Bind-mount a host directory"),
+        ("run --rm -v notes:/notes -w /notes debian:12 touch x", "Mount a named volume"),
     ],
     flags: &[LIMITS, OPTIONS, RUN_FLAGS],
     operands: Operands::AtLeast(1),

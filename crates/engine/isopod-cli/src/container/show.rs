@@ -15,16 +15,16 @@ use crate::system::{Kind, inspect_all};
 use isopod_client::{query, segment};
 
 static INSPECT_FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
     boolean("size", 's', "Show sizes"),
 ];
 
 pub(super) static INSPECT: Command = Command {
     names: &["container inspect"],
     usage: "[OPTIONS] CONTAINER [CONTAINER...]",
-    summary: "Show all about containers",
-    examples: &[("container inspect -f '{{.State.Pid}}' web", "Show the process id")],
+    summary: "Show detailed information about containers",
+    examples: &[("container inspect -f '{{.State.Pid}}' web", "Show the PID")],
     flags: &[INSPECT_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Containers,
@@ -35,7 +35,7 @@ pub(super) static INSPECT: Command = Command {
 pub(super) static TOP: Command = Command {
     names: &["container top", "top"],
     usage: "CONTAINER [ps OPTIONS]",
-    summary: "Show the processes of a container",
+    summary: "List a container's processes",
     examples: &[("top web", "Show processes"), ("top web -o pid,comm", "Show other columns")],
     operands: Operands::AtLeast(1),
     complete: Names::Running,
@@ -47,7 +47,7 @@ pub(super) static TOP: Command = Command {
 pub(super) static PORT: Command = Command {
     names: &["container port", "port"],
     usage: "CONTAINER [PRIVATE_PORT[/PROTO]]",
-    summary: "Show where a container's ports lead",
+    summary: "List a container's port mappings",
     examples: &[("port web 80", "Show where port 80 is published")],
     operands: Operands::Between(1, 2),
     complete: Names::Containers,

@@ -18,8 +18,9 @@ use crate::terminal::{DetachKeys, forward_signals};
 use isopod_client::{Payload, segment};
 
 static FLAGS: &[Flag] = &[
-    boolean("attach", 'a', "Attach standard output and error, and pass signals on"),
-    text("detach-keys", ' ', "Keys that leave the container running").default("ctrl-p,ctrl-q"),
+    boolean("attach", 'a', "Attach standard output and error, and forward signals"),
+    text("detach-keys", ' ', "Key sequence for detaching from the container")
+        .default("ctrl-p,ctrl-q"),
     boolean("interactive", 'i', "Attach standard input"),
 ];
 
@@ -29,7 +30,7 @@ pub(super) static START: Command = Command {
     summary: "Start stopped containers",
     examples: &[
         ("start web", "Start a container"),
-        ("start -ai shell", "Start one and work in it"),
+        ("start -ai shell", "Start a container and attach to it"),
     ],
     flags: &[FLAGS],
     operands: Operands::AtLeast(1),

@@ -20,8 +20,8 @@ use isopod_client::{JsonLines, Payload, query, segment};
 
 static FLAGS: &[Flag] = &[
     boolean("all", 'a', "Show stopped containers too"),
-    boolean("no-stream", ' ', "Show it once"),
-    boolean("no-trunc", ' ', "Do not shorten ids"),
+    boolean("no-stream", ' ', "Print one sample and exit"),
+    boolean("no-trunc", ' ', "Do not truncate output"),
 ];
 
 static FORMAT: [Flag; 2] = format_flags();
@@ -29,10 +29,13 @@ static FORMAT: [Flag; 2] = format_flags();
 pub(super) static STATS: Command = Command {
     names: &["container stats", "stats"],
     usage: "[OPTIONS] [CONTAINER...]",
-    summary: "Show what containers use of CPU, memory, network and disk",
+    summary: "Show live CPU, memory, network and disk usage of containers",
     examples: &[
-        ("stats --no-stream", "Show it once"),
-        ("stats --no-stream --format '{{.Name}} {{.MemUsage}}' web", "Show the memory of one"),
+        ("stats --no-stream", "Print one sample and exit"),
+        (
+            "stats --no-stream --format '{{.Name}} {{.MemUsage}}' web",
+            "Show one container's memory usage",
+        ),
     ],
     flags: &[FLAGS, &FORMAT],
     operands: Operands::AtLeast(0),
@@ -88,7 +91,7 @@ async fn stats(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
         let mut rows = vec![];
         for task in tasks {
-            let (name, stats) = task.await.context("a task broke off")?;
+            let (name, stats) = task.await.context("a background task failed")?;
             rows.push(row(&name, Some(&stats?), short));
         }
         print_rows(&COLUMNS, &listing, &rows)?;
@@ -171,7 +174,7 @@ async fn watch(session: Rc<Session>, name: String, at: usize, rows: Rows) -> Res
         let mut documents = JsonLines::new(response.into_body());
         while let Some(document) = documents.next().await? {
             let stats = serde_json::from_str(document.get())
-                .context("the engine's statistics are not as expected")?;
+                .context("invalid stats response from the engine")?;
             if let Some(row) = rows.borrow_mut().get_mut(&at) {
                 row.stats = Some(stats);
             }

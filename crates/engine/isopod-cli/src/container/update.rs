@@ -16,22 +16,18 @@ use crate::session::Session;
 use isopod_client::segment;
 
 static FLAGS: &[Flag] = &[
-    text("restart", ' ', "When to restart: no, on-failure[:MAX], always, unless-stopped"),
-    list("publish-add", ' ', "Publish a port besides ([[IP:]PORT:]PORT[/PROTOCOL])"),
-    list(
-        "publish-rm",
-        ' ',
-        "Withdraw a port: as it was published, or by the container's port alone",
-    ),
+    text("restart", ' ', "Restart policy: no, on-failure[:MAX], always or unless-stopped"),
+    list("publish-add", ' ', "Publish another port ([[IP:]PORT:]PORT[/PROTOCOL])"),
+    list("publish-rm", ' ', "Remove a published port, by its mapping or its container port"),
 ];
 
 pub(super) static UPDATE: Command = Command {
     names: &["container update", "update"],
     usage: "[OPTIONS] CONTAINER [CONTAINER...]",
-    summary: "Change the limits and published ports of containers",
+    summary: "Update resource limits and published ports of containers",
     examples: &[
         ("update -m 128m --memory-swap 256m web", "Give a running container more memory"),
-        ("update --publish-rm 80 --publish-add 8081:80 web", "Move it to another port"),
+        ("update --publish-rm 80 --publish-add 8081:80 web", "Publish on a different host port"),
     ],
     flags: &[LIMITS, FLAGS],
     operands: Operands::AtLeast(1),

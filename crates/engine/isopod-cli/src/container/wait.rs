@@ -16,7 +16,7 @@ use isopod_client::{Payload, query, segment};
 pub(super) static WAIT: Command = Command {
     names: &["container wait", "wait"],
     usage: "CONTAINER [CONTAINER...]",
-    summary: "Wait until containers end, then print their exit codes",
+    summary: "Wait for containers to exit, then print their exit codes",
     examples: &[("wait job", "Wait for a container")],
     operands: Operands::AtLeast(1),
     complete: Names::Running,
@@ -55,11 +55,12 @@ impl Waiting {
             .collect()
             .await
             .map_err(|error| {
-                anyhow!(error).context("the engine went away while the container ran")
+                anyhow!(error)
+                    .context("lost the connection to the engine while waiting for the container")
             })?
             .to_bytes();
         let answer: ContainerWaitResponse =
-            serde_json::from_slice(&bytes).context("the engine's exit code is not as expected")?;
+            serde_json::from_slice(&bytes).context("invalid wait response from the engine")?;
         match answer.error {
             Some(error) if !error.message.is_empty() => Err(anyhow!("{}", error.message)),
             _ => Ok(i32::try_from(answer.status_code).unwrap_or(125)),

@@ -19,7 +19,7 @@ use isopod_client::{Payload, next_piece, query};
 static LOAD_FLAGS: &[Flag] = &[
     text("input", 'i', "Read a file instead of standard input"),
     text("platform", ' ', "Load only this platform, such as linux/amd64"),
-    boolean("quiet", 'q', "Do not show progress"),
+    boolean("quiet", 'q', "Suppress progress output"),
 ];
 
 static SAVE_FLAGS: &[Flag] = &[
@@ -29,7 +29,7 @@ static SAVE_FLAGS: &[Flag] = &[
 
 static IMPORT_FLAGS: &[Flag] = &[
     list("change", 'c', "Dockerfile instruction to apply, such as 'CMD [\"sh\"]'"),
-    text("message", 'm', "Message for the history"),
+    text("message", 'm', "Commit message"),
     text("platform", ' ', "Platform of the image, such as linux/amd64"),
 ];
 
@@ -49,8 +49,8 @@ pub(super) static LOAD: Command = Command {
 pub(super) static SAVE: Command = Command {
     names: &["image save", "save"],
     usage: "[OPTIONS] IMAGE [IMAGE...]",
-    summary: "Write images to an archive",
-    examples: &[("save -o app.tar app:v1 app:v2", "Write two images to a file")],
+    summary: "Save images to a tar archive",
+    examples: &[("save -o app.tar app:v1 app:v2", "Save two images to a file")],
     flags: &[SAVE_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Images,
@@ -70,10 +70,10 @@ pub(super) static SAVE: Command = Command {
 pub(super) static IMPORT: Command = Command {
     names: &["image import", "import"],
     usage: "[OPTIONS] file|URL|- [REPOSITORY[:TAG]]",
-    summary: "Make an image of a file system's tar archive",
+    summary: "Create an image from a filesystem tar archive",
     examples: &[
-        ("import rootfs.tar mine:1", "Make an image of a file"),
-        ("import -c 'CMD [\"/bin/sh\"]' - mine:1 < rootfs.tar", "With a command to run"),
+        ("import rootfs.tar mine:1", "Import a tar file"),
+        ("import -c 'CMD [\"/bin/sh\"]' - mine:1 < rootfs.tar", "Import with a default command"),
     ],
     flags: &[IMPORT_FLAGS],
     operands: Operands::AtLeast(1),
@@ -157,8 +157,8 @@ pub(crate) async fn load_directory(session: &Session, path: &str) -> Result<Vec<
     let mut documents = isopod_client::JsonLines::new(response.into_body());
     let mut names = vec![];
     while let Some(document) = documents.next().await? {
-        let message: isopod_docker_types::JsonMessage = serde_json::from_str(document.get())
-            .context("the engine's answer is not as expected")?;
+        let message: isopod_docker_types::JsonMessage =
+            serde_json::from_str(document.get()).context("invalid response from the engine")?;
         if !message.error.is_empty() {
             bail!("load {path}: {}", message.error);
         }

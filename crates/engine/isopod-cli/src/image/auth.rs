@@ -118,7 +118,7 @@ async fn from_helper(helper: &str, key: &str) -> Result<AuthConfig> {
         Err(error) => return Err(error),
     };
     let secret: Secret = serde_json::from_slice(&answer)
-        .with_context(|| format!("docker-credential-{helper} gave no credentials for {key}"))?;
+        .with_context(|| format!("docker-credential-{helper} returned no credentials for {key}"))?;
     Ok(match secret.username.as_str() {
         "<token>" => AuthConfig { identity_token: secret.secret, ..AuthConfig::default() },
         _ => AuthConfig {
@@ -132,7 +132,7 @@ async fn from_helper(helper: &str, key: &str) -> Result<AuthConfig> {
 /// Runs `docker-credential-HELPER ACTION` with `input`; its output.
 async fn ask_helper(helper: &str, action: &str, input: &[u8]) -> Result<Vec<u8>> {
     if helper.contains('/') {
-        bail!("config.json: a credential helper's name cannot be {helper:?}");
+        bail!("config.json: invalid credential helper name {helper:?}");
     }
     let program = format!("docker-credential-{helper}");
     let mut child = tokio::process::Command::new(&program)
@@ -214,12 +214,13 @@ pub(crate) async fn forget_credentials(session: &Session, registry: &str) -> Res
 fn edit_config(session: &Session, edit: impl FnOnce(&mut Vec<(String, Value)>)) -> Result<()> {
     let path = session.config_path();
     let mut document: Value = match crate::session::read_if_there(&path)? {
-        Some(text) if !text.trim().is_empty() => serde_json::from_str(&text)
-            .with_context(|| format!("{} is not as expected", path.display()))?,
+        Some(text) if !text.trim().is_empty() => {
+            serde_json::from_str(&text).with_context(|| format!("{} is invalid", path.display()))?
+        }
         _ => Value::Map(vec![]),
     };
     let Value::Map(members) = &mut document else {
-        bail!("{} is not as expected: it is no JSON object", path.display());
+        bail!("{} is invalid: expected a JSON object", path.display());
     };
     if !members.iter().any(|(name, _)| name == "auths") {
         members.push(("auths".to_owned(), Value::Map(vec![])));

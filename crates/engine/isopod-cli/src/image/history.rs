@@ -16,10 +16,10 @@ use crate::template::Value;
 use isopod_client::image_path;
 
 static FLAGS: &[Flag] = &[
-    switch_on("human", 'H', "Sizes and times for people"),
-    boolean("no-trunc", ' ', "Do not shorten anything"),
+    switch_on("human", 'H', "Print human-readable sizes and dates"),
+    boolean("no-trunc", ' ', "Do not truncate output"),
     text("platform", ' ', "Platform of the image, such as linux/amd64"),
-    boolean("quiet", 'q', "Show ids only"),
+    boolean("quiet", 'q', "Show only IDs"),
 ];
 
 static FORMAT: [Flag; 2] = format_flags();
@@ -27,8 +27,8 @@ static FORMAT: [Flag; 2] = format_flags();
 pub(super) static HISTORY: Command = Command {
     names: &["image history", "history"],
     usage: "[OPTIONS] IMAGE",
-    summary: "Show how an image came about",
-    examples: &[("history --no-trunc debian:12", "Show the steps in full")],
+    summary: "Show an image's history",
+    examples: &[("history --no-trunc debian:12", "Show untruncated build steps")],
     flags: &[FLAGS, &FORMAT],
     operands: Operands::Exactly(1),
     complete: Names::Images,

@@ -20,9 +20,9 @@ use isopod_client::{filters, query};
 static FLAGS: &[Flag] = &[
     boolean("all", 'a', "Show intermediate images too"),
     boolean("digests", ' ', "Show digests"),
-    typed("filter", 'f', "filter", "Only those that match, such as dangling=true or label=a"),
-    boolean("no-trunc", ' ', "Do not shorten ids"),
-    boolean("quiet", 'q', "Show ids only"),
+    typed("filter", 'f', "filter", "Filter, e.g. dangling=true or label=a"),
+    boolean("no-trunc", ' ', "Do not truncate output"),
+    boolean("quiet", 'q', "Show only IDs"),
 ];
 
 static FORMAT: [Flag; 2] = format_flags();
@@ -33,7 +33,7 @@ pub(super) static LIST: Command = Command {
     summary: "List images",
     examples: &[
         ("images", "List images"),
-        ("images -q --filter dangling=true", "The ids of those without a name"),
+        ("images -q --filter dangling=true", "List the IDs of dangling images"),
     ],
     flags: &[FLAGS, &FORMAT],
     operands: Operands::AtMost(1),

@@ -16,14 +16,14 @@ use crate::system::{Kind, inspect_all};
 use isopod_client::{Payload, image_path, query};
 
 static REMOVE_FLAGS: &[Flag] = &[
-    boolean("force", 'f', "Remove it even if stopped containers use it"),
-    boolean("no-prune", ' ', "Keep parents without a name"),
+    boolean("force", 'f', "Force removal of an image with several tags or stopped containers"),
+    boolean("no-prune", ' ', "Do not delete untagged parents"),
     list("platform", ' ', "Remove only this platform, such as linux/amd64"),
 ];
 
 static INSPECT_FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
     text("platform", ' ', "Platform of the image, such as linux/amd64"),
 ];
 
@@ -31,7 +31,7 @@ pub(super) static REMOVE: Command = Command {
     names: &["image rm", "image remove", "rmi"],
     usage: "[OPTIONS] IMAGE [IMAGE...]",
     summary: "Remove images",
-    examples: &[("rmi app:v1", "Take a name away, and the image with its last one")],
+    examples: &[("rmi app:v1", "Remove a tag, and the image with its last tag")],
     flags: &[REMOVE_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Images,
@@ -42,8 +42,8 @@ pub(super) static REMOVE: Command = Command {
 pub(super) static TAG: Command = Command {
     names: &["image tag", "tag"],
     usage: "SOURCE_IMAGE[:TAG] TARGET_IMAGE[:TAG]",
-    summary: "Give an image one more name",
-    examples: &[("tag app:v1 localhost:5000/team/app:v1", "Name it for a registry")],
+    summary: "Add a tag to an image",
+    examples: &[("tag app:v1 localhost:5000/team/app:v1", "Tag an image for a registry")],
     operands: Operands::Exactly(2),
     complete: Names::Images,
     run: |session, flags| {
@@ -73,8 +73,11 @@ pub(super) static TAG: Command = Command {
 pub(super) static INSPECT: Command = Command {
     names: &["image inspect"],
     usage: "[OPTIONS] IMAGE [IMAGE...]",
-    summary: "Show all about images",
-    examples: &[("image inspect -f '{{json .Config.Env}}' debian:12", "Show its variables")],
+    summary: "Show detailed information about images",
+    examples: &[(
+        "image inspect -f '{{json .Config.Env}}' debian:12",
+        "Show the image's environment variables",
+    )],
     flags: &[INSPECT_FLAGS],
     operands: Operands::AtLeast(1),
     complete: Names::Images,

@@ -17,8 +17,8 @@ use isopod_client::{Payload, filters, query};
 
 static FLAGS: &[Flag] = &[
     boolean("all", 'a', "Remove every image that no container uses"),
-    typed("filter", ' ', "filter", "Only those that match, such as until=24h or label=a"),
-    boolean("force", 'f', "Do not ask"),
+    typed("filter", ' ', "filter", "Filter, e.g. until=24h or label=a"),
+    boolean("force", 'f', "Do not prompt for confirmation"),
 ];
 
 pub(super) static PRUNE: Command = Command {

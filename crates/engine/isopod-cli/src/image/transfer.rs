@@ -16,18 +16,18 @@ use isopod_client::{Payload, image_path, query};
 
 static FLAGS: &[Flag] = &[
     boolean("all-tags", 'a', "All tags of the repository"),
-    switch_on("disable-content-trust", ' ', "Accepted as docker has it; nothing is signed"),
+    switch_on("disable-content-trust", ' ', "Ignored: content trust is not supported"),
     text("platform", ' ', "Platform of the image, such as linux/amd64"),
-    boolean("quiet", 'q', "Do not show progress"),
+    boolean("quiet", 'q', "Suppress progress output"),
 ];
 
 pub(super) static PULL: Command = Command {
     names: &["image pull", "pull"],
     usage: "[OPTIONS] NAME[:TAG|@DIGEST]",
-    summary: "Download an image from a registry",
+    summary: "Pull an image from a registry",
     examples: &[
-        ("pull debian:12", "Download an image from Docker Hub"),
-        ("pull localhost:5000/team/app:v1", "Download one from another registry"),
+        ("pull debian:12", "Pull from Docker Hub"),
+        ("pull localhost:5000/team/app:v1", "Pull from another registry"),
     ],
     flags: &[FLAGS],
     operands: Operands::Exactly(1),
@@ -39,8 +39,8 @@ pub(super) static PULL: Command = Command {
 pub(super) static PUSH: Command = Command {
     names: &["image push", "push"],
     usage: "[OPTIONS] NAME[:TAG]",
-    summary: "Upload an image to a registry",
-    examples: &[("push localhost:5000/team/app:v1", "Upload an image")],
+    summary: "Push an image to a registry",
+    examples: &[("push localhost:5000/team/app:v1", "Push an image")],
     flags: &[FLAGS],
     operands: Operands::Exactly(1),
     complete: Names::Images,

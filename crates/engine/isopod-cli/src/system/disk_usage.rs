@@ -26,7 +26,7 @@ static FORMAT: [Flag; 2] = format_flags();
 pub(super) static DISK_USAGE: Command = Command {
     names: &["system df", "df"],
     usage: "[OPTIONS]",
-    summary: "Show what takes space on disk",
+    summary: "Show disk usage",
     examples: &[("df", "Show sums"), ("df -v", "Show every image, container and volume")],
     flags: &[FLAGS, &FORMAT],
     operands: Operands::None,

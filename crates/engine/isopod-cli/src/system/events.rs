@@ -17,20 +17,23 @@ use crate::template::{Mode, Template, Value};
 use isopod_client::{JsonLines, Payload, filters, query};
 
 static FLAGS: &[Flag] = &[
-    typed("filter", 'f', "filter", "Only those that match, such as type=container or event=die"),
-    text("format", ' ', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
-    text("since", ' ', "Begin with events after a time or age"),
-    text("until", ' ', "End at a time or age"),
+    typed("filter", 'f', "filter", "Filter, e.g. type=container or event=die"),
+    text("format", ' ', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
+    text("since", ' ', "Show events since a timestamp or duration"),
+    text("until", ' ', "Stream events until a timestamp or duration"),
 ];
 
 pub(super) static EVENTS: Command = Command {
     names: &["system events", "events"],
     usage: "[OPTIONS]",
-    summary: "Show what happens as it happens",
+    summary: "Stream events from the engine",
     examples: &[
         ("events --since 10m --until 0s", "Show the last ten minutes"),
-        ("events --filter event=die --format '{{.Actor.Attributes.name}}'", "Show what ends"),
+        (
+            "events --filter event=die --format '{{.Actor.Attributes.name}}'",
+            "Print the names of containers that exit",
+        ),
     ],
     flags: &[FLAGS],
     operands: Operands::None,
@@ -70,8 +73,8 @@ async fn events(session: Rc<Session>, flags: Parsed) -> Result<i32> {
                     .map_err(|error| anyhow!("failed to execute template: {error}"))?
             }
             None => {
-                let event: EventMessage =
-                    serde_json::from_str(document.get()).context("an event is not as expected")?;
+                let event: EventMessage = serde_json::from_str(document.get())
+                    .context("invalid event from the engine")?;
                 describe(&event)
             }
         };

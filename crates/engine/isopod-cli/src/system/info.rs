@@ -16,17 +16,17 @@ use crate::session::{Raw, Session};
 use isopod_client::Payload;
 
 static FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
 ];
 
 pub(super) static INFO: Command = Command {
     names: &["system info", "info"],
     usage: "[OPTIONS]",
-    summary: "Show how the engine is set up",
+    summary: "Show system-wide information",
     examples: &[
         ("info", "Show everything"),
-        ("info -f '{{.Driver}} {{.CgroupVersion}}'", "Show some of it"),
+        ("info -f '{{.Driver}} {{.CgroupVersion}}'", "Show selected fields"),
     ],
     flags: &[FLAGS],
     operands: Operands::None,
@@ -43,7 +43,7 @@ async fn info(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         return print_found(&found, Some(format));
     }
     let info: Info =
-        serde_json::from_slice(&bytes).context("the engine's information is not as expected")?;
+        serde_json::from_slice(&bytes).context("invalid info response from the engine")?;
     let mut text = format!(
         "Client:\n Version:    {}\n Host:       {}\n\nServer:\n",
         env!("CARGO_PKG_VERSION"),

@@ -12,19 +12,19 @@ use crate::session::{Raw, Session, answered};
 use isopod_client::{ClientError, Payload, image_path, query, segment};
 
 static FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
     boolean("size", 's', "Show sizes of containers"),
-    text("type", ' ', "Only look at this kind: container, image, network or volume"),
+    text("type", ' ', "Object type: container, image, network or volume"),
 ];
 
 pub(super) static INSPECT: Command = Command {
     names: &["inspect"],
     usage: "[OPTIONS] NAME|ID [NAME|ID...]",
-    summary: "Show all about containers, images, volumes or networks",
+    summary: "Show detailed information about containers, images, volumes or networks",
     examples: &[
-        ("inspect web", "Show all about a container"),
-        ("inspect -f '{{.State.Status}} {{json .Mounts}}' web", "Show some of it"),
+        ("inspect web", "Inspect a container"),
+        ("inspect -f '{{.State.Status}} {{json .Mounts}}' web", "Show selected fields"),
     ],
     flags: &[FLAGS],
     operands: Operands::AtLeast(1),

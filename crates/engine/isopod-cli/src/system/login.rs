@@ -22,8 +22,8 @@ static LOGIN_FLAGS: &[Flag] = &[
 pub(super) static LOGIN: Command = Command {
     names: &["login"],
     usage: "[OPTIONS] [SERVER]",
-    summary: "Check credentials for a registry and keep them",
-    details: "Without a server, this is Docker Hub. Credentials are kept where docker keeps them.",
+    summary: "Log in to a registry",
+    details: "The default server is Docker Hub. Credentials are shared with the docker CLI.",
     examples: &[("login -u me --password-stdin localhost:5000 < token", "Log in with a token")],
     flags: &[LOGIN_FLAGS],
     operands: Operands::AtMost(1),
@@ -35,7 +35,7 @@ pub(super) static LOGIN: Command = Command {
 pub(super) static LOGOUT: Command = Command {
     names: &["logout"],
     usage: "[SERVER]",
-    summary: "Forget the credentials for a registry",
+    summary: "Log out from a registry",
     examples: &[("logout localhost:5000", "Forget them")],
     operands: Operands::AtMost(1),
     complete: Names::Files,

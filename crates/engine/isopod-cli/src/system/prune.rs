@@ -20,17 +20,17 @@ use crate::volume::prune_volumes;
 use isopod_client::{Payload, query};
 
 static FLAGS: &[Flag] = &[
-    boolean("all", 'a', "Remove every unused image, not only those without a name"),
-    typed("filter", ' ', "filter", "Only those that match, such as until=24h or label=a"),
-    boolean("force", 'f', "Do not ask"),
+    boolean("all", 'a', "Remove all unused images, not only dangling ones"),
+    typed("filter", ' ', "filter", "Filter, e.g. until=24h or label=a"),
+    boolean("force", 'f', "Do not prompt for confirmation"),
     boolean("volumes", ' ', "Remove anonymous volumes too"),
 ];
 
 pub(super) static PRUNE: Command = Command {
     names: &["system prune", "prune"],
     usage: "[OPTIONS]",
-    summary: "Remove what is not used",
-    examples: &[("prune -f", "Remove stopped containers and images without a name")],
+    summary: "Remove unused data",
+    examples: &[("prune -f", "Remove stopped containers and dangling images")],
     flags: &[FLAGS],
     operands: Operands::None,
     complete: Names::Files,

@@ -18,9 +18,8 @@ use isopod_client::Endpoint;
 pub(super) static SHUTDOWN: Command = Command {
     names: &["system shutdown"],
     usage: "",
-    summary: "Stop the engine; containers go on running",
-    details: "The next command starts it again. This is also the way to upgrade: replace the \
-              program, then\nshut the old engine down.",
+    summary: "Stop the engine; containers keep running",
+    details: "The next command starts it again. To upgrade, replace the binary and then run this.",
     examples: &[("system shutdown", "Stop the engine")],
     operands: Operands::None,
     run: |session, flags| Box::pin(shutdown(session, flags)),
@@ -57,15 +56,18 @@ async fn shutdown(session: Rc<Session>, _flags: Parsed) -> Result<i32> {
     let running: Running = session.client.get("/info").await?;
     // Asked only now: until an activated engine has started, the peer is systemd.
     let stream = tokio::net::UnixStream::connect(path).await;
-    let peer = stream.and_then(|stream| stream.peer_cred()).context("ask who listens")?.pid();
+    let peer = stream
+        .and_then(|stream| stream.peer_cred())
+        .context("read the socket's peer credentials")?
+        .pid();
     if running.engine_pid <= 0 {
-        bail!("the engine at {endpoint} does not say which process it is: it is not isopod's");
+        bail!("the engine at {endpoint} does not report its PID: it is not an isopod engine");
     }
     // A process id of another namespace would be a stranger here.
     if peer != Some(running.engine_pid) {
         bail!(
-            "the engine at {endpoint} says that it is process {}, but that process does not own \
-             the socket: stop it where it was started",
+            "the engine at {endpoint} reports PID {}, but that process does not own the \
+             socket: stop it where it was started",
             running.engine_pid
         );
     }
@@ -80,7 +82,7 @@ async fn shutdown(session: Rc<Session>, _flags: Parsed) -> Result<i32> {
         match poll(&mut fds, Some(&timeout)) {
             Ok(0) => {
                 return Err(anyhow!(
-                    "the engine (process {}) still runs after {} s",
+                    "the engine (PID {}) is still running after {} s",
                     running.engine_pid,
                     STOP_MAX.as_secs()
                 ));

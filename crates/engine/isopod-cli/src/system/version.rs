@@ -16,14 +16,14 @@ use crate::template::{Mode, Template, Value};
 use isopod_client::Payload;
 
 static FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
-    text("output", 'o', "Short for --format: json"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
+    text("output", 'o', "Output format: json"),
 ];
 
 pub(super) static VERSION: Command = Command {
     names: &["version"],
     usage: "[OPTIONS]",
-    summary: "Show versions of this program and of the engine",
+    summary: "Show client and engine versions",
     examples: &[("version", "Show both"), ("version -f '{{.Server.Version}}'", "Show one")],
     flags: &[FLAGS],
     operands: Operands::None,
@@ -85,7 +85,7 @@ async fn version(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             );
             if let Ok(bytes) = &answer {
                 let server: Version = serde_json::from_slice(bytes)
-                    .context("the engine's version is not as expected")?;
+                    .context("invalid version response from the engine")?;
                 describe(&server, &mut text);
             }
         }

@@ -76,10 +76,9 @@ use Kind::{Document, List, Switch, Text};
 
 const NO_CONTAINERD: &str = "there is no containerd";
 const NO_SWARM: &str = "there is no swarm mode";
-const OWN_INIT: &str = "the init of --init is the engine's own";
-const RULES: &str = "networks do not work without rules: use default-network=none";
-const RUNTIME: &str =
-    "the engine runs containers itself: --runtime takes isopod and runc, which are the same";
+const OWN_INIT: &str = "--init uses a built-in init";
+const RULES: &str = "bridge networks need firewall rules: use default-network=none";
+const RUNTIME: &str = "the OCI runtime is built in; --runtime accepts isopod and runc as its names";
 
 /// All of them, in the order of the help text.
 pub(crate) const DIRECTIVES: &[Directive] = &[
@@ -90,166 +89,211 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
         "Listen on unix://PATH, fd://, or tcp://ADDRESS:PORT with --tlsverify (repeatable)",
     )
     .short('H'),
-    D::new("tls", "tls", Switch, "Accepted with --tlsverify; alone it lets anybody in"),
-    D::new("tlsverify", "tlsverify", Switch, "Let in clients with certificates by TCP"),
+    D::new("tls", "tls", Switch, "Use TLS; requires --tlsverify"),
+    D::new("tlsverify", "tlsverify", Switch, "Use TLS and verify client certificates"),
     D::new(
         "tlscacert",
         "tlscacert",
         Text,
-        "Authority of the clients' certificates (default \"/etc/isopod/tls/ca.pem\")",
+        "CA that signs client certificates (default \"/etc/isopod/tls/ca.pem\")",
     ),
     D::new(
         "tlscert",
         "tlscert",
         Text,
-        "The engine's certificate (default \"/etc/isopod/tls/server-cert.pem\")",
+        "TLS server certificate (default \"/etc/isopod/tls/server-cert.pem\")",
     ),
-    D::new("tlskey", "tlskey", Text, "Its key (default \"/etc/isopod/tls/server-key.pem\")"),
-    D::new("data-root", "data-root", Text, "Directory of images, containers and volumes"),
-    D::new("exec-root", "exec-root", Text, "Directory of what need not survive a reboot"),
-    D::new("pidfile", "pidfile", Text, "File for the engine's process id").short('p'),
-    D::new("group", "group", Text, "Group that may use the sockets (default \"docker\", if it exists)")
-        .short('G'),
+    D::new("tlskey", "tlskey", Text, "TLS server key (default \"/etc/isopod/tls/server-key.pem\")"),
+    D::new(
+        "data-root",
+        "data-root",
+        Text,
+        "Directory for persistent state: images, containers and volumes",
+    ),
+    D::new("exec-root", "exec-root", Text, "Directory for runtime state"),
+    D::new("pidfile", "pidfile", Text, "Path of the PID file").short('p'),
+    D::new(
+        "group",
+        "group",
+        Text,
+        "Group that may use the sockets (default \"docker\", if it exists)",
+    )
+    .short('G'),
     D::new("log-level", "log-level", Text, "debug, info, warn, error or fatal (default \"info\")")
         .short('l')
         .reloaded(),
-    D::new("debug", "debug", Switch, "The same as --log-level debug").short('D').reloaded(),
-    D::only("log-format", Text, &["", "text"], "the engine's log is text"),
-    D::new("raw-logs", "raw-logs", Switch, "No colours in the engine's log"),
+    D::new("debug", "debug", Switch, "Same as --log-level debug").short('D').reloaded(),
+    D::new("log-format", "log-format", Text, "Format of the engine's log: text (default) or json"),
+    D::new("raw-logs", "raw-logs", Switch, "Disable colours in the engine's log"),
     D::new(
         "disk-budget",
         "disk-budget",
         List,
-        "What may be kept: images=SIZE, build-cache=SIZE or logs=SIZE; 0 is without limit (repeatable)",
+        "Disk budget: images=SIZE, build-cache=SIZE or logs=SIZE; 0 is unlimited (repeatable)",
     )
     .reloaded(),
-    D::new("", "builder", Document, "gc.enabled and gc.defaultKeepStorage: the build cache's budget")
-        .reloaded(),
-    D::new("cgroup-parent", "cgroup-parent", Text, "Parent of the containers' cgroups"),
+    D::new(
+        "",
+        "builder",
+        Document,
+        "gc.enabled and gc.defaultKeepStorage: the build cache's budget",
+    )
+    .reloaded(),
+    D::new("cgroup-parent", "cgroup-parent", Text, "Default parent cgroup of containers"),
     D::new("exec-opt", "exec-opts", List, "native.cgroupdriver=cgroupfs|systemd"),
     D::new("log-driver", "log-driver", Text, "Default log driver (default \"json-file\")"),
     D::new("log-opt", "log-opts", List, "Default log option, KEY=VALUE (repeatable)"),
     D::new("init", "init", Switch, "Run an init in containers by default"),
-    D::new("default-shm-size", "default-shm-size", Text, "Default size of /dev/shm (default 64MiB)"),
+    D::new(
+        "default-shm-size",
+        "default-shm-size",
+        Text,
+        "Default size of /dev/shm (default 64MiB)",
+    ),
     D::new(
         "default-ulimit",
         "default-ulimits",
         List,
-        "Default limit, NAME=SOFT[:HARD] (repeatable)",
+        "Default ulimit, NAME=SOFT[:HARD] (repeatable)",
     ),
     D::new(
         "default-stop-timeout",
         "default-stop-timeout",
         Text,
-        "Seconds that containers have to stop (default 10)",
+        "Default stop timeout in seconds (default 10)",
     )
     .reloaded(),
     D::new(
         "default-ipc-mode",
         "default-ipc-mode",
         Text,
-        "IPC namespace by default: private or shareable (default \"private\")",
+        "Default IPC mode: private or shareable (default \"private\")",
     ),
     D::new(
         "default-cgroupns-mode",
         "default-cgroupns-mode",
         Text,
-        "Cgroup namespace by default: private or host",
+        "Default cgroup namespace mode: private or host",
     ),
     D::new(
         "seccomp-profile",
         "seccomp-profile",
         Text,
-        "Default filter of system calls: a file, builtin or unconfined (default \"builtin\")",
+        "Default seccomp profile: a file, builtin or unconfined (default \"builtin\")",
     ),
     D::new(
         "no-new-privileges",
         "no-new-privileges",
         Switch,
-        "Containers gain no privileges by default",
+        "Set no-new-privileges on containers by default",
     ),
     D::new(
         "default-network",
         "default-network",
         Text,
-        "Network of containers that name none: bridge, none or host (default \"bridge\")",
+        "Default network of containers: bridge, none or host (default \"bridge\")",
     ),
-    D::new("bridge", "bridge", Text, "Bridge of the default network; \"none\" for no such network")
-        .short('b'),
+    D::new(
+        "bridge",
+        "bridge",
+        Text,
+        "Bridge interface of the default network; \"none\" disables it",
+    )
+    .short('b'),
     D::new("bip", "bip", Text, "Address and subnet of the default bridge, ADDRESS/PREFIX"),
-    D::new("bip6", "bip6", Text, "Likewise in IPv6"),
-    D::new("fixed-cidr", "fixed-cidr", Text, "Part of its subnet that is given out"),
-    D::new("fixed-cidr-v6", "fixed-cidr-v6", Text, "Likewise in IPv6"),
-    D::new("default-gateway", "default-gateway", Text, "Gateway on the default network"),
-    D::new("default-gateway-v6", "default-gateway-v6", Text, "Likewise in IPv6"),
-    D::new("ipv6", "ipv6", Switch, "Give the default network IPv6"),
-    D::new("mtu", "mtu", Text, "Largest packet on the default network (default 1500)"),
-    D::new("icc", "icc", Switch, "Containers of the default network reach each other (default true)"),
-    D::new("ip", "ip", Text, "Address that ports are published on (default 0.0.0.0)"),
+    D::new("bip6", "bip6", Text, "IPv6 address and subnet of the default bridge"),
+    D::new("fixed-cidr", "fixed-cidr", Text, "IPv4 range for containers on the default bridge"),
+    D::new(
+        "fixed-cidr-v6",
+        "fixed-cidr-v6",
+        Text,
+        "IPv6 range for containers on the default bridge",
+    ),
+    D::new("default-gateway", "default-gateway", Text, "IPv4 gateway of the default network"),
+    D::new("default-gateway-v6", "default-gateway-v6", Text, "IPv6 gateway of the default network"),
+    D::new("ipv6", "ipv6", Switch, "Enable IPv6 on the default network"),
+    D::new("mtu", "mtu", Text, "MTU of the default network (default 1500)"),
+    D::new(
+        "icc",
+        "icc",
+        Switch,
+        "Allow inter-container traffic on the default network (default true)",
+    ),
+    D::new("ip", "ip", Text, "Default host address of published ports (default 0.0.0.0)"),
     D::new(
         "ip-masq",
         "ip-masq",
         Switch,
-        "Change the source of what leaves the default network (default true)",
+        "Masquerade traffic that leaves the default network (default true)",
     ),
     D::new(
         "default-address-pool",
         "default-address-pools",
         List,
-        "Pool of subnets, base=SUBNET,size=PREFIX (repeatable)",
+        "Address pool for new networks, base=SUBNET,size=PREFIX (repeatable)",
     ),
     D::new(
         "default-network-opt",
         "default-network-opts",
         List,
-        "Option of new networks, DRIVER=KEY=VALUE (repeatable)",
+        "Default network option, DRIVER=KEY=VALUE (repeatable)",
     ),
-    D::new("dns", "dns", List, "Name server of containers (repeatable)"),
-    D::new("dns-opt", "dns-opts", List, "Option of containers' resolvers (repeatable)"),
-    D::new("dns-search", "dns-search", List, "Search domain of containers (repeatable)"),
+    D::new("dns", "dns", List, "DNS server for containers (repeatable)"),
+    D::new("dns-opt", "dns-opts", List, "DNS resolver option for containers (repeatable)"),
+    D::new("dns-search", "dns-search", List, "DNS search domain for containers (repeatable)"),
     D::new(
         "host-gateway-ip",
         "host-gateway-ips",
         List,
-        "What host-gateway stands for in --add-host (default: the default network's gateway)",
+        "Address of host-gateway in --add-host (default: the default network's gateway)",
     ),
-    D::new("", "host-gateway-ip", Text, "The same, one address"),
-    D::new("label", "labels", List, "Label of the engine, KEY=VALUE (repeatable)").reloaded(),
+    D::new("", "host-gateway-ip", Text, "Single-address form of host-gateway-ips"),
+    D::new("label", "labels", List, "Engine label, KEY=VALUE (repeatable)").reloaded(),
     D::new(
         "insecure-registry",
         "insecure-registries",
         List,
-        "Registry that may be spoken to without TLS (repeatable)",
+        "Registry allowed to use plain HTTP or an unverified certificate (repeatable)",
     )
     .reloaded(),
-    D::new("registry-mirror", "registry-mirrors", List, "Mirror of Docker Hub (repeatable)")
+    D::new("registry-mirror", "registry-mirrors", List, "Docker Hub mirror (repeatable)")
         .reloaded(),
     D::new(
         "max-concurrent-downloads",
         "max-concurrent-downloads",
         Text,
-        "Layers that are downloaded at once (default 3)",
+        "Maximum concurrent layer downloads (default 3)",
     )
     .reloaded(),
     D::new(
         "max-concurrent-uploads",
         "max-concurrent-uploads",
         Text,
-        "Layers that are uploaded at once (default 5)",
+        "Maximum concurrent layer uploads (default 5)",
     )
     .reloaded(),
     D::new(
         "max-download-attempts",
         "max-download-attempts",
         Text,
-        "How often a download is tried (default 5)",
+        "Maximum attempts for each download (default 5)",
     )
     .reloaded(),
-    D::new("http-proxy", "http-proxy", Text, "Proxy towards registries (default $HTTP_PROXY)"),
-    D::new("https-proxy", "https-proxy", Text, "Likewise for HTTPS (default $HTTPS_PROXY)"),
-    D::new("no-proxy", "no-proxy", Text, "Hosts that are spoken to directly (default $NO_PROXY)"),
+    D::new(
+        "http-proxy",
+        "http-proxy",
+        Text,
+        "HTTP proxy for registry requests (default $HTTP_PROXY)",
+    ),
+    D::new(
+        "https-proxy",
+        "https-proxy",
+        Text,
+        "HTTPS proxy for registry requests (default $HTTPS_PROXY)",
+    ),
+    D::new("no-proxy", "no-proxy", Text, "Hosts that bypass the proxy (default $NO_PROXY)"),
     D::idle("live-restore", Switch, "containers always outlive the engine"),
-    D::idle("shutdown-timeout", Text, "containers go on when the engine stops"),
+    D::idle("shutdown-timeout", Text, "containers keep running when the engine stops"),
     D::new(
         "userland-proxy",
         "userland-proxy",
@@ -264,9 +308,14 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
     ),
     D::idle("userland-proxy-path", Text, "the proxy is built in"),
     D::idle("ip-forward-no-drop", Switch, "isopod never changes the FORWARD policy"),
-    D::new("experimental", "experimental", Switch, "Have docker's command offer build --squash"),
+    D::new(
+        "experimental",
+        "experimental",
+        Switch,
+        "Report experimental mode, which enables docker build --squash",
+    ),
     Directive {
-        effect: Effect::Idle("they choose between parts of dockerd"),
+        effect: Effect::Idle("these switch features inside dockerd"),
         ..D::new("feature", "features", List, "")
     },
     Directive { effect: Effect::Idle(RUNTIME), ..D::new("add-runtime", "runtimes", List, "") },
@@ -289,18 +338,24 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
         ..D::new("node-generic-resource", "node-generic-resources", List, "")
     },
     Directive {
-        effect: Effect::Idle("devices by CDI are not supported"),
+        effect: Effect::Idle("CDI devices are not supported"),
         ..D::new("cdi-spec-dir", "cdi-spec-dirs", List, "")
     },
-    D::idle("min-api-version", Text, "versions from 1.40 on are always served"),
+    D::idle("min-api-version", Text, "API versions from 1.24 on are always served"),
     D::idle("allow-nondistributable-artifacts", List, "all layers are pushed, as in docker"),
+    D::idle("oom-score-adjust", Text, "set OOMScoreAdjust in the systemd unit"),
+    D::only("api-cors-header", Text, &[""], "the API sends no CORS headers"),
+    D::only("cluster-store", Text, &[""], NO_SWARM),
+    D::only("cluster-advertise", Text, &[""], NO_SWARM),
+    D::only("cluster-store-opts", List, &[], NO_SWARM),
+    D::only("graph", Text, &[""], "this setting is now called data-root"),
     D::idle("deprecated-key-path", Text, "the engine needs no key of its own"),
-    D::idle("rootless", Switch, "who starts the engine decides"),
-    D::only("network-diagnostic-port", Text, &["0"], "there is no such server"),
+    D::idle("rootless", Switch, "rootless mode is used when the engine is not started as root"),
+    D::only("network-diagnostic-port", Text, &["0"], "there is no network diagnostic server"),
     D::only("iptables", Switch, &["true"], RULES),
     D::only("ip6tables", Switch, &["true"], RULES),
     D::only("ip-forward", Switch, &["true"], "networks need it: use default-network=none"),
-    D::only("firewall-backend", Text, &["", "nftables"], "rules are made by nftables"),
+    D::only("firewall-backend", Text, &["", "nftables"], "isopod always uses nftables"),
     D::only(
         "allow-direct-routing",
         Switch,
@@ -312,13 +367,13 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
         "storage-driver",
         Text,
         &["", "overlay2", "overlay", "overlayfs"],
-        "the engine chooses: overlay, or plain copies",
+        "the engine uses overlayfs, or copies layers where that is unavailable",
     )
     .short('s'),
     Directive {
         effect: Effect::Only(
             &["overlay2.override_kernel_check=true", "overlay2.override_kernel_check=1"],
-            "a size is given to each container: run --storage-opt size=10g",
+            "set a size per container: run --storage-opt size=10g",
         ),
         ..D::new("storage-opt", "storage-opts", List, "")
     },
@@ -328,11 +383,16 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
     },
     D::only("userns-remap", Text, &[""], "containers share the host's user namespace"),
     D::only("selinux-enabled", Switch, &["false"], "SELinux labels are not supported"),
-    D::only("metrics-addr", Text, &[""], "there are no metrics to serve: isopod stats shows them"),
+    D::only("metrics-addr", Text, &[""], "there is no metrics endpoint: use isopod stats"),
     D::only("cpu-rt-period", Text, &["0"], "set it for a container: --cpu-rt-period"),
     D::only("cpu-rt-runtime", Text, &["0"], "set it for a container: --cpu-rt-runtime"),
     D::only("nri-opts", List, &["enable=false"], "there is no Node Resource Interface"),
-    D::only("resolv-conf", Text, &["", "/etc/resolv.conf"], "the host's own file counts: use dns"),
+    D::only(
+        "resolv-conf",
+        Text,
+        &["", "/etc/resolv.conf"],
+        "the host's resolv.conf is used: set dns instead",
+    ),
 ];
 
 /// The directive of a key in the file.

@@ -27,6 +27,7 @@ pub(crate) fn read(path: &Path, optional: bool) -> Result<Values, DaemonError> {
 }
 
 fn parse(text: &str, path: &Path) -> Result<Values, DaemonError> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if text.trim().is_empty() {
         return Ok(Values::new());
     }
@@ -107,7 +108,8 @@ fn texts(directive: &Directive, value: &Value) -> Option<Vec<String>> {
 /// An element of a list: a scalar, or an object such as `{"base": "10.0.0.0/8", "size": 24}`.
 fn element(value: &Value) -> Option<String> {
     let Value::Object(map) = value else { return scalar(value) };
-    let pairs = map.iter().map(|(key, value)| Some(format!("{key}={}", scalar(value)?)));
+    let pairs =
+        map.iter().map(|(key, value)| Some(format!("{}={}", key.to_lowercase(), scalar(value)?)));
     Some(pairs.collect::<Option<Vec<_>>>()?.join(","))
 }
 
@@ -124,7 +126,14 @@ fn entry(value: &Value) -> Option<String> {
     match value {
         Value::Bool(on) => Some(on.to_string()),
         Value::Object(limit) => {
-            Some(format!("{}:{}", limit.get("Soft")?.as_i64()?, limit.get("Hard")?.as_i64()?))
+            // Go matches field names in any case, and a missing number is zero.
+            let number = |name: &str| {
+                let field = limit.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
+                field.map_or(Some(0), |(_, value)| value.as_i64())
+            };
+            let known = ["name", "soft", "hard"];
+            let is_ulimit = limit.keys().all(|key| known.contains(&key.to_lowercase().as_str()));
+            is_ulimit.then_some(format!("{}:{}", number("soft")?, number("hard")?))
         }
         other => scalar(other),
     }
@@ -164,6 +173,17 @@ mod tests {
         assert_eq!(values["builder"], [r#"{"gc":{}}"#]);
         let options = &values["default-network-opt"];
         assert_eq!(options, &["bridge=com.docker.network.driver.mtu=1400"]);
+    }
+
+    #[test]
+    fn field_names_are_read_in_any_case() {
+        let text = r#"{"default-ulimits":{"nofile":{"hard":2,"SOFT":1},"core":{"Name":"core"}},
+                       "default-address-pools":[{"Base":"10.0.0.0/8","Size":24}]}"#;
+        let mut values = check(&format!("\u{feff}{text}")).expect("valid");
+        values.values_mut().for_each(|texts| texts.sort());
+        assert_eq!(values["default-ulimit"], ["core=0:0", "nofile=1:2"]);
+        assert_eq!(values["default-address-pool"], ["base=10.0.0.0/8,size=24"]);
+        assert!(check(r#"{"default-ulimits":{"nofile":{"Sfot":1}}}"#).is_err());
     }
 
     #[test]

@@ -95,7 +95,7 @@ fn help() -> String {
         let short = short.map_or_else(|| "   ".to_owned(), |letter| format!("-{letter},"));
         let _ = writeln!(text, "  {short} --{flag:<26} {help}");
     };
-    line(None, "config-file FILE", "Configuration in JSON (dockerd's format)");
+    line(None, "config-file FILE", "Configuration file (dockerd's daemon.json format)");
     let honoured = |directive: &&Directive| {
         !directive.flag.is_empty()
             && matches!(directive.effect, Effect::Honoured | Effect::Reloaded)
@@ -104,18 +104,18 @@ fn help() -> String {
         let argument = if directive.kind == Kind::Switch { "" } else { " VALUE" };
         line(directive.short, &format!("{}{argument}", directive.flag), directive.help);
     }
-    line(None, "validate", "Check the configuration and end");
-    line(Some('v'), "version", "Print the version and end");
-    line(Some('h'), "help", "Print this and end");
+    line(None, "validate", "Validate the configuration and exit");
+    line(Some('v'), "version", "Print the version and exit");
+    line(Some('h'), "help", "Print this help and exit");
     text.push_str(
-        "\nThe other flags of dockerd are taken too, as far as they ask for nothing that does not\n\
-         exist here. The file is read again on SIGHUP.\n\
+        "\nOther dockerd flags are accepted unless they ask for an unsupported feature.\n\
+         SIGHUP reloads the configuration file.\n\
          \nExamples:\n  \
-         # For everyone in the group docker\n  \
+         # Serve root and the group docker\n  \
          isopod engine\n\n  \
-         # Beside another engine\n  \
+         # Run a second engine\n  \
          isopod engine -H unix:///tmp/a.sock --data-root /tmp/a --exec-root /tmp/a-run\n\n  \
-         # Then\n  \
+         # Connect to it\n  \
          docker -H unix:///tmp/a.sock ps\n",
     );
     text

@@ -35,6 +35,7 @@ pub(crate) struct Settings {
     pub(crate) log_level: LevelFilter,
     /// Whether the log is without colours.
     pub(crate) raw_logs: bool,
+    pub(crate) json_logs: bool,
     pub(crate) validate_only: bool,
 }
 
@@ -84,6 +85,11 @@ impl Settings {
                 .map_or_else(|| engine.exec_root.join("engine.pid"), PathBuf::from),
             log_level,
             raw_logs: on("raw-logs")?,
+            json_logs: match one("log-format").map(String::as_str) {
+                None | Some("text") => false,
+                Some("json") => true,
+                Some(other) => return Err(invalid("log-format", other, "expected text or json")),
+            },
             validate_only: given.validate_only,
             engine,
         })
@@ -255,7 +261,7 @@ pub(super) fn pair(flag: &str, text: &str) -> Result<(String, String), DaemonErr
 fn systemd_cgroups(options: &[String]) -> Result<bool, DaemonError> {
     let mut systemd = false;
     for option in options {
-        systemd = match option.as_str() {
+        systemd = match option.to_lowercase().replace(' ', "").as_str() {
             "native.cgroupdriver=systemd" => true,
             "native.cgroupdriver=cgroupfs" => false,
             _ => {
@@ -282,14 +288,8 @@ fn ulimit(text: &str) -> Result<Ulimit, DaemonError> {
 }
 
 fn log_level(text: &str) -> Result<LevelFilter, DaemonError> {
-    Ok(match text {
-        "trace" => LevelFilter::TRACE,
-        "debug" => LevelFilter::DEBUG,
-        "info" => LevelFilter::INFO,
-        "warn" | "warning" => LevelFilter::WARN,
-        "error" | "fatal" | "panic" => LevelFilter::ERROR,
-        _ => return Err(invalid("log-level", text, "expected debug, info, warn, error or fatal")),
-    })
+    isopod_daemon::log::parse_level(text)
+        .ok_or_else(|| invalid("log-level", text, "expected debug, info, warn, error or fatal"))
 }
 
 fn host(text: &str, tls: &Tls) -> Result<Host, DaemonError> {

@@ -13,9 +13,8 @@ use std::sync::Arc;
 const PORT: u16 = 2376;
 
 /// Why TCP is refused, and what to do.
-const UNVERIFIED: &str = "whoever reaches the engine is root on this machine, so TCP is served \
-     only to clients with a certificate: make certificates by 'isopod cert create', then give \
-     --tlsverify (\"tlsverify\": true in daemon.json)";
+const UNVERIFIED: &str = "TCP requires client certificates, since API access is root access: run 'isopod \
+ cert create', then use --tlsverify (\"tlsverify\": true in daemon.json)";
 
 /// What is said about TLS.
 #[derive(Debug)]
@@ -49,7 +48,7 @@ impl Tls {
     /// A host `tcp://ADDRESS`, with its certificates.
     pub(crate) fn host(&self, host: &str, address: &str) -> Result<Host, DaemonError> {
         let address = socket_address(address).ok_or_else(|| {
-            invalid("host", host, "expected tcp://ADDRESS:PORT, by an IP address")
+            invalid("host", host, "expected tcp://ADDRESS:PORT with an IP address")
         })?;
         if !self.verify {
             return Err(invalid("host", host, UNVERIFIED));

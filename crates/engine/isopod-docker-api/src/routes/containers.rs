@@ -31,13 +31,7 @@ const LIST_FILTERS: [&str; 14] = [
 /// `GET /containers/json`.
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     let known: Vec<&str> = LIST_FILTERS.iter().copied().chain(["volume"]).collect();
-    let mut filters = call.query.filters(&known)?;
-    // Old clients send these two as parameters.
-    for key in ["before", "since"] {
-        if let Some(container) = call.query.text(key) {
-            filters.entry(key.into()).or_default().extend([container]);
-        }
-    }
+    let filters = call.query.filters(&known)?;
     check_states(&filters)?;
     let limit: Option<i64> = call.query.number("limit")?;
     let options = domain::ListContainers {

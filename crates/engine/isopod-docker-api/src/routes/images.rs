@@ -208,7 +208,7 @@ pub(crate) async fn save(call: Call) -> ApiResult<Reply> {
         .map(str::to_owned)
         .collect();
     if names.is_empty() {
-        return Err(ApiError::bad_request("the parameter \"names\" is missing: which images?"));
+        return Err(ApiError::bad_request("the parameter \"names\" is missing"));
     }
     call.concerns(&names.join(","));
     if let Some(scope) = call.scope() {
@@ -224,7 +224,7 @@ pub(crate) async fn save(call: Call) -> ApiResult<Reply> {
 pub(crate) async fn tag(call: Call) -> ApiResult<Reply> {
     let new_name = reference(call.query.text("repo"), call.query.text("tag"));
     if new_name.is_empty() {
-        return Err(ApiError::bad_request("the parameter \"repo\" is missing: which new name?"));
+        return Err(ApiError::bad_request("the parameter \"repo\" is missing"));
     }
     if let Some(scope) = call.scope() {
         scope.free_image_name(&call.api.engine, &new_name).await?;
@@ -237,7 +237,7 @@ pub(crate) async fn tag(call: Call) -> ApiResult<Reply> {
 pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
     if call.query.get("platforms").is_some() {
         return Err(ApiError::not_implemented(
-            "images are removed with all their platforms: give no platform",
+            "removing a single platform of an image is not supported",
         ));
     }
     let (force, prune) = (call.query.switch("force"), !call.query.switch("noprune"));

@@ -250,3 +250,27 @@ fn restart_policies() {
     }
     panic!("two restarts were due: {}", count());
 }
+
+#[test]
+fn containers_that_join_another_come_back_after_it() {
+    let Some(mut daemon) = Daemon::start() else { return };
+    let joins = [
+        ("owner", "--network=none"),
+        ("net", "--network=container:owner"),
+        ("chained", "--network=container:net"),
+        ("pid", "--pid=container:chained"),
+    ];
+    for (name, join) in joins {
+        daemon.ok(&["run", "-d", "--restart=always", "--name", name, join, "bb", "sleep", "600"]);
+    }
+    // `always` starts stopped containers with the engine, as it does after a reboot.
+    daemon.ok(&["kill", "pid", "chained", "net", "owner"]);
+    daemon.kill();
+    daemon.restart();
+    let deadline = std::time::Instant::now() + crate::daemon::COMMAND;
+    let states = || daemon.ok(&["ps", "-a", "--format", "{{.State}}"]);
+    while states().contains("restarting") && std::time::Instant::now() < deadline {
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+    assert_eq!(states(), ["running"; 4].join("\n"));
+}

@@ -78,3 +78,27 @@ fn budgets_are_kept() {
     let last = daemon.ok(&["logs", "--tail", "1", "talker"]);
     assert_eq!(last.trim(), "2999", "the newest lines stay");
 }
+
+#[test]
+fn default_log_options_fill_in_for_the_default_driver() {
+    let Some(network) = network() else { return };
+    let Some(daemon) = start(&network, r#""log-opts":{"max-size":"1m","tag":"a"}"#) else { return };
+    for (option, expected) in [
+        ("--log-opt=tag=b", "map[max-size:1m tag:b]"),
+        ("--log-driver=json-file", "map[max-size:1m tag:a]"),
+        ("--log-driver=local", "map[]"),
+    ] {
+        let id = daemon.ok(&["create", option, "bb"]);
+        assert_eq!(
+            daemon.ok(&["inspect", "-f", "{{.HostConfig.LogConfig.Config}}", &id]),
+            expected
+        );
+    }
+}
+
+#[test]
+fn the_engine_logs_json_on_request() {
+    let Some(network) = network() else { return };
+    let Some(daemon) = start(&network, r#""log-format":"json""#) else { return };
+    assert!(daemon.log().contains(r#""msg":"starting up""#), "{}", daemon.log());
+}

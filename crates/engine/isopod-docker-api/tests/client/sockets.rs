@@ -238,8 +238,8 @@ fn images_keep_their_names_and_labels() {
     let format = "{{.Config.Labels.team}}";
     assert_eq!(daemon.ok(&["inspect", "--type", "image", "-f", format, "ours"]), "a");
     team.ok(&["tag", "ours", "ours:2"]);
-    team.fails(&["tag", "ours", "bb"], "out of reach of this socket");
-    team.fails(&["build", "-q", "-t", "bb", context], "out of reach of this socket");
+    team.fails(&["tag", "ours", "bb"], "this socket cannot access");
+    team.fails(&["build", "-q", "-t", "bb", context], "this socket cannot access");
     team.fails(&["build", "-q", "--network", "host", context], "containers:host-namespaces");
     team.fails(&["tag", "bb", "mine"], "No such image: bb");
     team.fails(&["rmi", "bb"], "No such image: bb");
@@ -309,8 +309,8 @@ fn mistakes_are_told() {
     let taken = taken.to_str().expect("text");
     let list = ["--allow", "containers:list"];
     for (arguments, words) in [
-        (&["none"][..], "would permit nothing"),
-        (&["a", "--allow", "containers:fly"], "\"fly\" is no verb on containers"),
+        (&["none"][..], "has no permissions"),
+        (&["a", "--allow", "containers:fly"], "unknown verb \"fly\" for containers"),
         (&["a", "--allow", "pods:list"], "no permissions on \"pods\""),
         (&["../a", "--allow", "containers:list"], "invalid name of a socket"),
         (&["a", "--label", "a b=c", list[0], list[1]], "invalid label"),

@@ -172,7 +172,7 @@ fn certificates_are_kept_shown_and_renewed() {
     let elsewhere = daemon.path("elsewhere");
     let refused = outcome(certify(&["cert", "create"], &elsewhere, &clients));
     assert_ne!(refused.code, 0);
-    assert!(refused.stderr.contains("another authority's"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("another CA"), "{}", refused.stderr);
     let mode = |path: &Path| {
         use std::os::unix::fs::PermissionsExt;
         std::fs::metadata(path).expect("there").permissions().mode() & 0o777

@@ -112,3 +112,20 @@ fn filters_keep_only_what_is_on() {
     assert_eq!(filters.keys().count(), 4);
     assert!(Filters::parse("").expect("none").is_empty());
 }
+
+#[test]
+fn loose_forms_mean_what_they_mean_in_go() {
+    for (loose, strict) in [
+        (r#"{"Labels":{"a":null}}"#, r#"{"Labels":{"a":""}}"#),
+        (r#"{"Cmd":["echo",null]}"#, r#"{"Cmd":["echo",""]}"#),
+        (r#"{"Shell":"/bin/sh"}"#, r#"{"Shell":["/bin/sh"]}"#),
+        (r#"{"HostConfig":{"CapAdd":"KILL"}}"#, r#"{"HostConfig":{"CapAdd":["KILL"]}}"#),
+        (r#"{"HostConfig":{"capdrop":"ALL"}}"#, r#"{"HostConfig":{"CapDrop":["ALL"]}}"#),
+        (r#"{"HostConfig":{"Ulimits":[null]}}"#, r#"{"HostConfig":{"Ulimits":[{}]}}"#),
+        (r#"{"HostConfig":{"ConsoleSize":[5]}}"#, r#"{"HostConfig":{"ConsoleSize":[5,0]}}"#),
+        (r#"{"HostConfig":{"ConsoleSize":[1,2,3]}}"#, r#"{"HostConfig":{"ConsoleSize":[1,2]}}"#),
+    ] {
+        assert_eq!(read::<ContainerCreateRequest>(loose), read(strict), "{loose}");
+    }
+    assert!(serde_json::from_str::<ContainerCreateRequest>(r#"{"Env":"A=b"}"#).is_err());
+}

@@ -254,7 +254,8 @@ impl Scope {
         if !self.labels.is_empty() && !self.permits(Permission::ImagesUnlabelled) {
             return Err(Error::new(
                 ErrorKind::Forbidden,
-                "images:build needs images:unlabelled as well on a socket with labels, since FROM may name any image",
+                "images:build also requires images:unlabelled on a socket with labels, since \
+                 FROM can name any image",
             ));
         }
         if request.build.allow_insecure {
@@ -280,7 +281,8 @@ impl Scope {
         }
         Err(Error::new(
             ErrorKind::Forbidden,
-            "images:pull needs images:unlabelled as well on a socket with labels, since what is pulled does not have them",
+            "images:pull also requires images:unlabelled on a socket with labels, since \
+             pulled images lack them",
         ))
     }
 

@@ -149,11 +149,12 @@ impl FromStr for Permission {
             .collect();
         if verbs.is_empty() {
             return Err(Error::invalid(format_args!(
-                "invalid permission \"{text}\": there are no permissions on \"{kind}\", only on containers, images, networks, volumes and system"
+                "invalid permission \"{text}\": unknown kind \"{kind}\", expected containers, \
+                 images, networks, volumes or system"
             )));
         }
         Err(Error::invalid(format_args!(
-            "invalid permission \"{text}\": \"{verb}\" is no verb on {kind}, expected one of {}",
+            "invalid permission \"{text}\": unknown verb \"{verb}\" for {kind}, expected one of {}",
             verbs.join(", ")
         )))
     }
@@ -200,8 +201,11 @@ mod tests {
         for (text, part) in [
             ("containers", "expected KIND:VERB"),
             ("pods:list", "no permissions on \"pods\""),
-            ("containers:list,fly", "\"fly\" is no verb on containers, expected one of list, read"),
-            ("containers:", "\"\" is no verb"),
+            (
+                "containers:list,fly",
+                "unknown verb \"fly\" for containers, expected one of list, read",
+            ),
+            ("containers:", "unknown verb \"\""),
         ] {
             let error = Permission::parse_list(text).expect_err(text).to_string();
             assert!(error.contains(part), "{error}");

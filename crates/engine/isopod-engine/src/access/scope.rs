@@ -37,7 +37,7 @@ impl Scope {
         Err(Error::new(
             ErrorKind::Forbidden,
             format_args!(
-                "{permission} concerns all objects, and this socket is limited to those with labels"
+                "{permission} affects all objects, but this socket is restricted by labels"
             ),
         ))
     }
@@ -61,7 +61,7 @@ impl Scope {
                 return Err(Error::new(
                     ErrorKind::Forbidden,
                     format_args!(
-                        "the label {key} is \"{value}\" for all that is made through this socket"
+                        "the label {key} must be \"{value}\" on objects created through this socket"
                     ),
                 ));
             }
@@ -137,7 +137,7 @@ impl Scope {
             Ok(image) if self.covers(&image.config.labels) => Ok(()),
             Ok(_) => Err(Error::new(
                 ErrorKind::Forbidden,
-                format_args!("the name {name} is that of an image out of reach of this socket"),
+                format_args!("the name {name} belongs to an image that this socket cannot access"),
             )),
         }
     }

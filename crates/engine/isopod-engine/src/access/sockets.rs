@@ -97,7 +97,7 @@ impl Engine {
         check_labels(&scope.labels)?;
         if scope.allow.is_empty() {
             return Err(Error::invalid(format_args!(
-                "socket {name} would permit nothing: expected permissions such as containers:list,read"
+                "socket {name} has no permissions: expected permissions such as containers:list,read"
             )));
         }
         let path = match path {
@@ -113,7 +113,7 @@ impl Engine {
         let sockets = self.sockets.lock();
         if sockets.contains_key(&name) {
             return Err(Error::conflict(format_args!(
-                "the socket {name} exists already: remove it first, or choose another name"
+                "socket {name} already exists: remove it first, or choose another name"
             )));
         }
         if let Some(other) = sockets.values().find(|other| other.path == path) {
@@ -124,7 +124,7 @@ impl Engine {
             )));
         }
         if sockets.len() >= LIMIT {
-            return Err(Error::conflict(format_args!("there are {LIMIT} sockets already")));
+            return Err(Error::conflict(format_args!("the limit of {LIMIT} sockets is reached")));
         }
         Ok(Socket { name, path, owner, group, scope, created: Some(Timestamp::now()) })
     }

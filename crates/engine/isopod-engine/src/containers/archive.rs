@@ -56,8 +56,7 @@ pub(crate) fn copy_up(root: &OwnedFd, path: &str, into: &OwnedFd) -> Result<()> 
         let options = PutArchive { copy_owners: true, ..PutArchive::default() };
         let unpacked = tree::unpack(into.as_fd(), "", &mut reader, options);
         drop(reader);
-        let packed =
-            packing.join().map_err(|_| Error::internal("a thread of the engine failed"))?;
+        let packed = packing.join().map_err(|_| Error::internal("a worker thread failed"))?;
         unpacked.map_err(|source| {
             Error::internal(format_args!("copy {path} to the volume")).because(source)
         })?;
@@ -226,6 +225,8 @@ impl Engine {
         record.mounts = volumes.points.clone();
         let engine = Arc::clone(self);
         blocking(move || {
+            // Reading works without these sources, and a write has already checked them.
+            let _ = super::mounts::make_bind_sources(&record.host);
             let root = crate::spec::view(&engine, &record, &engine.root(&record)?)?;
             Ok(Place { root, path, _volumes: Some(volumes) })
         })

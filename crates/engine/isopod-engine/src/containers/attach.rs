@@ -41,7 +41,7 @@ impl Engine {
             let with_input = attach.stdin;
             let (control, reply) = link.request(&Request::Attach(attach)).await?;
             let Reply::Attached { log_bytes: bytes } = reply else {
-                return Err(Error::internal("the supervisor answered something else"));
+                return Err(Error::internal("unexpected reply from the supervisor"));
             };
             log_bytes = Some(bytes);
             Attached::over(control, tty, with_input, record.config.stdin_once)

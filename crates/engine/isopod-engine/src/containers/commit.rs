@@ -70,11 +70,14 @@ fn execution(own: &ContainerConfig, container: &ContainerConfig) -> ExecutionCon
     config.user = text(&own.user, &container.user);
     config.working_dir = text(&own.working_dir, &container.working_dir);
     config.stop_signal = text(&own.stop_signal, &container.stop_signal);
-    config.cmd = own.cmd.clone().or_else(|| container.cmd.clone());
-    config.entrypoint = own.entrypoint.clone().or_else(|| container.entrypoint.clone());
-    if config.env.is_empty() {
-        config.env.clone_from(&container.env);
+    // The container's command holds arguments for the container's entry point only.
+    if own.entrypoint.as_ref().is_none_or(Vec::is_empty) {
+        config.cmd = own.cmd.clone().or_else(|| container.cmd.clone());
     }
+    config.entrypoint = own.entrypoint.clone().or_else(|| container.entrypoint.clone());
+    let same_name = |a: &str, b: &str| a.split('=').next() == b.split('=').next();
+    let is_inherited = |entry: &&String| !own.env.iter().any(|given| same_name(given, entry));
+    config.env.extend(container.env.iter().filter(is_inherited).cloned());
     for (key, value) in &container.labels {
         config.labels.entry(key.clone()).or_insert_with(|| value.clone());
     }

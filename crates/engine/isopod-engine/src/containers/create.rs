@@ -140,7 +140,7 @@ impl Engine {
 
     async fn discard_new_volumes(&self, record: &Record) {
         if let Err(error) = self.discard_volumes(anonymous_volumes(record), Batch::new()).await {
-            tracing::warn!(container = %record.id, error = %error.full_message(), "volumes of a failed creation stay");
+            tracing::warn!(container = %record.id, error = %error.full_message(), "failed to remove the volumes of a container that was not created");
         }
     }
 
@@ -150,7 +150,7 @@ impl Engine {
         let _ = blocking(move || {
             if matches!(store.snapshots().stat(&id), Ok(Some(_)))
                 && let Err(error) = store.snapshots().remove(&id) {
-                    tracing::warn!(container = %id, error = %isopod_base::chain(&error), "snapshot of a failed creation stays");
+                    tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove the snapshot of a container that was not created");
                 }
             let _ = std::fs::remove_dir_all(&directory);
             Ok(())
@@ -240,13 +240,15 @@ impl Engine {
         self.fill_namespaces(host);
         if host.log.driver.is_empty() {
             host.log.driver.clone_from(&self.config.log_driver);
-            if host.log.options.is_empty() {
-                host.log.options.clone_from(&self.config.log_options);
+        }
+        if host.log.driver == self.config.log_driver {
+            for (key, value) in &self.config.log_options {
+                host.log.options.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
         super::log_options::Settings::read(&host.log)?;
         if root_size(&host.storage_opt)?.is_some() && self.config.rootless {
-            return Err(Error::invalid("--storage-opt size needs an engine that runs as root"));
+            return Err(Error::invalid("--storage-opt size is not supported in rootless mode"));
         }
         check_hosts(host)?;
         if host.shm_size_bytes == 0 {

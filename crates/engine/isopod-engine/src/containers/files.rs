@@ -191,7 +191,7 @@ impl Engine {
         })
         .await;
         if let Err(error) = written {
-            tracing::warn!(container = %container.id, error = %error.full_message(), "its /etc/hosts is not up to date");
+            tracing::warn!(container = %container.id, error = %error.full_message(), "failed to update /etc/hosts");
         }
     }
 }

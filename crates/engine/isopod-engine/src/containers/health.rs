@@ -95,7 +95,7 @@ impl Engine {
         let kept = serde_json::to_vec(health).map_err(std::io::Error::from);
         let kept = kept.map(|bytes| isopod_base::files::replace_volatile(&path, &bytes, 0o600));
         if !matches!(kept, Ok(Ok(()))) {
-            tracing::warn!(container = %container.id, ?kept, "the next engine will not know its health");
+            tracing::warn!(container = %container.id, ?kept, "failed to save the health status");
         }
     }
 

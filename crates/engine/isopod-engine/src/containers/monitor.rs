@@ -44,7 +44,7 @@ impl Engine {
                 Ok(Replaced::Ended(exited)) => break exited,
                 Err(error) => {
                     failures += 1;
-                    tracing::error!(container = %container.id, error = %error.full_message(), "its supervisor could not be replaced");
+                    tracing::error!(container = %container.id, error = %error.full_message(), "failed to restart the supervisor");
                     if failures >= REPLACEMENTS {
                         break self.give_up(&container).await;
                     }
@@ -79,7 +79,7 @@ impl Engine {
         if let Some(exited) = recorded_exit(link) {
             return Ok(Replaced::Ended(exited));
         }
-        tracing::warn!(container = %container.id, "its supervisor died: starting another");
+        tracing::warn!(container = %container.id, "the supervisor died; restarting it");
         let input = link.input();
         let mode = if input.is_some() { Mode::AdoptInput } else { Mode::Adopt };
         let (engine, path) = (Arc::clone(self), link.path().to_path_buf());
@@ -129,7 +129,7 @@ impl Engine {
             state.finished_at = Some(Timestamp::from_nanos(exited.finished_at_ns.into()));
             if exited.unknown {
                 state.error =
-                    "the exit code is not known: the container ended while nothing watched it"
+                    "exit code unknown: the container exited while no supervisor was running"
                         .into();
             }
             if restart.is_some() {
@@ -139,7 +139,7 @@ impl Engine {
         self.execs.end_all(&container.id);
         let remove = record.host.auto_remove && restart.is_none();
         if !remove && let Err(error) = self.commit_record(&record).await {
-            tracing::error!(container = %container.id, error = %error.full_message(), "its end could not be recorded");
+            tracing::error!(container = %container.id, error = %error.full_message(), "failed to record the container's exit");
         }
         crate::failpoint::reach("exit.recorded");
         if exited.oom_killed {
@@ -164,7 +164,7 @@ impl Engine {
         });
         if remove {
             if let Err(error) = self.discard(container, true).await {
-                tracing::error!(container = %container.id, error = %error.full_message(), "not removed after its end");
+                tracing::error!(container = %container.id, error = %error.full_message(), "failed to remove the container after it exited");
                 container.life.send_modify(|life| life.remove_error = Some(error.full_message()));
             }
             return;
@@ -202,11 +202,11 @@ pub(crate) async fn subscribe(link: &Link) -> Result<(Control, State)> {
                 link.keep_input(control.take_fd());
                 Ok((control, state))
             }
-            _ => Err(Error::internal("the supervisor answered something else")),
+            _ => Err(Error::internal("unexpected reply from the supervisor")),
         }
     };
     tokio::time::timeout(Duration::from_secs(10), asked).await.unwrap_or_else(|_| {
-        Err(Error::new(crate::ErrorKind::Unavailable, "the supervisor does not answer"))
+        Err(Error::new(crate::ErrorKind::Unavailable, "the supervisor is not responding"))
     })
 }
 

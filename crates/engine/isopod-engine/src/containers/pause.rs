@@ -77,7 +77,7 @@ impl Engine {
         for container in frozen {
             if let Err(error) = self.let_go(container).await {
                 // Most likely it was killed meanwhile; the work is none the worse for it.
-                tracing::warn!(container = %container.id, error = %error.full_message(), "it is not thawed");
+                tracing::warn!(container = %container.id, error = %error.full_message(), "failed to unpause the container");
             }
         }
         outcome

@@ -56,7 +56,9 @@ impl Engine {
             return Ok(());
         }
         if container.status().is_alive() {
-            return Err(Error::conflict(format_args!("container {name} was started again")));
+            return Err(Error::conflict(format_args!(
+                "container {name} was restarted during its removal"
+            )));
         }
         self.discard(&container, options.volumes).await
     }
@@ -97,7 +99,7 @@ impl Engine {
                 Ok(None) => {}
                 _ => {
                     if let Err(error) = store.snapshots().remove(&id) {
-                        tracing::warn!(container = %id, error = %isopod_base::chain(&error), "its snapshot stays until the next start");
+                        tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove the snapshot; retrying at the next start");
                     }
                 }
             }
@@ -105,7 +107,7 @@ impl Engine {
             for directory in [data, exec] {
                 match std::fs::remove_dir_all(&directory) {
                     Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                        tracing::warn!(path = %directory.display(), %error, "stays until the next start");
+                        tracing::warn!(path = %directory.display(), %error, "cleanup failed; retrying at the next start");
                     }
                     _ => {}
                 }

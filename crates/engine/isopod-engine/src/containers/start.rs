@@ -136,10 +136,10 @@ impl Engine {
         .await;
         if record.host.auto_remove {
             if let Err(error) = self.discard(container, true).await {
-                tracing::warn!(container = %container.id, error = %error.full_message(), "not removed after its start failed");
+                tracing::warn!(container = %container.id, error = %error.full_message(), "failed to remove the container after a failed start");
             }
         } else if let Err(error) = self.commit_record(&record).await {
-            tracing::warn!(container = %container.id, error = %error.full_message(), "failed start not recorded");
+            tracing::warn!(container = %container.id, error = %error.full_message(), "failed to record a failed start");
         }
     }
 
@@ -267,7 +267,7 @@ impl Engine {
                 .await;
                 let error = match outcome {
                     Err(error) => error,
-                    Ok(_) => Error::internal("the supervisor answered something else"),
+                    Ok(_) => Error::internal("unexpected reply from the supervisor"),
                 };
                 Err(Error::new(
                     error.kind(),

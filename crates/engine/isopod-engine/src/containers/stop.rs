@@ -61,21 +61,28 @@ impl Engine {
             Some(signal) if !signal.is_empty() => signal::parse(signal)?,
             _ => Signal::KILL.as_raw(),
         };
+        let stops = number == Signal::KILL.as_raw()
+            || container.record().stop_signal().is_ok_and(|stop| stop == number);
+        // Between two runs there is no process, but the next run can be called off.
+        if container.status() == Status::Restarting
+            && (!stops || self.cancel_restart(&container).await?)
+        {
+            return Ok(());
+        }
         if !container.status().is_alive() {
             return Err(cannot_kill(name, &Error::not_running(&container.id)));
         }
-        let stops = number == Signal::KILL.as_raw()
-            || container.record().stop_signal().is_ok_and(|stop| stop == number);
         if stops {
             self.note_stop(&container).await?;
         }
-        if container.status() == Status::Paused && number != Signal::KILL.as_raw() {
-            return Err(Error::conflict(format_args!(
-                "cannot kill container: {name}: Container {} is paused. Unpause the container before stopping or killing",
-                container.id
-            )));
-        }
         self.send_signal(&container, number).await.map_err(|error| cannot_kill(name, &error))?;
+        // A paused process handles its signals when it runs again.
+        if stops && number != Signal::KILL.as_raw() {
+            let _operation = container.operation.lock().await;
+            if container.status() == Status::Paused {
+                self.resume(&container).await?;
+            }
+        }
         if number == Signal::KILL.as_raw() {
             self.await_end(&container, KILL_LIMIT).await?;
         }

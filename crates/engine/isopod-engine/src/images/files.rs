@@ -26,9 +26,18 @@ pub struct ImageFiles {
 impl Engine {
     /// Opens an image that is here.
     pub async fn image_files(&self, name: &str) -> Result<Arc<ImageFiles>> {
+        self.image_files_for(name, None).await
+    }
+
+    /// Opens one platform's image of an index.
+    pub async fn image_files_for(
+        &self,
+        name: &str,
+        platform: Option<isopod_oci::image::Platform>,
+    ) -> Result<Arc<ImageFiles>> {
         let (images, name) = (Images::clone(self.images_store()), name.to_owned());
         blocking(move || {
-            let image = find_image(&images, &name, None)?;
+            let image = find_image(&images, &name, platform.as_ref())?;
             let failed = || Error::internal(format_args!("open the files of image {name}"));
             let snapshot = isopod_base::id::full();
             let mounts = images.view(&snapshot, &image).map_err(|error| failed().because(error))?;
@@ -87,7 +96,7 @@ impl Drop for ImageFiles {
     fn drop(&mut self) {
         self.root = None;
         if let Err(error) = self.images.snapshots().remove(&self.snapshot) {
-            tracing::warn!(snapshot = %self.snapshot, error = %isopod_base::chain(&error), "stays until the next start");
+            tracing::warn!(snapshot = %self.snapshot, error = %isopod_base::chain(&error), "cleanup failed; retrying at the next start");
         }
     }
 }

@@ -199,7 +199,9 @@ impl RestartPolicy {
     /// From Docker's name and count.
     pub fn parse(name: &str, max_retries: i64) -> Result<Self, Error> {
         let policy = match name {
-            "" | "no" => Self::No,
+            // Old clients send a count without a policy.
+            "" => return Ok(Self::No),
+            "no" => Self::No,
             "always" => Self::Always,
             "unless-stopped" => Self::UnlessStopped,
             "on-failure" => Self::OnFailure {

@@ -64,9 +64,7 @@ impl Address {
             Error::invalid(format_args!("invalid address of a plugin: {text:?}: {why}"))
         };
         if tls.as_ref().is_some_and(|tls| tls.insecure_skip_verify) {
-            return Err(invalid(
-                "InsecureSkipVerify is not supported: name the authority by CAFile",
-            ));
+            return Err(invalid("InsecureSkipVerify is not supported: set CAFile"));
         }
         match text.split_once("://") {
             Some(("unix", path)) if path.starts_with('/') => Ok(Self::Unix(path.into())),
@@ -126,7 +124,7 @@ impl Plugin {
         let body = if body == b"null" { Vec::new() } else { body };
         let answer = tokio::time::timeout(PATIENCE, self.exchange(method, body))
             .await
-            .map_err(|_| failed("it does not answer".into()))?;
+            .map_err(|_| failed("no response".into()))?;
         let (status, bytes) = answer.map_err(|error| failed(Box::new(error)))?;
         let refusal: Option<Refusal> = serde_json::from_slice(&bytes).ok();
         if let Some(message) = refusal.and_then(|one| one.err).filter(|text| !text.is_empty()) {
@@ -141,7 +139,7 @@ impl Plugin {
             return Err(Error::new(kind, format_args!("{}: {method}: {status} {text}", self.name)));
         }
         serde_json::from_slice(&bytes).map_err(|error| {
-            Error::internal(format_args!("{}: {method}: its answer cannot be read", self.name))
+            Error::internal(format_args!("{}: {method}: invalid response", self.name))
                 .because(error)
         })
     }

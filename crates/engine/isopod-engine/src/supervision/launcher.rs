@@ -31,10 +31,9 @@ impl Launcher {
         };
         // Orphans of supervisors that are killed come to the engine, which reaps them.
         rustix::process::set_child_subreaper(Some(rustix::process::getpid())).map_err(|error| {
-            Error::internal("become the reaper of supervisors' orphans")
-                .because(std::io::Error::from(error))
+            Error::internal("become a child subreaper").because(std::io::Error::from(error))
         })?;
-        Ok(Self { program: program.map_err(Error::io("open the engine's own program"))? })
+        Ok(Self { program: program.map_err(Error::io("open the engine's executable"))? })
     }
 
     /// Starts a supervisor in a container's run-time directory. Its control socket accepts
@@ -95,7 +94,7 @@ impl Launcher {
     pub(crate) fn init_program(&self, data_root: &Path) -> Result<PathBuf> {
         use std::os::unix::fs::PermissionsExt;
         let stat = rustix::fs::fstat(&self.program).map_err(|error| {
-            Error::internal("look at the engine's program").because(std::io::Error::from(error))
+            Error::internal("stat the engine's executable").because(std::io::Error::from(error))
         })?;
         let directory = data_root.join("init");
         let path = directory.join(format!(

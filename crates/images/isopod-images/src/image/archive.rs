@@ -84,7 +84,7 @@ impl Archive {
             }
         }
         Err(ImageError::Archive {
-            reason: format!("{path} is a link to links, more than {LINK_DEPTH} of them"),
+            reason: format!("{path}: more than {LINK_DEPTH} levels of symbolic links"),
         })
     }
 

@@ -146,7 +146,7 @@ impl Images {
             })
             .collect();
         for (key, record, job, blob) in jobs {
-            tracing::info!(layer = %key, "unpacked again after an unclean end");
+            tracing::info!(layer = %key, "unpacked again after an unclean shutdown");
             if let Err(error) = job
                 .map_err(|error| layer_error(&key, &blob, error))
                 .and_then(|job| self.restore_tree(&key, &record, job, &blob))

@@ -391,11 +391,11 @@ fn open_snapshots(
             match OverlaySnapshotter::open(table, root.join("empty")) {
                 Ok(overlay) => Box::new(overlay),
                 Err((table, error)) if kind == SnapshotterKind::Auto => {
-                    tracing::info!(%error, "no overlays here: layers are copied");
+                    tracing::info!(%error, "overlayfs is unavailable; copying layers instead");
                     Box::new(CopySnapshotter::open(table))
                 }
                 Err((_, error)) => {
-                    return Err(refuse(format!("overlays cannot be used: {error}")).into());
+                    return Err(refuse(format!("overlayfs is unavailable: {error}")).into());
                 }
             }
         }
@@ -403,7 +403,7 @@ fn open_snapshots(
     match before {
         Some(before) if before != snapshots.name() => {
             return Err(refuse(format!(
-                "its snapshots are of the kind {before}, not {}",
+                "it uses the {before} snapshotter, not {}",
                 snapshots.name()
             ))
             .into());

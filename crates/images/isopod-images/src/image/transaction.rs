@@ -374,7 +374,7 @@ impl Transaction {
                 let foreign = if layer.urls.is_empty() {
                     ""
                 } else {
-                    "; it is to be had from its own URLs only, which is not supported"
+                    "; foreign layers (with their own URLs) are not supported"
                 };
                 return Err(ImageError::Document {
                     image: label.to_owned(),

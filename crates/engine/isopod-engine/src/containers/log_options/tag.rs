@@ -5,10 +5,17 @@ use crate::error::{Error, Result};
 use isopod_template::{Mode, Template, Value};
 use serde_json::json;
 
-/// Checks a template's syntax. Its fields are checked when the container starts, since a valid
-/// template may fail on placeholder data.
+/// Go's name for the template's data, which errors about unknown fields quote.
+const TYPE_NAME: &str = "logger.Info";
+
+/// Checks a template's syntax and field names. Other errors wait for the container's start, since
+/// a valid template may fail on placeholder data.
 pub(super) fn check(source: &str) -> Result<()> {
-    parse(source).map(drop)
+    parse(source)?;
+    match tag(source, &Record::default()) {
+        Err(error) if error.to_string().contains(TYPE_NAME) => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Renders a container's tag.
@@ -38,7 +45,7 @@ pub(super) fn tag(source: &str, record: &Record) -> Result<String> {
         "ExtraAttributes": super::selected_attributes(record)?,
     });
     let data: Value = serde_json::from_value(data).map_err(|error| invalid(source, error))?;
-    parse(source)?.render(&data, "logger.Info", Mode::Data).map_err(|error| invalid(source, error))
+    parse(source)?.render(&data, TYPE_NAME, Mode::Data).map_err(|error| invalid(source, error))
 }
 
 /// Returns the name of this host.
@@ -77,7 +84,8 @@ mod tests {
             (r#"{{if index .ContainerLabels "absent"}}x{{else}}y{{end}}"#, "y"),
         ] {
             assert_eq!(tag(source, &record).expect(source), expected);
+            check(source).expect(source);
         }
-        assert!(tag("{{.Bogus}}", &record).is_err());
+        assert!(check("{{.Bogus}}").is_err());
     }
 }
