@@ -8,8 +8,8 @@ use std::os::fd::AsFd;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::stream::Stream;
-use crate::unpack::Source;
 use crate::{ar as ar_archive, cpio as cpio_archive, zip as zip_archive};
+use isopod_archive::Source;
 
 /// Reads `bytes` as a cpio archive.
 pub fn cpio(bytes: &[u8]) {

@@ -8,12 +8,12 @@ mod compress;
 mod cpio;
 mod dpkg;
 mod dpkg_deb;
+mod extract;
 pub mod fuzzing;
 mod listing;
 mod rpm;
 mod stream;
 mod tar;
-mod unpack;
 mod zip;
 
 /// The applets of this group.

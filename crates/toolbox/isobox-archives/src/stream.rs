@@ -4,9 +4,9 @@ use std::ffi::OsStr;
 use std::io::{self, BufRead, Read};
 
 use isobox_applet::{Context, Error, Result};
+use isopod_archive::Source;
 
 use crate::codec::{corrupt, ended};
-use crate::unpack::Source;
 
 /// An archive that is read from its beginning to its end.
 pub(crate) struct Stream<R> {

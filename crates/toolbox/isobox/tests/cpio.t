@@ -120,3 +120,18 @@ x
 $ echo x >a; echo a | cpio -o -H newc 2>/dev/null | cpio -tv -R 5:6 2>/dev/null | awk '{print $2}'
 5/6
 ~ gnu: shows them in columns
+
+# reproducible archives do not depend on inode numbers, and keep hard links
+$ for d in one two; do mkdir $d; echo x >$d/a; ln $d/a $d/b; echo y >$d/c; touch -d @0 $d/*; (cd $d; ls | cpio --quiet -o -H newc --renumber-inodes --ignore-devno >../$d.cpio); done
+$ cmp one.cpio two.cpio; mkdir out; cd out; cpio --quiet -i <../one.cpio; stat -c '%n %h' *
+a 2
+b 2
+c 1
+~ busybox: 1.35 lacks these options
+
+$ mkdir d; echo one >d/a; echo two >d/b; ln -s a d/l; find d | sort | cpio --quiet -o -H newc >c; rm -r d
+$ cpio --quiet -i --to-stdout <c; cpio --quiet -i --to-stdout d/b <c; ls
+one
+two
+two
+c

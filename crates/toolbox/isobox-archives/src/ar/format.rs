@@ -5,7 +5,7 @@ use std::io::{self, BufRead};
 
 use crate::codec::corrupt;
 use crate::stream::{DataReader, Stream};
-use crate::unpack::Source;
+use isopod_archive::Source;
 
 /// The longest name, and the largest table of names, that is read.
 const NAME_BYTES: usize = 64 << 10;

@@ -8,12 +8,13 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::time::Civil;
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status, mode, write_all};
+use isopod_archive::{Extractor, Policy, Resolve, Root, Source};
 use isopod_tar::{Entry, Kind};
 use rustix::fs::{Mode, OFlags};
 
 pub(crate) use format::{MAGIC, Member, Reader, header};
 
-use crate::unpack::{Policy, Source, Unpacker};
+use crate::extract;
 
 /// `ar`
 pub(crate) const AR: Applet = Applet::new(
@@ -110,7 +111,7 @@ fn ar(cx: &mut Context<'_>) -> Result<Status> {
 fn read(cx: &mut Context<'_>, options: &Options, archive: &OsString) -> Result<()> {
     let mut reader = Reader::new(cx.open_file(archive)?);
     let mut found = vec![false; options.names.len()];
-    let mut unpacker = None;
+    let mut extractor = None;
     while let Some(member) = reader.next().map_err(|error| Error::path(archive, error))? {
         if !wanted(&options.names, &member.name, &mut found) {
             continue;
@@ -127,17 +128,17 @@ fn read(cx: &mut Context<'_>, options: &Options, archive: &OsString) -> Result<(
                 if options.verbose {
                     cx.stdout.put(&[b"x - ", &member.name[..], b"\n"].concat())?;
                 }
-                let unpacker = match &mut unpacker {
-                    Some(unpacker) => unpacker,
-                    none => none.insert(new_unpacker(cx, options)?),
+                let extractor = match &mut extractor {
+                    Some(extractor) => extractor,
+                    none => none.insert(new_extractor(cx, options)?),
                 };
-                let outcome = unpack(unpacker, &member, &mut reader);
+                let outcome = unpack(cx, extractor, &member, &mut reader);
                 cx.attempt(outcome.map_err(|error| error.on(archive)))?;
             }
         }
     }
-    for error in unpacker.map(Unpacker::finish).unwrap_or_default() {
-        cx.report(&error);
+    if let Some(extractor) = extractor {
+        extract::finish(cx, extractor);
     }
     for (name, found) in options.names.iter().zip(found) {
         if !found {
@@ -182,14 +183,19 @@ fn print(cx: &mut Context<'_>, reader: &mut Reader<Input<'_>>) -> Result<()> {
     }
 }
 
-fn new_unpacker(cx: &Context<'_>, options: &Options) -> Result<Unpacker> {
+fn new_extractor(cx: &Context<'_>, options: &Options) -> Result<Extractor> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY;
     let root = cx.open_with(".".as_ref(), flags, Mode::empty())?;
-    let policy = Policy { times: options.times, umask: mode::umask(), ..Policy::default() };
-    Ok(Unpacker::new(root, policy))
+    let policy = Policy { times: options.times, ..extract::base_policy() };
+    Ok(Extractor::new(Root::new(root, Resolve::InRoot), policy))
 }
 
-fn unpack(unpacker: &mut Unpacker, member: &Member, reader: &mut Reader<Input<'_>>) -> Result<()> {
+fn unpack(
+    cx: &mut Context<'_>,
+    extractor: &mut Extractor,
+    member: &Member,
+    reader: &mut Reader<Input<'_>>,
+) -> Result<()> {
     if member.name.is_empty() || member.name.contains(&b'/') || member.name == b".." {
         let phrase = [b"unsafe file name: ", &member.name[..]].concat();
         return Err(Error::bytes(phrase));
@@ -200,5 +206,5 @@ fn unpack(unpacker: &mut Unpacker, member: &Member, reader: &mut Reader<Input<'_
         mtime: (member.mtime, 0),
         ..Entry::plain(&member.name, Kind::File, member.mode & 0o7777)
     };
-    unpacker.entry(&entry, reader)
+    extract::entry(cx, extractor, &entry, reader)
 }

@@ -8,10 +8,10 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::replace::Replacement;
 use isobox_applet::{Context, Error, Input, Result, write_all};
+use isopod_archive::{FromReader, Source};
 use rustix::fs::{Mode, OFlags};
 
 use super::{Action, MAGIC, Member, Options, Reader, file_name, header};
-use crate::unpack::{FromReader, Source};
 
 /// A member of the new archive, and where its data come from.
 struct Planned {

@@ -34,6 +34,7 @@ pub(crate) const CPIO: Applet = Applet::new(
      \t-l\tCreate hard links instead of copying\n\
      \t-R USER\tSet the owner of all files\n\
      \t-v\tVerbose; with -t, long listing\n\
+     \t--to-stdout\tExtract to standard output\n\
      \t--renumber-inodes\tNumber inodes from 0 in archive order\n\
      \t--ignore-devno\tStore device number 0\n\
      \t--reproducible\tBoth of the above\n\
@@ -48,7 +49,7 @@ const SPEC: Spec = Spec::new(
     "extract:i create:o list:t pass-through:p make-directories:d preserve-modification-time:m \
      unconditional:u verbose:v nonmatching:f null:0 link:l dereference:L format=:H file=:F \
      directory=:D owner=:R pattern-file=:E quiet:q absolute-filenames:A no-absolute-filenames:N \
-     no-preserve-owner:n renumber-inodes:r ignore-devno:g reproducible:S device-independent:S",
+     no-preserve-owner:n to-stdout:T renumber-inodes:r ignore-devno:g reproducible:S device-independent:S",
 );
 
 /// User and group, where they are known.
@@ -71,6 +72,7 @@ struct Options {
     quiet: bool,
     absolute: bool,
     own_files: bool,
+    to_stdout: bool,
     renumber_inodes: bool,
     ignore_device: bool,
     format: Format,
@@ -139,6 +141,7 @@ fn parse(cx: &mut Context<'_>) -> Result<Options> {
             'r' => options.renumber_inodes = true,
             'g' => options.ignore_device = true,
             'S' => (options.renumber_inodes, options.ignore_device) = (true, true),
+            'T' => options.to_stdout = true,
             'c' => options.format = Format::Odc,
             'H' => options.format = format(&mut arguments)?,
             'F' | 'I' | 'O' => options.archive = Some(arguments.value()),

@@ -7,12 +7,14 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Context, Error, Input, Result, read, write_all};
+use isopod_archive::path::clean;
+use isopod_archive::{Extractor, FromReader};
 use isopod_tar::{Entry, Kind};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 
 use super::format::{self, Format, Member, TRAILER, padded};
 use super::{Options, lines, tell_blocks};
-use crate::unpack::{FromReader, Unpacker, clean};
+use crate::extract;
 
 const BUFFER: usize = 256 << 10;
 
@@ -81,7 +83,7 @@ pub(super) fn pass(cx: &mut Context<'_>, options: &Options) -> Result<()> {
         }
     }
     let mut copying = Copying {
-        unpacker: super::read::unpacker(cx, options, target)?,
+        extractor: super::read::extractor(cx, options, target)?,
         first: HashMap::new(),
         target: cx.open_with(target, OFlags::PATH | OFlags::DIRECTORY, Mode::empty())?,
     };
@@ -91,27 +93,22 @@ pub(super) fn pass(cx: &mut Context<'_>, options: &Options) -> Result<()> {
             write_all(cx.stderr, &line).map_err(Error::output)?;
         }
         let outcome = copying.one(cx, options, &name).map_err(|error| error.on(&name));
-        for warning in copying.unpacker.warnings.drain(..) {
-            cx.warn(&warning);
-        }
         cx.attempt(outcome)?;
     }
-    for error in copying.unpacker.finish() {
-        cx.report(&error);
-    }
+    extract::finish(cx, copying.extractor);
     tell_blocks(cx, options, 0)
 }
 
 /// Files that are copied by `-p`.
 struct Copying {
-    unpacker: Unpacker,
+    extractor: Extractor,
     /// First names of files that have several.
     first: HashMap<(u64, u64), Vec<u8>>,
     target: OwnedFd,
 }
 
 impl Copying {
-    fn one(&mut self, cx: &Context<'_>, options: &Options, name: &OsStr) -> Result<()> {
+    fn one(&mut self, cx: &mut Context<'_>, options: &Options, name: &OsStr) -> Result<()> {
         let (mut member, file) = describe(cx.dir, name, options)?;
         let entry = &mut member.entry;
         let refused = || Error::bytes([b"name with '..' skipped: ", name.as_bytes()].concat());
@@ -133,7 +130,7 @@ impl Copying {
             Some(file) => Box::new(Input::from(file)),
             None => Box::new(std::io::empty()),
         };
-        self.unpacker.entry(entry, &mut FromReader::new(&mut source))
+        extract::entry(cx, &mut self.extractor, entry, &mut FromReader::new(&mut source))
     }
 }
 

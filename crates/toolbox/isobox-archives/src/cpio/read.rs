@@ -6,15 +6,17 @@ use std::io::{self, BufRead};
 use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::glob::{self, Flags};
-use isobox_applet::{Context, Error, Input, Reason, Result, mode};
+use isobox_applet::{Context, Error, Input, Reason, Result};
+use isopod_archive::path::clean;
+use isopod_archive::{Existing, Extractor, Parents, Policy, Root, Source};
 use isopod_tar::{Entry, Kind};
 use rustix::fs::{Mode, OFlags};
 
 use super::format::{self, Member};
 use super::{Options, tell_blocks};
+use crate::extract;
 use crate::listing;
 use crate::stream::Stream;
-use crate::unpack::{Existing, Policy, Source, Unpacker, clean};
 
 /// Names of one file that came without its data.
 type Waiting = Vec<((u64, u64), Entry)>;
@@ -35,10 +37,10 @@ pub(super) fn read_stream(
     input: Box<dyn BufRead + '_>,
 ) -> Result<()> {
     let mut stream = Stream::new(input);
-    let mut unpacker = if options.list {
+    let mut extractor = if options.list || options.to_stdout {
         None
     } else {
-        Some(unpacker(cx, options, options.directory.as_deref().unwrap_or(OsStr::new(".")))?)
+        Some(extractor(cx, options, options.directory.as_deref().unwrap_or(OsStr::new(".")))?)
     };
     // Where the data of a file with several names are, and names that wait for them.
     let mut linked: HashMap<(u64, u64), Vec<u8>> = HashMap::new();
@@ -52,10 +54,11 @@ pub(super) fn read_stream(
         if wanted(options, &member.entry.path) {
             member.entry.uid = options.owner.0.unwrap_or(member.entry.uid);
             member.entry.gid = options.owner.1.unwrap_or(member.entry.gid);
-            let done = match &mut unpacker {
-                None => list(cx, options, &member.entry),
-                Some(unpacker) => {
-                    one(cx, options, unpacker, &mut stream, &mut member, &mut linked, &mut waiting)
+            let done = match &mut extractor {
+                None if options.list => list(cx, options, &member.entry),
+                None => print(cx, &mut stream),
+                Some(extractor) => {
+                    one(cx, options, extractor, &mut stream, &mut member, &mut linked, &mut waiting)
                 }
             };
             match done {
@@ -67,7 +70,7 @@ pub(super) fn read_stream(
             break Err(Error::read(error));
         }
     };
-    if let Some(mut unpacker) = unpacker {
+    if let Some(mut extractor) = extractor {
         for (inode, mut entry) in waiting {
             if let Some(first) = linked.get(&inode) {
                 entry.kind = Kind::HardLink;
@@ -75,34 +78,40 @@ pub(super) fn read_stream(
             } else {
                 linked.insert(inode, entry.path.clone());
             }
-            let made = unpacker.entry(&entry, &mut Stream::new(&b""[..]));
+            let made = extract::entry(cx, &mut extractor, &entry, &mut Stream::new(&b""[..]));
             cx.attempt(made)?;
         }
-        for error in unpacker.finish() {
-            cx.report(&error);
-        }
+        extract::finish(cx, extractor);
     }
     let name = options.archive.as_deref().unwrap_or(OsStr::new("standard input"));
     outcome.map_err(|error: Error| error.on(name))?;
     tell_blocks(cx, options, stream.offset)
 }
 
+/// Copies the data of the current member to standard output.
+fn print(cx: &mut Context<'_>, data: &mut dyn Source) -> Result<()> {
+    loop {
+        match data.chunk(u64::MAX).map_err(Error::read)? {
+            [] => return Ok(()),
+            chunk => cx.stdout.put(chunk)?,
+        }
+    }
+}
+
 /// Makes files in a directory.
-pub(super) fn unpacker(cx: &Context<'_>, options: &Options, name: &OsStr) -> Result<Unpacker> {
+pub(super) fn extractor(cx: &Context<'_>, options: &Options, name: &OsStr) -> Result<Extractor> {
     let root = cx.open_with(name, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
     let given = options.owner != (None, None);
     let policy = Policy {
         existing: if options.unconditional { Existing::Replace } else { Existing::KeepNewer },
-        owners: given || !options.own_files && rustix::process::geteuid().is_root(),
+        owner: extract::owner(given || !options.own_files && rustix::process::geteuid().is_root()),
         permissions: true,
         times: options.times,
-        xattrs: false,
-        umask: mode::umask(),
-        anywhere: options.absolute,
-        keep_directories: false,
-        no_parents: !options.make_directories,
+        delay_symlinks: !options.absolute,
+        parents: if options.make_directories { Parents::Create } else { Parents::Refuse },
+        ..extract::base_policy()
     };
-    Ok(Unpacker::new(root, policy))
+    Ok(Extractor::new(Root::new(root, extract::resolve(options.absolute)), policy))
 }
 
 fn wanted(options: &Options, path: &[u8]) -> bool {
@@ -123,7 +132,7 @@ fn list(cx: &mut Context<'_>, options: &Options, entry: &Entry) -> Result<()> {
 fn one(
     cx: &mut Context<'_>,
     options: &Options,
-    unpacker: &mut Unpacker,
+    extractor: &mut Extractor,
     stream: &mut Stream<Box<dyn BufRead + '_>>,
     member: &mut Member,
     linked: &mut HashMap<(u64, u64), Vec<u8>>,
@@ -155,10 +164,7 @@ fn one(
         }
     }
     let mut data = Summed { stream, sum: 0 };
-    unpacker.entry(entry, &mut data)?;
-    for warning in unpacker.warnings.drain(..) {
-        cx.warn(&warning);
-    }
+    extract::entry(cx, extractor, entry, &mut data)?;
     if let Some(expected) = member.checksum.filter(|_| entry.kind == Kind::File)
         && data.sum != expected
     {

@@ -5,12 +5,12 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::mode::ModeChange;
 use isobox_applet::{Arguments, Context, Error, Result, Spec, dates, number, time, users};
+use isopod_archive::Existing;
 use isopod_tar::Format;
 
 use super::names::Excluded;
 use super::transform::Transform;
 use crate::codec::Codec;
-use crate::unpack::Existing;
 
 /// What is to be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

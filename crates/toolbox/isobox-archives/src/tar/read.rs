@@ -6,7 +6,9 @@ use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 
-use isobox_applet::{Context, Error, Input, Reason, Result, mode, users, write_all};
+use isobox_applet::{Context, Error, Input, Reason, Result, users, write_all};
+use isopod_archive::path::clean;
+use isopod_archive::{Extractor, Policy, Root, Source};
 use isopod_tar::{Entry, Kind, Limits, Reader};
 use rustix::fs::{FileType, Mode, OFlags};
 
@@ -15,8 +17,8 @@ use super::options::{Action, Options};
 use super::transform::Scope;
 use super::{archive_error, directory};
 use crate::codec::{Codec, ended};
+use crate::extract;
 use crate::listing;
-use crate::unpack::{Policy, Source, Unpacker, clean};
 
 /// Lists or unpacks what is wanted of an archive.
 pub(super) fn read(cx: &mut Context<'_>, options: &Options) -> Result<()> {
@@ -52,8 +54,8 @@ pub(crate) fn read_stream(
     };
     let walked = walk(cx, options, &mut reader, &mut wanted, unpacking.as_mut());
     // Whatever happened: directories get their attributes.
-    for error in unpacking.map(|unpacking| unpacking.unpacker.finish()).unwrap_or_default() {
-        cx.report(&error);
+    if let Some(unpacking) = unpacking {
+        extract::finish(cx, unpacking.extractor);
     }
     walked?;
     // Whoever writes to a pipe need not die of it, and checksums stand at the end.
@@ -178,7 +180,7 @@ fn zeros(cx: &mut Context<'_>, mut count: u64) -> Result<()> {
 
 /// What unpacking keeps.
 struct Unpacking {
-    unpacker: Unpacker,
+    extractor: Extractor,
     owners: bool,
     uids: HashMap<Vec<u8>, Option<u32>>,
     gids: HashMap<Vec<u8>, Option<u32>>,
@@ -195,17 +197,16 @@ impl Unpacking {
         let owners = options.same_owner.unwrap_or(privileged);
         let policy = Policy {
             existing: options.existing,
-            owners,
+            owner: extract::owner(owners),
             permissions: options.same_permissions.unwrap_or(privileged),
             times: !options.touch,
             xattrs: options.xattrs,
-            umask: mode::umask(),
-            anywhere: options.absolute,
+            delay_symlinks: !options.absolute,
             keep_directories: options.keep_directories,
-            no_parents: false,
+            ..extract::base_policy()
         };
         Ok(Self {
-            unpacker: Unpacker::new(root, policy),
+            extractor: Extractor::new(Root::new(root, extract::resolve(options.absolute)), policy),
             owners,
             uids: HashMap::new(),
             gids: HashMap::new(),
@@ -250,11 +251,7 @@ impl Unpacking {
             entry.uid = named(&mut self.uids, &entry.uname, users::uid_of).unwrap_or(entry.uid);
             entry.gid = named(&mut self.gids, &entry.gname, users::gid_of).unwrap_or(entry.gid);
         }
-        let outcome = self.unpacker.entry(&entry, data);
-        for warning in self.unpacker.warnings.drain(..) {
-            cx.warn(&warning);
-        }
-        outcome
+        extract::entry(cx, &mut self.extractor, &entry, data)
     }
 }
 

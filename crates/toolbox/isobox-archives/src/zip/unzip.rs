@@ -7,13 +7,15 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::glob::{self, Flags};
 use isobox_applet::time::Civil;
-use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status, copy, mode};
+use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status, copy};
+use isopod_archive::path::clean;
+use isopod_archive::{Existing, Extractor, FromReader, Policy, Resolve, Root};
 use isopod_tar::{Entry, Kind};
 use rustix::fs::{AtFlags, Mode, OFlags};
 
 use super::format::{File, Member};
 use crate::codec::{Codec, InflateReader, corrupt};
-use crate::unpack::{Existing, FromReader, Policy, Unpacker, clean};
+use crate::extract;
 
 /// `unzip`
 pub(crate) const UNZIP: Applet = Applet::new(
@@ -229,14 +231,14 @@ fn method_name(method: u16) -> String {
 /// Unpacking, testing or printing.
 struct Unzipping {
     options: Options,
-    unpacker: Option<Unpacker>,
+    extractor: Option<Extractor>,
     root: Option<std::os::fd::OwnedFd>,
 }
 
 impl Unzipping {
     fn new(cx: &Context<'_>, options: Options) -> Result<Self> {
         if options.task != Task::Unpack {
-            return Ok(Self { options, unpacker: None, root: None });
+            return Ok(Self { options, extractor: None, root: None });
         }
         let name = options.directory.as_deref().unwrap_or(OsStr::new("."));
         match rustix::fs::mkdirat(cx.dir, name, Mode::from_raw_mode(0o777)) {
@@ -248,11 +250,11 @@ impl Unzipping {
             existing: Existing::Replace,
             permissions: options.keep_bits,
             times: true,
-            umask: mode::umask(),
-            ..Policy::default()
+            ..extract::base_policy()
         };
-        let (unpacker, root) = (Unpacker::new(open()?, policy), open()?);
-        Ok(Self { options, unpacker: Some(unpacker), root: Some(root) })
+        let (extractor, root) =
+            (Extractor::new(Root::new(open()?, Resolve::InRoot), policy), open()?);
+        Ok(Self { options, extractor: Some(extractor), root: Some(root) })
     }
 
     fn all(mut self, cx: &mut Context<'_>, file: File<'_>, members: &[&Member]) -> Result<()> {
@@ -262,8 +264,8 @@ impl Unzipping {
             let outcome = self.one(cx, file, member).map_err(|error| error.on(name));
             faults += u64::from(cx.attempt(outcome)?.is_none());
         }
-        for error in self.unpacker.map(Unpacker::finish).unwrap_or_default() {
-            cx.report(&error);
+        if let Some(extractor) = self.extractor {
+            extract::finish(cx, extractor);
         }
         if self.options.task == Task::Test && self.options.quiet < 2 {
             match faults {
@@ -321,7 +323,9 @@ impl Unzipping {
         mut entry: Entry,
         data: &mut dyn Read,
     ) -> Result<()> {
-        let (Some(unpacker), Some(root)) = (&mut self.unpacker, &self.root) else { return Ok(()) };
+        let (Some(extractor), Some(root)) = (&mut self.extractor, &self.root) else {
+            return Ok(());
+        };
         if entry.kind != Kind::Directory && exists(root, &entry.path) {
             match answer(cx, &mut self.options, &entry.path) {
                 Answer::Skip => return Ok(()),
@@ -348,7 +352,7 @@ impl Unzipping {
             line.push(b'\n');
             cx.stdout.put(&line)?;
         }
-        unpacker.entry(&entry, &mut FromReader::new(data))
+        extract::entry(cx, extractor, &entry, &mut FromReader::new(data))
     }
 }
 
