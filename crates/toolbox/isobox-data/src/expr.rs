@@ -29,7 +29,7 @@ pub(crate) const EXPR: Applet = Applet::new(
 .in_process()
 .fails_with(2);
 
-/// How deep parentheses may be.
+/// The deepest nesting of parentheses and keywords.
 const DEPTH: usize = 500;
 
 #[derive(Clone, Debug)]
@@ -171,17 +171,22 @@ impl Parser {
     }
 
     fn primary(&mut self, live: bool) -> Result<Value> {
+        if self.depth > DEPTH || isobox_applet::stack::is_low() {
+            return Err(Error::message("expression nested too deeply"));
+        }
+        self.depth += 1;
+        let value = self.operand(live);
+        self.depth -= 1;
+        value
+    }
+
+    fn operand(&mut self, live: bool) -> Result<Value> {
         let alone = self.at + 1 >= self.words.len();
         let word = self.word()?;
         let keyword = if alone && word != b"(" { &b""[..] } else { &word[..] };
         match keyword {
             b"(" => {
-                self.depth += 1;
-                if self.depth > DEPTH || isobox_applet::stack::is_low() {
-                    return Err(Error::message("expression nested too deeply"));
-                }
                 let value = self.either(live)?;
-                self.depth -= 1;
                 if self.take(&[")"]).is_none() {
                     return Err(Error::message("syntax error: expecting ')'"));
                 }

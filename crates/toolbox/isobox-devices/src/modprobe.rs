@@ -41,7 +41,7 @@ const SPEC: Spec = Spec::new(
     "+abcfilnqrsvDRC:d:S:t:",
     "all:a use-blacklist:b showconfig:c force:f ignore-install:i ignore-remove:i dry-run:n show:n \
      quiet:q remove:r syslog:s verbose:v show-depends:D resolve-alias:R config=:C dirname=:d \
-     set-version=:S first-time:1",
+     set-version=:S first-time:1 list:l",
 );
 
 #[derive(Default)]

@@ -30,6 +30,7 @@ pub(crate) const PATCH: Applet = Applet::new(
      \t-F N\tMaximum fuzz factor (default 2)\n\
      \t-l\tIgnore changes in whitespace\n\
      \t-b\tBack up the original as FILE.orig\n\
+     \t--no-backup-if-mismatch\tDo not back up files that needed fuzz or an offset\n\
      \t-o FILE\tWrite the result to FILE\n\
      \t-r FILE\tWrite rejected hunks to FILE instead of FILE.rej\n\
      \t-s\tSilent, except for errors\n\
@@ -37,10 +38,10 @@ pub(crate) const PATCH: Applet = Applet::new(
 );
 
 const OPTIONS: Spec = Spec::new(
-    "p:i:d:RNEF:lbo:r:sucnf",
+    "p:i:d:RNEF:lbo:r:sucnfg:",
     "strip=:p input=:i directory=:d reverse:R forward:N remove-empty-files:E fuzz=:F \
      ignore-whitespace:l backup:b output=:o reject-file=:r quiet:s silent:s unified:u context:c \
-     normal:n force:f dry-run:D",
+     normal:n force:f dry-run:D backup-if-mismatch:m no-backup-if-mismatch:M get=:g",
 );
 
 /// What the command line asks for.
@@ -54,6 +55,7 @@ pub(crate) struct Settings {
     fuzz: usize,
     ignore_blanks: bool,
     backup: bool,
+    backup_if_mismatch: bool,
     output: Option<OsString>,
     reject: Option<OsString>,
     quiet: bool,
@@ -69,6 +71,7 @@ fn patch(cx: &mut Context<'_>) -> Result<Status> {
         fuzz: 2,
         ignore_blanks: false,
         backup: false,
+        backup_if_mismatch: true,
         output: None,
         reject: None,
         quiet: false,
@@ -91,6 +94,9 @@ fn patch(cx: &mut Context<'_>) -> Result<Status> {
             'E' => settings.remove_empty = true,
             'l' => settings.ignore_blanks = true,
             'b' => settings.backup = true,
+            'm' | 'M' => settings.backup_if_mismatch = option == 'm',
+            // Checking files out of RCS or SCCS is not supported; `-g0` turns it off.
+            'g' => drop(arguments.value()),
             'o' => settings.output = Some(arguments.value()),
             'r' => settings.reject = Some(arguments.value()),
             's' => settings.quiet = true,
@@ -177,7 +183,7 @@ impl Work<'_> {
             target.write_reject(cx, settings.reject.as_deref(), &rejected)?;
         }
         let whole = applied.rejected.is_empty();
-        if settings.backup || !applied.exact {
+        if settings.backup || settings.backup_if_mismatch && !applied.exact {
             target.back_up(&old)?;
         }
         let removes =

@@ -98,9 +98,12 @@ fn chmod(cx: &mut Context<'_>) -> Result<Status> {
     // `-w` and `-x` in front of the files are a mode, not options.
     let mut minus = None;
     let mut words = Vec::new();
+    let mut options_ended = false;
     for word in std::mem::take(&mut cx.args) {
         let bytes = word.as_bytes();
+        options_ended |= bytes == b"--";
         let is_mode = minus.is_none()
+            && !options_ended
             && bytes.len() > 1
             && bytes[0] == b'-'
             && bytes[1] != b'-'

@@ -38,7 +38,7 @@ pub(crate) const CAL: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "uRI::d:r:f:s:D:k",
-    "utc:u universal:u rfc-2822:R rfc-email:R iso-8601=?:I rfc-3339=:3 date=:d reference=:r \
+    "utc:u universal:u rfc-822:R rfc-2822:R rfc-email:R iso-8601=?:I rfc-3339=:3 date=:d reference=:r \
      file=:f set=:s",
 );
 const CAL_OPTIONS: Spec = Spec::new("jmy", "");

@@ -256,6 +256,8 @@ fn time(cx: &mut Context<'_>) -> Result<Status> {
     let mut text = String::new();
     if let Some(number) = status.signal() {
         text.push_str(&format!("Command terminated by signal {number}\n"));
+    } else if let Some(code @ 1..) = status.code() {
+        text.push_str(&format!("Command exited with non-zero status {code}\n"));
     }
     text.push_str(&describe(&format, &words, status, elapsed, &usage));
     match target {

@@ -158,6 +158,9 @@ impl Parser<'_> {
                 Greed::Greedy
             };
             node = node.repeat(min, max, greed);
+            if node.height() > crate::posix::HEIGHT_MAX {
+                return Err(Error::new(self.cursor.at, "Regular expression too big"));
+            }
         }
     }
 

@@ -77,7 +77,7 @@ pub(crate) fn parse_glob(pattern: &[u8], options: Options) -> Ast {
 
 /// The greatest height of a tree with stacked repetitions, such as `a+++`. Every pass over the
 /// tree is recursive.
-const HEIGHT_MAX: usize = 500;
+pub(crate) const HEIGHT_MAX: usize = 500;
 
 struct Parser<'a> {
     cursor: Cursor<'a>,

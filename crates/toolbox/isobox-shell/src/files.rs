@@ -27,6 +27,10 @@ pub(crate) enum Slot {
 }
 
 impl Slot {
+    fn is_capture(&self, index: usize) -> bool {
+        matches!(self, Self::Capture(own) if *own == index)
+    }
+
     /// Returns the inherited descriptor behind the slot of `number`, if it is one.
     fn inherited(&self, number: usize) -> Option<RawFd> {
         match self {
@@ -255,20 +259,56 @@ impl Files {
         actions
     }
 
+    /// Returns the captures that some number leads to.
+    fn active_captures(&self) -> Vec<usize> {
+        let is_active = |index: &usize| self.slots.iter().any(|slot| slot.is_capture(*index));
+        (0..self.captures.len()).filter(is_active).collect()
+    }
+
+    /// Redirects every number that leads to a capture to `file`.
+    fn divert(&mut self, index: usize, file: &Rc<OwnedFd>) {
+        while let Some(number) = self.slots.iter().position(|slot| slot.is_capture(index)) {
+            self.push(number, Slot::Owned(Rc::clone(file)));
+        }
+    }
+
+    /// Replaces captures by anonymous files, for an applet that runs in this process and would
+    /// block on a pipe. The caller restores the table and passes the result to [`Files::collect`].
+    pub(crate) fn files_for_captures(&mut self) -> Result<Vec<(usize, Rc<OwnedFd>)>, Errno> {
+        let mut outputs = Vec::new();
+        for index in self.active_captures() {
+            let file =
+                Rc::new(rustix::fs::memfd_create("output", rustix::fs::MemfdFlags::CLOEXEC)?);
+            self.divert(index, &file);
+            outputs.push((index, file));
+        }
+        Ok(outputs)
+    }
+
+    /// Appends the contents of anonymous files to their captures.
+    pub(crate) fn collect(&mut self, outputs: Vec<(usize, Rc<OwnedFd>)>) {
+        for (index, file) in outputs {
+            let buffer = &mut self.captures[index];
+            rustix::fs::seek(&*file, rustix::fs::SeekFrom::Start(0)).ok();
+            loop {
+                buffer.reserve(READ_BYTES);
+                if !matches!(
+                    rustix::io::read(&*file, rustix::buffer::spare_capacity(buffer)),
+                    Ok(1..)
+                ) {
+                    break;
+                }
+            }
+        }
+    }
+
     /// Replaces memory by pipes, for a new process; returns what is to be read from them.
     pub(crate) fn pipes_for_captures(&mut self) -> Result<Pump, Errno> {
         let mut pump = Pump { readers: Vec::new(), mark: self.mark() };
-        for index in 0..self.captures.len() {
-            let is_captured = |slot: &Slot| matches!(slot, Slot::Capture(own) if *own == index);
-            if !self.slots.iter().any(is_captured) {
-                continue;
-            }
+        for index in self.active_captures() {
             let (reader, writer) = pipe().inspect_err(|_| self.restore(pump.mark))?;
             pump.readers.push((index, reader));
-            let writer = Slot::Owned(Rc::new(writer));
-            while let Some(number) = self.slots.iter().position(is_captured) {
-                self.push(number, writer.clone());
-            }
+            self.divert(index, &Rc::new(writer));
         }
         Ok(pump)
     }

@@ -7,6 +7,8 @@ use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, statat};
 
 use crate::pattern;
 
+const PATH_MAX: usize = 4096;
+
 /// The existing names that match, sorted. The pattern is as in [`pattern::matches`].
 #[must_use]
 pub(crate) fn expand(pattern: &[u8]) -> Vec<Vec<u8>> {
@@ -19,6 +21,10 @@ pub(crate) fn expand(pattern: &[u8]) -> Vec<Vec<u8>> {
 
 /// Completes `path`, which exists, by what matches `pattern`.
 fn walk(path: &mut Vec<u8>, pattern: &[u8], found: &mut Vec<Vec<u8>>) {
+    // No longer path can be opened, and every component costs a level of recursion.
+    if path.len() >= PATH_MAX || isobox_applet::stack::is_low() {
+        return;
+    }
     let length = component(pattern);
     let (first, rest) = pattern.split_at(length);
     let slashes = rest.iter().take_while(|&&byte| byte == b'/').count();

@@ -1,5 +1,6 @@
 //! Processes that the shell has started: waiting, and job control.
 
+use std::collections::VecDeque;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
 
@@ -81,6 +82,8 @@ pub(crate) struct Jobs {
     own_group: i32,
     /// The processes are children of another shell: they can be listed, but not waited for.
     foreign: bool,
+    /// Process IDs and statuses of jobs that `wait` has removed from the list, oldest first.
+    waited: VecDeque<(i32, i32)>,
 }
 
 /// Jobs that are over are remembered for `wait` until there are this many.
@@ -107,6 +110,7 @@ impl Jobs {
     /// In a copy of the shell there are no jobs to wait for.
     pub(crate) fn enter_copy(&mut self) {
         self.list.clear();
+        self.waited.clear();
         self.terminal = None;
     }
 
@@ -238,7 +242,18 @@ impl Jobs {
     }
 
     pub(crate) fn remove(&mut self, number: usize) {
-        self.list.retain(|job| job.number != number);
+        let Some(index) = self.list.iter().position(|job| job.number == number) else { return };
+        let job = self.list.remove(index);
+        if self.waited.len() == MAX_FINISHED {
+            self.waited.pop_front();
+        }
+        self.waited.extend(job.processes.last().map(|last| (last.pid, job.state().status())));
+    }
+
+    /// Returns the status of a job that was removed: scripts run `wait`, then `wait $pid`.
+    pub(crate) fn status_of_removed(&self, pid: &[u8]) -> Option<i32> {
+        let pid: i32 = std::str::from_utf8(pid).ok()?.parse().ok()?;
+        self.waited.iter().rev().find(|(known, _)| *known == pid).map(|(_, status)| *status)
     }
 
     /// A line about a job.

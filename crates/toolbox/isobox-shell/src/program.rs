@@ -5,13 +5,11 @@
 
 use std::ffi::{CString, OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
-use std::rc::Rc;
 
 use isobox_applet::{Applet, Context, Output, ShellUse};
 use isopod_sys::spawn::{self, Setup, Strings};
 
 use crate::builtins::Args;
-use crate::files::{Slot, Target};
 use crate::hash::{Found, own_executable};
 use crate::names::{self, Name};
 use crate::shell::{Run, Shell};
@@ -185,31 +183,21 @@ impl Shell {
     }
 
     fn applet_here(&mut self, applet: &'static Applet, args: Args<'_>) -> Run {
-        // Memory cannot be written to by an applet: a file in memory is, and is read back.
-        let capture = match self.files.target(1) {
-            Target::Capture(index) => {
-                match rustix::fs::memfd_create("output", rustix::fs::MemfdFlags::CLOEXEC) {
-                    Ok(file) => Some((index, self.files.put(1, Slot::Owned(Rc::new(file))))),
-                    Err(error) => {
-                        return self.fail(format!(
-                            "can't create a temporary file: {}",
-                            crate::shell::errno_text(error)
-                        ));
-                    }
-                }
+        let mark = self.files.mark();
+        let outputs = match self.files.files_for_captures() {
+            Ok(outputs) => outputs,
+            Err(error) => {
+                self.files.restore(mark);
+                let why = crate::shell::errno_text(error);
+                return self.fail(format!("can't create a temporary file: {why}"));
             }
-            _ => None,
         };
-        let errors_too = capture
-            .as_ref()
-            .is_some_and(|(index, _)| self.files.target(2) == Target::Capture(*index));
         let environment = Environment(self.environment_pairs());
         let status = {
             let closed = || isopod_sys::descriptor::numbered(CLOSED);
             let stdin = self.files.descriptor(0).unwrap_or_else(closed);
             let stdout = self.files.descriptor(1).unwrap_or_else(closed);
-            let stderr =
-                self.files.descriptor(if errors_too { 1 } else { 2 }).unwrap_or_else(closed);
+            let stderr = self.files.descriptor(2).unwrap_or_else(closed);
             let mut cx = Context {
                 applet,
                 args: (1..args.len())
@@ -225,19 +213,8 @@ impl Shell {
             };
             applet.run(&mut cx)
         };
-        if let Some((index, slot)) = capture
-            && let Slot::Owned(file) = self.files.put(1, slot)
-        {
-            let buffer = &mut self.files.captures[index];
-            rustix::fs::seek(&*file, rustix::fs::SeekFrom::Start(0)).ok();
-            loop {
-                buffer.reserve(4096);
-                match rustix::io::read(&*file, rustix::buffer::spare_capacity(buffer)) {
-                    Ok(0) | Err(_) => break,
-                    Ok(_) => {}
-                }
-            }
-        }
+        self.files.restore(mark);
+        self.files.collect(outputs);
         Ok(i32::from(status))
     }
 }

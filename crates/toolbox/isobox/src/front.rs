@@ -87,7 +87,8 @@ fn missing(name: &OsStr) -> u8 {
 
 fn isobox(cx: &mut Context<'_>) -> Result<Status> {
     let mut words = std::mem::take(&mut cx.args).into_iter();
-    let first = words.next();
+    // Skipped here, so that `busybox busybox ...` does not recurse.
+    let first = words.find(|word| APPLETS.iter().all(|own| word != own.name));
     let applet = first.as_deref().and_then(|name| cx.registry.find(name));
     keep_privileges_if(applet.is_some_and(|applet| applet.privileged));
     let Some(first) = first else {

@@ -73,3 +73,12 @@ adduser: permission denied (are you root?)
 ? 1
 % machine
 ~ busybox: not in this build
+
+# IDs above 60000, as images use them
+% machine
+$ adduser -D -H -u 65532 app && addgroup -g 1000650000 big && adduser -D -H -u 200000 -G big other; id app; id other; adduser -D -H -u 4294967295 none
+uid=65532(app) gid=65532(app) groups=65532(app)
+uid=200000(other) gid=1000650000(big) groups=1000650000(big)
+? 1
+~ busybox: Debian's build stops at 60000
+~ gnu: has other options

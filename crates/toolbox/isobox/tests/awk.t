@@ -796,3 +796,22 @@ $ echo 1 | awk '{ $0 = x; print ($0 == 0), ($0 == ""), ($0 ? "yes" : "no"); $0 =
 1 1 no
 0
 ~ busybox: a record is always text
+
+# flat chains of any length
+$ for term in +1 '*1' '||0' '&&1' ' ""'; do { printf 'BEGIN { print 1'; yes "$term" | head -n 30000 | tr -d '\n'; echo ' }'; } >p; awk -f p; done
+30001
+1
+1
+1
+1
+~ busybox: overflows its stack
+~ gnu: overflows its stack
+
+$ awk 'BEGIN { x = 2; print 10 - 2 - 3, 2 * 3 + 4 * 5 - 1, 7 % 4 * x / 3, x++ + x++ + x }'
+5 25 2 9
+
+# deep nesting is an error
+$ for open in '(' '$++' 'a[' '!' 'x='; do { printf '{ '; yes "$open" | head -n 30000 | tr -d '\n'; } >p; awk -f p 2>&1; done | uniq
+awk: p:1: Nested too deeply
+~ busybox: overflows its stack
+~ gnu: says it differently

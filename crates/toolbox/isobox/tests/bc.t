@@ -182,3 +182,8 @@ $ echo '0A; 00F; 0A1' | bc
 10
 15
 91
+
+# else if does not nest
+$ { seq 3000 | sed 's/.*/if (& == 2999) & else/' | tr '\n' ' '; echo 0; } | bc
+2999
+~ gnu: runs out of parser stack

@@ -31,3 +31,20 @@ a
 
 $ busybox sh -c 'exit 4'
 ? 4
+
+# existing names are left alone, and /proc is not needed
+% root
+$ mkdir -p r/bin r/sbin r/usr/bin r/usr/sbin; cp -L "$(command -v busybox)" r/bin; echo mine >r/bin/ls
+$ for turn in 1 2; do chroot r /bin/busybox --install -s 2>&1; echo $?; done; readlink r/bin/mount; cat r/bin/ls
+$ printf '#!/bin/busybox sh\ncd /usr; PATH=/nowhere; echo no proc | tr a-z A-Z\n' >r/init; chmod +x r/init; chroot r /init
+0
+0
+/bin/busybox
+mine
+NO PROC
+~ busybox: needs /proc for applets that are not on PATH
+~ gnu: has no busybox
+
+$ busybox $(yes busybox | head -n 30000) echo once
+once
+~ gnu: has no busybox

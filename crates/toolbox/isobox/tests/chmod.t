@@ -53,3 +53,7 @@ $ echo >f; chmod 644 f; chmod u=rw,g=r,o= f; stat -c %a f
 
 $ mkdir d; chmod 1777 d; stat -c %a d
 1777
+
+$ touch ./-x; chmod 600 -- -x; stat -c %a ./-x; chmod -- -w -x; stat -c %a ./-x
+600
+400

@@ -103,3 +103,6 @@ $ for t in 1598476818 1580000000; do date -d "$(date -d @$t)" +%s; done
 # a forgotten plus sign does not set the clock
 $ date -d @0 "@$(date +%s)" 2>/dev/null
 ? 1
+
+$ date -u --rfc-822 -d @0
+Thu, 01 Jan 1970 00:00:00 +0000

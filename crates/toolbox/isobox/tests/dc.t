@@ -93,3 +93,9 @@ $ dc -e '0 _251^p 5 0 1|p 5 1 1|p'
 0
 1
 0
+
+$ dc -e '[lax ]salax'
+! dc: macros nested too deeply
+? 1
+~ busybox: overflows its stack
+~ gnu: loops forever

@@ -104,3 +104,8 @@ $ expr 5 \<= 5
 
 $ expr \( 2>/dev/null
 ? 2
+
+$ for word in '(' length substr; do expr $(yes "$word" | head -n 30000) 1 2>&1; done | uniq
+expr: expression nested too deeply
+~ busybox: overflows its stack
+~ gnu: overflows its stack

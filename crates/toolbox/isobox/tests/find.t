@@ -217,3 +217,19 @@ echo b c ?
 \
 ~ busybox: older, asks the terminal
 ~ gnu: shows less of it
+
+$ touch a; find -- a; find -L -- a -type f
+a
+a
+
+# flat chains of any length
+$ touch a; for op in -o -a ,; do find a $(yes -- "-false $op" | head -n 30000) -print; done
+a
+a
+~ gnu: takes minutes
+~ busybox: has no comma operator
+
+$ find . $(yes '(' | head -n 30000) -print
+! find: expression nested too deeply
+? 1
+~ busybox: overflows its stack

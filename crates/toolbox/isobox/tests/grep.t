@@ -222,3 +222,11 @@ $ grep
 $ mkdir d; echo three >d/two; grep -r three d/two; grep -r three d
 three
 d/two:three
+
+# stacked repetitions are bounded
+$ { printf a; yes + | head -n 30000 | tr -d '\n'; } >p; for syntax in -E -P; do echo a | grep $syntax -f p 2>&1; done
+grep: Regular expression too big
+grep: Regular expression too big
+? 2
+~ busybox: has no -P
+~ gnu: says it differently

@@ -32,3 +32,11 @@ $6$1234567890123456$
 $ mkpasswd x | grep -c '^[$./0-9A-Za-z]*$'
 1
 ~ gnu: another form or status
+
+$ for m in sha-256 SHA-512 sha512crypt md5crypt; do mkpasswd -m $m -S salt pw | cut -c 1-3; done
+$5$
+$6$
+$6$
+$1$
+~ busybox: reads only the start of the name
+~ gnu: is not installed

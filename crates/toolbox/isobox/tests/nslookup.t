@@ -146,3 +146,23 @@ nslookup: invalid query type "xyz"
 $ nslookup 2>/dev/null
 ? 1
 ~ gnu: not a tool of GNU
+
+# a name with dots uses the search list, and misses before the hit are not shown
+$ printf 'nameserver 127.0.0.1\nsearch ns.svc.test svc.test\noptions ndots:5\n' >/etc/resolv.conf
+$ python3 -c 'import socket;s=socket.socket(2,2);s.bind(("127.0.0.1",53))
+$ while 1:
+$  q,a=s.recvfrom(512);hit=b"\3api\7default\3svc\4test\0" in q
+$  s.sendto(q[:2]+(b"\x85\x80\0\1\0\1" if hit else b"\x85\x83\0\1\0\0")+bytes(4)+q[12:]+(b"\xc0\x0c\0\1\0\1\0\0\0<\0\4\xc0\0\2\1" if hit else b""),a)' &
+$ until grep -q :0035 /proc/net/udp; do sleep .01; done
+$ for name in api.default api.default. other.default; do nslookup -type=a $name >out; echo $?; grep -e Name -e find out; done
+0
+Name:	api.default.svc.test
+1
+** server can't find api.default: NXDOMAIN
+1
+** server can't find other.default.ns.svc.test: NXDOMAIN
+** server can't find other.default.svc.test: NXDOMAIN
+** server can't find other.default: NXDOMAIN
+% machine python3
+~ busybox: does not search for names with dots
+~ gnu: not a tool of GNU

@@ -28,8 +28,8 @@ $ ntpd extra 2>/dev/null
 ~ gnu: not there
 
 # waits as long as nobody answers
-$ unshare -rnpf sh -c 'ip link set lo up; timeout 1 ntpd -n -q -w -p 127.0.0.1 2>/dev/null'
-? 143
+$ unshare -rnpf sh -c 'ip link set lo up; ntpd -n -q -w -p 127.0.0.1 2>/dev/null & sleep 0.5; kill -0 $! && echo waiting'
+waiting
 ~ busybox: not in this build
 ~ gnu: not there
 

@@ -218,3 +218,8 @@ $ echo garbage | patch
 $ printf 'From: x\nSubject: y\n\n---\n f | 2 +-\n\ndiff --git a/f b/f\nindex 1..2 100644\n--- a/f\n+++ b/f\n@@ -1 +1 @@\n-a\n+b\n-- \n2.39\n' >p; echo a >f; patch -p1 <p; cat f
 patching file f
 b
+
+$ printf 'x\na\nb\nc\n' >f; printf -- '--- f\n+++ f\n@@ -1,3 +1,3 @@\n a\n-b\n+B\n c\n' | patch -g0 --no-backup-if-mismatch >/dev/null; ls; grep B f
+f
+B
+~ busybox: Debian's build lacks -g

@@ -44,3 +44,6 @@ $ mkdir d; cd d; mkdir -p a/a/a/a/a/a/a; rm -r a; ls
 $ mkdir d; echo >f; rm -f f/x; unshare -m sh -c 'mount -t tmpfs -o ro none d; rm -f d/missing'
 ~ busybox: complains about f/x
 % root
+
+# a tree too deep for the stack is an error, not a crash
+$ p=$(yes d | head -n 1500 | tr '\n' /); mkdir -p $p; for c in 'find d' 'du d' 'cp -r d e' 'rm -r d'; do (ulimit -s 200; $c >/dev/null 2>&1; [ $? -le 1 ] || echo "$c crashed"); done; rm -rf d e

@@ -836,9 +836,9 @@ exit
 ? 1
 
 $ set -e; echo $(false; echo sub); echo x
-|
+sub
 x
-~ busybox: set -e does not reach into a substitution
+~ gnu: set -e reaches into a substitution
 
 $ set -e; false | true; echo a; true | false; echo b
 a
@@ -1278,10 +1278,10 @@ $ echo 'exit 7' | sh; echo $?; echo 'echo $1' | sh -s arg
 7
 arg
 
-$ printf 'read x\ndata\necho "got $x"\n' | sh
-got data
-~ busybox: reads a pipe ahead of its commands
-~ gnu: reads a pipe ahead of its commands
+# a piped script is read ahead, so its commands do not consume it
+$ printf 'read x\necho "got $x"\ncat\necho end\n' | sh
+got 
+end
 
 $ sh -e -c 'false; echo no'; echo $?; sh -u -c 'echo $x'; echo $?
 1
@@ -1663,3 +1663,165 @@ $ set -o vi; set -C; echo a >f; echo b &>f; cat f; : 7>&7; echo $?
 a
 0
 ~ gnu: dash has no &>
+
+# set -e in a substitution: not inherited, but it can be set there, and the status still counts
+$ set -e; x=$(false; echo a); y=$(set -e; false; echo b) || echo "$x no"; z=$(false); echo unreached
+a no
+? 1
+~ gnu: set -e reaches into a substitution
+
+# a missing interpreter is "not found", however the script is started
+$ printf '#!/no/such/shell\n' >job; chmod +x job; PATH=.:$PATH
+$ job; echo $?; ./job; echo $?; : | job; echo $?; (exec job); echo $?; x=$(job); echo $?
+127
+127
+127
+127
+127
+
+# a program that moved is found again
+$ mkdir a b; printf '#!/bin/sh\necho ran\n' >a/p; chmod +x a/p; PATH=$PWD/a:$PWD/b:$PATH; p; mv a/p b; p
+ran
+ran
+
+# silenced background jobs do not keep a substitution's pipe open
+$ mkfifo gate; exec 5<>gate
+$ a=$(while read -r x <&5; do break; done >/dev/null & echo a)
+$ b=$( (read -r x <&5) >/dev/null & echo b)
+$ c=$({ read -r x <&5 & } >/dev/null; echo c)
+$ printf '\n\n\n' >&5; echo $a $b $c
+a b c
+~ busybox: keeps a copy of the pipe in the third job
+
+# an applet has its own name, command line and environment, on PATH or not
+$ ln -s "$(readlink /proc/$$/exe)" cat; tr=$(command -v tr)
+$ for PATH in "$PWD" /nowhere; do
+$ cat /proc/self/comm; cat /proc/self/cmdline | $tr '\0' ,; A=1 cat /proc/self/environ | $tr '\0' '\n' | grep ^A=
+$ done
+cat
+cat,/proc/self/cmdline,A=1
+cat
+cat,/proc/self/cmdline,A=1
+~ busybox: runs applets without exec
+~ gnu: has no applets
+
+# applets see an exported TZ
+$ PATH=/nowhere; export TZ=JST-9; date -d @0 +%H; touch -d '1970-01-02 09:00:00' f; stat -c %Y f
+09
+86400
+~ gnu: has no applets
+
+# command -v, type and hash print the path of a linked applet
+$ ln -s "$(readlink /proc/$$/exe)" wget; PATH=.; command -v wget; type wget; type -p wget; hash wget; hash
+./wget
+wget is ./wget
+./wget
+./wget
+~ busybox: Debian's build prefers its applets to PATH
+~ gnu: has no type -p
+
+# the errors of an in-process applet can be captured
+$ PATH=/nowhere; x=$(expr 1 / 0 2>&1 >/dev/null); echo "${x%%:*}"
+expr
+~ gnu: has no applets
+
+# a program that signals its parent ends only the subshell
+$ (sh -c 'kill $PPID'; echo unreached); echo $?; x=$(sh -c 'kill $PPID'; echo unreached); echo "$? $x"
+143
+143 
+
+# variables whose names are not the shell's pass through
+$ env a.b=1 a-c=2 sh -c 'export -p | grep -c "a[.-][bc]="; env | grep "^a[.-]" | sort'
+0
+a-c=2
+a.b=1
+~ busybox: lists them in export -p
+~ gnu: drops them
+
+$ [ "$HOSTNAME" = "$(uname -n)" ] && echo set; env | grep -c ^HOSTNAME; HOSTNAME=given sh -c 'echo $HOSTNAME'
+set
+0
+given
+~ gnu: has no HOSTNAME
+
+$ sleep 30 & a=$!; sleep 30 & jobs -p | wc -l; jobs | grep -c Running; kill $a $!
+2
+2
+~ gnu: a pipeline has no jobs
+
+# wait remembers statuses
+$ (exit 3) & a=$!; (exit 4) & wait; wait $a; echo $?; wait $!; echo $?; wait $!; echo $?
+3
+4
+4
+~ busybox: forgets them after wait without operands
+~ gnu: forgets them
+
+$ inner() { local -; set +f -u; }; outer() { local - x; set -f; inner; echo /*nothing*/ $unset; set -e; }; outer; false; echo /de[v]
+/*nothing*/
+/dev
+
+# local PATH does not leave stale locations behind
+$ mkdir d; printf '#!/bin/sh\necho mine\n' >d/uname; chmod +x d/uname; f() { local PATH=$PWD/d; uname; }; f; uname
+mine
+Linux
+~ busybox: Debian's build prefers its applets to PATH
+
+$ set -o posix 2>/dev/null; echo $?; set +o history 2>/dev/null; echo $?; set -Z; echo unreached
+1
+1
+? 2
+~ gnu: an unknown option ends the script
+
+$ v=abcdefgh; echo ${v:(-3):2} ${v:(1+1):(2)} ${v:((1)):(-5)}
+fg cd bc
+~ gnu: has no substrings
+
+# time is a program, except before functions, builtins and compound commands
+$ PATH=/nowhere; time -f 'status %x' sh -c : 2>&1; f() { :; }
+$ for c in 'time f' 'time -p cd .' 'time { :; }' 'time -p (:)'; do eval "$c" 2>&1 | grep -c '^real'; done
+status 0
+1
+1
+1
+1
+~ busybox: time is only a program
+~ gnu: time is only a program
+
+$ command exec 3>f; echo kept >&3; cat f
+kept
+
+# no token is split where a read of the script ends
+$ for n in 65520 65523 65526 65529 65532 65535; do
+$ { printf "#%$((n - 2))s\n" ''; echo '[[ a && b ]] && echo 12>/dev/null "${x:-ok}" || :'; } >s; sh s
+$ done | uniq -c | tr -d ' '
+6ok
+~ gnu: has no [[
+
+# flat chains of any length
+$ rep() { yes -- "$1" | head -n "$2" | tr -d '\n'; }
+$ { echo "true$(rep '&&:' 20000) && echo and"; echo "false$(rep '||! :' 20000) || echo or"
+$ echo "echo \$((0$(rep +1 50000))) \$((1$(rep '&&1' 50000))) \$((0$(rep ,2 50000))) \$(($(rep '0?0:' 50000)3))"
+$ echo "[[ a$(rep ' && a' 20000) ]] && if false; then :; $(rep 'elif false; then :;' 2000) else echo else; fi"; } >s; sh s
+and
+or
+50000 1 2 3
+else
+~ busybox: overflows its stack
+~ gnu: overflows its stack
+
+# deep nesting is an error, also on a small stack
+$ rep() { yes -- "$1" | head -n "$2" | tr -d '\n'; }
+$ try() { echo "$1" >s; for kb in 8192 512; do (ulimit -s $kb; sh s 2>&1 | grep -c -e 'too deep' -e 'too complex'); done; }
+$ { for open in '( ' '{ ' '! ' 'if ' 'f() ' 'command ' ': $(: ' ': ${a:-'; do try "$(rep "$open" 20000):"; done
+$ for open in '(' '-' '1**' 'a=' '1?'; do try "let '$(rep "$open" 20000)1'"; done
+$ try "[[ $(rep '! ' 20000) a ]]"; try 'f() { f; }; f'; try 'a="eval \$a"; eval $a'; try '. ./s'; } | uniq -c | tr -s ' '
+ 34 1
+~ busybox: overflows its stack
+~ gnu: overflows its stack
+
+# nested substitutions are parsed in linear time, and a long pattern is no danger
+$ rep() { yes -- "$1" | head -n "$2" | tr -d '\n'; }
+$ eval "echo $(rep '"$(echo ' 50)x$(rep ')"' 50)"; set -- $(rep ./ 30000)*; echo $#
+x
+1

@@ -35,3 +35,8 @@ $ time -f 'a%' true 2>&1
 a?
 \
 ~ busybox: says something else
+
+$ time -f %x sh -c 'exit 3' 2>&1
+Command exited with non-zero status 3
+3
+? 3

@@ -37,3 +37,12 @@ $ timeout -s NOSUCH 1 true
 ~ busybox: says: unknown signal 'NOSUCH'
 
 $ timeout 5 cat </dev/null
+
+# the status is the program's own
+$ timeout 2 sh -c 'trap "exit 5" TERM; while :; do sleep 0.1; done'
+? 5
+~ gnu: exits with 124
+
+# a signal to timeout reaches the program
+$ mkfifo ready; timeout 50 sh -c 'trap "exit 6" TERM; sleep 1; echo >ready; while :; do sleep 0.1; done' & read x <ready; kill $!; wait $!
+? 6

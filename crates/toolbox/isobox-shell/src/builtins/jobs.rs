@@ -98,7 +98,7 @@ pub(super) fn wait(shell: &mut Shell, args: Args<'_>) -> Run {
             Ok(number) => number,
             // A process that is not a child of this shell.
             Err(_) if text.first() != Some(&b'%') => {
-                status = 127;
+                status = shell.jobs.status_of_removed(text).unwrap_or(127);
                 continue;
             }
             Err(why) => return shell.fail([text, b": ", why.as_bytes()].concat()),
@@ -126,7 +126,9 @@ pub(super) fn wait(shell: &mut Shell, args: Args<'_>) -> Run {
         if jobs.list.iter().any(|job| job.state() == State::Running) {
             return None;
         }
-        jobs.list.retain(|job| !job.state().is_over());
+        while let Some(job) = jobs.list.iter().find(|job| job.state().is_over()) {
+            jobs.remove(job.number);
+        }
         Some(0)
     }))
 }

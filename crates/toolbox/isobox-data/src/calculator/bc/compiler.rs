@@ -265,23 +265,33 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
+    /// Compiles an `if` with all its `else if` branches, which do not count as nesting.
     fn condition(&mut self, cx: &mut Context<'a>) -> Result<()> {
-        self.expect(cx, "(")?;
-        self.expression(cx, 0)?;
-        self.expect(cx, ")")?;
-        self.skip_newlines(cx)?;
-        let otherwise = self.jump(Instruction::JumpIfZero);
-        self.statement(cx)?;
-        if !self.token.is_name("else") {
+        let mut ends = Vec::new();
+        loop {
+            self.expect(cx, "(")?;
+            self.expression(cx, 0)?;
+            self.expect(cx, ")")?;
+            self.skip_newlines(cx)?;
+            let otherwise = self.jump(Instruction::JumpIfZero);
+            self.statement(cx)?;
+            if !self.token.is_name("else") {
+                self.land(otherwise);
+                break;
+            }
+            self.advance(cx)?;
+            self.skip_newlines(cx)?;
+            ends.push(self.jump(Instruction::Jump));
             self.land(otherwise);
-            return Ok(());
+            if !self.token.is_name("if") {
+                self.statement(cx)?;
+                break;
+            }
+            self.advance(cx)?;
         }
-        self.advance(cx)?;
-        self.skip_newlines(cx)?;
-        let end = self.jump(Instruction::Jump);
-        self.land(otherwise);
-        self.statement(cx)?;
-        self.land(end);
+        for end in ends {
+            self.land(end);
+        }
         Ok(())
     }
 

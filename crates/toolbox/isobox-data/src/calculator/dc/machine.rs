@@ -45,6 +45,9 @@ pub(super) struct Machine<'a> {
 /// The highest index of an array.
 const INDEX_MAX: usize = (1 << 24) - 1;
 
+/// The deepest nesting of macros. Tail calls do not count.
+const FRAMES_MAX: usize = 1 << 20;
+
 fn failed(why: &str) -> Error {
     Error::message(why)
 }
@@ -76,6 +79,9 @@ impl<'a> Machine<'a> {
             frame.at += 1;
             if !self.command(cx, byte)? {
                 return Ok(false);
+            }
+            if self.frames.len() > FRAMES_MAX {
+                return Err(failed("macros nested too deeply"));
             }
         }
         Ok(true)
