@@ -112,6 +112,11 @@ impl Listener {
         self.address
     }
 
+    /// Returns the socket, for a protocol that does its own handshake.
+    pub fn into_socket(self) -> TcpListener {
+        self.socket
+    }
+
     /// Waits for the next client. Cancel safe.
     pub async fn accept(&self) -> io::Result<Incoming> {
         let (stream, mut peer) = self.socket.accept().await?;

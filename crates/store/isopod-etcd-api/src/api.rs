@@ -1,4 +1,4 @@
-//! What all calls share: the store, limits, tokens, figures.
+//! What all calls share: the store, limits, tokens, metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,6 +59,16 @@ impl Call {
     /// Waits until a read of the state sees everything that was acknowledged before this.
     pub(crate) async fn linearize(&self) -> Result<(), Status> {
         Ok(wake::together(self.api.store.barrier()).await?)
+    }
+
+    /// Catches up with the cluster if the token was issued at an entry that is not applied here yet.
+    pub(crate) async fn await_token(&self) -> Result<(), Status> {
+        let index = self.token.as_deref().and_then(|token| self.api.tokens.index_of(token));
+        if index.is_some_and(|index| index > self.api.store.status().applied) {
+            // Boxed, because every call's task would otherwise grow by this rare step.
+            Box::pin(self.api.store.catch_up()).await?;
+        }
+        Ok(())
     }
 
     /// Reads the state on behalf of the caller.

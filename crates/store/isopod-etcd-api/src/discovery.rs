@@ -19,7 +19,7 @@ pub(crate) fn find_members(
         "" => String::new(),
         suffix => format!("-{suffix}"),
     };
-    let own: Vec<_> = advertise_peer_urls.iter().map(|url| (url.clone(), places(url))).collect();
+    let own: Vec<_> = advertise_peer_urls.iter().map(|url| (url.clone(), url.resolve())).collect();
     let (mut members, mut own_urls, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     for (scheme, service) in [("https", "etcd-server-ssl"), ("http", "etcd-server")] {
         let service = format!("_{service}{suffix}._tcp.{domain}");
@@ -31,7 +31,7 @@ pub(crate) fn find_members(
             let url = Url::parse(&format!("{scheme}://{host}:{port}"))
                 .map_err(|reason| anyhow!("{service} names {host}:{port}: {reason}"))?;
             tracing::info!(%service, member = %url, "got bootstrap from DNS for etcd-server");
-            let there = places(&url);
+            let there = url.resolve();
             let same = |(known, places): &(Url, Vec<SocketAddr>)| {
                 known.address() == url.address() || places.iter().any(|it| there.contains(it))
             };
@@ -55,13 +55,6 @@ pub(crate) fn find_members(
     settings.advertise_peer_urls = own_urls;
     settings.initial_cluster = members;
     Ok(())
-}
-
-/// The addresses that a URL stands for.
-fn places(url: &Url) -> Vec<SocketAddr> {
-    let port = url.address().rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-    let addresses = isopod_dns::lookup(url.host()).unwrap_or_default();
-    addresses.into_iter().filter_map(|address| Some(SocketAddr::new(address, port?))).collect()
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ const QUEUE: usize = 16;
 
 /// Whether a path belongs to the gateway.
 pub(crate) fn is_gateway(path: &str) -> bool {
-    path.starts_with("/v3/")
+    path.starts_with("/v3/") || path.starts_with("/v3beta/")
 }
 
 /// Carries out a call in JSON.
@@ -37,7 +37,8 @@ pub(crate) async fn serve(
     peer: &Peer,
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
-    let Some(method) = method::by_http_path(request.uri().path()) else {
+    let path = request.uri().path().replacen("/v3beta/", "/v3/", 1);
+    let Some(method) = method::by_http_path(&path) else {
         return refusal(StatusCode::NOT_FOUND, &Status::new(Code::NotFound, "Not Found"));
     };
     if request.method() != HttpMethod::POST {
@@ -64,6 +65,7 @@ async fn answer(
     let metrics = api.metrics.clone();
     let (head, body) = request.into_parts();
     let call = Call::new(api, peer, &head.headers);
+    call.await_token().await?;
     let transcoder = Transcoder::of(method);
     let observed = metrics.call_started(method);
     let answer = match method.handler {

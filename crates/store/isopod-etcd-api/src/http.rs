@@ -1,10 +1,12 @@
-//! What is neither gRPC nor its gateway: health, version, figures.
+//! What is neither gRPC nor its gateway: health, version, metrics.
 
+mod access;
 mod checks;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+pub(crate) use access::Access;
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, Response, StatusCode, Uri};
@@ -22,7 +24,7 @@ pub(crate) async fn serve(api: Arc<Api>, method: &Method, uri: &Uri) -> Response
     if !known {
         return text(StatusCode::NOT_FOUND, "404 page not found\n".to_owned());
     }
-    if method != Method::GET {
+    if method != Method::GET && path != "/metrics" {
         let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n".to_owned());
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
         return response;
@@ -35,7 +37,7 @@ pub(crate) async fn serve(api: Arc<Api>, method: &Method, uri: &Uri) -> Response
         ),
         "/metrics" => {
             let mut response = text(StatusCode::OK, metrics::render(&api));
-            let format = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+            let format = HeaderValue::from_static(isopod_daemon::metrics::CONTENT_TYPE);
             response.headers_mut().insert(CONTENT_TYPE, format);
             response
         }
@@ -76,7 +78,7 @@ fn query(uri: &Uri) -> impl Iterator<Item = (&str, &str)> {
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
-fn text(status: StatusCode, text: String) -> Response<ResponseBody> {
+pub(crate) fn text(status: StatusCode, text: String) -> Response<ResponseBody> {
     respond(status, "text/plain; charset=utf-8", text)
 }
 

@@ -1,4 +1,4 @@
-//! etcd's v3 API over the store: gRPC, the JSON gateway, health and figures on one port, and the
+//! etcd's v3 API over the store: gRPC, the JSON gateway, health and metrics on one port, and the
 //! process that serves them, `isopod store`.
 //!
 //! Wire formats live here and end here: what a method does is said in the store's own types. What
@@ -15,11 +15,9 @@ mod gateway;
 mod grpc;
 mod http;
 mod listen;
-mod log;
 mod loops;
 mod method;
 mod metrics;
-mod notify;
 mod peer;
 mod peers;
 mod process;
@@ -28,11 +26,11 @@ mod server;
 mod services;
 mod settings;
 mod standard;
+mod tls;
 mod tokens;
 mod traffic;
 mod trust;
 mod version;
 mod wake;
-mod x509;
 
 pub use process::main;

@@ -1,113 +1,111 @@
-//! Where clients come in: TCP or a unix socket, with TLS or without.
+//! Listeners by URL: TCP or a Unix socket, with TLS or without.
 
 use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use isopod_etcd_client::Connection;
-use isopod_tls::Followed;
-use rustls::pki_types::CertificateDer;
-use tokio::net::{TcpListener, UnixListener, UnixStream};
-use tokio_rustls::TlsAcceptor;
+use isopod_http::listener::{self, Established, Incoming, ServerTls, TlsStream};
+use tokio::net::{UnixListener, UnixStream};
 
 use crate::peer::Peer;
 use crate::settings::url::Url;
-use crate::x509;
 
-/// Connections that wait to be accepted.
-const BACKLOG: u32 = 1024;
-
-enum Socket {
-    Tcp(TcpListener),
-    Unix(UnixListener, PathBuf),
-}
-
-/// Greets clients with the newest certificate.
-pub(crate) type ClientTls = Arc<Followed<TlsAcceptor>>;
-
-/// A place where clients come in.
-pub(crate) struct Listener {
-    socket: Socket,
-    tls: Option<ClientTls>,
+/// A socket that clients connect to.
+pub(crate) enum Listener {
+    Tcp(listener::Listener),
+    Unix(UnixListener, PathBuf, Option<ServerTls>),
 }
 
 impl Listener {
     /// Listens at every address that the URL's host means.
-    pub(crate) async fn bind(url: &Url, tls: Option<&ClientTls>) -> io::Result<Vec<Self>> {
-        let tls = if url.is_secure() { tls.cloned() } else { None };
-        if url.is_unix() {
-            let path = PathBuf::from(url.address());
-            // What an earlier run left: a socket that nobody listens at.
-            if UnixStream::connect(&path).await.is_err() {
-                std::fs::remove_file(&path).ok();
-            }
-            let socket = Socket::Unix(UnixListener::bind(&path)?, path);
-            return Ok(vec![Self { socket, tls }]);
+    pub(crate) async fn bind(url: &Url, tls: Option<&ServerTls>) -> io::Result<Vec<Self>> {
+        if url.is_secure() && tls.is_none() {
+            return Err(io::Error::other("TLS needs --cert-file and --key-file, or --auto-tls"));
         }
-        let mut listeners = Vec::new();
-        let mut failure = None;
-        for address in tokio::net::lookup_host(url.address()).await? {
-            match bind(address) {
-                Ok(listener) => {
-                    listeners.push(Self { socket: Socket::Tcp(listener), tls: tls.clone() });
-                }
-                Err(error) => failure = Some(error),
-            }
+        let tls = tls.filter(|_| url.is_secure());
+        if !url.is_unix() {
+            return Ok(bind_tcp(url, tls).await?.into_iter().map(Self::Tcp).collect());
         }
-        match (listeners.is_empty(), failure) {
-            (true, Some(error)) => Err(error),
-            // `localhost` may mean an address of a family that the machine does not have.
-            (false, Some(error)) if error.kind() == io::ErrorKind::AddrInUse => Err(error),
-            _ => Ok(listeners),
+        let path = PathBuf::from(url.address());
+        // An earlier run may have left a socket that nobody listens at.
+        let is_socket = path.symlink_metadata().is_ok_and(|it| it.file_type().is_socket());
+        if is_socket && UnixStream::connect(&path).await.is_err() {
+            std::fs::remove_file(&path).ok();
         }
+        Ok(vec![Self::Unix(UnixListener::bind(&path)?, path, tls.cloned())])
     }
 
-    /// The next client, whose TLS is still to be agreed on.
+    /// Waits for the next client, whose handshake is still to be done.
     pub(crate) async fn accept(&self) -> io::Result<Arrival> {
-        let stream: Box<dyn Connection> = match &self.socket {
-            Socket::Tcp(listener) => {
-                let (stream, _) = listener.accept().await?;
-                stream.set_nodelay(true)?;
-                Box::new(stream)
-            }
-            Socket::Unix(listener, _) => Box::new(listener.accept().await?.0),
-        };
-        Ok(Arrival { stream, tls: self.tls.as_ref().map(|tls| tls.get()) })
+        Ok(match self {
+            Self::Tcp(listener) => Arrival::Tcp(listener.accept().await?),
+            Self::Unix(listener, _, tls) => Arrival::Unix(listener.accept().await?.0, tls.clone()),
+        })
     }
 }
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        if let Socket::Unix(_, path) = &self.socket {
+        if let Self::Unix(_, path, _) = self {
             std::fs::remove_file(path).ok();
         }
     }
 }
 
-fn bind(address: std::net::SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address.is_ipv4() {
-        true => tokio::net::TcpSocket::new_v4()?,
-        false => tokio::net::TcpSocket::new_v6()?,
+/// Listens at every address of the URL's host; an empty host means all interfaces.
+pub(crate) async fn bind_tcp(
+    url: &Url,
+    tls: Option<&ServerTls>,
+) -> io::Result<Vec<listener::Listener>> {
+    let port = url.port().ok_or_else(|| io::Error::other("expected HOST:PORT"))?;
+    let addresses: Vec<IpAddr> = match url.host() {
+        "" => vec![Ipv4Addr::UNSPECIFIED.into()],
+        host => isopod_http::lookup(host).await.map_err(io::Error::other)?,
     };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
+    let (mut listeners, mut failure) = (Vec::new(), None);
+    for address in addresses {
+        match listener::Listener::bind((address, port).into(), tls.cloned()) {
+            Ok(listener) => listeners.push(listener),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+            // `localhost` may mean an address of a family that the machine does not have.
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.filter(|_| listeners.is_empty()).map_or(Ok(listeners), Err)
 }
 
-/// A client at the door.
-pub(crate) struct Arrival {
-    stream: Box<dyn Connection>,
-    tls: Option<TlsAcceptor>,
+/// An accepted client.
+pub(crate) enum Arrival {
+    Tcp(Incoming),
+    Unix(UnixStream, Option<ServerTls>),
 }
 
 impl Arrival {
-    /// Agrees on TLS, and says who it is.
+    /// Performs the TLS handshake, if there is to be one, and identifies the client.
     pub(crate) async fn enter(self) -> io::Result<(Box<dyn Connection>, Peer)> {
-        let Some(acceptor) = self.tls else { return Ok((self.stream, Peer::default())) };
-        let stream = acceptor.accept(self.stream).await?;
-        let certificates = stream.get_ref().1.peer_certificates();
-        let own = certificates.and_then(<[CertificateDer<'_>]>::first);
-        let certificate_name = own.and_then(|it| x509::common_name(it)).map(Arc::from);
-        Ok((Box::new(stream), Peer { certificate_name }))
+        Ok(match self {
+            Self::Tcp(incoming) => match incoming.establish().await? {
+                Established::Plain(stream) => (Box::new(stream), Peer::default()),
+                Established::Tls(stream) => {
+                    let peer = peer_of(&stream);
+                    (stream, peer)
+                }
+            },
+            Self::Unix(stream, None) => (Box::new(stream), Peer::default()),
+            Self::Unix(stream, Some(tls)) => {
+                let stream = tls.accept(stream).await?;
+                let peer = peer_of(&stream);
+                (Box::new(stream), peer)
+            }
+        })
     }
+}
+
+fn peer_of<S>(stream: &TlsStream<S>) -> Peer {
+    let own = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+    let certificate_name = own.and_then(|it| isopod_tls::common_name(it)).map(Arc::from);
+    Peer { certificate_name, is_tls: true }
 }

@@ -87,10 +87,11 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn new(api: Arc<Api>, peer: &Peer, headers: &HeaderMap) -> Self {
         let token = headers.get("token").or_else(|| headers.get("authorization"));
+        let token = token.and_then(|value| value.to_str().ok());
         let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
         Self {
             api,
-            token: token.and_then(|value| value.to_str().ok()).map(str::to_owned),
+            token: token.map(|token| token.strip_prefix("Bearer ").unwrap_or(token).to_owned()),
             certificate_name: peer.certificate_name.clone(),
             request_bytes: 0,
             requires_leader,

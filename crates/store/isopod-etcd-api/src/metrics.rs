@@ -1,19 +1,18 @@
-//! Figures under etcd's names, so that its dashboards and alerts work.
-
-mod process;
-mod text;
+//! Metrics under etcd's names, so that its dashboards and alerts work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
+use isopod_daemon::metrics::Text;
 use isopod_mvcc::State;
+use isopod_store::Histogram;
 
 use crate::api::Api;
 use crate::grpc::{Code, Status};
 use crate::method::{Handler, METHODS, Method};
+use crate::services::maintenance::reported_size;
 use crate::settings::durability;
 use crate::version::{CLUSTER_VERSION, SERVER_VERSION};
-use text::Text;
 
 const CODES: usize = Code::Unauthenticated as usize + 1;
 
@@ -29,9 +28,6 @@ pub(crate) struct Metrics {
     pub(crate) slow_proposals: AtomicU64,
     pub(crate) received_bytes: AtomicU64,
     pub(crate) sent_bytes: AtomicU64,
-    /// The leader when somebody last asked, and how often it was another than before.
-    leader: AtomicU64,
-    leader_changes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -102,8 +98,6 @@ impl Metrics {
             slow_proposals: AtomicU64::new(0),
             received_bytes: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
-            leader: AtomicU64::new(0),
-            leader_changes: AtomicU64::new(0),
         }
     }
 
@@ -111,12 +105,6 @@ impl Metrics {
         let index = METHODS.iter().position(|it| std::ptr::eq(it, method)).unwrap_or_default();
         self.methods[index].started.fetch_add(1, Ordering::Relaxed);
         Observed { metrics: self.clone(), index, code: Code::Cancelled }
-    }
-
-    fn saw_leader(&self, leader: u64) {
-        if leader != 0 && self.leader.swap(leader, Ordering::Relaxed) != leader {
-            self.leader_changes.fetch_add(1, Ordering::Relaxed);
-        }
     }
 
     fn handled(&self, grpc_path: &str) -> u64 {
@@ -132,14 +120,13 @@ pub(crate) fn render(api: &Api) -> String {
     disk(api, &mut text);
     state(api, &mut text);
     calls(&api.metrics, &mut text);
-    process::render(&mut text);
+    text.process();
     text.finish()
 }
 
 fn server(api: &Api, text: &mut Text) {
     let status = api.store.status();
     let leads = status.leader == status.member_id;
-    api.metrics.saw_leader(status.leader);
     text.gauge(
         "etcd_server_has_leader",
         "Whether there is a leader.",
@@ -153,31 +140,28 @@ fn server(api: &Api, text: &mut Text) {
     );
     text.gauge("etcd_server_proposals_committed_total", "Entries committed.", status.committed);
     text.gauge("etcd_server_proposals_applied_total", "Entries applied.", status.applied);
-    text.gauge("etcd_server_quota_backend_bytes", "The quota of space.", api.quota_bytes);
+    text.gauge("etcd_server_quota_backend_bytes", "Backend quota.", api.quota_bytes);
     let id = format!("{:x}", status.member_id);
-    text.family("etcd_server_id", "gauge", "The member's number.");
+    text.family("etcd_server_id", "gauge", "Member ID.");
     text.labelled("etcd_server_id", &[("server_id", &id)], 1);
-    text.family("etcd_server_version", "gauge", "The version that is served.");
+    text.family("etcd_server_version", "gauge", "Server version.");
     text.labelled("etcd_server_version", &[("server_version", SERVER_VERSION)], 1);
-    text.family("etcd_cluster_version", "gauge", "The version that the cluster behaves as.");
+    text.family("etcd_cluster_version", "gauge", "Cluster version.");
     text.labelled("etcd_cluster_version", &[("cluster_version", CLUSTER_VERSION)], 1);
+    let changes = api.store.counts().leader_changes;
+    text.counter("etcd_server_leader_changes_seen_total", "Leader changes seen.", changes);
     let metrics = &api.metrics;
     text.gauge(
         "etcd_server_proposals_pending",
-        "Proposals that wait for their answer.",
+        "Pending proposals.",
         metrics.proposals_pending.get(),
     );
     text.counter(
         "etcd_server_proposals_failed_total",
-        "Proposals without an answer of the state.",
+        "Failed proposals.",
         metrics.proposals_failed.load(Ordering::Relaxed),
     );
     for (name, help, counter) in [
-        (
-            "etcd_server_leader_changes_seen_total",
-            "Changes of the leader.",
-            &metrics.leader_changes,
-        ),
         (
             "etcd_server_slow_apply_total",
             "Proposals that took over 100 ms.",
@@ -199,29 +183,35 @@ fn server(api: &Api, text: &mut Text) {
     let health = &metrics.health_success;
     text.counter(
         "etcd_server_health_success",
-        "Good answers of /health.",
+        "Successful health checks.",
         health.load(Ordering::Relaxed),
     );
     let health = &metrics.health_failures;
     text.counter(
         "etcd_server_health_failures",
-        "Bad answers of /health.",
+        "Failed health checks.",
         health.load(Ordering::Relaxed),
     );
 }
 
+fn histogram(text: &mut Text, name: &str, help: &str, histogram: &Histogram) {
+    text.histogram(name, help, &histogram.buckets, histogram.count, histogram.sum);
+}
+
 fn disk(api: &Api, text: &mut Text) {
     let durations = api.store.disk_durations();
-    text.histogram(
+    histogram(
+        text,
         "etcd_disk_wal_fsync_duration_seconds",
-        "How long syncs of the log take.",
+        "Latency of WAL fsync.",
         &durations.syncs,
     );
     // There is no database beside the log whose commits could be slow: what takes their place is
     // all that has to be done until changes are on the disk.
-    text.histogram(
+    histogram(
+        text,
         "etcd_disk_backend_commit_duration_seconds",
-        "How long it takes until a batch of changes is on the disk.",
+        "Latency of making a batch of changes durable.",
         &durations.appends,
     );
     text.gauge(
@@ -239,13 +229,18 @@ fn disk(api: &Api, text: &mut Text) {
 
 fn state(api: &Api, text: &mut Text) {
     let read = |state: &State| {
-        let size = state.size_bytes().0 as u64;
+        let size = state.size_bytes();
         (size, state.revision(), state.compact_revision(), state.living_key_count())
     };
-    let (size, revision, compacted, keys) = api.store.with_state(read);
+    let ((size, in_use), revision, compacted, keys) = api.store.with_state(read);
     let log_bytes = api.store.status().log_bytes;
-    text.gauge("etcd_mvcc_db_total_size_in_bytes", "Data and log on the disk.", size + log_bytes);
-    text.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Data.", size);
+    text.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the data.", reported_size(size as u64));
+    text.gauge("isopod_store_wal_bytes", "Size of the write-ahead log.", log_bytes);
+    text.gauge(
+        "etcd_mvcc_db_total_size_in_use_in_bytes",
+        "Size of the data in use.",
+        reported_size(in_use as u64),
+    );
     text.gauge("etcd_debugging_mvcc_current_revision", "The revision.", revision.cast_unsigned());
     text.gauge(
         "etcd_debugging_mvcc_compact_revision",
@@ -255,28 +250,31 @@ fn state(api: &Api, text: &mut Text) {
     text.gauge("etcd_debugging_mvcc_keys_total", "Keys.", keys);
     text.gauge(
         "isopod_store_history_bytes",
-        "Compacted versions that are kept.",
+        "Size of the retained compacted history.",
         api.store.with_state(State::history_bytes),
     );
     let metrics = &api.metrics;
     text.gauge(
         "etcd_debugging_mvcc_watch_stream_total",
-        "Streams of watches.",
+        "Watch streams.",
         metrics.watch_streams.get(),
     );
     text.gauge("etcd_debugging_mvcc_watcher_total", "Watches.", metrics.watchers.get());
-    for (name, path) in [
-        ("etcd_mvcc_range_total", "/etcdserverpb.KV/Range"),
-        ("etcd_mvcc_put_total", "/etcdserverpb.KV/Put"),
-        ("etcd_mvcc_delete_total", "/etcdserverpb.KV/DeleteRange"),
-        ("etcd_mvcc_txn_total", "/etcdserverpb.KV/Txn"),
-        ("etcd_debugging_lease_granted_total", "/etcdserverpb.Lease/LeaseGrant"),
+    operations(api, text);
+}
+
+fn operations(api: &Api, text: &mut Text) {
+    let counts = api.store.counts();
+    let served = |method: &str| api.metrics.handled(&format!("/etcdserverpb.KV/{method}"));
+    for (name, help, count) in [
+        ("etcd_mvcc_range_total", "Range requests served by this member.", served("Range")),
+        ("etcd_mvcc_txn_total", "Transactions served by this member.", served("Txn")),
+        ("etcd_mvcc_put_total", "Puts applied by this member.", counts.puts),
+        ("etcd_mvcc_delete_total", "Deletions applied by this member.", counts.deletes),
+        ("etcd_debugging_lease_granted_total", "Leases granted.", counts.leases_granted),
+        ("etcd_debugging_lease_revoked_total", "Leases revoked or expired.", counts.leases_revoked),
     ] {
-        text.counter(
-            name,
-            "Requests of this kind that this member carried out.",
-            metrics.handled(path),
-        );
+        text.counter(name, help, count);
     }
 }
 
@@ -291,12 +289,12 @@ fn calls(metrics: &Metrics, text: &mut Text) {
         let (service, name) = method.names();
         [("grpc_method", name), ("grpc_service", service), ("grpc_type", kind)]
     };
-    text.family("grpc_server_started_total", "counter", "Calls begun.");
+    text.family("grpc_server_started_total", "counter", "RPCs started.");
     for (method, counts) in METHODS.iter().zip(&metrics.methods) {
         let started = counts.started.load(Ordering::Relaxed);
         text.labelled("grpc_server_started_total", &labels(method), started);
     }
-    text.family("grpc_server_handled_total", "counter", "Calls ended, by code.");
+    text.family("grpc_server_handled_total", "counter", "RPCs completed, by status code.");
     for (method, counts) in METHODS.iter().zip(&metrics.methods) {
         for (code, handled) in counts.handled.iter().enumerate() {
             let handled = handled.load(Ordering::Relaxed);

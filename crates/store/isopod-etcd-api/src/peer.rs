@@ -7,4 +7,6 @@ use std::sync::Arc;
 pub(crate) struct Peer {
     /// The common name in its certificate, when one was wanted and verified.
     pub(crate) certificate_name: Option<Arc<str>>,
+    /// Whether the connection has TLS.
+    pub(crate) is_tls: bool,
 }

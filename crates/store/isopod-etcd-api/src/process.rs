@@ -1,32 +1,28 @@
 //! The process: settings, the store, listeners, signals.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::Write;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
+use isopod_daemon::{log, notify, signals};
+use isopod_http::listener::ServerTls;
 use isopod_store::{Store, StoreConfig, StoreError};
 use isopod_store_peers::Peers;
-use isopod_tls::{ClientAuthorities, Followed, Identity, TlsError};
-use rustls::RootCertStore;
-use rustls::pki_types::PrivatePkcs8KeyDer;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 
 use crate::api::{Api, LeaseIds, Limits};
-use crate::listen::{ClientTls, Listener};
+use crate::http::Access;
+use crate::listen::Listener;
 use crate::loops::Loops;
 use crate::metrics::Metrics;
 use crate::server::Connections;
 use crate::settings::url::Url;
-use crate::settings::{self, Certificates, Invocation, Settings};
+use crate::settings::{self, Invocation, Settings, SettingsError};
 use crate::tokens::Tokens;
-use crate::{compactor, discovery, log, notify, peers, quota, server, trust};
+use crate::{compactor, discovery, peers, quota, server, tls, trust};
 
 /// How long calls in progress may take to finish at the end.
 const GRACE: Duration = Duration::from_secs(5);
@@ -50,16 +46,13 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
             std::io::stdout().write_all(text.as_bytes()).ok();
             0
         }
-        Ok(Invocation::Serve(settings)) => {
-            log::start(&settings.log_level);
-            match run(*settings) {
-                Ok(()) => 0,
-                Err(error) => {
-                    say(&format!("{error:#}"));
-                    1
-                }
+        Ok(Invocation::Serve(settings)) => match run(*settings) {
+            Ok(()) => 0,
+            Err(error) => {
+                say(&format!("{error:#}"));
+                if error.is::<SettingsError>() { 2 } else { 1 }
             }
-        }
+        },
         Err(error) => {
             say(&isopod_base::chain(&error).to_string());
             2
@@ -72,17 +65,21 @@ fn say(text: &str) {
 }
 
 fn run(mut settings: Settings) -> Result<()> {
-    if !settings.discovery_domain.is_empty() && !store_config(&settings).has_begun() {
-        discovery::find_members(&mut settings, isopod_dns::services)?;
+    log::start(settings.logging.level, settings.logging.format, &settings.logging.outputs())?;
+    if !store_config(&settings).has_begun() {
+        if !settings.discovery_domain.is_empty() {
+            discovery::find_members(&mut settings, isopod_dns::services)?;
+        }
+        settings.check_bootstrap()?;
     }
     let settings = &settings;
     for note in &settings.moot {
         tracing::warn!("{note}");
     }
-    let tls = client_tls(settings)?;
+    let tls = tls::for_clients(settings)?;
     let tokens = tokens(settings)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let peers = Peers::new(runtime.handle().clone(), peers::tls(settings)?);
+    let peers = Peers::new(runtime.handle().clone(), tls::for_peers(settings)?);
     let mut config = StoreConfig { network: Arc::new(peers.clone()), ..store_config(settings) };
     let listeners = runtime.block_on(peers::listen(settings))?;
     if !settings.new_cluster && !config.has_begun() {
@@ -90,11 +87,16 @@ fn run(mut settings: Settings) -> Result<()> {
     }
     if config.force_new_cluster {
         tracing::warn!(
-            "--force-new-cluster: this member goes on alone; what only the others had is lost, and \
-             they must join anew with empty data folders. Leave the flag out from the next start on"
+            "--force-new-cluster: forming a one-member cluster. Writes that only other members had \
+             are lost, and those must rejoin with empty data directories. Remove the flag now"
         );
     }
-    let store = Store::open(config).context("the store cannot be opened")?;
+    let opened = match &settings.wal_dir {
+        Some(wal_dir) => Store::open_with_log_dir(config, wal_dir),
+        None => Store::open(config),
+    };
+    let store = opened.context("cannot open the store")?;
+    tokens.follow(&store);
     say_durability(settings, &store);
     peers.serve(store.clone(), listeners);
     let served = runtime.block_on(serve(settings, store.clone(), tokens, tls));
@@ -113,8 +115,8 @@ fn say_durability(settings: &Settings, store: &Store) {
         let revision = store.with_state(isopod_mvcc::State::revision);
         tracing::warn!(
             revision,
-            "the machine stopped while writes were in memory only, as --durability allows: the last \
-             of them may be lost. Revisions go on from here; watches of older ones have to begin anew"
+            "the machine went down with unsynced writes, which --durability allows and which may be \
+             lost. The revision was bumped and compacted, so watchers must list again"
         );
     }
 }
@@ -123,24 +125,20 @@ async fn serve(
     settings: &Settings,
     store: Store,
     tokens: Tokens,
-    tls: Option<ClientTls>,
+    tls: Option<ServerTls>,
 ) -> Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let signalled = signals::stop().context("install signal handlers")?;
     let api = Arc::new(api(settings, store.clone(), tokens));
     let (stop, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
     let loops = Loops::start().context("start the threads for clients")?;
-    let full = connections(settings, Arc::new(loops));
-    for url in &settings.listen_client_urls {
-        for listener in bind(url, tls.as_ref()).await? {
-            tasks.spawn(server::accept(listener, api.clone(), full.clone(), stopped.clone()));
-        }
-    }
-    let figures = Connections { calls: false, ..full };
-    for url in &settings.listen_metrics_urls {
-        for listener in bind(url, tls.as_ref()).await? {
-            tasks.spawn(server::accept(listener, api.clone(), figures.clone(), stopped.clone()));
+    for (urls, connections) in services(settings, Arc::new(loops)) {
+        for url in urls {
+            let bound = Listener::bind(url, tls.as_ref()).await;
+            for listener in bound.with_context(|| format!("listen at {url}"))? {
+                let (api, stopped) = (api.clone(), stopped.clone());
+                tasks.spawn(server::accept(listener, api, connections.clone(), stopped));
+            }
         }
     }
     if let Some(rule) = settings.auto_compaction()? {
@@ -165,12 +163,12 @@ async fn serve(
         for url in &settings.listen_client_urls {
             tracing::info!(address = url.address(), secure = url.is_secure(), "serving clients");
         }
-        notify::ready();
+        notify::send("READY=1");
         std::future::pending::<()>().await;
     };
     tokio::select! {
         () = ready => {}
-        _ = terminate.recv() => tracing::info!(signal = "terminated", "received signal; shutting down"),
+        signal = signalled => tracing::info!(signal = signal.name(), "received signal; shutting down"),
         failure = store.failed() => match failure {
             // As etcd: nothing is wrong with this process, it is only not wanted any more.
             StoreError::Removed => {
@@ -179,8 +177,8 @@ async fn serve(
             }
             failure => return Err(failure).context("the store failed"),
         },
-        _ = interrupt.recv() => tracing::info!(signal = "interrupt", "received signal; shutting down"),
     }
+    notify::send("STOPPING=1");
     // Clients go on with the others at once.
     tokio::time::timeout(settings.election, store.step_aside()).await.ok();
     stop.send(true).ok();
@@ -188,19 +186,25 @@ async fn serve(
     Ok(())
 }
 
-async fn bind(url: &Url, tls: Option<&ClientTls>) -> Result<Vec<Listener>> {
-    Listener::bind(url, tls).await.with_context(|| format!("listen at {url}"))
-}
-
-fn connections(settings: &Settings, loops: Arc<Loops>) -> Connections {
-    Connections {
+/// Returns each list of URLs with the protocols that it serves.
+fn services(settings: &Settings, loops: Arc<Loops>) -> [(&[Url], Connections); 3] {
+    let http = Connections {
         max_concurrent_streams: settings.max_concurrent_streams,
-        keep_alive_interval: settings.keep_alive_interval,
-        keep_alive_timeout: settings.keep_alive_timeout,
+        keep_alive: settings.keep_alive_interval.zip(settings.keep_alive_timeout),
         loops,
         gateway: settings.gateway,
-        calls: true,
-    }
+        grpc: false,
+        http: true,
+        access: settings.access.clone(),
+    };
+    let shares_port = settings.listen_http_urls.is_empty();
+    let grpc = Connections { grpc: true, http: shares_port, ..http.clone() };
+    let metrics = Connections { gateway: false, access: Access::default(), ..http.clone() };
+    [
+        (&settings.listen_client_urls, grpc),
+        (&settings.listen_http_urls, http),
+        (&settings.listen_metrics_urls, metrics),
+    ]
 }
 
 fn api(settings: &Settings, store: Store, tokens: Tokens) -> Api {
@@ -228,71 +232,10 @@ fn tokens(settings: &Settings) -> Result<Tokens> {
     tokens.map_err(|reason| anyhow!("--auth-token: {reason}"))
 }
 
-/// What clients are greeted with, when there is a certificate to show.
-fn client_tls(settings: &Settings) -> Result<Option<ClientTls>> {
-    let Certificates { certificate, key, authorities, required, revoked, auto } = &settings.clients;
-    let authorities = authorities.as_ref().filter(|_| *required).cloned();
-    let revoked = revoked.as_ref().filter(|_| *required).cloned();
-    let tls = match (certificate.clone(), key.clone()) {
-        (Some(certificate), Some(key)) => {
-            let files = [Some(&certificate), Some(&key), authorities.as_ref(), revoked.as_ref()];
-            let files = files.into_iter().flatten().cloned().collect();
-            let read = move || {
-                let identity = isopod_tls::read_identity(&certificate, &key)?;
-                acceptor(identity, authorities.as_deref(), revoked.as_deref())
-            };
-            let told = |read: Result<(), TlsError>| match read {
-                Ok(()) => tracing::info!("certificates for clients were read again"),
-                Err(error) => {
-                    let error = isopod_base::chain(&error).to_string();
-                    tracing::warn!(error, "new certificates cannot be used; the old ones stay");
-                }
-            };
-            Followed::new(files, read, told)?
-        }
-        _ if *auto => {
-            let urls = settings.listen_client_urls.iter().chain(&settings.advertise_client_urls);
-            let identity = own_identity(urls)?;
-            Followed::fixed(acceptor(identity, authorities.as_deref(), revoked.as_deref())?)
-        }
-        _ => return Ok(None),
-    };
-    Ok(Some(Arc::new(tls)))
-}
-
-fn acceptor(
-    identity: Identity,
-    authorities: Option<&Path>,
-    revoked: Option<&Path>,
-) -> Result<TlsAcceptor, TlsError> {
-    let clients = match authorities {
-        Some(path) => {
-            let mut roots = RootCertStore::empty();
-            isopod_tls::add_authorities(&mut roots, path)?;
-            let revoked = revoked.map(isopod_tls::read_revocations).transpose()?;
-            Some(ClientAuthorities { roots, revoked: revoked.unwrap_or_default() })
-        }
-        None => None,
-    };
-    let mut config = isopod_tls::server(identity, clients)?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(TlsAcceptor::from(Arc::new(config)))
-}
-
-/// A certificate that vouches for itself, made anew at each start: whoever uses it encrypts, and
-/// knows nobody.
-pub(crate) fn own_identity<'a>(urls: impl Iterator<Item = &'a Url>) -> Result<Identity> {
-    let names: BTreeSet<_> = urls.map(|url| url.host().to_owned()).collect();
-    let made = rcgen::generate_simple_self_signed(names.into_iter().collect::<Vec<_>>())
-        .context("make a certificate")?;
-    let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-    Ok(Identity { chain: vec![made.cert.der().clone()], key: key.into() })
-}
-
 fn store_config(settings: &Settings) -> StoreConfig {
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect::<Vec<_>>();
     let members = settings.initial_cluster.iter();
-    let config = StoreConfig {
+    let mut config = StoreConfig {
         name: settings.name.clone(),
         peer_urls: texts(&settings.advertise_peer_urls),
         client_urls: texts(&settings.advertise_client_urls),
@@ -310,5 +253,7 @@ fn store_config(settings: &Settings) -> StoreConfig {
         max_request_bytes: settings.max_request_bytes,
         ..StoreConfig::new(settings.data_dir())
     };
+    // A segment of the log must hold several of the largest requests.
+    config.log.segment_bytes = config.log.segment_bytes.max(4 * settings.max_request_bytes as u64);
     if settings.witness { config.for_witness() } else { config }
 }

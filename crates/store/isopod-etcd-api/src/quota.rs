@@ -29,13 +29,13 @@ pub(crate) async fn run(api: Arc<Api>, mut stop: watch::Receiver<bool>) {
         if api.store.with_state(|state| state.alarms().any(|alarm| alarm == own)) {
             let lower = Request::Alarm(AlarmRequest::Deactivate(own));
             if let Err(error) = api.store.propose(Command::internal(lower)).await {
-                tracing::warn!(error = %error, "cannot take back the alarm NOSPACE yet");
+                tracing::warn!(error = %error, "cannot disarm the NOSPACE alarm yet");
                 continue;
             }
             tracing::info!(
                 used,
                 quota = api.quota_bytes,
-                "space again: took back the alarm NOSPACE"
+                "usage is below the quota again; disarmed the NOSPACE alarm"
             );
         }
         was_full = false;

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -15,13 +15,14 @@ use tokio::sync::watch;
 use crate::api::Api;
 use crate::authority::Forgiving;
 use crate::grpc::ResponseBody;
+use crate::http::Access;
 use crate::listen::{Arrival, Listener};
 use crate::loops::Loops;
 use crate::peer::Peer;
 use crate::traffic::Counted;
 use crate::{gateway, grpc, http as plain};
 
-/// How long a client may take to agree on TLS, and to send the head of a request.
+/// How long a client may take to send the head of a request.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Bytes that a client may send on one stream, and on all, before they are asked for.
 const STREAM_WINDOW: u32 = 1 << 20;
@@ -33,14 +34,17 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone)]
 pub(crate) struct Connections {
     pub(crate) max_concurrent_streams: u32,
-    pub(crate) keep_alive_interval: Duration,
-    pub(crate) keep_alive_timeout: Duration,
+    /// The interval of pings and the time for their answer, unless they are turned off.
+    pub(crate) keep_alive: Option<(Duration, Duration)>,
     /// Who serves them.
     pub(crate) loops: Arc<Loops>,
     /// Whether the JSON gateway is served.
     pub(crate) gateway: bool,
-    /// Whether calls are served, or only health and figures.
-    pub(crate) calls: bool,
+    /// Whether gRPC is served.
+    pub(crate) grpc: bool,
+    /// Whether anything but gRPC is served.
+    pub(crate) http: bool,
+    pub(crate) access: Access,
 }
 
 /// Accepts clients until `stop` says so, and then lets those that are here finish.
@@ -80,13 +84,9 @@ async fn connection(
     connections: Arc<Connections>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let (stream, peer) = match tokio::time::timeout(PATIENCE, arrival.enter()).await {
-        Ok(Ok(entered)) => entered,
-        Ok(Err(error)) => {
-            tracing::warn!(error = %error, "rejected connection on client endpoint");
-            return;
-        }
-        Err(_) => return,
+    let (stream, peer) = match arrival.enter().await {
+        Ok(entered) => entered,
+        Err(error) => return tracing::warn!(%error, "rejected connection on client endpoint"),
     };
     let builder = builder(&connections);
     let metrics = api.metrics.clone();
@@ -119,9 +119,10 @@ fn builder(connections: &Connections) -> auto::Builder<TokioExecutor> {
         .auto_date_header(false)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(connections.max_concurrent_streams)
-        .keep_alive_interval(Some(connections.keep_alive_interval))
-        .keep_alive_timeout(connections.keep_alive_timeout);
+        .max_concurrent_streams(connections.max_concurrent_streams);
+    if let Some((interval, timeout)) = connections.keep_alive {
+        builder.http2().keep_alive_interval(interval).keep_alive_timeout(timeout);
+    }
     builder
 }
 
@@ -131,12 +132,35 @@ async fn respond(
     connections: &Connections,
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
-    if connections.calls && grpc::is_grpc(&request) {
+    if connections.grpc && grpc::is_grpc(&request) {
         return grpc::serve(api, peer, request).await;
     }
-    let path = request.uri().path();
-    if connections.calls && connections.gateway && gateway::is_gateway(path) {
-        return Box::pin(gateway::serve(api, peer, request)).await;
+    Box::pin(respond_http(api, peer, connections, request)).await
+}
+
+async fn respond_http(
+    api: Arc<Api>,
+    peer: &Peer,
+    connections: &Connections,
+    request: Request<Incoming>,
+) -> Response<ResponseBody> {
+    if !connections.http {
+        let text = "this port serves only gRPC; see --listen-client-http-urls\n";
+        return plain::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, text.to_owned());
     }
-    Box::pin(plain::serve(api, request.method(), request.uri())).await
+    if let Some(host) = connections.access.refused_host(&request).filter(|_| !peer.is_tls) {
+        let text = format!("the host name {host:?} is not in --host-whitelist\n");
+        return plain::text(StatusCode::MISDIRECTED_REQUEST, text);
+    }
+    let cors = connections.access.cors_headers(request.headers());
+    let mut response = if request.method() == Method::OPTIONS {
+        // A browser's preflight request, or HAProxy's default health check.
+        plain::text(StatusCode::OK, String::new())
+    } else if connections.gateway && gateway::is_gateway(request.uri().path()) {
+        gateway::serve(api, peer, request).await
+    } else {
+        plain::serve(api, request.method(), request.uri()).await
+    };
+    response.headers_mut().extend(cors);
+    response
 }

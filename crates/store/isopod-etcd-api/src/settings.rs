@@ -3,14 +3,17 @@
 //! All three name the same options ([`options`]). A configuration file counts alone; otherwise
 //! flags count before variables.
 
+mod checks;
 mod compaction;
 pub(crate) mod durability;
 mod duration;
 mod file;
 mod flags;
 mod gates;
+mod logging;
 mod options;
 pub(crate) mod url;
+mod values;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,7 +21,13 @@ use std::time::Duration;
 pub(crate) use compaction::AutoCompaction;
 pub(crate) use flags::{Invocation, read};
 use isopod_store::DurabilityRules;
+use isopod_tls::Policy;
+use logging::Logging;
 use url::Url;
+
+use crate::http::Access;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Why the settings cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +95,11 @@ pub(crate) struct Certificates {
     pub(crate) revoked: Option<PathBuf>,
     /// Make a certificate when none is given.
     pub(crate) auto: bool,
+    /// Another certificate for outgoing connections.
+    pub(crate) client_certificate: Option<PathBuf>,
+    pub(crate) client_key: Option<PathBuf>,
+    pub(crate) allowed_common_names: Vec<String>,
+    pub(crate) allowed_hostnames: Vec<String>,
 }
 
 /// Everything that can be set.
@@ -93,7 +107,10 @@ pub(crate) struct Certificates {
 pub(crate) struct Settings {
     pub(crate) name: String,
     pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) wal_dir: Option<PathBuf>,
     pub(crate) listen_client_urls: Vec<Url>,
+    /// If there are any, the client URLs serve only gRPC.
+    pub(crate) listen_http_urls: Vec<Url>,
     pub(crate) listen_peer_urls: Vec<Url>,
     pub(crate) listen_metrics_urls: Vec<Url>,
     pub(crate) advertise_client_urls: Vec<Url>,
@@ -123,8 +140,8 @@ pub(crate) struct Settings {
     pub(crate) max_request_bytes: usize,
     pub(crate) max_txn_ops: usize,
     pub(crate) max_concurrent_streams: u32,
-    pub(crate) keep_alive_interval: Duration,
-    pub(crate) keep_alive_timeout: Duration,
+    pub(crate) keep_alive_interval: Option<Duration>,
+    pub(crate) keep_alive_timeout: Option<Duration>,
     pub(crate) progress_interval: Duration,
     pub(crate) compaction_mode: compaction::Mode,
     pub(crate) compaction_retention: String,
@@ -134,7 +151,10 @@ pub(crate) struct Settings {
     pub(crate) auth_token: String,
     pub(crate) auth_token_ttl: Duration,
     pub(crate) bcrypt_cost: u32,
-    pub(crate) log_level: String,
+    /// TLS versions and cipher suites, for clients and peers alike.
+    pub(crate) tls: Policy,
+    pub(crate) access: Access,
+    pub(crate) logging: Logging,
     /// Whether the JSON gateway is served.
     pub(crate) gateway: bool,
     /// What was said but changes nothing, and why: said again in the log.
@@ -149,7 +169,9 @@ impl Default for Settings {
         Self {
             name: "default".to_owned(),
             data_dir: None,
+            wal_dir: None,
             listen_client_urls: local(2379),
+            listen_http_urls: Vec::new(),
             listen_peer_urls: local(2380),
             listen_metrics_urls: Vec::new(),
             advertise_client_urls: local(2379),
@@ -172,9 +194,9 @@ impl Default for Settings {
             max_request_bytes: 3 << 19,
             max_txn_ops: 128,
             max_concurrent_streams: u32::MAX,
-            keep_alive_interval: Duration::from_secs(2 * 3600),
-            keep_alive_timeout: Duration::from_secs(20),
-            progress_interval: Duration::from_secs(600),
+            keep_alive_interval: Some(Duration::from_secs(2 * 3600)),
+            keep_alive_timeout: Some(Duration::from_secs(20)),
+            progress_interval: PROGRESS_INTERVAL,
             compaction_mode: compaction::Mode::Periodic,
             compaction_retention: "0".to_owned(),
             clients: Certificates::default(),
@@ -182,7 +204,9 @@ impl Default for Settings {
             auth_token: "simple".to_owned(),
             auth_token_ttl: Duration::from_secs(300),
             bcrypt_cost: 10,
-            log_level: "info".to_owned(),
+            tls: Policy::default(),
+            access: Access::default(),
+            logging: Logging::default(),
             gateway: true,
             moot: Vec::new(),
             given: Vec::new(),
@@ -218,85 +242,11 @@ impl Settings {
         self.given.contains(&option)
     }
 
-    /// Fills in what follows from the rest, and refuses what does not go together.
-    fn complete(mut self) -> Result<Self, SettingsError> {
-        let together = |text: &str| Err(SettingsError::Together(text.to_owned()));
-        if self.is_given("listen-client-urls") && !self.is_given("advertise-client-urls") {
-            return together(
-                "--advertise-client-urls is required when --listen-client-urls is set explicitly",
-            );
-        }
-        if self.election < self.heartbeat * 5 {
-            return Err(SettingsError::Together(format!(
-                "--election-timeout[{}ms] should be at least as 5 times as \
-                 --heartbeat-interval[{}ms]",
-                self.election.as_millis(),
-                self.heartbeat.as_millis(),
-            )));
-        }
-        if self.election > Duration::from_secs(50) {
-            return Err(SettingsError::Together(format!(
-                "--election-timeout[{}ms] is too long, and should be set less than 50000ms",
-                self.election.as_millis(),
-            )));
-        }
-        if self.clients.certificate.is_some() != self.clients.key.is_some() {
-            return together("--cert-file and --key-file must be given together");
-        }
-        if self.clients.required && self.clients.authorities.is_none() {
-            return together("--client-cert-auth needs --trusted-ca-file");
-        }
-        let secure = self.clients.certificate.is_some() || self.clients.auto;
-        if let Some(url) = self.listen_client_urls.iter().find(|url| url.is_secure() && !secure) {
-            return Err(SettingsError::Together(format!(
-                "TLS key/cert (--cert-file, --key-file) must be provided for client url {url} \
-                 with HTTPS scheme"
-            )));
-        }
-        if self.peers.certificate.is_some() != self.peers.key.is_some() {
-            return together("--peer-cert-file and --peer-key-file must be given together");
-        }
-        if self.peers.required && self.peers.authorities.is_none() {
-            return together("--peer-client-cert-auth needs --peer-trusted-ca-file");
-        }
-        let secure = self.peers.certificate.is_some() || self.peers.auto;
-        if let Some(url) = self.listen_peer_urls.iter().find(|url| url.is_secure() && !secure) {
-            return Err(SettingsError::Together(format!(
-                "TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for peer url \
-                 {url} with HTTPS scheme"
-            )));
-        }
-        if !self.initial_cluster.is_empty() && !self.discovery_domain.is_empty() {
-            return together(
-                "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", \
-                 \"discovery\", \"discovery-endpoints\" or \"discovery-srv\"",
-            );
-        }
-        if self.initial_cluster.is_empty() {
-            let own = (self.name.clone(), self.advertise_peer_urls.clone());
-            self.initial_cluster = vec![own];
-        }
-        let Some((_, urls)) = self.initial_cluster.iter().find(|(name, _)| *name == self.name)
-        else {
-            return Err(SettingsError::Together(format!(
-                "couldn't find local name {:?} in the initial cluster configuration",
-                self.name
-            )));
-        };
-        let name = &self.name;
-        if let Some(url) = self.advertise_peer_urls.iter().find(|url| !urls.contains(url)) {
-            return Err(SettingsError::Together(format!(
-                "--initial-cluster must include {name}={url} given \
-                 --initial-advertise-peer-urls={url}"
-            )));
-        }
-        if let Some(url) = urls.iter().find(|url| !self.advertise_peer_urls.contains(url)) {
-            return Err(SettingsError::Together(format!(
-                "--initial-cluster has {name}={url} but missing from \
-                 --initial-advertise-peer-urls"
-            )));
-        }
-        self.auto_compaction()?;
-        Ok(self)
+    /// Returns every URL that clients are served on.
+    pub(crate) fn client_listen_urls(&self) -> impl Iterator<Item = &Url> {
+        self.listen_client_urls
+            .iter()
+            .chain(&self.listen_http_urls)
+            .chain(&self.listen_metrics_urls)
     }
 }

@@ -4,9 +4,11 @@ mod jwt;
 mod jwt_key;
 mod simple;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_mvcc::Auth;
+use isopod_store::Store;
 
 use crate::grpc::Status;
 use jwt::JsonWebTokens;
@@ -18,10 +20,34 @@ const JWT_LIFE: Duration = Duration::from_secs(300);
 
 /// How tokens are made and recognised.
 pub(crate) enum Tokens {
-    /// Random words that this member remembers.
-    Simple(SimpleTokens),
+    /// Random words that the members remember.
+    Simple(Arc<SimpleTokens>),
     /// Signed statements that every member understands.
     Jwt(Box<JsonWebTokens>),
+}
+
+/// A token that is not yet handed out.
+pub(crate) enum Issued {
+    Simple { word: String, announcement: Vec<u8> },
+    Signed(String),
+}
+
+impl Issued {
+    /// Makes the token known to the other members, and returns its text.
+    pub(crate) async fn publish(self, store: &Store) -> String {
+        let (word, announcement) = match self {
+            Self::Signed(token) => return token,
+            Self::Simple { word, announcement } => (word, announcement),
+        };
+        if store.membership().members.len() > 1 {
+            match store.announce(announcement.into()).await {
+                Ok(index) => return format!("{word}.{index}"),
+                // An operator must be able to log in to a member whose disk is full.
+                Err(error) => tracing::warn!(%error, "a token is valid only on this member"),
+            }
+        }
+        format!("{word}.{}", store.status().applied)
+    }
 }
 
 impl Tokens {
@@ -32,7 +58,7 @@ impl Tokens {
     pub(crate) fn new(options: &str, simple_life: Duration) -> Result<Self, String> {
         let (kind, options) = options.split_once(',').unwrap_or((options, ""));
         match kind {
-            "" | "simple" => return Ok(Self::Simple(SimpleTokens::new(simple_life))),
+            "" | "simple" => return Ok(Self::Simple(Arc::new(SimpleTokens::new(simple_life)))),
             "jwt" => {}
             other => return Err(format!("{other:?} is not supported: expected simple or jwt")),
         }
@@ -59,12 +85,28 @@ impl Tokens {
         Ok(Self::Jwt(Box::new(JsonWebTokens::new(key, life))))
     }
 
-    /// A new token for a user whose password is known to be right.
-    pub(crate) fn issue(&self, user: &str, auth: &Auth) -> Result<String, Status> {
-        match self {
-            Self::Simple(tokens) => Ok(tokens.issue(user, auth)),
-            Self::Jwt(tokens) => tokens.issue(user, auth),
+    /// Learns the tokens that other members issue.
+    pub(crate) fn follow(&self, store: &Store) {
+        if let Self::Simple(tokens) = self {
+            let tokens = Arc::clone(tokens);
+            store.on_announcement(move |announcement| _ = tokens.learn(announcement));
         }
+    }
+
+    /// A new token for a user whose password is known to be right.
+    pub(crate) fn issue(&self, user: &str, auth: &Auth) -> Result<Issued, Status> {
+        Ok(match self {
+            Self::Simple(tokens) => {
+                let (word, announcement) = tokens.issue(user, auth);
+                Issued::Simple { word, announcement }
+            }
+            Self::Jwt(tokens) => Issued::Signed(tokens.issue(user, auth)?),
+        })
+    }
+
+    /// Returns the log index that a member must have applied to know a token.
+    pub(crate) fn index_of(&self, token: &str) -> Option<u64> {
+        simple::split(token).filter(|_| matches!(self, Self::Simple(_))).map(|(_, index)| index)
     }
 
     /// Whose token it is, if it still counts, and as of which revision of users and roles.

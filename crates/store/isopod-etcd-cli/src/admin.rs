@@ -26,7 +26,7 @@ pub(crate) async fn defrag(context: &Context) -> Result<(), Failure> {
             format!("Failed to defragment etcd data[{directory}] (no such directory)"),
         ));
     }
-    complain("there is nothing to defragment: the store gives back space as it becomes free\n");
+    complain("nothing to defragment: the store reclaims space automatically\n");
     Ok(())
 }
 
@@ -64,10 +64,6 @@ pub(crate) async fn restore(context: &Context) -> Result<(), Failure> {
     let bump = flags.number("bump-revision");
     if flags.is_on("mark-compacted") != (bump > 0) {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
-    }
-    if !flags.text("wal-dir").is_empty() {
-        let text = "--wal-dir is not supported: the log lies in the data directory";
-        return Err(Failure::arguments(text));
     }
     let config = config(context)?;
     let file = SnapshotFile::open(Path::new(path))?;

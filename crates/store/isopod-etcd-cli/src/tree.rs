@@ -186,13 +186,13 @@ const PERMISSION: &[Flag] = &[
 #[rustfmt::skip]
 const RESTORE: &[Flag] = &[
     Flag::text("data-dir", "Path to the output data directory"),
-    Flag::text("wal-dir", "Not supported: the log lies in the data directory"),
+    Flag::text("wal-dir", "Accepted for compatibility; the log is created by the first start, in its --wal-dir"),
     Flag::new(Kind::Text, "initial-cluster", "default=http://localhost:2380", "Initial cluster configuration for restore bootstrap"),
     Flag::new(Kind::Text, "initial-cluster-token", "etcd-cluster", "Initial cluster token for the etcd cluster during restore bootstrap"),
     Flag::new(Kind::Text, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to the rest of the cluster"),
     Flag::new(Kind::Text, "name", "default", "Human-readable name for this member"),
     Flag::switch("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
-    Flag::number("initial-memory-map-size", "Has no meaning here"),
+    Flag::number("initial-memory-map-size", "Accepted for compatibility; has no effect"),
     Flag::number("bump-revision", "How much to increase the latest revision after restore"),
     Flag::switch("mark-compacted", "Mark the latest revision after restore as the point of scheduled compaction (required if --bump-revision > 0, disallowed otherwise)"),
 ];
@@ -209,20 +209,20 @@ and a relation of =, !=, < or >. A request is a get, put or del as on the comman
 ends each list.";
 
 const PUT_LONG: &str = "\
-A value that begins with '-' is taken for a flag unless '--' stands before it.
+A value that begins with '-' is parsed as a flag unless '--' precedes it.
 Without a value and without --ignore-value, the value is read from standard input.";
 
 const DIFF_LONG: &str = "\
 A line that begins with - is a key as it was at the first revision, + as it was at the second.
-With isopod store, times may stand for revisions: 2026-05-01T12:00:00Z, or -- -5m -0s.
-Not a command of etcd's; it works with etcd as well.";
+With isopod store, timestamps can be given instead of revisions: 2026-05-01T12:00:00Z, or -- -5m -0s.
+This command is isopod's own, and also works against etcd.";
 
 const UNDO_LONG: &str = "\
-Everything that the revision wrote or deleted is put back in one transaction, which takes place only if
-none of its keys was written since. Not a command of etcd's; it works with etcd as well.";
+Reverts every put and delete of the revision in one transaction, which fails if any of its keys
+was modified since. This command is isopod's own, and also works against etcd.";
 
 const RESTORE_LONG: &str = "\
-Makes the data directory of a member of isopod's store out of a snapshot that etcd or isopod saved.
+Creates a data directory for isopod store from a snapshot that etcd or isopod saved.
 Each member of the new cluster is restored from the same file, with its own name.";
 
 #[rustfmt::skip]
@@ -234,7 +234,7 @@ const KV_COMMANDS: &[Command] = &[
     command("compaction", "[options] <revision>", "Compacts the event history in etcd", &[PHYSICAL], run!(kv::compaction)),
     command("watch", "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]", "Watches events stream on keys or prefixes", &[WATCH], run!(watch::watch)),
     with_long(command("diff", "<revision> <revision> [prefix]", "Shows which keys differ between two revisions", &[], run!(history::diff)), DIFF_LONG),
-    with_long(command("undo", "<revision>", "Takes back what a revision changed", &[], run!(history::undo)), UNDO_LONG),
+    with_long(command("undo", "<revision>", "Reverts the changes of a revision", &[], run!(history::undo)), UNDO_LONG),
     group("lease", "<subcommand>", "Lease related commands"),
     command("lease grant", "<ttl>", "Creates leases", &[], run!(lease::grant)),
     command("lease revoke", "<leaseID>", "Revokes leases", &[], run!(lease::revoke)),

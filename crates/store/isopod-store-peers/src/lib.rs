@@ -21,7 +21,7 @@ use std::io;
 pub use address::{Address, NotAnAddress};
 pub use join::{JoinError, find_cluster};
 pub use peers::Peers;
-pub use tls::{PeerTls, TlsFiles};
+pub use tls::{PeerTls, TlsFiles, TlsOptions};
 
 /// Why a member cannot be spoken to.
 #[derive(Debug, thiserror::Error)]

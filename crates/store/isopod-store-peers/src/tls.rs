@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use isopod_tls::{ClientAuthorities, Followed, Identity, TlsError};
+use isopod_tls::{ClientAuthorities, Followed, Identity, Policy, TlsError};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 /// What a member shows to the others, and whom it trusts.
@@ -22,6 +22,15 @@ pub struct TlsFiles {
     pub revoked: Option<PathBuf>,
 }
 
+/// Further settings of TLS between members.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TlsOptions {
+    /// Versions, cipher suites and the names that members may have.
+    pub policy: Policy,
+    /// Files of another certificate and key for connections that this member opens.
+    pub client_certificate: Option<(PathBuf, PathBuf)>,
+}
+
 /// TLS of one member.
 #[derive(Debug)]
 pub struct PeerTls(Followed<Sides>);
@@ -36,23 +45,38 @@ struct Sides {
 impl PeerTls {
     /// By files.
     pub fn by_files(files: TlsFiles) -> Result<Self, TlsError> {
+        Self::by_files_with(files, TlsOptions::default())
+    }
+
+    /// By files, with further settings.
+    pub fn by_files_with(files: TlsFiles, options: TlsOptions) -> Result<Self, TlsError> {
         let TlsFiles { certificate, key, authorities, revoked, .. } = files.clone();
         let paths = [Some(certificate), Some(key), authorities, revoked].into_iter().flatten();
+        let paths =
+            paths.chain(options.client_certificate.clone().into_iter().flat_map(<[_; 2]>::from));
         let told = |read: Result<(), TlsError>| match read {
-            Ok(()) => tracing::info!("certificates for other members were read again"),
+            Ok(()) => tracing::info!("reloaded the peer TLS certificate"),
             Err(error) => {
                 let error = isopod_base::chain(&error).to_string();
-                tracing::warn!(error, "new certificates cannot be used; the old ones stay");
+                tracing::warn!(
+                    error,
+                    "cannot reload the peer TLS certificate; keeping the old one"
+                );
             }
         };
-        Ok(Self(Followed::new(paths.collect(), move || read(&files), told)?))
+        Ok(Self(Followed::new(paths.collect(), move || read(&files, &options), told)?))
     }
 
     /// With a certificate that vouches for itself: members encrypt, and know nobody.
     pub fn unverified(identity: Identity) -> Result<Self, TlsError> {
+        Self::unverified_with(identity, &Policy::default())
+    }
+
+    /// The same with the versions and cipher suites of a policy.
+    pub fn unverified_with(identity: Identity, policy: &Policy) -> Result<Self, TlsError> {
         Ok(Self(Followed::fixed(Sides {
-            server: Some(Arc::new(isopod_tls::server(identity, None)?)),
-            client: Arc::new(isopod_tls::client_of_any(None)?),
+            server: Some(Arc::new(isopod_tls::server_with(identity, None, policy)?)),
+            client: Arc::new(isopod_tls::client_of_any_with(None, policy)?),
         })))
     }
 
@@ -71,7 +95,7 @@ impl PeerTls {
     }
 }
 
-fn read(files: &TlsFiles) -> Result<Sides, TlsError> {
+fn read(files: &TlsFiles, options: &TlsOptions) -> Result<Sides, TlsError> {
     let identity = || isopod_tls::read_identity(&files.certificate, &files.key);
     let roots = match &files.authorities {
         Some(path) => {
@@ -85,7 +109,11 @@ fn read(files: &TlsFiles) -> Result<Sides, TlsError> {
     let clients = files
         .required
         .then(|| ClientAuthorities { roots: roots.clone(), revoked: revoked.unwrap_or_default() });
-    let server = Some(Arc::new(isopod_tls::server(identity()?, clients)?));
-    let client = Arc::new(isopod_tls::client(roots, Some(identity()?))?);
+    let server = Some(Arc::new(isopod_tls::server_with(identity()?, clients, &options.policy)?));
+    let own = match &options.client_certificate {
+        Some((certificate, key)) => isopod_tls::read_identity(certificate, key)?,
+        None => identity()?,
+    };
+    let client = Arc::new(isopod_tls::client_with(roots, Some(own), &options.policy)?);
     Ok(Sides { server, client })
 }

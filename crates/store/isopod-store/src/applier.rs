@@ -10,7 +10,6 @@ use bytes::Bytes;
 use isopod_mvcc::{Command, Outcome, Request, Snapshot};
 use raft::eraftpb::{ConfState, Entry};
 
-use crate::batch;
 use crate::checkpoint::Metadata;
 use crate::dates::Dates;
 use crate::driver::Role;
@@ -24,6 +23,7 @@ use crate::reply::Reply;
 use crate::shared::Shared;
 use crate::watches::News;
 use crate::witness::Past;
+use crate::{announcement, batch};
 
 /// What applying a proposal gave.
 #[derive(Debug, Clone)]
@@ -266,6 +266,12 @@ impl Applier {
                 };
                 let outcome = state.apply(entry.index, entry.term, &command);
                 self.shared.leases.applied(&command, &outcome);
+                self.shared.counters.applied(&outcome);
+                if let Some(payload) = announcement::decode(&command)
+                    && let Some(subscriber) = self.shared.announcements.get()
+                {
+                    subscriber(payload);
+                }
                 outcomes.push(outcome);
             }
             self.shared.note(&state);

@@ -24,7 +24,8 @@ pub enum OpenError {
     },
     /// The folder is that of another program.
     #[error(
-        "{} holds the data of etcd itself: restore a snapshot of it into an empty folder instead",
+        "{0} is a data directory of etcd. Stop etcd and import it with: isopod kv-admin snapshot \
+         restore {0}/member/snap/db --skip-hash-check --data-dir NEW_DIRECTORY",
         dir.display()
     )]
     Foreign {
@@ -38,7 +39,7 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// The data folder cannot be used.
-    #[error("data folder {}", dir.display())]
+    #[error("data directory {}", dir.display())]
     Folder {
         /// The data folder.
         dir: PathBuf,
@@ -59,7 +60,7 @@ pub enum OpenError {
     #[error("write-ahead log")]
     Log(#[from] LogError),
     /// Log and checkpoint contradict each other.
-    #[error("log and checkpoint of {} do not fit together", dir.display())]
+    #[error("log and checkpoint of {} are inconsistent", dir.display())]
     Consensus {
         /// The data folder.
         dir: PathBuf,
@@ -90,9 +91,9 @@ pub enum OpenError {
     /// The settings say that a member is a witness, and its data folder that it is not, or the
     /// other way round.
     #[error(
-        "{} is the folder of a {}: {}, or remove the member and add another one with an empty folder",
+        "{} is the data directory of a {}: {}, or remove the member and add another one with an empty data directory",
         dir.display(),
-        if *witness { "witness" } else { "member with data" },
+        if *witness { "witness" } else { "data member" },
         if *witness { "start it with --witness" } else { "start it without --witness" }
     )]
     OtherRole {
@@ -143,7 +144,7 @@ pub enum StoreError {
     #[error("request is too large")]
     RequestTooLarge,
     /// The disk is full: nothing is written until it has space again.
-    #[error("no space left on the disk of the data folder")]
+    #[error("no space left on the device of the data directory or the write-ahead log")]
     DiskFull,
     /// There is no such member.
     #[error("member not found")]
@@ -170,12 +171,12 @@ pub enum StoreError {
     #[error("the member has been permanently removed from the cluster")]
     Removed,
     /// This member's data is not known to be that of the others, or known not to be.
-    #[error("this member's data is being compared with the other members', or replaced by theirs")]
+    #[error("this member is running a corruption check, or restoring its data from the leader")]
     Untrusted,
     /// The members' data differs, and most of them do not agree: nobody knows who is right.
     #[error(
-        "the members' data differs at revision {0}, and no majority agrees: choose the member that \
-         is right, remove the others, and add them anew with empty folders"
+        "the members' data differs at revision {0}, and no quorum agrees: keep the member that \
+         is correct, remove the others, and add them again with empty data directories"
     )]
     Divided(isopod_mvcc::Revision),
     /// This member holds no data.
@@ -186,8 +187,8 @@ pub enum StoreError {
     TooManyWitnesses,
     /// A member does not come to hold data, nor does it cease to.
     #[error(
-        "a witness does not become a member with data, nor the other way round: remove the member, \
-         and add another one with an empty data folder"
+        "a witness cannot become a data member, or the reverse: remove the member, and add a new \
+         one with an empty data directory"
     )]
     RoleIsFixed,
     /// The change would leave nobody who has the data.

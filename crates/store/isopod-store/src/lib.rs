@@ -23,12 +23,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod announcement;
 mod applier;
 mod batch;
 mod bytes_reader;
 pub mod checkpoint;
 mod clock;
 mod config;
+mod counters;
 mod dates;
 pub mod disk;
 pub mod driver;
@@ -40,6 +42,7 @@ mod incoming;
 mod keeper;
 mod leases;
 pub mod log;
+mod log_dir;
 mod member;
 mod membership;
 mod network;
@@ -58,6 +61,7 @@ mod witness;
 pub use applier::Applied;
 pub use clock::{Clock, SystemClock};
 pub use config::StoreConfig;
+pub use counters::Counts;
 pub use durability::{Durability, DurabilityRules};
 pub use durations::Histogram;
 pub use error::{OpenError, StoreError};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,13 +21,13 @@ use crate::keeper::{Job, Keeper};
 use crate::log::{Log, Recovered};
 use crate::member::{Input, MemberLoop, QUEUE};
 use crate::membership::{Member, Membership, cluster_id, member_id};
-use crate::recovery;
 use crate::replica::Replica;
 use crate::shared::Shared;
 use crate::stepped::Stepped;
 use crate::store::{Inner, Store};
 use crate::trust::Trust;
 use crate::watches::{News, Watches};
+use crate::{log_dir, recovery};
 
 /// Committed entries that wait for the state.
 const TASKS: usize = 1024;
@@ -50,10 +51,10 @@ pub(crate) struct Parts {
 }
 
 /// Opens a member whose threads work until its last handle is dropped.
-pub(crate) fn open(config: StoreConfig) -> Result<Store, OpenError> {
+pub(crate) fn open(config: StoreConfig, log_dir: Option<&Path>) -> Result<Store, OpenError> {
     // Another number for each run.
     let run = RandomState::new().hash_one(0);
-    let (inner, parts) = read_back(config, run)?;
+    let (inner, parts) = read_back(config, log_dir, run)?;
     let Parts { shared, member, applier, keeper, inputs, tasks, jobs, news } = parts;
     let threads = vec![
         spawn("store-disk", move || keeper.run(&jobs))?,
@@ -67,28 +68,37 @@ pub(crate) fn open(config: StoreConfig) -> Result<Store, OpenError> {
 
 /// Opens a member that does nothing by itself.
 pub(crate) fn open_stepped(config: StoreConfig, run: u64) -> Result<(Store, Stepped), OpenError> {
-    let (inner, parts) = read_back(config, run)?;
+    let (inner, parts) = read_back(config, None, run)?;
     Ok((Store::new(inner), Stepped::new(parts)))
 }
 
-fn read_back(config: StoreConfig, run: u64) -> Result<(Inner, Parts), OpenError> {
+fn read_back(
+    config: StoreConfig,
+    log_dir: Option<&Path>,
+    run: u64,
+) -> Result<(Inner, Parts), OpenError> {
     check(&config)?;
     let dir = config.data_dir.clone();
     let folder = |source| OpenError::Folder { dir: dir.clone(), source };
     config.disk.create_dir(&dir).map_err(folder)?;
-    if dir.join("member").is_dir() {
+    // etcd's default for its own log, member/wal, may have been given as this member's.
+    let member = dir.join("member");
+    if member.is_dir() && (member.join("snap").exists() || !log_dir::is_separate(&config)) {
         return Err(OpenError::Foreign { dir });
     }
-    let lock = lock(&config)?;
+    let lock = lock(&config, &dir)?;
+    let log_dir = log_dir::resolve(&config, log_dir)?;
+    let log_lock = (log_dir != dir).then(|| self::lock(&config, &log_dir)).transpose()?;
+    let lock = Box::new((lock, log_lock));
     let begun = config.has_begun();
     let (mut metadata, mut state) = recover_state(&config)?;
     if metadata.witness != config.witness {
         return Err(OpenError::OtherRole { dir, witness: metadata.witness });
     }
     if config.force_new_cluster && begun {
-        (metadata, state) = recovery::go_on_alone(&config, metadata, state)?;
+        (metadata, state) = recovery::go_on_alone(&config, &log_dir, metadata, state)?;
     }
-    let recovered = Log::open(Arc::clone(&config.disk), &dir, config.log, metadata.applied)?;
+    let recovered = Log::open(Arc::clone(&config.disk), &log_dir, config.log, metadata.applied)?;
     let Recovered { mut log, hard_state, mut entries, lacks_end, .. } = recovered;
     let has_leapt =
         lacks_end && recovery::leap_over_lost(&config, &mut metadata, &mut state, &mut entries)?;
@@ -157,23 +167,12 @@ fn check(config: &StoreConfig) -> Result<(), OpenError> {
         );
         return setting("election", reason);
     }
-    let founders = config.founders();
-    if config.joins.is_none() && !founders.iter().any(|(name, _)| *name == config.name) {
-        let names: Vec<&str> = founders.iter().map(|(name, _)| name.as_str()).collect();
-        let reason = format!("couldn't find local name {:?} among {names:?}", config.name);
-        return setting("initial-cluster", reason);
-    }
-    let urls: BTreeSet<&String> = founders.iter().flat_map(|(_, urls)| urls).collect();
-    if urls.len() != founders.iter().map(|(_, urls)| urls.len()).sum::<usize>() {
-        return setting("initial-cluster", "two members have the same peer URL".to_owned());
-    }
-    if config.witness && config.joins.is_none() && founders.len() == 1 && !config.has_begun() {
-        let reason = "a witness holds no data: name the members that do, too".to_owned();
-        return setting("initial-cluster", reason);
+    if !config.has_begun() {
+        check_founders(config)?;
     }
     if config.witness && config.force_new_cluster {
-        let reason = "a witness holds no data, and cannot go on alone: give it to a member that has \
-                      data, and add a new witness to that one";
+        let reason =
+            "a witness holds no data: use the flag on a data member, then add a new witness";
         return setting("force-new-cluster", reason.to_owned());
     }
     if config.max_request_bytes as u64 * 4 > config.log.segment_bytes {
@@ -184,17 +183,36 @@ fn check(config: &StoreConfig) -> Result<(), OpenError> {
     Ok(())
 }
 
+/// Checks the settings that count only for a member without data.
+fn check_founders(config: &StoreConfig) -> Result<(), OpenError> {
+    let setting = |name, reason| Err(OpenError::Setting { name, reason });
+    let founders = config.founders();
+    if config.joins.is_none() && !founders.iter().any(|(name, _)| *name == config.name) {
+        let names: Vec<&str> = founders.iter().map(|(name, _)| name.as_str()).collect();
+        let reason = format!("couldn't find local name {:?} among {names:?}", config.name);
+        return setting("initial-cluster", reason);
+    }
+    let urls: BTreeSet<&String> = founders.iter().flat_map(|(_, urls)| urls).collect();
+    if urls.len() != founders.iter().map(|(_, urls)| urls.len()).sum::<usize>() {
+        return setting("initial-cluster", "two members have the same peer URL".to_owned());
+    }
+    if config.witness && config.joins.is_none() && founders.len() == 1 {
+        let reason = "a witness holds no data: list the data members too".to_owned();
+        return setting("initial-cluster", reason);
+    }
+    Ok(())
+}
+
 fn election_ticks(config: &StoreConfig) -> usize {
     let ticks = config.election.as_nanos() / config.heartbeat.as_nanos().max(1);
     usize::try_from(ticks).unwrap_or(usize::MAX / 4)
 }
 
 /// Held as long as the data folder is in use.
-fn lock(config: &StoreConfig) -> Result<Box<dyn Send + Sync>, OpenError> {
-    let dir = &config.data_dir;
+fn lock(config: &StoreConfig, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
     config.disk.lock(dir).map_err(|source| match source.kind() {
-        io::ErrorKind::WouldBlock => OpenError::InUse { dir: dir.clone() },
-        _ => OpenError::Folder { dir: dir.clone(), source },
+        io::ErrorKind::WouldBlock => OpenError::InUse { dir: dir.to_owned() },
+        _ => OpenError::Folder { dir: dir.to_owned(), source },
     })
 }
 
@@ -207,7 +225,7 @@ fn recover_state(config: &StoreConfig) -> Result<(Metadata, State), OpenError> {
     }
     let names = disk.list(dir);
     let names = names.map_err(|source| OpenError::Folder { dir: dir.clone(), source })?;
-    if names.iter().any(|name| name.starts_with("log-")) {
+    if names.iter().any(|name| name.starts_with("log-")) || log_dir::has_log(config) {
         return Err(OpenError::NoCheckpoint { dir: dir.clone() });
     }
     let metadata = match &config.joins {
@@ -241,7 +259,7 @@ pub fn begin(config: &StoreConfig, state: State) -> Result<(), OpenError> {
     if !config.disk.list(dir).map_err(folder)?.is_empty() {
         return Err(OpenError::NotEmpty { dir: dir.clone() });
     }
-    let _lock = lock(config)?;
+    let _lock = lock(config, dir)?;
     begin_with(config, found(config), state).map(drop)
 }
 

@@ -4,6 +4,7 @@
 //! Everything in the log counts as committed, for what was acknowledged may be there without
 //! a note that it was.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use isopod_mvcc::{Revision, State};
@@ -22,11 +23,12 @@ use crate::membership::{MemberChange, Membership};
 /// refused and stops, and cannot bring back the old history.
 pub(crate) fn go_on_alone(
     config: &StoreConfig,
+    log_dir: &Path,
     mut metadata: Metadata,
     mut state: State,
 ) -> Result<(Metadata, State), OpenError> {
     let (disk, dir) = (&config.disk, &config.data_dir);
-    let entries = Log::open(Arc::clone(disk), dir, config.log, metadata.applied)?.entries;
+    let entries = Log::open(Arc::clone(disk), log_dir, config.log, metadata.applied)?.entries;
     replay(config, &entries, &mut metadata, &mut state)?;
     let own_id = metadata.member_id;
     let membership = &mut metadata.membership;

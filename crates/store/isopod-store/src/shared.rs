@@ -2,12 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use isopod_mvcc::State;
 use tokio::sync::watch;
 
+use crate::announcement::Subscriber;
 use crate::clock::Clock;
+use crate::counters::Counters;
 use crate::driver::Role;
 use crate::error::StoreError;
 use crate::incoming::Part;
@@ -58,6 +60,8 @@ pub(crate) struct Shared {
     pub(crate) stopping: AtomicBool,
     failure: watch::Sender<Option<StoreError>>,
     pub(crate) ready: watch::Sender<bool>,
+    pub(crate) counters: Counters,
+    pub(crate) announcements: OnceLock<Subscriber>,
     pub(crate) leases: LeaseTimer,
     pub(crate) watches: Watches,
     pub(crate) network: Arc<dyn Network>,
@@ -97,6 +101,8 @@ impl Shared {
             stopping: AtomicBool::default(),
             failure: watch::Sender::default(),
             ready: watch::Sender::default(),
+            counters: Counters::default(),
+            announcements: OnceLock::new(),
             leases: LeaseTimer::new(Arc::clone(&clock)),
             network,
             clock,
@@ -133,7 +139,9 @@ impl Shared {
     /// Begins a new role; the number of its epoch.
     pub(crate) fn begin_role(&self, role: Role) -> u64 {
         self.term.store(role.term, Ordering::Relaxed);
-        self.leader.store(role.leader, Ordering::Relaxed);
+        if self.leader.swap(role.leader, Ordering::Relaxed) != role.leader && role.leader != 0 {
+            self.counters.leader_changed();
+        }
         self.role_epoch.fetch_add(1, Ordering::SeqCst) + 1
     }
 

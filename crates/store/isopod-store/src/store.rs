@@ -1,6 +1,7 @@
 //! The store as its users see it.
 
 use std::fmt;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, TrySendError};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -106,7 +107,13 @@ impl Store {
     /// Opens the member whose data folder it is, or begins one there. Reads back all its state;
     /// needs no asynchronous runtime.
     pub fn open(config: StoreConfig) -> Result<Self, OpenError> {
-        crate::open::open(config)
+        crate::open::open(config, None)
+    }
+
+    /// Opens a member whose write-ahead log is in a directory of its own. The data directory
+    /// records it, so that [`Self::open`] finds it too from then on.
+    pub fn open_with_log_dir(config: StoreConfig, log_dir: &Path) -> Result<Self, OpenError> {
+        crate::open::open(config, Some(log_dir))
     }
 
     /// The same without threads: the member does something only when [`Stepped`] is told to. `run`
@@ -129,6 +136,24 @@ impl Store {
             return Err(isopod_mvcc::Error::NoSpace.into());
         }
         self.ask(|reply| Input::Propose(command, reply)).await
+    }
+
+    /// Sends bytes through the log to the subscriber of every member, and returns the entry's
+    /// index. A member that restarts, or catches up by a snapshot, may miss them or see them again.
+    pub async fn announce(&self, payload: bytes::Bytes) -> Result<u64, StoreError> {
+        Ok(self.propose(crate::announcement::encode(payload)).await?.index)
+    }
+
+    /// Sets the receiver of [`Self::announce`]; only the first call counts. It runs while the state
+    /// is locked, so it must not block or use the store.
+    pub fn on_announcement(&self, subscriber: impl Fn(&[u8]) + Send + Sync + 'static) {
+        let _ = self.inner.shared.announcements.set(Box::new(subscriber));
+    }
+
+    /// Returns what this member has counted since it was opened.
+    #[must_use]
+    pub fn counts(&self) -> crate::Counts {
+        self.inner.shared.counters.read()
     }
 
     fn is_over_quota(&self) -> bool {

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use prost::Message;
-use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions};
-use serde::Deserializer;
+use prost_reflect::{
+    DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, SerializeOptions,
+};
 use serde_json::{Value, json};
 
 use crate::descriptors;
@@ -31,19 +32,15 @@ impl Transcoder {
         if body.iter().all(u8::is_ascii_whitespace) {
             return Ok(Bytes::new());
         }
-        let mut json = serde_json::Deserializer::from_slice(body);
-        let message = self.message(&mut json)?;
-        json.end().map_err(|error| invalid(&error))?;
-        Ok(message)
+        // Like Go's decoder, reads the first document and ignores what follows it.
+        let first = serde_json::Deserializer::from_slice(body).into_iter().next();
+        self.message(first.transpose().map_err(|error| invalid(&error))?.unwrap_or_default())
     }
 
     /// An encoded message from JSON. Fields that the message does not have are ignored, as etcd
     /// does.
-    pub(crate) fn message<'de, D>(&self, json: D) -> Result<Bytes, Status>
-    where
-        D: Deserializer<'de>,
-        D::Error: std::fmt::Display,
-    {
+    pub(crate) fn message(&self, mut json: Value) -> Result<Bytes, Status> {
+        join_base64_lines(&self.input, &mut json);
         let options = DeserializeOptions::new().deny_unknown_fields(false);
         let message = DynamicMessage::deserialize_with_options(self.input.clone(), json, &options);
         Ok(message.map_err(|error| invalid(&error))?.encode_to_vec().into())
@@ -74,6 +71,26 @@ impl Transcoder {
         message
             .serialize_with_options(&mut serde_json::Serializer::new(json), &options)
             .map_err(|error| internal(&error))
+    }
+}
+
+/// Removes the line breaks from every field of bytes. base64(1) writes them, and Go ignores them.
+fn join_base64_lines(message: &MessageDescriptor, json: &mut Value) {
+    for (name, value) in json.as_object_mut().into_iter().flatten() {
+        let field =
+            message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name));
+        let Some(kind) = field.map(|field| field.kind()) else { continue };
+        let values = match value {
+            Value::Array(items) => items.as_mut_slice(),
+            single => std::slice::from_mut(single),
+        };
+        for value in values {
+            match (&kind, value) {
+                (Kind::Bytes, Value::String(text)) => text.retain(|c| c != '\n' && c != '\r'),
+                (Kind::Message(inner), value) => join_base64_lines(inner, value),
+                _ => {}
+            }
+        }
     }
 }
 
@@ -121,7 +138,19 @@ mod tests {
         assert_eq!(round_trip("/v3/kv/range", "").unwrap(), b"");
         assert_eq!(round_trip("/v3/kv/range", r#"{"unheard":1}"#).unwrap(), b"");
         assert!(round_trip("/v3/kv/range", "{\"key\":").is_err());
-        assert!(round_trip("/v3/kv/range", "{} {}").is_err());
+        assert_eq!(round_trip("/v3/kv/range", "{} trailing").unwrap(), b"");
+    }
+
+    #[test]
+    fn base64_may_have_line_breaks_and_text_keeps_them() {
+        let txn = |key: &str| {
+            round_trip(
+                "/v3/kv/txn",
+                &format!(r#"{{"success":[{{"requestPut":{{"key":"{key}"}}}}]}}"#),
+            )
+        };
+        assert_eq!(txn(r"YWJj\r\nZA==\n").unwrap(), txn("YWJjZA==").unwrap());
+        assert_eq!(round_trip("/v3/auth/role/add", r#"{"name":"a\n"}"#).unwrap(), b"\x0a\x02a\n");
     }
 
     #[test]

@@ -71,18 +71,20 @@ fn begin(
             let limit = timeout(&head.headers)?;
             Box::pin(async move {
                 let message = requests.only().await?;
+                call.await_token().await?;
                 let answer = within(limit, handler(call, message)).await?;
                 Ok(ResponseBody::Unary(Some(answer)))
             })
         }
         Handler::Stream(handler) => Box::pin(async move {
             let message = requests.only().await?;
+            call.await_token().await?;
             handler(call, message).await.map(ResponseBody::Stream)
         }),
-        Handler::Duplex(handler) => {
-            let work = handler(call, requests);
-            Box::pin(async move { work.await.map(ResponseBody::Stream) })
-        }
+        Handler::Duplex(handler) => Box::pin(async move {
+            call.await_token().await?;
+            handler(call, requests).await.map(ResponseBody::Stream)
+        }),
     };
     Ok((method, work))
 }

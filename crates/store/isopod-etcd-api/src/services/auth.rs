@@ -54,6 +54,7 @@ pub(crate) async fn authenticate(
             auth.is_enabled() && auth.user(&request.name).is_some_and(|it| it.password == hash);
         if current { call.api.tokens.issue(&request.name, auth) } else { Err(AUTH_FAILED) }
     })?;
+    let token = token.publish(&call.api.store).await;
     Ok(AuthenticateResponse { header: Some(call.header_now()), token })
 }
 
@@ -64,7 +65,7 @@ async fn verify(password: String, hash: PasswordHash) -> Result<bool, Status> {
         bcrypt::verify(password, hash).unwrap_or(false)
     })
     .await
-    .map_err(|_| Status::new(Code::Internal, "checking the password was cut short"))
+    .map_err(|_| Status::new(Code::Internal, "the password check was interrupted"))
 }
 
 /// The hash to keep: made of the password, or given by the client in base64.

@@ -20,6 +20,12 @@ const PAGE_BYTES: u64 = 4096;
 /// Keys that are hashed at once.
 const HASHED_KEYS: usize = 10_000;
 
+/// Returns the database size as etcd reports it: in whole pages, never 0, and without the log, so
+/// that it can be compared with the quota.
+pub(crate) fn reported_size(bytes: u64) -> u64 {
+    bytes.max(1).next_multiple_of(PAGE_BYTES)
+}
+
 pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusResponse, Status> {
     call.require_user()?;
     let status = call.api.store.status();
@@ -44,15 +50,14 @@ pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusRespons
     Ok(StatusResponse {
         header: Some(call.header_now()),
         version: SERVER_VERSION.to_owned(),
-        // On the disk there are only whole pages.
-        db_size: (size + status.log_bytes).next_multiple_of(PAGE_BYTES).cast_signed(),
+        db_size: reported_size(size).cast_signed(),
         leader: status.leader,
         // The counters lag behind the state by a moment: not for whom a write was acknowledged.
         raft_index: status.committed.max(applied),
         raft_term: status.term,
         raft_applied_index: applied,
         errors,
-        db_size_in_use: (size_in_use + status.log_bytes).cast_signed(),
+        db_size_in_use: reported_size(size_in_use).cast_signed(),
         is_learner: status.learner,
         storage_version: STORAGE_VERSION.to_owned(),
         db_size_quota: call.api.quota_bytes.cast_signed(),

@@ -14,16 +14,14 @@ const NAMES: [(&str, Durability); 3] = [
 pub(super) fn add(settings: &mut Settings, text: &str) -> Result<(), String> {
     for rule in text.split(',').map(str::trim).filter(|rule| !rule.is_empty()) {
         let (prefix, wanted) = rule.rsplit_once('=').ok_or_else(|| {
-            format!(
-                "{rule:?} says nothing of its durability: expected PREFIX=fsync, batched or memory"
-            )
+            format!("{rule:?} has no durability: expected PREFIX=fsync, batched or memory")
         })?;
         let known = NAMES.iter().find(|(name, _)| *name == wanted);
         let (_, durability) = known.ok_or_else(|| {
-            format!("{wanted:?} after {prefix:?} is none of fsync, batched and memory")
+            format!("{wanted:?} after {prefix:?} is not fsync, batched or memory")
         })?;
         if !settings.durability.add(prefix.to_owned(), *durability) {
-            return Err(format!("{prefix:?} stands twice"));
+            return Err(format!("{prefix:?} is given twice"));
         }
     }
     Ok(())

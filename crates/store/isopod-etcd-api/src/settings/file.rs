@@ -4,11 +4,18 @@
 use std::fs;
 use std::path::Path;
 
-use saphyr_parser::{Event, Parser};
+use isopod_yaml::{Node, Options, Value};
 
-use super::SettingsError;
+use super::{SettingsError, options};
 
 const MAX_BYTES: u64 = 1 << 20;
+/// The options that are durations and have an effect.
+const DURATIONS: [&str; 4] = [
+    "corrupt-check-time",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
+    "watch-progress-notify-interval",
+];
 
 /// An option as the file has it.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,71 +40,67 @@ fn syntax(path: &Path, line: usize, reason: &str) -> SettingsError {
 }
 
 fn parse(text: &str) -> Result<Vec<Entry>, (usize, String)> {
+    // etcd reads the file with the library that Kubernetes uses, in which `on` is a boolean.
+    let root = isopod_yaml::parse_one(text, &Options::kubernetes()).map_err(|error| {
+        (error.position().map_or(1, |position| position.line), error.message().to_owned())
+    })?;
+    if !matches!(root.value, Value::Mapping(_) | Value::Null) {
+        return Err((root.position.line, "expected a mapping of options".to_owned()));
+    }
     let mut entries = Vec::new();
-    // The key that waits for its value, and the section around it.
-    let mut key: Option<String> = None;
-    let mut section: Option<String> = None;
-    let mut depth = 0;
-    let mut items: Option<Vec<String>> = None;
-    for event in Parser::new_from_str(text) {
-        let (event, span) = event.map_err(|error| (error.marker().line(), error.to_string()))?;
-        let line = span.start.line();
-        match event {
-            Event::MappingStart(..) => {
-                depth += 1;
-                match (depth, key.take()) {
-                    (1, _) => {}
-                    (2, Some(name)) => section = Some(name),
-                    _ => return Err((line, "expected an option and its value".to_owned())),
-                }
+    for (key, value) in root.entries() {
+        if matches!(value.value, Value::Mapping(_)) {
+            let section = key.text().unwrap_or_default();
+            for (key, value) in value.entries() {
+                entries.push(entry(Some(&section), key, value)?);
             }
-            Event::MappingEnd => {
-                depth -= 1;
-                section = None;
-            }
-            Event::SequenceStart(..) if key.is_some() => items = Some(Vec::new()),
-            Event::SequenceEnd => {
-                let value = items.take().unwrap_or_default().join(",");
-                let name = key.take().unwrap_or_default();
-                entries.push(Entry { name: flag(section.as_deref(), &name), value, line });
-            }
-            Event::Scalar(value, ..) => match (&mut items, key.take()) {
-                (Some(items), name) => {
-                    items.push(value.into_owned());
-                    key = name;
-                }
-                (None, None) if depth > 0 => key = Some(value.into_owned()),
-                (None, Some(name)) => {
-                    let value = match &*value {
-                        "null" | "~" => String::new(),
-                        other => other.to_owned(),
-                    };
-                    entries.push(Entry { name: flag(section.as_deref(), &name), value, line });
-                }
-                (None, None) => return Err((line, "expected a mapping of options".to_owned())),
-            },
-            Event::SequenceStart(..) | Event::Alias(_) => {
-                return Err((line, "expected an option and its value".to_owned()));
-            }
-            _ => {}
+        } else {
+            entries.push(entry(None, key, value)?);
         }
     }
     Ok(entries)
 }
 
+fn entry(section: Option<&str>, key: &Node, value: &Node) -> Result<Entry, (usize, String)> {
+    let name = flag(section, &key.text().unwrap_or_default());
+    let is_switch = options::by_name(&name).is_some_and(options::Opt::is_switch);
+    let scalar = |node: &Node| match &node.value {
+        Value::Null => Ok(String::new()),
+        Value::Bool(on) if is_switch => Ok(on.to_string()),
+        // Go decodes a number as nanoseconds where it expects a duration.
+        Value::Int(nanos) if DURATIONS.iter().any(|it| name.ends_with(it)) => {
+            Ok(format!("{nanos}ns"))
+        }
+        Value::Float(number) if number.fract() == 0.0 => Ok(format!("{number:.0}")),
+        _ => node.text().map(Into::into).ok_or_else(|| {
+            (node.position.line, format!("{name}: expected a value or a list of values"))
+        }),
+    };
+    let value = match &value.value {
+        Value::Sequence(items) => {
+            items.iter().map(scalar).collect::<Result<Vec<_>, _>>()?.join(",")
+        }
+        _ => scalar(value)?,
+    };
+    Ok(Entry { name, value, line: key.position.line })
+}
+
 /// The flag that a key in a section means.
 fn flag(section: Option<&str>, key: &str) -> String {
-    match section {
-        None => key.to_owned(),
-        Some("client-transport-security") => match key {
-            "allowed-hostname" => "client-cert-allowed-hostname".to_owned(),
-            other => other.to_owned(),
-        },
-        Some("peer-transport-security") => match key {
-            "allowed-cn" | "allowed-hostname" => format!("peer-cert-{key}"),
-            other => format!("peer-{other}"),
-        },
-        Some(section) => format!("{section}.{key}"),
+    match (section, key) {
+        (None, _) => key.to_owned(),
+        (Some("client-transport-security"), "allowed-cn" | "allowed-hostname") => {
+            format!("client-cert-{key}")
+        }
+        (Some("client-transport-security"), "crl-file") => "client-crl-file".to_owned(),
+        (Some("peer-transport-security"), "allowed-cn" | "allowed-hostname") => {
+            format!("peer-cert-{key}")
+        }
+        (Some("client-transport-security"), _) => key.to_owned(),
+        (Some("peer-transport-security"), _) => format!("peer-{key}"),
+        (Some("socket-options"), _) => format!("socket-{key}"),
+        (Some("discovery-config"), _) => format!("discovery-{key}"),
+        (Some(section), _) => format!("{section}.{key}"),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::options::{self, Effect, OPTIONS, Opt};
-use super::{Settings, SettingsError, file};
+use super::{Settings, SettingsError, file, values};
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -57,7 +57,10 @@ pub(crate) fn read(
     }
     let variables: Vec<_> = variables.into_iter().collect();
     let from_variable = variables.iter().find(|(name, _)| name == "ETCD_CONFIG_FILE");
-    if let Some(path) = config_file.or(from_variable.map(|(_, value)| value.clone())) {
+    if let Some(path) = config_file
+        .or(from_variable.map(|(_, value)| value.clone()))
+        .filter(|path| !path.is_empty())
+    {
         let settings = from_file(Path::new(&path))?.complete()?;
         return Ok(Invocation::Serve(Box::new(settings)));
     }
@@ -74,6 +77,11 @@ pub(crate) fn read(
     }
     for (option, value) in flags {
         apply(&mut settings, option, &value, &format!("--{}", option.name))?;
+    }
+    if settings.is_given("listen-client-urls") && !settings.is_given("advertise-client-urls") {
+        let text =
+            "--advertise-client-urls is required when --listen-client-urls is set explicitly";
+        return Err(SettingsError::Together(text.to_owned()));
     }
     Ok(Invocation::Serve(Box::new(settings.complete()?)))
 }
@@ -92,19 +100,24 @@ fn split(argument: &str) -> Option<(String, Option<String>)> {
 fn from_file(path: &Path) -> Result<Settings, SettingsError> {
     let mut settings = Settings::default();
     for entry in file::read(path)? {
-        let Some(option) = options::by_name(&entry.name) else {
-            return Err(SettingsError::Syntax {
-                path: path.to_owned(),
-                line: entry.line,
-                reason: format!("unknown key {:?}", entry.name),
-            });
-        };
         let place = format!("{} at {}:{}", entry.name, path.display(), entry.line);
-        if !entry.value.is_empty() {
-            apply(&mut settings, option, &entry.value, &place)?;
+        match options::by_name(&entry.name) {
+            _ if entry.value.is_empty() => {}
+            Some(option) => apply(&mut settings, option, &entry.value, &place)?,
+            // etcd ignores unknown keys, but a misspelt one must not leave a door open.
+            None if entry.value != "false" && concerns_security(&entry.name) => {
+                let (path, reason) = (path.to_owned(), format!("unknown key {:?}", entry.name));
+                return Err(SettingsError::Syntax { path, line: entry.line, reason });
+            }
+            None => settings.moot.push(format!("{place} has no effect: unknown key")),
         }
     }
     Ok(settings)
+}
+
+fn concerns_security(key: &str) -> bool {
+    let words = ["allowed", "auth", "ca", "cert", "cipher", "crl", "security", "tls", "whitelist"];
+    key.split(['-', '_', '.']).any(|word| words.contains(&word))
 }
 
 fn apply(
@@ -117,20 +130,16 @@ fn apply(
         |reason| SettingsError::Value { place: place.to_owned(), value: value.to_owned(), reason };
     let unsupported = |reason| Err(SettingsError::Unsupported { place: place.to_owned(), reason });
     match option.effect {
+        Effect::Moot(_) if value.is_empty() => {}
         Effect::Set(set) => set(settings, value).map_err(invalid)?,
-        Effect::Switch(set) => set(settings, options::switch(value).map_err(invalid)?),
-        Effect::Moot(reason) => settings.moot.push(format!("{place} changes nothing: {reason}")),
+        Effect::Switch(set) => set(settings, values::switch(value).map_err(invalid)?),
+        Effect::Moot(reason) => settings.moot.push(format!("{place} has no effect: {reason}")),
         Effect::MootSwitch(reason) => {
-            options::switch(value).map_err(invalid)?;
-            settings.moot.push(format!("{place} changes nothing: {reason}"));
+            values::switch(value).map_err(invalid)?;
+            settings.moot.push(format!("{place} has no effect: {reason}"));
         }
         Effect::Refused(_) if value.is_empty() => {}
         Effect::Refused(reason) => return unsupported(reason),
-        Effect::RefusedSwitch(reason) => {
-            if options::switch(value).map_err(invalid)? {
-                return unsupported(reason);
-            }
-        }
     }
     settings.given.push(option.name);
     Ok(())
@@ -147,10 +156,23 @@ fn versions() -> String {
 
 fn help() -> String {
     let mut text = String::from(
-        "Usage:\n\n  isopod store [flags]\n    Serve etcd's API from a data folder.\n\n  \
-         isopod store --version\n  isopod store --help\n  isopod store --config-file PATH\n    \
-         Read the options from a YAML file; flags and variables do not count then.\n\nFlags, each \
-         also as a variable such as ETCD_DATA_DIR:\n\n",
+        "Usage:  isopod store [FLAGS]
+        isopod store --config-file PATH
+        isopod store --version
+
+Run a key-value store that serves etcd's v3 API.
+
+Examples:
+  isopod store --data-dir data
+  isopod store --name a --listen-peer-urls http://10.0.0.1:2380 \\
+      --initial-advertise-peer-urls http://10.0.0.1:2380 \\
+      --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
+
+Each flag is also an environment variable, such as ETCD_DATA_DIR. With --config-file (YAML), flags
+and variables are ignored. Flags that only tune etcd's internals are accepted with a warning.
+
+Flags (defaults in parentheses):
+",
     );
     for option in OPTIONS.iter().filter(|option| !option.help.is_empty()) {
         let name = match option.is_switch() {
@@ -174,7 +196,10 @@ mod tests {
         let arguments = arguments.iter().map(|it| (*it).to_owned());
         let variables = variables.iter().map(|(name, value)| ((*name).into(), (*value).into()));
         match read(arguments, variables).map_err(|error| error.to_string())? {
-            Invocation::Serve(settings) => Ok(*settings),
+            Invocation::Serve(mut settings) => {
+                settings.check_bootstrap().map_err(|error| error.to_string())?;
+                Ok(*settings)
+            }
             Invocation::Say(text) => Err(text),
         }
     }
@@ -228,23 +253,35 @@ mod tests {
                  --heartbeat-interval[100ms]",
             ),
             (
-                &["--unsafe-no-fsync"],
-                "--unsafe-no-fsync is not supported: say by --durability which keys need not wait for \
-                 the disk",
+                &["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"],
+                "--tls-min-version is greater than --tls-max-version",
+            ),
+            (
+                &["--cipher-suites=ROT13"],
+                "invalid value \"ROT13\" for --cipher-suites: unexpected TLS cipher suite \"ROT13\"",
+            ),
+            (
+                &["--peer-cert-allowed-cn=a"],
+                "--peer-crl-file, --peer-cert-allowed-cn and --peer-cert-allowed-hostname need a \
+                 peer URL with TLS",
+            ),
+            (
+                &["--auto-tls", "--listen-metrics-urls=https://[::1]:1", "--client-crl-file=x"],
+                "--client-crl-file and --client-cert-allowed-hostname need --trusted-ca-file",
             ),
             (
                 &["--durability=/a/=memory,/b/"],
-                "invalid value \"/a/=memory,/b/\" for --durability: \"/b/\" says nothing of its \
+                "invalid value \"/a/=memory,/b/\" for --durability: \"/b/\" has no \
                  durability: expected PREFIX=fsync, batched or memory",
             ),
             (
                 &["--durability", "/a/=never"],
-                "invalid value \"/a/=never\" for --durability: \"never\" after \"/a/\" is none of \
-                 fsync, batched and memory",
+                "invalid value \"/a/=never\" for --durability: \"never\" after \"/a/\" is not \
+                 fsync, batched or memory",
             ),
             (
                 &["--durability=/a/=memory", "--durability=/a/=batched"],
-                "invalid value \"/a/=batched\" for --durability: \"/a/\" stands twice",
+                "invalid value \"/a/=batched\" for --durability: \"/a/\" is given twice",
             ),
             (
                 &["--initial-cluster", "b=http://a:1"],
@@ -284,7 +321,7 @@ mod tests {
         let given = settings(&["--feature-gates=InitialCorruptCheck=true"], &[]).unwrap();
         assert!(given.compare_first && given.moot.is_empty());
         let given = settings(&["--feature-gates", "LeaseCheckpoint=true,"], &[]).unwrap();
-        assert!(given.moot[0].starts_with("the feature gate LeaseCheckpoint changes nothing: "));
+        assert!(given.moot[0].starts_with("the feature gate LeaseCheckpoint has no effect: "));
         let error = settings(&["--feature-gates", "Other=true"], &[]).unwrap_err();
         assert!(error.ends_with("unrecognized feature gate: Other"), "{error}");
     }
@@ -292,6 +329,38 @@ mod tests {
     #[test]
     fn options_without_a_meaning_are_said_again() {
         let given = settings(&["--max-wals", "3"], &[]).unwrap();
-        assert!(given.moot[0].starts_with("--max-wals changes nothing: "));
+        assert!(given.moot[0].starts_with("--max-wals has no effect: "));
+        for flag in ["--unsafe-no-fsync", "--enable-v2=true", "--max-learners=3", "--memory-mlock"]
+        {
+            assert_eq!(settings(&[flag], &[]).unwrap().moot.len(), 1, "{flag}");
+        }
+    }
+
+    #[test]
+    fn peer_urls_are_compared_by_their_addresses() {
+        let flags = ["--initial-cluster=default=http://127.0.0.1:2380"];
+        let given = settings(&flags, &[]).unwrap();
+        assert_eq!(given.advertise_peer_urls[0].to_string(), "http://127.0.0.1:2380");
+        assert!(settings(&["--initial-cluster=default=http://127.0.0.2:2380"], &[]).is_err());
+    }
+
+    #[test]
+    fn configuration_files_as_etcd_reads_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let read = |text: &str| {
+            let path = directory.path().join("etcd.yml");
+            std::fs::write(&path, text).unwrap();
+            settings(&["--config-file", path.to_str().unwrap()], &[])
+        };
+        let given = read(
+            "proxy: off\nproxy-failure-wait: 5000\npre-vote: no\nquota-backend-bytes: 8e9\n\
+             watch-progress-notify-interval: 5000000000\nlisten-client-urls: http://[::1]:1\n\
+             heard-of: never\npeer-transport-security:\n",
+        );
+        let given = given.unwrap();
+        assert_eq!((given.pre_vote, given.quota_bytes), (false, 8_000_000_000));
+        assert_eq!((given.progress_interval, given.moot.len()), (Duration::from_secs(5), 2));
+        let error = read("client-transport-security:\n  client-certs-auth: true\n").unwrap_err();
+        assert!(error.ends_with("etcd.yml:2: unknown key \"client-certs-auth\""), "{error}");
     }
 }

@@ -2,15 +2,19 @@
 //! always there.
 
 use super::Settings;
-use super::options::switch;
+use super::values::switch;
 
 /// Gates that change nothing, and why.
-const MOOT: [(&str, &str); 5] = [
+const MOOT: [(&str, &str); 9] = [
+    ("AllAlpha", "only InitialCorruptCheck is implemented; name it"),
+    ("AllBeta", "only InitialCorruptCheck is implemented; name it"),
+    ("FastLeaseKeepAlive", "keep-alives never wait for the log"),
+    ("PriorityRequest", "requests have no priorities"),
     ("CompactHashCheck", super::options::COMPARISON),
     ("LeaseCheckpoint", super::options::LEASES),
     ("LeaseCheckpointPersist", super::options::LEASES),
     ("StopGRPCServiceOnDefrag", super::options::DEFRAGMENTED),
-    ("TxnModeWriteWithSharedBuffer", "there is no such buffer"),
+    ("TxnModeWriteWithSharedBuffer", super::options::BBOLT),
 ];
 
 /// Reads a list of gates into the settings.
@@ -23,9 +27,12 @@ pub(super) fn set(settings: &mut Settings, text: &str) -> Result<(), String> {
         if name == "InitialCorruptCheck" {
             settings.compare_first = on;
         } else if let Some((_, reason)) = MOOT.iter().find(|(moot, _)| *moot == name) {
-            settings.moot.push(format!("the feature gate {name} changes nothing: {reason}"));
+            settings.moot.push(format!("the feature gate {name} has no effect: {reason}"));
         } else if name == "SetMemberLocalAddr" && on {
-            return Err("the system chooses the address that a connection comes from".to_owned());
+            return Err(
+                "SetMemberLocalAddr is not supported: the kernel chooses the source address"
+                    .to_owned(),
+            );
         } else if name != "SetMemberLocalAddr" {
             return Err(format!("unrecognized feature gate: {name}"));
         }

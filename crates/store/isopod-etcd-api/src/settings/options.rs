@@ -1,13 +1,14 @@
 //! The options: one line each, whichever way they are given.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
-use isopod_base::units::parse_bytes;
+use isopod_daemon::log::LevelFilter;
 
 use super::compaction::Mode;
 use super::url::Url;
-use super::{Settings, durability, duration, gates};
+use super::values::{
+    bcrypt_cost, cipher_suites, cluster, interval, list, millis, number, one_of, origins, path,
+    quota, request_bytes, size, state, streams, tls_version, token_life,
+};
+use super::{PROGRESS_INTERVAL, Settings, durability, gates, logging};
 
 /// What giving an option does.
 #[derive(Clone, Copy)]
@@ -22,8 +23,6 @@ pub(super) enum Effect {
     MootSwitch(&'static str),
     /// Is refused, for a reason that is said.
     Refused(&'static str),
-    /// Is refused when turned on.
-    RefusedSwitch(&'static str),
 }
 
 /// An option of etcd.
@@ -37,7 +36,7 @@ pub(super) struct Opt {
 impl Opt {
     /// Whether a flag stands without a value.
     pub(super) fn is_switch(&self) -> bool {
-        matches!(self.effect, Effect::Switch(_) | Effect::MootSwitch(_) | Effect::RefusedSwitch(_))
+        matches!(self.effect, Effect::Switch(_) | Effect::MootSwitch(_))
     }
 }
 
@@ -48,7 +47,8 @@ pub(super) fn by_name(name: &str) -> Option<&'static Opt> {
 }
 
 /// Options that had `experimental-` before their names until etcd 3.6, and may still.
-const ONCE_EXPERIMENTAL: [&str; 18] = [
+const ONCE_EXPERIMENTAL: [&str; 19] = [
+    "backend-bbolt-freelist-type",
     "bootstrap-defrag-threshold-megabytes",
     "compact-hash-check-time",
     "compaction-batch-limit",
@@ -77,57 +77,21 @@ pub(super) fn variables(option: &Opt) -> impl Iterator<Item = String> {
     std::iter::once(format!("ETCD_{name}")).chain(once)
 }
 
-pub(super) fn switch(value: &str) -> Result<bool, String> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("expected true or false".to_owned()),
-    }
-}
+const SEGMENTS: &str = "the log is truncated automatically after each checkpoint";
+const V2: &str = "the v2 API and its proxy do not exist";
+const DISCOVERY: &str = "use --initial-cluster or --discovery-srv";
+const COMPACTION: &str = "compaction yields to requests automatically";
+pub(super) const COMPARISON: &str = "corruption checks run at the interval of --corrupt-check-time";
+pub(super) const DEFRAGMENTED: &str = "space is reclaimed without defragmentation";
+pub(super) const BBOLT: &str = "there is no bbolt backend";
+const SYNCS: &str = "writes are synced unless --durability exempts their keys";
+const DURATIONS: &str = "request durations are not logged";
+const SILENCE: &str = "peer connections time out after 5 s";
+const TRACES: &str = "distributed tracing is not implemented";
+const GATEWAY: &str = "the JSON gateway opens no client connection";
+pub(super) const LEASES: &str = "leases are always checkpointed";
 
-fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
-    text.parse().map_err(|_| "expected a number".to_owned())
-}
-
-fn millis(text: &str) -> Result<Duration, String> {
-    match number(text)? {
-        0 => Err("expected milliseconds above 0".to_owned()),
-        millis => Ok(Duration::from_millis(millis)),
-    }
-}
-
-fn path(text: &str) -> Option<PathBuf> {
-    (!text.is_empty()).then(|| text.into())
-}
-
-/// `NAME=URL,NAME=URL`; a name may stand several times.
-fn cluster(text: &str) -> Result<Vec<(String, Vec<Url>)>, String> {
-    let mut members: Vec<(String, Vec<Url>)> = Vec::new();
-    for entry in text.split(',').filter(|entry| !entry.trim().is_empty()) {
-        let (name, url) = entry.trim().split_once('=').ok_or("expected NAME=URL,NAME=URL")?;
-        let url = Url::parse(url)?;
-        match members.iter_mut().find(|(known, _)| known == name) {
-            Some((_, urls)) => urls.push(url),
-            None => members.push((name.to_owned(), vec![url])),
-        }
-    }
-    Ok(members)
-}
-
-const SEGMENTS: &str = "the log is cut by itself after each checkpoint of the state";
-const V2: &str = "there is no version 2 of the API";
-const DISCOVERY: &str = "members are found by --initial-cluster or --discovery-srv";
-const COMPACTION: &str = "compaction gives way to other work by itself";
-pub(super) const COMPARISON: &str =
-    "members' data is compared as often as --corrupt-check-time says";
-pub(super) const DEFRAGMENTED: &str = "space is given back as it becomes free";
-const BATCHES: &str = "which writes wait for the disk is said by --durability";
-const DURATIONS: &str = "how long requests take is not logged";
-const SILENCE: &str = "a connection of members that is silent for 5 s is made anew";
-const TRACES: &str = "there are no traces";
-pub(super) const LEASES: &str = "what is left of leases is always kept";
-
-use Effect::{Moot, MootSwitch, Refused, RefusedSwitch, Set, Switch};
+use Effect::{Moot, MootSwitch, Refused, Set, Switch};
 
 macro_rules! options {
     ($($name:literal: $effect:expr, $help:literal;)*) => {
@@ -135,166 +99,154 @@ macro_rules! options {
     };
 }
 
+/// Sets a field to the value of an expression that may fail with `?`.
+macro_rules! set {
+    (|$value:ident| $($field:ident).+ = $parsed:expr) => {
+        Set(|settings, $value| {
+            settings.$($field).+ = $parsed;
+            Ok(())
+        })
+    };
+}
+
 #[rustfmt::skip]
 pub(super) const OPTIONS: &[Opt] = options! {
-    "name": Set(|s, v| { v.clone_into(&mut s.name); Ok(()) }), "the member's name";
-    "data-dir": Set(|s, v| { s.data_dir = path(v); Ok(()) }), "where the data lies (NAME.etcd)";
-    "wal-dir": Refused("the log lies in the data folder"), "";
-    "listen-client-urls": Set(|s, v| { s.listen_client_urls = Url::parse_list(v)?; Ok(()) }), "where clients are served";
-    "listen-peer-urls": Set(|s, v| { s.listen_peer_urls = Url::parse_list(v)?; Ok(()) }), "where other members are served";
-    "listen-client-http-urls": Refused("gRPC and HTTP are served on the same port"), "";
-    "listen-metrics-urls": Set(|s, v| { s.listen_metrics_urls = Url::parse_list(v)?; Ok(()) }), "where figures and health are served besides";
-    "advertise-client-urls": Set(|s, v| { s.advertise_client_urls = Url::parse_list(v)?; Ok(()) }), "where clients are told to come";
-    "initial-advertise-peer-urls": Set(|s, v| { s.advertise_peer_urls = Url::parse_list(v)?; Ok(()) }), "where other members are told to come";
-    "initial-cluster": Set(|s, v| { s.initial_cluster = cluster(v)?; Ok(()) }), "the members at the beginning: NAME=URL,NAME=URL";
-    "initial-cluster-state": Set(|s, v| { s.new_cluster = state(v)?; Ok(()) }), "new, or existing to join one";
-    "initial-cluster-token": Set(|s, v| { v.clone_into(&mut s.cluster_token); Ok(()) }), "tells clusters with the same members apart";
-    "initial-election-tick-advance": MootSwitch("a member never waits longer than an election takes"), "";
-    "heartbeat-interval": Set(|s, v| { s.heartbeat = millis(v)?; Ok(()) }), "milliseconds between heartbeats";
-    "election-timeout": Set(|s, v| { s.election = millis(v)?; Ok(()) }), "milliseconds without a leader before an election";
-    "pre-vote": Switch(|s, on| s.pre_vote = on), "ask before standing for election";
-    "snapshot-count": Moot(SEGMENTS), "";
-    "snapshot-catchup-entries": Moot(SEGMENTS), "";
-    "max-snapshots": Moot(SEGMENTS), "";
-    "max-wals": Moot(SEGMENTS), "";
-    "backend-batch-interval": Moot(BATCHES), "";
-    "backend-batch-limit": Moot(BATCHES), "";
-    "backend-bbolt-freelist-type": Moot("there is no such file"), "";
-    "quota-backend-bytes": Set(|s, v| { s.quota_bytes = quota(v)?; Ok(()) }), "bytes of data before writes are refused (2 GiB)";
-    "history-bytes": Set(|s, v| { s.history_bytes = size(v)?; Ok(()) }), "bytes of compacted versions that stay readable by time and revision (0: none)";
-    "max-request-bytes": Set(|s, v| { s.max_request_bytes = number(v)?; Ok(()) }), "the largest request (1.5 MiB)";
-    "max-txn-ops": Set(|s, v| { s.max_txn_ops = number(v)?; Ok(()) }), "operations in a transaction (128)";
-    "max-concurrent-streams": Set(|s, v| { s.max_concurrent_streams = number(v)?; Ok(()) }), "streams of one client at a time";
-    "grpc-keepalive-min-time": Moot("clients may ask for signs of life as often as they like"), "";
-    "grpc-keepalive-interval": Set(|s, v| { s.keep_alive_interval = duration::parse(v)?; Ok(()) }), "silence before a client is asked for a sign of life (2h)";
-    "grpc-keepalive-timeout": Set(|s, v| { s.keep_alive_timeout = duration::parse(v)?; Ok(()) }), "how long it has to answer (20s)";
-    "watch-progress-notify-interval": Set(|s, v| { s.progress_interval = duration::parse(v)?; Ok(()) }), "how often watches that want it hear of progress (10m)";
-    "auto-compaction-mode": Set(|s, v| { s.compaction_mode = Mode::parse(v)?; Ok(()) }), "periodic or revision";
-    "auto-compaction-retention": Set(|s, v| { v.clone_into(&mut s.compaction_retention); Ok(()) }), "what is kept: hours, a duration, or revisions; 0 is all";
-    "cert-file": Set(|s, v| { s.clients.certificate = path(v); Ok(()) }), "the certificate for clients";
-    "key-file": Set(|s, v| { s.clients.key = path(v); Ok(()) }), "its key";
-    "trusted-ca-file": Set(|s, v| { s.clients.authorities = path(v); Ok(()) }), "authorities of clients' certificates";
-    "client-cert-auth": Switch(|s, on| s.clients.required = on), "clients must show a certificate";
-    "auto-tls": Switch(|s, on| s.clients.auto = on), "make a certificate for clients";
-    "self-signed-cert-validity": Moot("certificates that are made at each start do not expire"), "";
-    "client-cert-file": Moot("the JSON gateway makes no connection"), "";
-    "client-key-file": Moot("the JSON gateway makes no connection"), "";
-    "client-crl-file": Set(|s, v| { s.clients.revoked = path(v); Ok(()) }), "certificates of clients that were revoked";
-    "client-cert-allowed-hostname": Refused("use --client-cert-auth with an authority of your own"), "";
+    "name": set!(|v| name = v.to_owned()), "Name of this member (default)";
+    "data-dir": set!(|v| data_dir = path(v)), "Data directory (NAME.etcd)";
+    "wal-dir": set!(|v| wal_dir = path(v)), "Separate directory for the write-ahead log";
+    "listen-client-urls": set!(|v| listen_client_urls = Url::parse_list(v)?), "URLs to listen on for clients (http://localhost:2379)";
+    "listen-peer-urls": set!(|v| listen_peer_urls = Url::parse_list(v)?), "URLs to listen on for peers (http://localhost:2380)";
+    "listen-client-http-urls": set!(|v| listen_http_urls = Url::parse_list(v)?), "URLs for HTTP clients; the client URLs then serve only gRPC";
+    "listen-metrics-urls": set!(|v| listen_metrics_urls = Url::parse_list(v)?), "Additional URLs that serve /metrics and /health";
+    "advertise-client-urls": set!(|v| advertise_client_urls = Url::parse_list(v)?), "Client URLs to advertise in the member list";
+    "initial-advertise-peer-urls": set!(|v| advertise_peer_urls = Url::parse_list(v)?), "Peer URLs to advertise; first start only";
+    "initial-cluster": set!(|v| initial_cluster = cluster(v)?), "Members as NAME=URL,NAME=URL; first start only";
+    "initial-cluster-state": set!(|v| new_cluster = state(v)?), "new, or existing to join a cluster; first start only";
+    "initial-cluster-token": set!(|v| cluster_token = v.to_owned()), "Token that makes the cluster ID unique; first start only";
+    "discovery-srv": set!(|v| discovery_domain = v.to_owned()), "Domain whose SRV records list the initial members";
+    "discovery-srv-name": set!(|v| discovery_suffix = v.to_owned()), "Suffix of the SRV service name";
+    "witness": Switch(|s, on| s.witness = on), "Vote and keep the log, but store no data";
+    "force-new-cluster": Switch(|s, on| s.force_new_cluster = on), "Recover from lost quorum as a one-member cluster";
+    "heartbeat-interval": set!(|v| heartbeat = millis(v)?), "Milliseconds between heartbeats (100)";
+    "election-timeout": set!(|v| election = millis(v)?), "Milliseconds without a leader before an election (1000)";
+    "pre-vote": Switch(|s, on| s.pre_vote = on), "Use Raft's pre-vote phase (true)";
+    "quota-backend-bytes": set!(|v| quota_bytes = quota(v)?), "Data size at which the NOSPACE alarm is raised (2 GiB)";
+    "history-bytes": set!(|v| history_bytes = size(v)?), "Size of compacted history to retain for reads by time (0)";
+    "durability": Set(durability::add), "Relaxed durability by key prefix: PREFIX=batched,PREFIX=memory";
+    "auto-compaction-mode": set!(|v| compaction_mode = Mode::parse(v)?), "periodic or revision (periodic)";
+    "auto-compaction-retention": set!(|v| compaction_retention = v.to_owned()), "Hours, a duration or revisions to retain (0: no compaction)";
+    "corrupt-check-time": set!(|v| compare_interval = interval(v)?), "Interval of corruption checks between members (0: none)";
+    "feature-gates": Set(gates::set), "InitialCorruptCheck=true runs a corruption check before serving";
+    "max-request-bytes": Set(request_bytes), "Maximum request size (1.5 MiB; at most 48 MiB)";
+    "max-txn-ops": set!(|v| max_txn_ops = number(v)?), "Maximum operations in a transaction (128)";
+    "max-concurrent-streams": set!(|v| max_concurrent_streams = streams(v)?), "Maximum concurrent streams per connection";
+    "grpc-keepalive-interval": set!(|v| keep_alive_interval = interval(v)?), "Idle time before a client is pinged (2h; 0 disables)";
+    "grpc-keepalive-timeout": set!(|v| keep_alive_timeout = interval(v)?), "Time for a client to answer a ping (20s; 0 disables)";
+    "watch-progress-notify-interval": set!(|v| progress_interval = interval(v)?.unwrap_or(PROGRESS_INTERVAL)), "Interval of watch progress notifications (10m)";
+    "enable-grpc-gateway": Switch(|s, on| s.gateway = on), "Serve the JSON gateway under /v3/ (true)";
+    "cors": set!(|v| access.origins = origins(v)), "Origins allowed by CORS, or * (none)";
+    "host-whitelist": set!(|v| access.hosts = list(v)), "Host names accepted in HTTP requests without TLS (*)";
+    "cert-file": set!(|v| clients.certificate = path(v)), "Server certificate for client connections";
+    "key-file": set!(|v| clients.key = path(v)), "Private key of --cert-file";
+    "trusted-ca-file": set!(|v| clients.authorities = path(v)), "CAs of client certificates; makes them required";
+    "client-cert-auth": Switch(|s, on| s.clients.required = on), "Require client certificates, and take their CN as the user";
+    "client-cert-allowed-cn": set!(|v| clients.allowed_common_names = list(v)), "";
+    "client-crl-file": set!(|v| clients.revoked = path(v)), "Revocation list for client certificates";
+    "client-cert-allowed-hostname": set!(|v| clients.allowed_hostnames = list(v)), "SAN host names, one of which a client certificate must have";
+    "auto-tls": Switch(|s, on| s.clients.auto = on), "Generate a self-signed certificate for client connections";
+    "peer-cert-file": set!(|v| peers.certificate = path(v)), "Certificate for peer connections";
+    "peer-key-file": set!(|v| peers.key = path(v)), "Private key of --peer-cert-file";
+    "peer-client-cert-file": set!(|v| peers.client_certificate = path(v)), "Separate certificate for outgoing peer connections";
+    "peer-client-key-file": set!(|v| peers.client_key = path(v)), "Private key of --peer-client-cert-file";
+    "peer-trusted-ca-file": set!(|v| peers.authorities = path(v)), "CAs of peer certificates; makes them required";
+    "peer-client-cert-auth": Switch(|s, on| s.peers.required = on), "Require certificates from connecting peers";
+    "peer-crl-file": set!(|v| peers.revoked = path(v)), "Revocation list for peer certificates";
+    "peer-cert-allowed-cn": set!(|v| peers.allowed_common_names = list(v)), "Common names, one of which a peer certificate must have";
+    "peer-cert-allowed-hostname": set!(|v| peers.allowed_hostnames = list(v)), "SAN host names, one of which a peer certificate must have";
+    "peer-auto-tls": Switch(|s, on| s.peers.auto = on), "Generate a self-signed certificate for peer connections";
+    "cipher-suites": Set(cipher_suites), "TLS 1.2 cipher suites to allow";
+    "tls-min-version": set!(|v| tls.min_version = tls_version(v)?), "Minimum TLS version: TLS1.2 or TLS1.3 (TLS1.2)";
+    "tls-max-version": set!(|v| tls.max_version = tls_version(v)?), "Maximum TLS version: TLS1.2 or TLS1.3 (TLS1.3)";
+    "auth-token": set!(|v| auth_token = v.to_owned()), "simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=METHOD,ttl=5m";
+    "auth-token-ttl": set!(|v| auth_token_ttl = token_life(v)?), "Seconds that a simple token stays valid after its last use (300)";
+    "bcrypt-cost": Set(bcrypt_cost), "bcrypt cost of password hashes, from 4 to 31 (10)";
+    "log-level": set!(|v| logging.level = logging::level(v)?), "debug, info, warn, error, panic or fatal (info)";
+    "log-format": set!(|v| logging.format = logging::format(v)?), "json or console (json)";
+    "log-outputs": set!(|v| logging.outputs = list(v)), "stderr, stdout or file paths (stderr)";
+    "enable-log-rotation": Switch(|s, on| s.logging.rotate = on), "Rotate log files by size";
+    "log-rotation-config-json": Set(logging::rotation), "Limits of rotation, such as {\"maxsize\": 100, \"maxbackups\": 5}";
+    "logger": Set(|_, v| one_of(v, &["zap", "capnslog"])), "";
+    "debug": Switch(|s, on| if on { s.logging.level = LevelFilter::DEBUG }), "";
+    "metrics": Set(|_, v| one_of(v, &["basic", "extensive"])), "";
+    "proxy": Set(|_, v| one_of(v, &["off"]).map_err(|_| format!("expected off: {V2}"))), "";
+    "experimental-initial-corrupt-check": Switch(|s, on| s.compare_first = on), "";
+
     "ca-file": Refused("use --trusted-ca-file and --client-cert-auth"), "";
-    "peer-cert-file": Set(|s, v| { s.peers.certificate = path(v); Ok(()) }), "the certificate for other members";
-    "peer-key-file": Set(|s, v| { s.peers.key = path(v); Ok(()) }), "its key";
-    "peer-trusted-ca-file": Set(|s, v| { s.peers.authorities = path(v); Ok(()) }), "authorities of the other members";
-    "peer-client-cert-auth": Switch(|s, on| s.peers.required = on), "other members must show a certificate";
-    "peer-auto-tls": Switch(|s, on| s.peers.auto = on), "make a certificate for other members";
-    "peer-client-cert-file": Refused("a member shows the others its --peer-cert-file"), "";
-    "peer-client-key-file": Refused("a member shows the others its --peer-cert-file"), "";
-    "peer-crl-file": Set(|s, v| { s.peers.revoked = path(v); Ok(()) }), "certificates of members that were revoked";
-    "peer-cert-allowed-cn": Refused("use --peer-client-cert-auth with an authority of your own"), "";
-    "peer-cert-allowed-hostname": Refused("use --peer-client-cert-auth with an authority of your own"), "";
-    "cipher-suites": Moot("there are only ECDHE with AES-GCM or ChaCha20, and those of TLS 1.3"), "";
-    "tls-min-version": Set(|_, v| one_of(v, &["", "TLS1.2"])), "TLS1.2";
-    "tls-max-version": Set(|_, v| one_of(v, &["", "TLS1.3"])), "TLS1.3";
-    "auth-token": Set(|s, v| { v.clone_into(&mut s.auth_token); Ok(()) }), "simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=METHOD,ttl=5m";
-    "auth-token-ttl": Set(|s, v| { s.auth_token_ttl = Duration::from_secs(number(v)?); Ok(()) }), "seconds that a token lives after its last use (300)";
-    "bcrypt-cost": Set(|s, v| { s.bcrypt_cost = cost(v)?; Ok(()) }), "work to hash a password (10)";
-    "log-level": Set(|s, v| { v.clone_into(&mut s.log_level); level(v) }), "debug, info, warn or error";
-    "logger": Set(|_, v| one_of(v, &["zap"])), "zap";
-    "log-outputs": Set(|_, v| one_of(v, &["default", "stderr"])), "stderr";
-    "log-format": Set(|_, v| one_of(v, &["json"])), "json";
-    "log-package-levels": Refused("use --log-level"), "";
-    "debug": RefusedSwitch("use --log-level=debug"), "";
-    "enable-log-rotation": RefusedSwitch("the log goes to stderr"), "";
-    "log-rotation-config-json": Moot("the log goes to stderr"), "";
-    "metrics": Set(|_, v| one_of(v, &["basic", "extensive"])), "basic or extensive, which are the same";
-    "enable-pprof": MootSwitch("there is no profile to be had over HTTP"), "";
-    "enable-grpc-gateway": Switch(|s, on| s.gateway = on), "serve JSON besides gRPC";
-    "strict-reconfig-check": MootSwitch("a change of members that would lose the quorum is always refused"), "";
-    "socket-reuse-port": RefusedSwitch("one process serves a port"), "";
-    "socket-reuse-address": MootSwitch("it is always on"), "";
-    "durability": Set(durability::add), "keys that need not wait for the disk: PREFIX=batched,PREFIX=memory";
-    "unsafe-no-fsync": RefusedSwitch("say by --durability which keys need not wait for the disk"), "";
-    "force-new-cluster": Switch(|s, on| s.force_new_cluster = on), "go on alone: the other members are lost for good";
-    "witness": Switch(|s, on| s.witness = on), "vote and log, but hold no data: a small third beside two members";
-    "discovery-srv": Set(|s, v| { v.clone_into(&mut s.discovery_domain); Ok(()) }), "the domain whose SRV records name the members at the beginning";
-    "discovery-srv-name": Set(|s, v| { v.clone_into(&mut s.discovery_suffix); Ok(()) }), "tells clusters of the same domain apart";
+    "peer-ca-file": Refused("use --peer-trusted-ca-file and --peer-client-cert-auth"), "";
     "discovery": Refused(DISCOVERY), "";
-    "discovery-fallback": Moot(DISCOVERY), "";
-    "discovery-proxy": Moot(DISCOVERY), "";
     "discovery-endpoints": Refused(DISCOVERY), "";
     "discovery-token": Refused(DISCOVERY), "";
-    "proxy": Set(|_, v| one_of(v, &["off"])), "";
-    "enable-v2": RefusedSwitch(V2), "";
-    "v2-deprecation": Refused(V2), "";
-    "cors": Refused("put a proxy before the gateway"), "";
-    "host-whitelist": Refused("put a proxy before the gateway"), "";
-    "corrupt-check-time": Set(|s, v| { s.compare_interval = interval(v)?; Ok(()) }), "how often members' data is compared (0: never)";
-    "feature-gates": Set(gates::set), "InitialCorruptCheck=true: serve only after the data was compared with the other members'";
-    "experimental-initial-corrupt-check": Switch(|s, on| s.compare_first = on), "the same by its old name";
-    "experimental-compact-hash-check-enabled": MootSwitch(COMPARISON), "";
-    "compact-hash-check-time": Moot(COMPARISON), "";
-    "experimental-enable-lease-checkpoint": MootSwitch(LEASES), "";
-    "experimental-enable-lease-checkpoint-persist": MootSwitch(LEASES), "";
-    "experimental-stop-grpc-service-on-defrag": MootSwitch(DEFRAGMENTED), "";
+
+    "backend-batch-interval": Moot(SYNCS), "";
+    "backend-batch-limit": Moot(SYNCS), "";
+    "backend-bbolt-freelist-type": Moot(BBOLT), "";
     "bootstrap-defrag-threshold-megabytes": Moot(DEFRAGMENTED), "";
-    "experimental-txn-mode-write-with-shared-buffer": MootSwitch("there is no such buffer"), "";
+    "client-cert-file": Moot(GATEWAY), "";
+    "client-key-file": Moot(GATEWAY), "";
+    "compact-hash-check-time": Moot(COMPARISON), "";
     "compaction-batch-limit": Moot(COMPACTION), "";
     "compaction-sleep-interval": Moot(COMPACTION), "";
-    "downgrade-check-time": Moot("a cluster has no older version to go back to"), "";
-    "max-learners": Set(|_, v| one_of(v, &["1"])), "1";
-    "memory-mlock": RefusedSwitch("forbid the service to swap, as by MemorySwapMax=0"), "";
-    "peer-skip-client-san-verification": MootSwitch("names in the certificates of members that connect are not looked at"), "";
-    "raft-read-timeout": Moot(SILENCE), "";
-    "raft-write-timeout": Moot(SILENCE), "";
-    "warning-apply-duration": Moot(DURATIONS), "";
-    "warning-unary-request-duration": Moot(DURATIONS), "";
-    "enable-distributed-tracing": RefusedSwitch(TRACES), "";
+    "discovery-cacert": Moot(DISCOVERY), "";
+    "discovery-cert": Moot(DISCOVERY), "";
+    "discovery-dial-timeout": Moot(DISCOVERY), "";
+    "discovery-fallback": Moot(DISCOVERY), "";
+    "discovery-insecure-skip-tls-verify": MootSwitch(DISCOVERY), "";
+    "discovery-insecure-transport": MootSwitch(DISCOVERY), "";
+    "discovery-keepalive-time": Moot(DISCOVERY), "";
+    "discovery-keepalive-timeout": Moot(DISCOVERY), "";
+    "discovery-key": Moot(DISCOVERY), "";
+    "discovery-password": Moot(DISCOVERY), "";
+    "discovery-proxy": Moot(DISCOVERY), "";
+    "discovery-request-timeout": Moot(DISCOVERY), "";
+    "discovery-user": Moot(DISCOVERY), "";
     "distributed-tracing-address": Moot(TRACES), "";
     "distributed-tracing-instance-id": Moot(TRACES), "";
     "distributed-tracing-sampling-rate": Moot(TRACES), "";
     "distributed-tracing-service-name": Moot(TRACES), "";
+    "downgrade-check-time": Moot("there is no older version to downgrade to"), "";
+    "enable-distributed-tracing": MootSwitch(TRACES), "";
+    "enable-pprof": MootSwitch("there is no pprof endpoint"), "";
+    "enable-v2": MootSwitch(V2), "";
+    "experimental-compact-hash-check-enabled": MootSwitch(COMPARISON), "";
+    "experimental-enable-lease-checkpoint": MootSwitch(LEASES), "";
+    "experimental-enable-lease-checkpoint-persist": MootSwitch(LEASES), "";
+    "experimental-enable-v2v3": Moot(V2), "";
+    "experimental-stop-grpc-service-on-defrag": MootSwitch(DEFRAGMENTED), "";
+    "experimental-txn-mode-write-with-shared-buffer": MootSwitch(BBOLT), "";
+    "experimental-wait-cluster-ready-timeout": Moot("listeners open before the cluster is ready"), "";
+    "grpc-keepalive-min-time": Moot("client pings are not rate-limited"), "";
+    "initial-election-tick-advance": MootSwitch("the first election takes at most one timeout"), "";
+    "log-package-levels": Moot("--log-level applies to the whole process"), "";
+    "max-learners": Moot("a cluster has one learner at a time"), "";
+    "max-snapshots": Moot(SEGMENTS), "";
+    "max-wals": Moot(SEGMENTS), "";
+    "memory-mlock": MootSwitch("to prevent swapping, set MemorySwapMax=0 for the service"), "";
+    "peer-skip-client-san-verification": MootSwitch("a connecting peer's address is never compared with its SAN"), "";
+    "proxy-dial-timeout": Moot(V2), "";
+    "proxy-failure-wait": Moot(V2), "";
+    "proxy-read-timeout": Moot(V2), "";
+    "proxy-refresh-interval": Moot(V2), "";
+    "proxy-write-timeout": Moot(V2), "";
+    "raft-read-timeout": Moot(SILENCE), "";
+    "raft-write-timeout": Moot(SILENCE), "";
+    "self-signed-cert-validity": Moot("self-signed certificates are generated at each start"), "";
+    "snapshot-catchup-entries": Moot(SEGMENTS), "";
+    "snapshot-count": Moot(SEGMENTS), "";
+    "socket-reuse-address": MootSwitch("SO_REUSEADDR is always set"), "";
+    "socket-reuse-port": MootSwitch("only one process can listen on a port"), "";
+    "strict-reconfig-check": MootSwitch("a membership change that would lose quorum is always refused"), "";
+    "unsafe-no-fsync": MootSwitch(SYNCS), "";
+    "v2-deprecation": Moot(V2), "";
+    "warning-apply-duration": Moot(DURATIONS), "";
+    "warning-unary-request-duration": Moot(DURATIONS), "";
 };
-
-fn state(text: &str) -> Result<bool, String> {
-    match text {
-        "new" => Ok(true),
-        "existing" => Ok(false),
-        _ => Err("expected new or existing".to_owned()),
-    }
-}
-
-/// 0 is the default; etcd turns the quota off below 0.
-fn quota(text: &str) -> Result<u64, String> {
-    Ok(match number::<i64>(text)? {
-        0 => 2 << 30,
-        bytes => u64::try_from(bytes).unwrap_or(u64::MAX >> 1),
-    })
-}
-
-fn size(text: &str) -> Result<u64, String> {
-    parse_bytes(text).map_err(|_| "expected bytes, such as 1073741824 or 1GiB".to_owned())
-}
-
-/// 0 is never.
-fn interval(text: &str) -> Result<Option<Duration>, String> {
-    Ok(Some(duration::parse(text)?).filter(|interval| !interval.is_zero()))
-}
-
-fn cost(text: &str) -> Result<u32, String> {
-    match number(text)? {
-        cost @ 4..=31 => Ok(cost),
-        _ => Err("expected a number from 4 to 31".to_owned()),
-    }
-}
-
-fn level(text: &str) -> Result<(), String> {
-    one_of(text, &["debug", "info", "warn", "error"])
-}
-
-/// Options that have only some values here.
-fn one_of(text: &str, allowed: &[&str]) -> Result<(), String> {
-    match allowed.contains(&text) {
-        true => Ok(()),
-        false => Err(format!("expected {}", allowed.join(" or ").trim_start_matches(" or "))),
-    }
-}

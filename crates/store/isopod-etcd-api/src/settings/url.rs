@@ -1,6 +1,7 @@
 //! Addresses as etcd writes them: `http://HOST:PORT`, `https://…`, `unix://…`.
 
 use std::fmt;
+use std::net::SocketAddr;
 
 /// An address to listen on or to tell others.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +44,7 @@ impl Url {
 
     /// A list, separated by commas.
     pub(crate) fn parse_list(text: &str) -> Result<Vec<Self>, String> {
-        text.split(',').map(|url| Self::parse(url.trim())).collect()
+        super::values::list(text).iter().map(|url| Self::parse(url)).collect()
     }
 
     pub(crate) fn is_secure(&self) -> bool {
@@ -57,6 +58,27 @@ impl Url {
     /// What follows the scheme: `HOST:PORT` or a path.
     pub(crate) fn address(&self) -> &str {
         self.text.split_once("://").map_or("", |(_, address)| address)
+    }
+
+    /// Returns the port of a TCP address.
+    pub(crate) fn port(&self) -> Option<u16> {
+        self.address().rsplit_once(':').filter(|_| !self.unix)?.1.parse().ok()
+    }
+
+    /// Returns the addresses that the host resolves to. Blocks.
+    pub(crate) fn resolve(&self) -> Vec<SocketAddr> {
+        let Some(port) = self.port() else { return Vec::new() };
+        let addresses = isopod_dns::lookup(self.host()).unwrap_or_default();
+        addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect()
+    }
+
+    /// Returns whether both are the same, or resolve to a common address with the same scheme.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        let overlap = || {
+            let theirs = other.resolve();
+            self.resolve().iter().any(|address| theirs.contains(address))
+        };
+        self == other || (self.secure == other.secure && self.port() == other.port() && overlap())
     }
 
     /// The host, without the brackets of a version 6 address.

@@ -1,28 +1,40 @@
-//! Random words that a member remembers: valid on that member, for some time after each use.
+//! Simple tokens: random words that each member remembers for some time after their last use.
+//!
+//! The member that issues one announces it through the log, so that it is valid on every member.
+//! The announcement holds only hashes, so the log gives away no token:
+//!
+//! ```text
+//! SHA-256 of the word (32) | SHA-256 of the password hash (32) | seconds since 1970 (8, BE) | user
+//! ```
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use isopod_mvcc::{Auth, PasswordHash};
+use isopod_mvcc::Auth;
+use ring::digest::{SHA256, digest};
 
 /// Characters of a token before its index, as etcd has them.
 const LENGTH: usize = 16;
 /// Tokens at once; when there are more, the one longest unused goes.
 const MAX_TOKENS: usize = 100_000;
+/// The difference between members' clocks that shortens no token's life.
+const CLOCK_SKEW: Duration = Duration::from_secs(120);
 
-/// The tokens that were given out.
+type Hash = [u8; 32];
+
+/// The tokens that this member knows, by the hash of their word.
 #[derive(Debug)]
 pub(crate) struct SimpleTokens {
     life: Duration,
-    known: Mutex<HashMap<String, Token>>,
+    known: Mutex<HashMap<Hash, Token>>,
 }
 
 #[derive(Debug)]
 struct Token {
     user: String,
-    /// The password that was checked: another one makes the token worthless.
-    password: PasswordHash,
+    /// Identifies the password that was checked: changing it invalidates the token.
+    password: Hash,
     expires: Instant,
 }
 
@@ -32,42 +44,106 @@ impl SimpleTokens {
         Self { life, known: Mutex::default() }
     }
 
-    pub(crate) fn issue(&self, user: &str, auth: &Auth) -> String {
-        let now = Instant::now();
-        let word: String = isopod_base::id::random_bytes::<LENGTH>()
-            .iter()
-            .map(|byte| {
-                let letters = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-                char::from(letters[usize::from(*byte) % letters.len()])
-            })
-            .collect();
-        let text = format!("{word}.{}", auth.revision());
-        let password = auth.user(user).map(|it| it.password.clone()).unwrap_or_default();
-        let token = Token { user: user.to_owned(), password, expires: now + self.life };
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Returns a new word, valid on this member, and its announcement for the others.
+    pub(crate) fn issue(&self, user: &str, auth: &Auth) -> (String, Vec<u8>) {
+        let letters = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+        let letter = |byte: u8| char::from(letters[usize::from(byte) % letters.len()]);
+        let word = String::from_iter(isopod_base::id::random_bytes::<LENGTH>().map(letter));
+        let password = password_of(user, auth).unwrap_or_default();
+        let issued = since_epoch().as_secs().to_be_bytes();
+        let announcement =
+            [&hash(word.as_bytes())[..], &password, &issued, user.as_bytes()].concat();
+        self.learn(&announcement);
+        (word, announcement)
+    }
+
+    /// Remembers an announced token, unless it is an old one from a log that is being replayed.
+    pub(crate) fn learn(&self, announcement: &[u8]) -> Option<()> {
+        let (word, rest) = announcement.split_first_chunk()?;
+        let (password, rest) = rest.split_first_chunk()?;
+        let (issued, user) = rest.split_first_chunk()?;
+        let age = since_epoch().saturating_sub(Duration::from_secs(u64::from_be_bytes(*issued)));
+        let life = self.life.checked_sub(age.saturating_sub(CLOCK_SKEW))?;
+        let (now, user) = (Instant::now(), String::from_utf8(user.to_vec()).ok()?);
+        let mut known = self.lock();
         if known.len() >= MAX_TOKENS {
             known.retain(|_, token| token.expires > now);
         }
         if known.len() >= MAX_TOKENS {
-            let oldest = known.iter().min_by_key(|(_, token)| token.expires);
-            let oldest = oldest.map(|(text, _)| text.clone());
+            let oldest = known.iter().min_by_key(|(_, token)| token.expires).map(|(key, _)| *key);
             oldest.and_then(|oldest| known.remove(&oldest));
         }
-        known.insert(text.clone(), token);
-        text
+        known.insert(*word, Token { user, password: *password, expires: now + life });
+        Some(())
     }
 
+    /// Returns the user of a token that is valid, and extends its life.
     pub(crate) fn user(&self, text: &str, auth: &Auth) -> Option<String> {
-        let now = Instant::now();
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let token = known.get_mut(text)?;
-        if token.expires <= now
-            || auth.user(&token.user).map(|it| &it.password) != Some(&token.password)
-        {
-            known.remove(text);
+        let (key, now) = (hash(split(text)?.0.as_bytes()), Instant::now());
+        let mut known = self.lock();
+        let token = known.get_mut(&key)?;
+        if token.expires <= now || password_of(&token.user, auth) != Some(token.password) {
+            known.remove(&key);
             return None;
         }
         token.expires = now + self.life;
         Some(token.user.clone())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Hash, Token>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Splits `WORD.INDEX`, where the index is that of the token's announcement in the log.
+pub(crate) fn split(token: &str) -> Option<(&str, u64)> {
+    let (word, index) = token.split_once('.')?;
+    Some((word, index.parse().ok()?))
+}
+
+fn password_of(user: &str, auth: &Auth) -> Option<Hash> {
+    auth.user(user).map(|user| hash(&user.password))
+}
+
+fn hash(bytes: &[u8]) -> Hash {
+    digest(&SHA256, bytes).as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+fn since_epoch() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_mvcc::User;
+
+    use super::*;
+
+    fn auth(password: &'static str) -> Auth {
+        let user = User { password: password.into(), ..User::default() };
+        Auth::new(true, 1, [("ann".to_owned(), user)], [])
+    }
+
+    fn member() -> SimpleTokens {
+        SimpleTokens::new(Duration::from_secs(300))
+    }
+
+    #[test]
+    fn an_announced_token_is_valid_until_the_password_changes() {
+        let (word, announcement) = member().issue("ann", &auth("a"));
+        assert!(!announcement.windows(LENGTH).any(|part| part == word.as_bytes()));
+        let (other, token) = (member(), format!("{word}.7"));
+        assert_eq!(other.user(&token, &auth("a")), None);
+        other.learn(&announcement);
+        assert_eq!(other.user(&token, &auth("a")).as_deref(), Some("ann"));
+        assert_eq!(other.user(&token, &auth("b")), None);
+    }
+
+    #[test]
+    fn replaying_an_old_log_revives_no_token() {
+        let (_, mut announcement) = member().issue("ann", &auth("a"));
+        announcement[64..72].copy_from_slice(&(since_epoch().as_secs() - 3600).to_be_bytes());
+        assert_eq!(member().learn(&announcement), None);
+        assert_eq!(member().learn(&announcement[..70]), None);
     }
 }

@@ -3,7 +3,6 @@
 use std::io::Write;
 use std::time::Instant;
 
-use isopod_etcd_client::Options;
 use isopod_etcd_client::proto::etcdserverpb::{
     AlarmRequest, HashKvRequest, HashKvResponse, MemberListRequest, RangeRequest, StatusRequest,
     StatusResponse,
@@ -20,9 +19,7 @@ pub(super) async fn endpoints(context: &Context) -> Result<Vec<String>, Failure>
     if !context.flags.is_on("cluster") {
         return Ok(context.endpoints());
     }
-    // Members are told to everybody, so that no password is asked for.
-    let options = Options { user: None, ..context.options()? };
-    let client = context.connect(options).await?;
+    let client = context.client().await?;
     let found = context.call(|| client.member_list(MemberListRequest::default())).await;
     let found = found.map_err(|failure| {
         failure.within("failed to fetch endpoints from etcd cluster member list: {}")
