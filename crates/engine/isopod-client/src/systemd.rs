@@ -12,10 +12,7 @@ use crate::Endpoint;
 /// Starts the installed `isopod.service`, if that is the engine of `socket`. Returns whether
 /// systemd now listens there.
 pub(crate) fn start_service(socket: &Path) -> bool {
-    let has_own_roots = ["ISOPOD_DATA_ROOT", "ISOPOD_EXEC_ROOT"]
-        .iter()
-        .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
-    if has_own_roots || Endpoint::default_socket() != Endpoint::Unix(socket.to_owned()) {
+    if has_custom_directories() || Endpoint::default_socket() != Endpoint::Unix(socket.to_owned()) {
         return false;
     }
     let Ok(mut manager) = connect() else { return false };
@@ -36,6 +33,20 @@ pub(crate) fn enter_own_scope() -> Result<(), SystemdError> {
     // Supervisors keep the scope of an earlier engine alive, so each has a new name.
     let scope = format!("isopod-engine-{}.scope", &isopod_base::id::full()[..12]);
     manager.enter_scope(&scope, "isopod container engine, started on first use")
+}
+
+/// Returns whether the caller's environment moves the engine's files. The service does not see
+/// that environment, and would come up without the caller's images and containers.
+fn has_custom_directories() -> bool {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let is_moved = |name, default| {
+        let default = variable("HOME").map(|home| Path::new(&home).join(default));
+        variable(name).is_some_and(|value| Some(Path::new(&value)) != default.as_deref())
+    };
+    let has_moved_home =
+        is_moved("XDG_DATA_HOME", ".local/share") || is_moved("XDG_CONFIG_HOME", ".config");
+    variable("ISOPOD_DATA_ROOT").or(variable("ISOPOD_EXEC_ROOT")).is_some()
+        || (has_moved_home && !rustix::process::geteuid().is_root())
 }
 
 fn connect() -> Result<ServiceManager, SystemdError> {
