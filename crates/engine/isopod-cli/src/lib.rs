@@ -21,6 +21,7 @@ mod image;
 mod network;
 mod output;
 mod prompt;
+mod proxies;
 mod reference;
 mod session;
 mod socket;

@@ -16,17 +16,18 @@ pub(super) fn path(
     inputs: &Inputs,
     cache_from: &[String],
     kept: &[Kept],
+    proxies: Vec<(String, String)>,
 ) -> Result<String> {
     let json = |value: &dyn erased::Json| value.text();
     let mut pairs: Vec<(&str, String)> = vec![("events", "1".to_owned())];
     pairs.extend(flags.list("tag").iter().map(|tag| ("t", tag.clone())));
+    pairs.push(("platform", flags.list("platform").join(",")));
     pairs.push(("dockerfile", inputs.dockerfile.clone().unwrap_or_default()));
     if let Source::Url(url) = &inputs.source {
         pairs.push(("remote", url.clone()));
     }
     for (parameter, flag) in [
         ("target", "target"),
-        ("platform", "platform"),
         ("cgroupparent", "cgroup-parent"),
         ("cpusetcpus", "cpuset-cpus"),
         ("cpusetmems", "cpuset-mems"),
@@ -68,8 +69,12 @@ pub(super) fn path(
     }
     let ulimits: Vec<_> =
         flags.list("ulimit").iter().filter_map(|text| ulimit(text).ok()).collect();
+    let mut args = build_args(flags);
+    for (name, value) in proxies {
+        args.entry(name).or_insert(Some(value));
+    }
     for (parameter, text, empty) in [
-        ("buildargs", json(&build_args(flags)), build_args(flags).is_empty()),
+        ("buildargs", json(&args), args.is_empty()),
         ("labels", json(&labels(flags)), flags.list("label").is_empty()),
         ("cachefrom", json(&cache_from.to_vec()), cache_from.is_empty()),
         ("cacheto", json(&whole), whole.is_empty()),

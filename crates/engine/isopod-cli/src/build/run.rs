@@ -31,7 +31,11 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         flags.list("output").iter().map(|text| output::parse(text)).collect::<Result<_>>()?;
     let tags = flags.list("tag");
     if flags.on("push") && tags.is_empty() {
-        bail!("--push needs a name to push: give it with --tag");
+        bail!("--push requires --tag");
+    }
+    let platforms = output::platforms(flags.list("platform"));
+    if platforms.len() > 1 && outputs.iter().any(|output| output.kind == Kind::Tar) {
+        bail!("--output type=tar holds one platform: use type=local or type=oci");
     }
     let from = places(&flags, "cache-from")?;
     let to = places(&flags, "cache-to")?;
@@ -47,18 +51,18 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
     cache_from.extend(loaded.iter().cloned());
     let kept: Vec<Kept> = to.into_iter().enumerate().map(Kept::new).collect();
-    let path = request::path(&flags, &inputs, &cache_from, &kept)?;
+    let path = request::path(&flags, &inputs, &cache_from, &kept, session.proxy_variables()?)?;
     let mut headers = vec![("X-Registry-Config", all_credentials(&session).await?)];
     if matches!(inputs.source, Source::Directory(_) | Source::Nothing) {
         headers.push(("Content-Type", bundle::CONTENT_TYPE.to_owned()));
     }
     let body = bundle::pack(&inputs)?;
-    let built = follow(&session, &path, &headers, body, mode).await?;
+    let mut built = follow(&session, &path, &headers, body, mode).await?;
     for image in loaded.iter().filter(|image| **image != built.id) {
         output::forget(&session, image).await?;
     }
     for output in &outputs {
-        output::write(&session, &built.id, &built.names, output).await?;
+        output::write(&session, &built.id, &built.names, &platforms, output).await?;
     }
     for kept in &kept {
         export_cache(&session, &built, kept).await?;
@@ -66,6 +70,13 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if flags.on("push") {
         for tag in tags {
             push_image(&session, tag, mode == Mode::Quiet).await?;
+        }
+        if platforms.len() > 1 {
+            // Compressing the layers for the push gave the index another digest.
+            let path = format!("/images/{}/json", image_path(&tags[0]));
+            let image: ImageInspect = session.client.get(&path).await?;
+            let digest = image.repo_digests.iter().find_map(|name| name.split_once('@'));
+            built.id = digest.map_or(image.id.as_str(), |(_, digest)| digest).to_owned();
         }
     }
     if let Some(file) = flags.get("iidfile").filter(|file| !file.is_empty()) {
@@ -121,7 +132,7 @@ async fn follow(
         };
         let Some(document) = document else { break };
         let message: JsonMessage = serde_json::from_str(document.get())
-            .context("the engine's progress message is not as expected")?;
+            .context("invalid progress message from the engine")?;
         if !message.error.is_empty() {
             if mode != Mode::Quiet {
                 write!(stderr(), "{}", display.failure()).context("write progress")?;
@@ -133,13 +144,13 @@ async fn follow(
             continue;
         }
         let event: BuildEvent = serde_json::from_value(message.aux.unwrap_or_default())
-            .context("the engine's progress message is not as expected")?;
+            .context("invalid progress message from the engine")?;
         display.event(&event)?;
         if let BuildEvent::Built(id, names) = event {
             built = Some(Built { id, names });
         }
     }
-    built.ok_or_else(|| anyhow!("the engine broke the build off; its log tells more"))
+    built.ok_or_else(|| anyhow!("the engine aborted the build; see its log"))
 }
 
 /// A place where the cache is to be kept.
@@ -201,7 +212,7 @@ async fn export_directory(session: &Session, image: &str, path: &str) -> Result<
         kind: Kind::Archive,
         destination: format!("{path}.isopod-{}", std::process::id()),
     };
-    let outcome = output::write(session, image, &[], &archive).await;
+    let outcome = output::write(session, image, &[], &[], &archive).await;
     let unpacked = outcome.and_then(|()| unpack(&archive.destination, path));
     let _ = std::fs::remove_file(&archive.destination);
     unpacked
@@ -210,7 +221,7 @@ async fn export_directory(session: &Session, image: &str, path: &str) -> Result<
 /// Puts the files of an archive in a directory.
 fn unpack(archive: &str, directory: &str) -> Result<()> {
     let file = std::fs::File::open(archive).with_context(|| format!("open {archive}"))?;
-    std::fs::create_dir_all(directory).with_context(|| format!("make {directory}"))?;
+    std::fs::create_dir_all(directory).with_context(|| format!("create {directory}"))?;
     tar::Archive::new(file)
         .unpack(directory)
         .with_context(|| format!("write the cache to {directory}"))

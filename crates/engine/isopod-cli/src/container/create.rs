@@ -97,6 +97,7 @@ pub(super) async fn create(
     flags: &Parsed,
     body: &ContainerCreateRequest,
 ) -> Result<String> {
+    let body = &session.with_proxies(body)?;
     let cid_file = flags.get("cidfile").map(CidFile::create).transpose()?;
     let image = &body.config.image;
     // An image may be named by its id too, which only the engine knows.
