@@ -7,7 +7,7 @@ mkdir "$work/bin"
 cp "$(dirname "$isopod")/isobox" "$work/bin/"
 isobox=$work/bin/isobox
 "$isobox" --install -s "$work/bin"
-note "isobox: $(($(wc -c <"$isobox") / 1024)) KiB, $("$isobox" --list | wc -l) functions"
+note "isobox: $(($(wc -c <"$isobox") / 1024)) KiB, $("$isobox" --list | wc -l) applets"
 
 input=$work/input
 mkdir -p "$input/tree"
@@ -126,7 +126,7 @@ for script in loops substitutions pipelines; do
     label=$script other=dash row $(medians "$work/result.json")
 done
 
-say "Starting: true work is none"
+say "Start-up time"
 for name in basename cat ls; do
     hyperfine -N --style none --warmup 20 --runs "${RUNS:-200}" --export-json "$work/result.json" \
         "$isobox $name /dev/null" "/bin/busybox $name /dev/null" >/dev/null 2>&1 || continue

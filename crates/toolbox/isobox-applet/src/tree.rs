@@ -19,13 +19,14 @@ pub struct Entry {
     pub inode: u64,
 }
 
-/// Opens a directory; a link in its place is an error unless `follow`.
-///
-/// Walks recurse once per level, so this fails with `ENAMETOOLONG` when the stack is nearly full.
+/// Fails with `ENAMETOOLONG` if the stack has no room for another level of a recursive walk.
+pub fn check_depth() -> Result<(), Errno> {
+    if crate::stack::is_low() { Err(Errno::NAMETOOLONG) } else { Ok(()) }
+}
+
+/// Opens a directory after [`check_depth`]; a link in its place is an error unless `follow`.
 pub fn open(parent: BorrowedFd<'_>, name: &OsStr, follow: bool) -> Result<OwnedFd, Errno> {
-    if crate::stack::is_low() {
-        return Err(Errno::NAMETOOLONG);
-    }
+    check_depth()?;
     let mut flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC | OFlags::NONBLOCK;
     if !follow {
         flags |= OFlags::NOFOLLOW;

@@ -46,4 +46,4 @@ $ mkdir d; echo >f; rm -f f/x; unshare -m sh -c 'mount -t tmpfs -o ro none d; rm
 % root
 
 # a tree too deep for the stack is an error, not a crash
-$ p=$(yes d | head -n 1500 | tr '\n' /); mkdir -p $p; for c in 'find d' 'du d' 'cp -r d e' 'rm -r d'; do (ulimit -s 200; $c >/dev/null 2>&1; [ $? -le 1 ] || echo "$c crashed"); done; rm -rf d e
+$ p=$(yes d | head -n 1500 | tr '\n' /); mkdir -p $p; for c in 'find d' 'du d' 'cp -r d e' 'grep -r x d' 'diff -r d d/d' 'gzip -r d' 'rm -r d'; do (ulimit -s 200; $c >/dev/null 2>&1; [ $? -le 2 ] || echo "$c crashed"); done; rm -rf d e

@@ -68,6 +68,7 @@ fn directory(
     name: &OsStr,
     directory: &OwnedFd,
 ) -> Result<()> {
+    tree::check_depth().map_err(|errno| Error::path(name, errno))?;
     let mut entries = tree::entries(directory).map_err(|errno| Error::path(name, errno))?;
     isobox_applet::order::sort_by(&mut entries, |a, b| a.name.cmp(&b.name));
     for entry in entries {

@@ -21,6 +21,7 @@ pub(super) fn join(directory: &OsStr, name: &OsStr) -> OsString {
 
 fn names(cx: &Context<'_>, directory: &OsStr, settings: &Settings) -> Result<BTreeSet<OsString>> {
     let failed = |errno| Error::path(directory, errno);
+    isobox_applet::tree::check_depth().map_err(failed)?;
     let flags = OFlags::RDONLY | OFlags::DIRECTORY;
     let opened = Dir::new(cx.open_with(directory, flags, Mode::empty())?).map_err(failed)?;
     let mut names = BTreeSet::new();

@@ -143,6 +143,7 @@ impl Walk<'_> {
         fd: OwnedFd,
         path: &OsStr,
     ) -> Result<()> {
+        isobox_applet::tree::check_depth().map_err(|errno| Error::path(path, errno))?;
         let entries = Dir::read_from(&fd).map_err(|errno| Error::path(path, errno))?;
         for entry in entries {
             let entry = entry.map_err(|errno| Error::path(path, errno))?;
