@@ -4,64 +4,12 @@
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::output::{Out, stderr, stdout};
 use crate::terminal::{ChangedMode, DetachKeys, Stdin};
-use isopod_client::Hijacked;
-
-/// Largest frame that is believed.
-const FRAME_MAX: usize = 64 << 20;
-
-/// Takes the frames of stdout and stderr apart; sans-IO.
-#[derive(Debug, Default)]
-pub(crate) struct Frames {
-    buffer: BytesMut,
-    /// Stream and bytes left of the frame that is being read.
-    current: Option<(u8, usize)>,
-}
-
-impl Frames {
-    /// Adds received bytes.
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
-        self.buffer.extend_from_slice(bytes);
-    }
-
-    /// The next piece of a stream: 1 is stdout, 2 stderr, 3 an error of the engine's.
-    pub(crate) fn next(&mut self) -> Result<Option<(u8, Bytes)>> {
-        loop {
-            if let Some((stream, left)) = self.current {
-                if left == 0 {
-                    self.current = None;
-                    continue;
-                }
-                if self.buffer.is_empty() {
-                    return Ok(None);
-                }
-                let count = left.min(self.buffer.len());
-                self.current = Some((stream, left - count));
-                return Ok(Some((stream, self.buffer.split_to(count).freeze())));
-            }
-            if self.buffer.len() < 8 {
-                return Ok(None);
-            }
-            let mut head = self.buffer.split_to(8);
-            let stream = head.get_u8();
-            head.advance(3);
-            let length = head.get_u32() as usize;
-            if stream > 3 || length > FRAME_MAX {
-                bail!("the engine sent no frame but stream {stream} with {length} bytes");
-            }
-            self.current = Some((stream, length));
-        }
-    }
-
-    /// Whether the stream may end here.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.buffer.is_empty() && self.current.is_none_or(|(_, left)| left == 0)
-    }
-}
+use isopod_client::{Frames, Hijacked};
 
 /// How a stream ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -174,7 +122,7 @@ impl Sink {
             return self.stdout.write_all(bytes).context("write to standard output");
         };
         frames.push(bytes);
-        while let Some((stream, piece)) = frames.next()? {
+        while let Some((stream, piece)) = frames.next_frame()? {
             match stream {
                 2 => self.stderr.write_all(&piece).context("write to standard error")?,
                 3 => bail!("error from daemon in stream: {}", String::from_utf8_lossy(&piece)),
@@ -205,7 +153,7 @@ mod tests {
             let mut out: Vec<(u8, Vec<u8>)> = vec![];
             for piece in bytes.chunks(size) {
                 frames.push(piece);
-                while let Some((stream, piece)) = frames.next().expect("good frames") {
+                while let Some((stream, piece)) = frames.next_frame().expect("good frames") {
                     match out.last_mut() {
                         Some((last, bytes)) if *last == stream => bytes.extend_from_slice(&piece),
                         _ => out.push((stream, piece.to_vec())),
@@ -221,10 +169,10 @@ mod tests {
     fn what_is_no_frame_is_an_error() {
         let mut frames = Frames::default();
         frames.push(b"HTTP/1.1 400");
-        assert!(frames.next().is_err());
+        assert!(frames.next_frame().is_err());
         let mut frames = Frames::default();
         frames.push(b"\x01\0\0\0\0\0\0\x03a");
-        assert!(frames.next().expect("good").is_some());
+        assert!(frames.next_frame().expect("good").is_some());
         assert!(!frames.is_whole());
     }
 }

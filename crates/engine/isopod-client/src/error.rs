@@ -38,7 +38,7 @@ pub enum ClientError {
         reason: io::Error,
     },
     /// The two did not come to terms about TLS.
-    #[error("no TLS with the engine at {endpoint}")]
+    #[error("TLS handshake with the engine at {endpoint} failed")]
     Tls {
         /// Where it listens.
         endpoint: Endpoint,
@@ -46,7 +46,7 @@ pub enum ClientError {
         source: io::Error,
     },
     /// The connection could not be set up.
-    #[error("begin to talk to the engine")]
+    #[error("HTTP handshake with the engine failed")]
     Handshake(#[source] hyper::Error),
     /// The connection ended before the answer began.
     #[error("error during connect: the engine at {endpoint} hung up")]
@@ -60,16 +60,16 @@ pub enum ClientError {
     #[error("encode the request")]
     Encode(#[source] serde_json::Error),
     /// The request is no HTTP.
-    #[error("make the request")]
+    #[error("build the request")]
     Request(#[source] http::Error),
     /// What is to be sent cannot be read.
-    #[error("read what is to be sent: {0}")]
+    #[error("read the request body: {0}")]
     Payload(io::Error),
     /// The answer ended early, or is longer than can be kept.
-    #[error("the engine's answer broke off")]
+    #[error("the engine's response was interrupted")]
     Broken(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The answer ended within a document.
-    #[error("the engine's answer broke off within a document")]
+    #[error("the engine's response ended in the middle of a message")]
     Cut,
     /// A document of the answer is longer than can be kept.
     #[error("the engine sent a document of more than {limit_bytes} bytes")]
@@ -78,10 +78,10 @@ pub enum ClientError {
         limit_bytes: usize,
     },
     /// The answer is no JSON.
-    #[error("the engine's answer is not JSON")]
+    #[error("the engine's response is not valid JSON")]
     NotJson(#[source] serde_json::Error),
     /// The answer is not the document that it should be.
-    #[error("the engine's answer to {path} is not as expected")]
+    #[error("unexpected response to {path}")]
     Unexpected {
         /// What was asked.
         path: String,
@@ -89,7 +89,7 @@ pub enum ClientError {
         source: serde_json::Error,
     },
     /// The connection stayed HTTP.
-    #[error("the engine did not turn {path} into a stream (it answered {status})")]
+    #[error("the engine did not upgrade the connection for {path} (status {status})")]
     NoStream {
         /// What was asked.
         path: String,
@@ -170,6 +170,16 @@ impl ApiError {
 }
 
 impl ClientError {
+    /// Returns the HTTP status of the engine's error response, if this is one.
+    pub fn status(&self) -> Option<u16> {
+        self.refusal().map(|refusal| refusal.status)
+    }
+
+    /// Reports whether the engine answered that the object does not exist.
+    pub fn is_not_found(&self) -> bool {
+        self.status() == Some(404)
+    }
+
     /// The engine's refusal, if it is one.
     pub fn refusal(&self) -> Option<&ApiError> {
         match self {

@@ -4,17 +4,32 @@
 //!
 //! Paths carry no version unless one is asked for by `$DOCKER_API_VERSION`: the engine then
 //! speaks its newest, and no round trip is spent on negotiation.
+//!
+//! [`api`] has the typed calls, and [`Client::json`] and [`Client::stream`] reach any other route.
+//!
+//! ```no_run
+//! # async fn example(client: isopod_client::Client) -> Result<(), isopod_client::ClientError> {
+//! use isopod_docker_types::ContainerCreateRequest;
+//!
+//! client.images().pull("nginx", "", "").await?.finish().await?;
+//! let mut request = ContainerCreateRequest::default();
+//! request.config.image = "nginx".to_owned();
+//! let created = client.containers().create("web", "", &request).await?;
+//! client.containers().start(&created.id).await
+//! # }
+//! ```
 
+pub mod api;
 mod body;
 mod endpoint;
 mod error;
+mod frames;
 mod keeper;
 mod start;
 mod systemd;
 
-use std::cell::RefCell;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +46,7 @@ use tokio_rustls::TlsConnector;
 pub use body::{JsonLines, Payload, next_piece};
 pub use endpoint::{Endpoint, PLAIN_PORT, TLS_PORT};
 pub use error::{ApiError, ClientError, StartError};
+pub use frames::{FrameError, Frames};
 pub use keeper::keeper_main;
 pub use start::nobody_listens;
 
@@ -55,7 +71,7 @@ pub struct Client {
     pub start: bool,
     prefix: String,
     tls: Option<Arc<ClientConfig>>,
-    idle: RefCell<Option<SendRequest<Payload>>>,
+    idle: Mutex<Option<SendRequest<Payload>>>,
 }
 
 /// Headers to add to a request.
@@ -65,7 +81,7 @@ impl Client {
     /// A client that connects when it is first used.
     pub fn new(endpoint: Endpoint, start: bool, version: Option<&str>) -> Self {
         let prefix = version.map_or(String::new(), |version| format!("/v{version}"));
-        Self { endpoint, start, prefix, tls: None, idle: RefCell::new(None) }
+        Self { endpoint, start, prefix, tls: None, idle: Mutex::new(None) }
     }
 
     /// The same, but under TLS if the engine is reached by TCP.
@@ -113,7 +129,7 @@ impl Client {
             .await
             .map_err(ClientError::Broken)?
             .to_bytes();
-        *self.idle.borrow_mut() = Some(connection);
+        *self.idle() = Some(connection);
         Ok(answer)
     }
 
@@ -172,7 +188,7 @@ impl Client {
                 .await
                 .map(|body| body.to_bytes())
                 .unwrap_or_default();
-            *self.idle.borrow_mut() = Some(connection);
+            *self.idle() = Some(connection);
             return Err(ApiError::from_body(status, &body).into());
         }
         Ok((response, connection))
@@ -216,9 +232,13 @@ impl Client {
             && matches!(kind, Some(io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe))
     }
 
+    fn idle(&self) -> MutexGuard<'_, Option<SendRequest<Payload>>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The connection of the request before, if it still stands.
     async fn reusable(&self) -> Option<SendRequest<Payload>> {
-        let mut idle = self.idle.borrow_mut().take()?;
+        let mut idle = self.idle().take()?;
         idle.ready().await.is_ok().then_some(idle)
     }
 
