@@ -1,152 +1,137 @@
 //! Environment files, by compose's grammar: `KEY=value`, quotes, `export`, comments, variables.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::context::Context;
 use crate::error::{ComposeError, Result};
 use crate::interpolate::{self, Lookup};
+use crate::node::Place;
 
-/// Reads a file. A name without `=` has no value of its own: it is taken from the environment.
+/// Variables by name.
+pub(crate) type Environment = BTreeMap<String, String>;
+
+/// Adds a file's variables to `values`.
+///
+/// References and names without `=` are looked up in `outer` first, then in `values`.
 pub(crate) fn parse(
     text: &str,
     path: &Path,
     outer: &Lookup<'_>,
-) -> Result<Vec<(String, Option<String>)>> {
-    let mut found: Vec<(String, Option<String>)> = Vec::new();
-    let mut lines = Lines { rest: text.trim_start_matches('\u{feff}'), number: 1 };
-    while let Some((number, statement)) = lines.next_statement(path)? {
-        let fail =
-            |reason: String| ComposeError::EnvFile { path: path.into(), line: number, reason };
-        let statement = statement.strip_prefix("export ").unwrap_or(&statement).trim_start();
-        let end = statement.find(['=', ':']).unwrap_or(statement.len());
-        let (name, rest) = (statement[..end].trim(), statement.get(end + 1..));
-        let valid = !name.is_empty()
-            && !name.contains(char::is_whitespace)
-            && name.bytes().all(|b| b.is_ascii_graphic() && !matches!(b, b'\'' | b'"'));
-        if !valid {
-            return Err(fail(format!(
-                "unexpected {name:?} for a variable's name: expected NAME=VALUE"
-            )));
+    values: &mut Environment,
+    context: &mut Context,
+) -> Result<()> {
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut place = Place { file: path.display().to_string().into(), line: 1 };
+    let mut rest = text.as_str();
+    loop {
+        let start = skip_comments(rest);
+        place.line += lines_between(rest, start);
+        if start.is_empty() {
+            return Ok(());
         }
-        let value = match rest {
-            None => outer(name),
-            Some(rest) => {
-                let known = |wanted: &str| {
-                    let own = found.iter().rev().find(|(name, _)| name == wanted);
-                    outer(wanted).or_else(|| own.and_then(|(_, value)| value.clone()))
-                };
-                Some(value_of(rest.trim(), &known).map_err(fail)?)
+        let fail = |reason| ComposeError::EnvFile { path: path.into(), line: place.line, reason };
+        let (name, value, next) = statement(start).map_err(fail)?;
+        let lookup = |name: &str| outer(name).or_else(|| values.get(name).cloned());
+        let value = match value {
+            Value::Inherited => outer(name),
+            Value::Literal(text) => Some(text),
+            Value::Template(text) => {
+                Some(interpolate::value(&text, &place, &lookup, context).map_err(fail)?)
             }
         };
-        found.push((name.to_owned(), value));
+        values.extend(value.map(|value| (name.to_owned(), value)));
+        place.line += lines_between(start, next);
+        rest = next;
     }
-    Ok(found)
 }
 
-fn value_of(text: &str, lookup: &Lookup<'_>) -> std::result::Result<String, String> {
-    if let Some(inner) = text.strip_prefix('\'') {
-        let (value, rest) = single_quoted(inner)?;
-        return trailing(rest).map(|()| value);
+/// Adds the variables of a file with `format: raw`: no quotes, and no interpolation.
+pub(crate) fn parse_raw(text: &str, outer: &Lookup<'_>, values: &mut Environment) {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        values.extend(match line.split_once('=') {
+            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+            None => outer(line).map(|value| (line.to_owned(), value)),
+        });
     }
-    if let Some(inner) = text.strip_prefix('"') {
-        let (value, rest) = double_quoted(inner)?;
-        trailing(rest)?;
-        return interpolate::text(&value, lookup, &mut Vec::new());
-    }
-    // A comment begins after a space that follows something.
-    let end = text.find(" #").or_else(|| text.find("\t#")).unwrap_or(text.len());
-    interpolate::text(text[..end].trim_end(), lookup, &mut Vec::new())
 }
 
-fn trailing(text: &str) -> std::result::Result<(), String> {
-    let text = text.trim();
-    if text.is_empty() || text.starts_with('#') {
-        return Ok(());
-    }
-    Err(format!("unexpected {text:?} after the closing quote"))
+enum Value {
+    Inherited,
+    Literal(String),
+    Template(String),
 }
 
-/// The value up to the closing quote, and what follows. Only that quote can be escaped.
-fn single_quoted(text: &str) -> std::result::Result<(String, &str), String> {
-    let mut from = 0;
-    while let Some(quote) = text[from..].find('\'').map(|at| from + at) {
-        if !text[..quote].ends_with('\\') {
-            return Ok((text[..quote].replace("\\'", "'"), &text[quote + 1..]));
+fn skip_comments(mut text: &str) -> &str {
+    while let Some(comment) = text.trim_start().strip_prefix('#') {
+        text = comment.split_once('\n').map_or("", |(_, rest)| rest);
+    }
+    text.trim_start()
+}
+
+fn lines_between(text: &str, suffix: &str) -> usize {
+    text[..text.len() - suffix.len()].matches('\n').count()
+}
+
+/// Parses one statement, and returns the text after it too.
+fn statement(text: &str) -> std::result::Result<(&str, Value, &str), String> {
+    let text =
+        text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(text);
+    let (name, rest) = text.split_at(text.find(['=', ':', '\n']).unwrap_or(text.len()));
+    let name = name.trim();
+    if name.is_empty()
+        || name.contains(|c: char| c.is_whitespace() || c.is_control() || "'\"".contains(c))
+    {
+        return Err(format!("invalid variable name {name:?}: expected NAME=VALUE"));
+    }
+    let Some(rest) = rest.strip_prefix(['=', ':']) else {
+        return Ok((name, Value::Inherited, rest));
+    };
+    let rest = rest.trim_start_matches(|c: char| c.is_whitespace() && c != '\n');
+    if let Some(quote) = rest.chars().next().filter(|c| matches!(c, '\'' | '"')) {
+        let (value, rest) = quoted(&rest[1..], quote)?;
+        let trailing = rest.lines().next().unwrap_or_default().trim();
+        if !trailing.is_empty() && !trailing.starts_with('#') && !trailing.contains('=') {
+            return Err(format!("unexpected {trailing:?} after the closing quote"));
         }
-        from = quote + 1;
+        return Ok((
+            name,
+            if quote == '"' { Value::Template(value) } else { Value::Literal(value) },
+            rest,
+        ));
     }
-    Err("a quote is not closed".to_owned())
+    let (line, rest) = rest.split_at(rest.find('\n').unwrap_or(rest.len()));
+    let value = line.split_once(" #").map_or(line, |(value, _comment)| value);
+    Ok((name, Value::Template(value.trim_end().to_owned()), rest))
 }
 
-/// The value up to the closing quote, and what follows. An escaped dollar sign stays one.
-fn double_quoted(text: &str) -> std::result::Result<(String, &str), String> {
+/// Returns the value up to the closing quote, and the text after it.
+fn quoted(text: &str, quote: char) -> std::result::Result<(String, &str), String> {
     let mut out = String::new();
-    let mut chars = text.char_indices();
-    while let Some((index, c)) = chars.next() {
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
         match c {
-            '"' => return Ok((out, &text[index + 1..])),
-            '\\' => match chars.next().map(|(_, c)| c) {
+            c if c == quote => return Ok((out, chars.as_str())),
+            '\\' => match chars.next() {
+                Some(c) if c == quote => out.push(c),
+                Some(c) if quote == '\'' => out.extend(['\\', c]),
+                Some('a') => out.push('\x07'),
+                Some('b') => out.push('\x08'),
+                Some('f') => out.push('\x0c'),
                 Some('n') => out.push('\n'),
                 Some('r') => out.push('\r'),
                 Some('t') => out.push('\t'),
+                Some('v') => out.push('\x0b'),
                 Some('$') => out.push_str("$$"),
-                Some(c @ ('"' | '\\')) => out.push(c),
+                Some('\\') => out.push('\\'),
                 Some(c) => out.extend(['\\', c]),
                 None => break,
             },
             c => out.push(c),
         }
     }
-    Err("a quote is not closed".to_owned())
-}
-
-struct Lines<'a> {
-    rest: &'a str,
-    number: usize,
-}
-
-impl Lines<'_> {
-    /// The next line that says something; with the lines that its quotes go on over.
-    fn next_statement(&mut self, path: &Path) -> Result<Option<(usize, String)>> {
-        while !self.rest.is_empty() {
-            let number = self.number;
-            let mut statement = self.take_line();
-            let trimmed = statement.trim();
-            if trimmed.is_empty() || trimmed.starts_with('#') {
-                continue;
-            }
-            while is_open(&statement) {
-                if self.rest.is_empty() {
-                    return Err(ComposeError::EnvFile {
-                        path: path.into(),
-                        line: number,
-                        reason: "a quote is not closed".to_owned(),
-                    });
-                }
-                statement.push('\n');
-                statement += &self.take_line();
-            }
-            return Ok(Some((number, statement.trim().to_owned())));
-        }
-        Ok(None)
-    }
-
-    fn take_line(&mut self) -> String {
-        let (line, rest) = self.rest.split_once('\n').unwrap_or((self.rest, ""));
-        self.rest = rest;
-        self.number += 1;
-        line.trim_end_matches('\r').to_owned()
-    }
-}
-
-/// Whether a value begins with a quote that does not close.
-fn is_open(statement: &str) -> bool {
-    let Some((_, value)) = statement.split_once('=') else { return false };
-    let value = value.trim_start();
-    match value.chars().next() {
-        Some('\'') => single_quoted(&value[1..]).is_err(),
-        Some('"') => double_quoted(&value[1..]).is_err(),
-        _ => false,
-    }
+    Err(format!("missing closing quote ({quote})"))
 }
 
 #[cfg(test)]
@@ -155,11 +140,11 @@ mod tests {
 
     fn read(text: &str) -> std::result::Result<String, String> {
         let outer = |name: &str| (name == "OUTER").then(|| "o".to_owned());
-        let pairs = parse(text, Path::new(".env"), &outer).map_err(|error| error.to_string())?;
-        let shown: Vec<String> = pairs
-            .into_iter()
-            .map(|(name, value)| value.map_or(name.clone(), |value| format!("{name}={value}")))
-            .collect();
+        let mut values = Environment::new();
+        parse(text, Path::new(".env"), &outer, &mut values, &mut Context::default())
+            .map_err(|error| error.to_string())?;
+        let shown: Vec<String> =
+            values.iter().map(|(name, value)| format!("{name}={value}")).collect();
         Ok(shown.join("|"))
     }
 
@@ -172,20 +157,21 @@ mod tests {
             ("A=1\nB=${A}2$A\nC=\"${A}\"", "A=1|B=121|C=1"),
             ("A=\"one\ntwo\"\nB='x\ny'", "A=one\ntwo|B=x\ny"),
             ("A=\nB=\"\"\nC=''", "A=|B=|C="),
-            ("OUTER\nMISSING", "OUTER=o|MISSING"),
+            ("OUTER\nMISSING", "OUTER=o"),
             ("A=\"a \\$B \\\"q\\\"\"", "A=a $B \"q\""),
             ("A=${NOPE:-d}\r\nB=2\r\n", "A=d|B=2"),
             ("A: yaml style", "A=yaml style"),
             ("A='it\\'s' # c\nB=$(x) $", "A=it's|B=$(x) $"),
+            ("export\tA: 'x\ny' B='c:\\\\'", "A=x\ny|B=c:\\\\"),
             ("A=#1\nB= # 2", "A=#1|B=# 2"),
         ] {
             assert_eq!(read(text), Ok(expected.to_owned()), "{text}");
         }
         for (text, expected) in [
-            ("A=1\nnot a name=2", ".env:2: unexpected \"not a name\""),
-            ("A='open", ".env:1: a quote is not closed"),
+            ("A=1\nnot a name=2", ".env:2: invalid variable name \"not a name\""),
+            ("A='open", ".env:1: missing closing quote"),
             ("A='x' y", ".env:1: unexpected \"y\" after the closing quote"),
-            ("=1", ".env:1: unexpected \"\""),
+            ("=1", ".env:1: invalid variable name"),
         ] {
             let error = read(text).expect_err(text);
             assert!(error.starts_with(expected), "{error}");

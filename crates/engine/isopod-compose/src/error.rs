@@ -9,7 +9,7 @@ use crate::node::Place;
 #[derive(Debug, thiserror::Error)]
 pub enum ComposeError {
     /// A file is not YAML.
-    #[error("{place}: not valid YAML: {reason}")]
+    #[error("{place}: invalid YAML: {reason}")]
     Yaml {
         /// Where.
         place: Place,
@@ -27,7 +27,7 @@ pub enum ComposeError {
         reason: String,
     },
     /// A file cannot be read.
-    #[error("{}: cannot read it{}", path.display(), wanted.as_deref().map_or(String::new(), |w| format!(" ({w})")))]
+    #[error("cannot read {}{}", path.display(), wanted.as_deref().map_or(String::new(), |w| format!(" ({w})")))]
     Read {
         /// Which.
         path: PathBuf,
@@ -49,6 +49,12 @@ pub enum ComposeError {
     /// The project as a whole does not fit together.
     #[error("{0}")]
     Project(String),
+}
+
+impl ComposeError {
+    pub(crate) fn field(place: &Place, field: &str, reason: impl Into<String>) -> Self {
+        Self::Field { place: place.clone(), field: field.to_owned(), reason: reason.into() }
+    }
 }
 
 pub(crate) type Result<T> = std::result::Result<T, ComposeError>;

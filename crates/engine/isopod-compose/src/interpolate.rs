@@ -1,8 +1,11 @@
 //! `${VARIABLE}` in values: every form of the compose specification.
 
-use crate::error::{ComposeError, Result, Warning};
-use crate::node::{Kind, Node};
-use crate::yaml::plain;
+use std::collections::BTreeMap;
+
+use crate::context::Context;
+use crate::error::{ComposeError, Result};
+use crate::node::{Kind, Node, Place};
+use crate::yaml::FILE_LIMIT_BYTES;
 
 /// How deep variables may stand in defaults of variables.
 const NESTING_MAX: usize = 32;
@@ -15,43 +18,22 @@ pub(crate) fn node(
     node: &mut Node,
     field: &str,
     lookup: &Lookup<'_>,
-    warnings: &mut Vec<Warning>,
+    context: &mut Context,
 ) -> Result<()> {
     match &mut node.kind {
-        Kind::Text(value) if value.contains('$') => {
-            let mut unset = Vec::new();
-            let filled = text(value, lookup, &mut unset).map_err(|reason| ComposeError::Field {
-                place: node.place.clone(),
-                field: field.to_owned(),
-                reason,
-            })?;
-            for name in unset {
-                let message =
-                    format!("the {name:?} variable is not set: defaulting to a blank string");
-                if !warnings.iter().any(|known| known.message == message) {
-                    warnings.push(Warning { place: Some(node.place.clone()), message });
-                }
-            }
-            // A value that is wholly a variable may mean a number or a switch.
-            let whole = value.starts_with('$') && !filled.contains(char::is_whitespace);
-            node.kind = match plain(&filled) {
-                kind @ (Kind::Bool(_) | Kind::Int(_) | Kind::Float(_))
-                    if whole && canonical(&kind, &filled) =>
-                {
-                    kind
-                }
-                _ => Kind::Text(filled),
-            };
+        Kind::Text(text) if text.contains('$') => {
+            *text = value(text, &node.place, lookup, context)
+                .map_err(|reason| ComposeError::field(&node.place, field, reason))?;
         }
         Kind::List(items) => {
             for (index, item) in items.iter_mut().enumerate() {
-                self::node(item, &format!("{field}[{index}]"), lookup, warnings)?;
+                self::node(item, &format!("{field}[{index}]"), lookup, context)?;
             }
         }
         Kind::Map(entries) => {
             for (name, value) in entries {
                 let below = if field.is_empty() { name.clone() } else { format!("{field}.{name}") };
-                self::node(value, &below, lookup, warnings)?;
+                self::node(value, &below, lookup, context)?;
             }
         }
         _ => {}
@@ -59,23 +41,54 @@ pub(crate) fn node(
     Ok(())
 }
 
-/// Whether the value written out again is the text: `1.10` is a version, not a number.
-fn canonical(kind: &Kind, text: &str) -> bool {
-    match kind {
-        Kind::Bool(value) => value.to_string() == text,
-        Kind::Int(number) => number.to_string() == text,
-        Kind::Float(number) => number.to_string() == text,
-        _ => false,
+/// Replaces variables in one value, and warns about unset ones.
+pub(crate) fn value(
+    text: &str,
+    place: &Place,
+    lookup: &Lookup<'_>,
+    context: &mut Context,
+) -> std::result::Result<String, String> {
+    let mut unset = Vec::new();
+    let filled = fill(text, lookup, &mut unset, 0)?;
+    context.spend(filled.len())?;
+    for name in unset {
+        context
+            .warn(place, format!("the {name:?} variable is not set: defaulting to a blank string"));
     }
+    Ok(filled)
 }
 
-/// Replaces variables in a text. Names of unset ones without a default are noted.
-pub(crate) fn text(
-    text: &str,
-    lookup: &Lookup<'_>,
-    unset: &mut Vec<String>,
-) -> std::result::Result<String, String> {
-    fill(text, lookup, unset, 0)
+/// A variable that a compose file refers to.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Variable {
+    /// Whether it appears as `${NAME:?message}`.
+    pub required: bool,
+    /// The text after `:-`.
+    pub default: String,
+    /// The text after `:+`.
+    pub alternate: String,
+}
+
+/// Adds the variables that a string refers to, nested ones included.
+pub fn find_variables(text: &str, found: &mut BTreeMap<String, Variable>) {
+    let mut rest = text;
+    while let Some((_, after)) = rest.split_once('$') {
+        rest = after.strip_prefix('$').unwrap_or(after);
+        let inner = after.strip_prefix('{');
+        let (name, tail) = inner.unwrap_or(after).split_at(name_length(inner.unwrap_or(after)));
+        if name.is_empty() {
+            continue;
+        }
+        let variable = found.entry(name.to_owned()).or_default();
+        let modifier = inner.and_then(|_| closing(tail)).map_or("", |end| &tail[..end]);
+        match modifier.trim_start_matches(':').split_at_checked(1) {
+            Some(("?", _)) => variable.required = true,
+            Some(("-", text)) => text.clone_into(&mut variable.default),
+            Some(("+", text)) => text.clone_into(&mut variable.alternate),
+            _ => {}
+        }
+    }
 }
 
 fn fill(
@@ -108,6 +121,12 @@ fn fill(
                 None => unset.push(name.to_owned()),
             }
             rest = next;
+        }
+        if out.len() > FILE_LIMIT_BYTES {
+            return Err(format!(
+                "variables expand to more than {} MiB in one value",
+                FILE_LIMIT_BYTES >> 20
+            ));
         }
     }
     out.push_str(rest);
@@ -156,24 +175,18 @@ fn braced(
     }
 }
 
-/// Where the brace closes that was opened before `text`.
+/// Finds the brace that closes the one before `text`, or the last one if they are unbalanced.
 fn closing(text: &str) -> Option<usize> {
     let mut depth = 0;
-    let bytes = text.as_bytes();
-    let mut index = 0;
-    while index < bytes.len() {
-        match bytes[index] {
-            b'$' if bytes.get(index + 1) == Some(&b'{') => {
-                depth += 1;
-                index += 1;
-            }
+    for (index, byte) in text.bytes().enumerate() {
+        match byte {
+            b'{' => depth += 1,
             b'}' if depth == 0 => return Some(index),
             b'}' => depth -= 1,
             _ => {}
         }
-        index += 1;
     }
-    None
+    text.rfind('}')
 }
 
 fn name_length(text: &str) -> usize {
@@ -187,7 +200,7 @@ fn name_length(text: &str) -> usize {
 fn invalid(text: &str) -> String {
     format!(
         "invalid interpolation format in {:?}: expected $NAME, ${{NAME}}, ${{NAME:-default}}, \
-         ${{NAME:?error}} or ${{NAME:+other}}; a dollar sign is written $$",
+         ${{NAME:?error}} or ${{NAME:+other}}; write $$ for a literal $",
         text.chars().take(120).collect::<String>()
     )
 }
@@ -225,9 +238,11 @@ mod tests {
             ("$", Ok("$")),
             ("$1 $(x $A)", Ok("$1 $(x a)")),
             ("${U:-$(x)}", Ok("$(x)")),
+            ("${A:-{\"k\":1}}|${U:-{\"k\":1}}", Ok("a|{\"k\":1}")),
+            ("${U:-{}x", Ok("{x")),
             ("${A", Err("invalid interpolation")),
         ] {
-            let found = text(template, &lookup, &mut Vec::new());
+            let found = fill(template, &lookup, &mut Vec::new(), 0);
             match (found, expected) {
                 (Ok(found), Ok(expected)) => assert_eq!(found, expected, "{template}"),
                 (Err(found), Err(expected)) => assert!(found.starts_with(expected), "{found}"),

@@ -1,7 +1,7 @@
 //! Compose files: reading, merging, checking, and planning what must change.
 //!
-//! Pure: what a project is read from is a [`Source`], what is there is an [`Observed`], and what
-//! must be done is a [`Plan`] that can be printed. Who does it is elsewhere.
+//! The crate does no IO. It reads through a [`Source`], compares the project with an [`Observed`]
+//! state, and returns a printable [`Plan`]. `isopod-compose-executor` runs plans.
 //!
 //! ```
 //! use std::path::Path;
@@ -34,6 +34,9 @@
 //! # Ok::<(), isopod_compose::ComposeError>(())
 //! ```
 
+mod check;
+mod command;
+mod context;
 mod emit;
 mod env_file;
 mod error;
@@ -41,19 +44,29 @@ mod interpolate;
 mod load;
 mod merge;
 mod node;
+mod paths;
 mod plan;
 mod project;
+mod resolve;
 mod schema;
 mod shape;
 mod short;
 mod yaml;
 
+pub use check::{MAX_SCALE, check_runnable};
+pub use command::{SplitCommand, split_command};
 pub use error::{ComposeError, Warning};
-pub use load::{FILE_NAMES, LoadOptions, Source, load};
+pub use interpolate::{Variable, find_variables};
+pub use load::{
+    FILE_NAMES, LoadOptions, Skip, Source, is_true, load, load_environment, load_partly,
+    normalize_name,
+};
 pub use node::{Kind, Node, Place, Tag};
+pub use paths::{is_remote_context, join_path};
 pub use plan::{
-    Observed, ObservedContainer, Plan, Step, UpOptions, config_hash, container_name, down, labels,
-    ordered, service_of, up,
+    Drift, Observed, ObservedContainer, Plan, Step, UpOptions, build_order, config_hash,
+    container_name, down, down_services, labels, ordered, reconcile, restart, service_of, start,
+    stop, up,
 };
 pub use project::{Condition, Dependency, Project, Service};
 pub use yaml::{FILE_LIMIT_BYTES, parse as parse_yaml};

@@ -4,20 +4,25 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
-use crate::env_file;
+use crate::context::Context;
+use crate::env_file::{self, Environment};
 use crate::error::{ComposeError, Result, Warning};
-use crate::interpolate;
 use crate::merge::{merge, plain};
-use crate::node::{Kind, Node, Place};
-use crate::project::{Project, finish};
+use crate::node::{Kind, Node};
+use crate::paths::{self, join_path};
+use crate::project::Project;
+use crate::resolve::{SECTIONS, finish, inherit};
 use crate::schema::{PROJECT, SERVICE};
-use crate::shape::canonical;
-use crate::yaml;
+use crate::shape::{canonical, scalar};
+use crate::{interpolate, yaml};
 
-/// How deep files may include and services extend each other.
+/// Maximum depth of `include` and of `extends`.
 const NESTING_MAX: usize = 16;
+/// The least that reading a file counts against the expansion limit, which bounds their number.
+const FILE_COST_BYTES: usize = 32 << 10;
 
 /// What a project is read from.
 pub trait Source {
@@ -52,83 +57,167 @@ pub struct LoadOptions {
 
 /// The files that are looked for in a directory, the preferred first.
 pub const FILE_NAMES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+
+/// Stages of loading that a caller can leave out. The result can be shown, but not run.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Skip {
+    /// Leaves the `env_file` of services unread.
+    pub env_files: bool,
+    /// Leaves references between services and resources unchecked.
+    pub consistency: bool,
+    /// Leaves relative paths as they are.
+    pub path_resolution: bool,
+}
 
 /// Reads a project.
 pub fn load(source: &dyn Source, options: &LoadOptions) -> Result<(Project, Vec<Warning>)> {
-    let mut loader = Loader { source, options, warnings: Vec::new() };
-    let environment = loader.environment(&options.directory, &options.env_files)?;
-    let mut whole = loader.files(&options.files, &options.directory, &environment, 0)?;
-    let name = loader.name(&whole, &environment)?;
-    // The project's own name can be used in its files, which are read once more then.
-    if environment.get("COMPOSE_PROJECT_NAME").is_none_or(|known| *known != name) {
-        let mut environment = environment.clone();
-        environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
-        loader.warnings.clear();
-        whole = loader.files(&options.files, &options.directory, &environment, 0)?;
-    }
-    let mut warnings = loader.warnings;
-    let project = finish(name, whole, options, source, &environment, &mut warnings)?;
-    let mut seen: Vec<Warning> = Vec::new();
-    for warning in warnings {
-        if !seen.contains(&warning) {
-            seen.push(warning);
-        }
-    }
-    Ok((project, seen))
+    load_partly(source, options, Skip::default())
 }
 
-pub(crate) type Environment = BTreeMap<String, String>;
+/// Reads a project without some stages.
+pub fn load_partly(
+    source: &dyn Source,
+    options: &LoadOptions,
+    mut skip: Skip,
+) -> Result<(Project, Vec<Warning>)> {
+    skip.consistency |= options.no_interpolate;
+    skip.env_files |= options.no_interpolate || skip.path_resolution;
+    let mut loader = Loader::new(source, options, skip);
+    loader.context.keep_variables = options.no_interpolate;
+    let mut environment =
+        loader.environment(&options.directory, &options.env_files, source.variables())?;
+    let name = loader.name(&environment)?;
+    environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+    let whole = loader.files(&options.files, &options.directory, &environment, 0)?;
+    let Loader { mut context, mut included_variables, .. } = loader;
+    let mut project = Project { name, environment, ..Project::empty(options) };
+    finish(&mut project, &whole, options, skip, source, &mut context)?;
+    included_variables.append(&mut project.environment);
+    project.environment = included_variables;
+    Ok((project, context.warnings))
+}
+
+/// Returns the caller's variables with those of the environment files, as [`load`] sees them.
+pub fn load_environment(
+    source: &dyn Source,
+    options: &LoadOptions,
+) -> Result<(BTreeMap<String, String>, Vec<Warning>)> {
+    let mut loader = Loader::new(source, options, Skip::default());
+    let environment =
+        loader.environment(&options.directory, &options.env_files, source.variables())?;
+    Ok((environment, loader.context.warnings))
+}
+
+/// Turns a directory's name or the top-level `name` into a project name.
+#[must_use]
+pub fn normalize_name(text: &str) -> String {
+    let allowed = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    let name: String = text.to_lowercase().chars().filter(allowed).collect();
+    name.trim_start_matches(['-', '_']).to_owned()
+}
 
 struct Loader<'a> {
     source: &'a dyn Source,
     options: &'a LoadOptions,
-    warnings: Vec<Warning>,
+    skip: Skip,
+    context: Context,
+    /// Variables that secrets and configs of included files take from their own `.env`.
+    included_variables: Environment,
 }
 
-impl Loader<'_> {
-    /// Variables of environment files; those of the caller's environment go before them.
-    fn environment(&self, directory: &Path, files: &[PathBuf]) -> Result<Environment> {
-        let mut environment = Environment::new();
-        let default = [directory.join(".env")];
-        let files: &[PathBuf] = match files {
-            [] if self.source.exists(&default[0]) => &default,
-            files => files,
-        };
-        for path in files {
-            let text = self.read(path, Some("an environment file"))?;
-            let outer =
-                |name: &str| self.source.variable(name).or_else(|| environment.get(name).cloned());
-            for (name, value) in env_file::parse(&text, path, &outer)? {
-                if let Some(value) = value {
-                    environment.insert(name, value);
-                }
-            }
+/// A file whose services are being extended.
+#[derive(Clone, Copy)]
+struct Origin<'a> {
+    services: &'a Node,
+    path: &'a Path,
+    directory: &'a Path,
+}
+
+/// State of resolving `extends` in one document.
+struct Extends<'a> {
+    environment: &'a Environment,
+    /// The services being resolved, to detect cycles.
+    chain: Vec<(PathBuf, String)>,
+    /// The services of the other files that were read.
+    files: BTreeMap<PathBuf, Rc<Node>>,
+}
+
+impl<'a> Loader<'a> {
+    fn new(source: &'a dyn Source, options: &'a LoadOptions, skip: Skip) -> Self {
+        Self {
+            source,
+            options,
+            skip,
+            context: Context::default(),
+            included_variables: Environment::new(),
         }
-        Ok(environment)
     }
 
-    fn read(&self, path: &Path, wanted: Option<&str>) -> Result<String> {
-        self.source.read(path).map_err(|source| ComposeError::Read {
+    /// Adds the variables of environment files to `outer`, which has precedence.
+    fn environment(
+        &mut self,
+        directory: &Path,
+        files: &[PathBuf],
+        mut outer: Environment,
+    ) -> Result<Environment> {
+        let default = [directory.join(".env")];
+        let disabled = outer.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|value| is_true(value));
+        let files = match files {
+            [] if !disabled && self.source.exists(&default[0]) => &default,
+            files => files,
+        };
+        let mut values = Environment::new();
+        for path in files {
+            let text = self.read(path, Some("an environment file"))?;
+            env_file::parse(
+                &text,
+                path,
+                &|name| outer.get(name).cloned(),
+                &mut values,
+                &mut self.context,
+            )?;
+        }
+        values.append(&mut outer);
+        Ok(values)
+    }
+
+    fn read(&mut self, path: &Path, wanted: Option<&str>) -> Result<String> {
+        let text = self.source.read(path).map_err(|source| ComposeError::Read {
             path: path.to_owned(),
             wanted: wanted.map(str::to_owned),
             source,
-        })
+        })?;
+        self.context.spend(text.len().max(FILE_COST_BYTES)).map_err(ComposeError::Project)?;
+        Ok(text)
     }
 
-    /// A path as a file has it: below a directory, or by `~` below the caller's home.
+    /// Resolves a path against a directory, or `~` against the caller's home.
     fn path(&self, directory: &Path, text: &str) -> PathBuf {
         let below_home =
             text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
         match (below_home, self.source.variable("HOME")) {
-            (Some(rest), Some(home)) => join(Path::new(&home), rest.trim_start_matches('/')),
-            // The engine says that it is no absolute path.
+            (Some(rest), Some(home)) => join_path(Path::new(&home), rest.trim_start_matches('/')),
+            // The engine reports that the path is not absolute.
             (Some(_), None) => PathBuf::from(text),
-            (None, _) => join(directory, text),
+            (None, _) => join_path(directory, text),
         }
     }
 
-    /// Files over each other, with what they include.
+    fn resolve_paths(&self, document: &mut Node, directory: &Path) {
+        paths::resolve(document, &|text| {
+            let unknown = self.context.keep_variables && text.starts_with('$');
+            let is_project = directory == self.options.directory;
+            if unknown || (self.skip.path_resolution && is_project) {
+                text.into()
+            } else {
+                self.path(directory, text)
+            }
+        });
+    }
+
+    /// Merges files in order, with the files that they include.
     fn files(
         &mut self,
         files: &[PathBuf],
@@ -136,389 +225,258 @@ impl Loader<'_> {
         environment: &Environment,
         depth: usize,
     ) -> Result<Node> {
-        if depth > NESTING_MAX {
-            let reason = format!("files include each other more than {NESTING_MAX} deep");
-            return Err(ComposeError::Project(reason));
-        }
         let mut whole: Option<Node> = None;
         for path in files {
-            for document in self.document(path, environment)? {
-                let mut document = self.extend(document, path, directory, environment)?;
-                if let Some(includes) = document.remove("include") {
-                    document =
-                        self.include(document, &includes, path, directory, environment, depth)?;
+            for mut document in self.documents(path, directory, environment)? {
+                // Of two included files the earlier one wins, and the including file wins over both.
+                let mut included = Node::new(Kind::Map(Vec::new()), &document.place);
+                for include in
+                    document.remove("include").as_ref().map(Node::items).unwrap_or_default()
+                {
+                    included = merge(
+                        self.include(include, directory, environment, depth)?,
+                        included,
+                        PROJECT,
+                    );
                 }
-                whole = Some(match whole {
-                    None => plain(document),
-                    Some(base) => merge(base, document, PROJECT),
+                self.extend(&mut document, &included, (path, directory), environment)?;
+                whole = [included, document].into_iter().fold(whole, |whole, over| match whole {
+                    None => Some(over),
+                    Some(base) => Some(merge(base, over, PROJECT)),
                 });
             }
         }
-        whole.ok_or_else(|| ComposeError::Project("no configuration file provided".to_owned()))
+        let mut whole = whole.ok_or_else(|| {
+            ComposeError::Project(match files.first() {
+                Some(path) => {
+                    format!("{}: empty compose file", shown(path, &self.options.directory))
+                }
+                None => "no configuration file provided".to_owned(),
+            })
+        })?;
+        // Only now is it known that no file sets a context.
+        let context =
+            if self.skip.path_resolution && depth == 0 { Path::new(".") } else { directory };
+        whole.visit("services.*.build", &mut |build| {
+            build.set_default("context", Kind::Text(context.display().to_string()));
+        });
+        Ok(whole)
     }
 
-    /// A file's documents in their long form.
-    fn document(&mut self, path: &Path, environment: &Environment) -> Result<Vec<Node>> {
-        let name = shown(path, &self.options.directory);
-        let mut documents = Vec::new();
-        for mut node in yaml::parse(&self.read(path, None)?, &name)? {
-            if !self.options.no_interpolate {
-                let lookup = |name: &str| {
-                    self.source.variable(name).or_else(|| environment.get(name).cloned())
-                };
-                interpolate::node(&mut node, "", &lookup, &mut self.warnings)?;
-            }
-            if !matches!(node.kind, Kind::Map(_)) {
-                return Err(ComposeError::Field {
-                    place: node.place.clone(),
-                    field: "the file".to_owned(),
-                    reason: format!("it is {}: expected a mapping with services", node.describe()),
-                });
-            }
-            documents.push(canonical(node, PROJECT, "", &mut self.warnings)?);
-        }
-        if documents.is_empty() {
-            return Err(ComposeError::Project(format!("{name}: empty compose file")));
+    fn parse(&mut self, path: &Path) -> Result<Vec<Node>> {
+        let (name, mut warnings) = (shown(path, &self.options.directory), Vec::new());
+        let documents = yaml::parse_with_warnings(&self.read(path, None)?, &name, &mut warnings)?;
+        for Warning { place, message } in warnings {
+            place.inspect(|place| self.context.warn(place, message));
         }
         Ok(documents)
     }
 
-    /// Resolves relative paths of services, and what services extend.
-    fn extend(
+    /// Returns a file's documents in long form, without empty ones.
+    fn documents(
         &mut self,
-        mut document: Node,
         path: &Path,
         directory: &Path,
         environment: &Environment,
-    ) -> Result<Node> {
-        let Some(services) = document.get("services").cloned() else { return Ok(document) };
-        let mut out = Vec::new();
-        for (name, _) in services.entries() {
-            let service =
-                self.extended(&services, name, path, directory, environment, &mut Vec::new())?;
-            out.push((name.clone(), service));
+    ) -> Result<Vec<Node>> {
+        let mut documents = Vec::new();
+        for mut node in self.parse(path)?.into_iter().filter(|node| node.kind != Kind::Null) {
+            if !matches!(node.kind, Kind::Map(_)) {
+                let reason = format!("expected a mapping with services, found {}", node.describe());
+                return Err(ComposeError::field(&node.place, "top level", reason));
+            }
+            self.context.charge(&node, "top level")?;
+            if !self.options.no_interpolate {
+                interpolate::node(
+                    &mut node,
+                    "",
+                    &|name| environment.get(name).cloned(),
+                    &mut self.context,
+                )?;
+            }
+            let mut node = canonical(node, PROJECT, "", &mut self.context)?;
+            self.resolve_paths(&mut node, directory);
+            documents.push(node);
         }
-        document.set("services", Node { kind: Kind::Map(out), ..services });
-        absolute_files(&mut document, &|text| self.path(directory, text));
-        Ok(document)
+        Ok(documents)
+    }
+
+    /// Resolves `extends` in all services of a document. Their bases may be included ones.
+    fn extend(
+        &mut self,
+        document: &mut Node,
+        included: &Node,
+        (path, directory): (&Path, &Path),
+        environment: &Environment,
+    ) -> Result<()> {
+        let own = document.get("services").map(Node::entries).unwrap_or_default();
+        if own.iter().all(|(_, service)| service.get("extends").is_none()) {
+            return Ok(());
+        }
+        let mut visible = document.clone();
+        if !included.entries().is_empty() {
+            visible = merge(included.clone(), visible, PROJECT);
+        }
+        let Some(services) = visible.get("services") else { return Ok(()) };
+        let mut state = Extends { environment, chain: Vec::new(), files: BTreeMap::new() };
+        let mut resolved = Vec::new();
+        for (name, service) in own.iter().filter(|(_, service)| service.get("extends").is_some()) {
+            let origin = Origin { services, path, directory };
+            let node =
+                Node { tag: service.tag, ..self.extended(name, service, origin, &mut state)? };
+            resolved.push((name.clone(), node));
+        }
+        if let Some(services) = document.get_mut("services") {
+            resolved.into_iter().for_each(|(name, node)| services.set(&name, node));
+        }
+        Ok(())
     }
 
     fn extended(
         &mut self,
-        services: &Node,
         name: &str,
-        path: &Path,
-        directory: &Path,
-        environment: &Environment,
-        chain: &mut Vec<(PathBuf, String)>,
+        service: &Node,
+        origin: Origin<'_>,
+        state: &mut Extends<'_>,
     ) -> Result<Node> {
-        let mut service = services.get(name).cloned().ok_or_else(|| {
-            ComposeError::Project(format!("{}: there is no service {name:?}", path.display()))
-        })?;
-        let here = (path.to_owned(), name.to_owned());
-        if chain.contains(&here) || chain.len() > NESTING_MAX {
-            return Err(ComposeError::Field {
-                place: service.place.clone(),
-                field: format!("services.{name}.extends"),
-                reason: "services extend each other in a circle".to_owned(),
-            });
-        }
-        chain.push(here);
-        absolute_paths(&mut service, &|text| self.path(directory, text));
+        let field = format!("services.{name}.extends");
+        self.context.charge(service, &field)?;
+        let mut service = service.clone();
         let Some(extends) = service.remove("extends") else { return Ok(service) };
-        let fail = |reason: String| ComposeError::Field {
-            place: extends.place.clone(),
-            field: format!("services.{name}.extends"),
-            reason,
+        let fail = |reason: String| ComposeError::field(&extends.place, &field, reason);
+        let here = (origin.path.to_owned(), name.to_owned());
+        if state.chain.contains(&here) {
+            return Err(fail("circular reference".to_owned()));
+        }
+        if state.chain.len() > NESTING_MAX {
+            return Err(fail(format!("nested more than {NESTING_MAX} levels deep")));
+        }
+        let text = |name| extends.get(name).and_then(Node::as_str);
+        let target =
+            text("service").ok_or_else(|| fail("expected the name of a service".to_owned()))?;
+        let other = match text("file").map(|file| self.path(origin.directory, file)) {
+            Some(path) => Some((self.services_of(&path, state)?, path)),
+            None => None,
         };
-        let target = extends
-            .get("service")
-            .and_then(Node::as_str)
-            .ok_or_else(|| fail("expected the name of a service".to_owned()))?
-            .to_owned();
-        let base = match extends.get("file").and_then(Node::as_str) {
-            None => {
-                if services.get(&target).is_none() {
-                    return Err(fail(format!("there is no service {target:?}")));
-                }
-                self.extended(services, &target, path, directory, environment, chain)?
-            }
-            Some(file) => {
-                let file = self.path(directory, file);
-                let mut others = None;
-                for document in self.document(&file, environment)? {
-                    others = document.get("services").cloned().or(others);
-                }
-                let others = others
-                    .filter(|others| others.get(&target).is_some())
-                    .ok_or_else(|| fail(format!("{} has no service {target:?}", file.display())))?;
-                let directory = file.parent().unwrap_or(directory).to_owned();
-                self.extended(&others, &target, &file, &directory, environment, chain)?
-            }
-        };
+        let origin = other.as_ref().map_or(origin, |(services, path)| Origin {
+            services,
+            path,
+            directory: path.parent().unwrap_or(origin.directory),
+        });
+        let base = origin.services.get(target).ok_or_else(|| {
+            fail(format!(
+                "no service {target:?} in {}",
+                shown(origin.path, &self.options.directory)
+            ))
+        })?;
+        state.chain.push(here);
+        let base = self.extended(target, base, origin, state)?;
+        state.chain.pop();
         Ok(merge(plain(base), service, SERVICE))
     }
 
+    /// Returns the services of a file that `extends` names.
+    fn services_of(&mut self, path: &Path, state: &mut Extends<'_>) -> Result<Rc<Node>> {
+        if let Some(services) = state.files.get(path) {
+            return Ok(services.clone());
+        }
+        let documents = self.documents(path, path.parent().unwrap_or(path), state.environment)?;
+        let whole = documents.into_iter().reduce(|base, over| merge(base, over, PROJECT));
+        let services = whole.and_then(|mut whole| whole.remove("services"));
+        let missing =
+            || ComposeError::Project(format!("{}: no services to extend", path.display()));
+        let services = Rc::new(services.ok_or_else(missing)?);
+        state.files.insert(path.to_owned(), services.clone());
+        Ok(services)
+    }
+
+    /// Loads one entry of `include`, and returns its services and resources.
     fn include(
         &mut self,
-        document: Node,
-        includes: &Node,
-        path: &Path,
+        include: &Node,
         directory: &Path,
         environment: &Environment,
         depth: usize,
     ) -> Result<Node> {
-        let mut own = document;
-        for include in includes.items() {
-            let paths: Vec<PathBuf> = include
-                .get("path")
-                .map(Node::items)
-                .unwrap_or_default()
-                .iter()
-                .filter_map(Node::as_str)
-                .map(|text| self.path(directory, text))
-                .collect();
-            let Some(first) = paths.first() else {
-                return Err(ComposeError::Field {
-                    place: include.place.clone(),
-                    field: "include".to_owned(),
-                    reason: "expected the path of a file".to_owned(),
-                });
-            };
-            let base = match include.get("project_directory").and_then(Node::as_str) {
-                Some(text) => self.path(directory, text),
-                None => first.parent().unwrap_or(directory).to_owned(),
-            };
-            let env_files: Vec<PathBuf> = include
-                .get("env_file")
-                .map(Node::items)
-                .unwrap_or_default()
-                .iter()
-                .filter_map(Node::as_str)
-                .map(|text| self.path(directory, text))
-                .collect();
-            let mut inner = self.environment(&base, &env_files)?;
-            inner.extend(environment.clone());
-            let included = self.files(&paths, &base, &inner, depth + 1)?;
-            for (kind, entries) in included.entries() {
-                if !matches!(
-                    kind.as_str(),
-                    "services" | "networks" | "volumes" | "secrets" | "configs"
-                ) {
-                    continue;
-                }
-                for (name, value) in entries.entries() {
-                    let known = own.get(kind).and_then(|known| known.get(name));
-                    match known {
-                        Some(known) if known == value => {}
-                        Some(known) => {
-                            return Err(ComposeError::Field {
-                                place: value.place.clone(),
-                                field: format!("{kind}.{name}"),
-                                reason: format!(
-                                    "included by {}, but it is also defined in {}",
-                                    path.display(),
-                                    known.place
-                                ),
-                            });
-                        }
-                        None => {
-                            let mut all = own
-                                .get(kind)
-                                .cloned()
-                                .unwrap_or_else(|| Node::new(Kind::Map(Vec::new()), &value.place));
-                            all.set(name, value.clone());
-                            own.set(kind, all);
-                        }
-                    }
-                }
-            }
+        let fail = |reason: String| Err(ComposeError::field(&include.place, "include", reason));
+        if depth >= NESTING_MAX {
+            return fail(format!("circular, or nested more than {NESTING_MAX} levels deep"));
         }
-        Ok(own)
-    }
-
-    fn name(&self, whole: &Node, environment: &Environment) -> Result<String> {
-        let variable = |name: &str| {
-            let found = self.source.variable(name).or_else(|| environment.get(name).cloned());
-            found.filter(|value| !value.is_empty())
+        let paths = |field| -> Vec<PathBuf> {
+            let items = include.get(field).map(Node::items).unwrap_or_default();
+            items.iter().filter_map(Node::as_str).map(|text| self.path(directory, text)).collect()
         };
-        if let Some(name) = self.options.name.clone().or_else(|| variable("COMPOSE_PROJECT_NAME")) {
-            return checked(name, None);
+        let (files, env_files) = (paths("path"), paths("env_file"));
+        let Some(first) = files.first() else {
+            return fail("expected the path of a file".to_owned());
+        };
+        let base = match include.get("project_directory").and_then(Node::as_str) {
+            Some(text) => self.path(directory, text),
+            None => first.parent().unwrap_or(directory).to_owned(),
+        };
+        let inner = self.environment(&base, &env_files, environment.clone())?;
+        let mut included = self.files(&files, &base, &inner, depth + 1)?;
+        if !self.options.no_interpolate {
+            included.visit("services.*.environment", &mut |pairs| inherit(pairs, &inner));
+            included.visit("services.*.build.args", &mut |pairs| inherit(pairs, &inner));
         }
-        if let Some(node) = whole.get("name") {
-            let name = node.as_str().unwrap_or_default().to_owned();
-            return checked(name, Some(node.place.clone()));
+        for field in ["secrets.*.environment", "configs.*.environment"] {
+            included.visit(field, &mut |name| {
+                let variable = name.as_str().and_then(|name| inner.get_key_value(name));
+                self.included_variables
+                    .extend(variable.map(|(name, value)| (name.clone(), value.clone())));
+            });
         }
-        let base = self.options.directory.file_name().unwrap_or_default().to_string_lossy();
-        let normal: String = base
-            .to_lowercase()
-            .chars()
-            .filter(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_'))
-            .collect();
-        let normal = normal.trim_start_matches(['-', '_']).to_owned();
-        if normal.is_empty() {
-            let reason = "the project's name cannot be made of its directory's: give one with -p";
-            return Err(ComposeError::Project(reason.to_owned()));
+        included.retain(|name, _| name == "services" || SECTIONS.contains(&name));
+        Ok(included)
+    }
+
+    /// Chooses the project name before the files are interpolated, since they may refer to it.
+    fn name(&mut self, environment: &Environment) -> Result<String> {
+        let variable = environment.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
+        if let Some(name) = self.options.name.as_ref().filter(|name| !name.is_empty()).or(variable)
+        {
+            if normalize_name(name) != *name {
+                return Err(ComposeError::Project(format!(
+                    "invalid project name {name:?}: expected lowercase letters, digits, - and _, starting with a letter or digit"
+                )));
+            }
+            return Ok(name.clone());
         }
-        Ok(normal)
+        let mut declared = None;
+        for path in &self.options.files {
+            let names =
+                self.parse(path)?.into_iter().filter_map(|mut document| document.remove("name"));
+            declared = names.last().or(declared);
+        }
+        if let Some(node) = &mut declared {
+            interpolate::node(
+                node,
+                "name",
+                &|name| environment.get(name).cloned(),
+                &mut self.context,
+            )?;
+        }
+        let folder = self.options.directory.file_name().unwrap_or_default().to_string_lossy();
+        let candidates =
+            [declared.as_ref().and_then(scalar).unwrap_or_default(), folder.into_owned()];
+        candidates.iter().map(|text| normalize_name(text)).find(|name| !name.is_empty()).ok_or_else(
+            || {
+                ComposeError::Project(
+                    "cannot derive a project name from the directory: set one with -p".to_owned(),
+                )
+            },
+        )
     }
 }
 
-fn checked(name: String, place: Option<Place>) -> Result<String> {
-    let first = name.bytes().next().is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
-    let rest = name
-        .bytes()
-        .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'-' | b'_'));
-    if first && rest {
-        return Ok(name);
-    }
-    let reason = format!(
-        "invalid project name {name:?}: expected lower-case letters, digits, - and _, beginning \
-         with a letter or digit"
-    );
-    Err(match place {
-        Some(place) => ComposeError::Field { place, field: "name".to_owned(), reason },
-        None => ComposeError::Project(reason),
-    })
+/// Reports whether the value of a `COMPOSE_*` switch means yes.
+#[must_use]
+pub fn is_true(value: &str) -> bool {
+    matches!(value.trim().to_ascii_lowercase().as_str(), "1" | "t" | "true" | "y" | "yes")
 }
 
-/// A file's name for messages: below the project's directory, it is short.
+/// Returns a file's name for messages: relative, if it is inside the project's directory.
 fn shown(path: &Path, directory: &Path) -> String {
     path.strip_prefix(directory).unwrap_or(path).display().to_string()
-}
-
-/// A path below a directory, without `.` and `..` where that can be told by the text.
-pub(crate) fn join(directory: &Path, text: &str) -> PathBuf {
-    let mut out = PathBuf::new();
-    for component in directory.join(text).components() {
-        match component {
-            Component::CurDir => {}
-            Component::ParentDir
-                if !matches!(out.components().next_back(), None | Some(Component::ParentDir)) =>
-            {
-                out.pop();
-            }
-            other => out.push(other),
-        }
-    }
-    out
-}
-
-/// Makes paths of a service absolute: they are meant from its own file's project directory.
-fn absolute_paths(service: &mut Node, path: &dyn Fn(&str) -> PathBuf) {
-    let fix = |node: &mut Node| make_absolute(node, path);
-    let Kind::Map(fields) = &mut service.kind else { return };
-    for (name, value) in fields {
-        match (name.as_str(), &mut value.kind) {
-            ("env_file", Kind::List(items)) => {
-                for (_, path) in items
-                    .iter_mut()
-                    .filter_map(fields_of)
-                    .flatten()
-                    .filter(|(name, _)| name == "path")
-                {
-                    fix(path);
-                }
-            }
-            ("label_file", Kind::List(items)) => items.iter_mut().for_each(fix),
-            ("build", Kind::Map(fields)) => {
-                if !fields.iter().any(|(name, _)| name == "context") {
-                    let here = Node::text(path(".").display().to_string(), &value.place);
-                    fields.push(("context".to_owned(), here));
-                }
-                for (name, value) in fields {
-                    match (name.as_str(), &mut value.kind) {
-                        ("context", Kind::Text(text)) if !is_remote(text) => fix(value),
-                        ("additional_contexts", Kind::Map(contexts)) => {
-                            for (_, context) in contexts {
-                                let local = context.as_str().is_some_and(|text| {
-                                    !is_remote(text)
-                                        && !text.contains("://")
-                                        && !text.starts_with("service:")
-                                });
-                                if local {
-                                    fix(context);
-                                }
-                            }
-                        }
-                        _ => {}
-                    }
-                }
-            }
-            ("volumes", Kind::List(items)) => {
-                for item in items {
-                    if item.get("type").and_then(Node::as_str) != Some("bind") {
-                        continue;
-                    }
-                    for (_, source) in
-                        fields_of(item).into_iter().flatten().filter(|(name, _)| name == "source")
-                    {
-                        fix(source);
-                    }
-                }
-            }
-            ("develop", Kind::Map(fields)) => {
-                for (_, watches) in fields.iter_mut().filter(|(name, _)| name == "watch") {
-                    let Kind::List(watches) = &mut watches.kind else { continue };
-                    for (_, path) in watches
-                        .iter_mut()
-                        .filter_map(fields_of)
-                        .flatten()
-                        .filter(|(name, _)| name == "path")
-                    {
-                        fix(path);
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-fn make_absolute(node: &mut Node, path: &dyn Fn(&str) -> PathBuf) {
-    if let Kind::Text(text) = &mut node.kind {
-        *text = path(text).display().to_string();
-    }
-}
-
-/// Likewise those of secrets and configurations, and of volumes that are directories of the host.
-fn absolute_files(document: &mut Node, path: &dyn Fn(&str) -> PathBuf) {
-    if let Some(mut volumes) = document.get("volumes").cloned() {
-        for (_, volume) in fields_of(&mut volumes).into_iter().flatten() {
-            let is_bind = volume.at("driver_opts.o").and_then(Node::as_str) == Some("bind");
-            let Some(mut options) = volume.get("driver_opts").cloned().filter(|_| is_bind) else {
-                continue;
-            };
-            for (_, device) in
-                fields_of(&mut options).into_iter().flatten().filter(|(name, _)| name == "device")
-            {
-                make_absolute(device, path);
-            }
-            volume.set("driver_opts", options);
-        }
-        document.set("volumes", volumes);
-    }
-    for kind in ["secrets", "configs"] {
-        let Some(mut all) = document.get(kind).cloned() else { continue };
-        for (_, one) in fields_of(&mut all).into_iter().flatten() {
-            for (_, file) in fields_of(one).into_iter().flatten().filter(|(name, _)| name == "file")
-            {
-                make_absolute(file, path);
-            }
-        }
-        document.set(kind, all);
-    }
-}
-
-fn fields_of(node: &mut Node) -> Option<&mut Vec<(String, Node)>> {
-    match &mut node.kind {
-        Kind::Map(fields) => Some(fields),
-        _ => None,
-    }
-}
-
-fn is_remote(text: &str) -> bool {
-    ["http://", "https://", "git://", "ssh://", "git@", "github.com/"]
-        .iter()
-        .any(|prefix| text.starts_with(prefix))
 }

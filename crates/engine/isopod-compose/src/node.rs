@@ -145,7 +145,7 @@ impl Node {
     /// What a person would call it.
     pub(crate) fn describe(&self) -> String {
         match &self.kind {
-            Kind::Null => "nothing".to_owned(),
+            Kind::Null => "null".to_owned(),
             Kind::Bool(value) => value.to_string(),
             Kind::Int(number) => number.to_string(),
             Kind::Float(number) => number.to_string(),
@@ -170,10 +170,46 @@ impl Node {
         Some(entries.remove(index).1)
     }
 
-    /// Takes away the fields that are empty texts, such as those of variables that are not set.
-    pub(crate) fn remove_empty(&mut self) {
+    /// Adds a field unless the map has it.
+    pub(crate) fn set_default(&mut self, name: &str, kind: Kind) {
+        if self.get(name).is_none() {
+            self.set(name, Self::new(kind, &self.place));
+        }
+    }
+
+    pub(crate) fn retain(&mut self, keep: impl Fn(&str, &Node) -> bool) {
         if let Kind::Map(entries) = &mut self.kind {
-            entries.retain(|(_, value)| value.as_str() != Some(""));
+            entries.retain(|(name, value)| keep(name, value));
+        }
+    }
+
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Node> {
+        let Kind::Map(entries) = &mut self.kind else { return None };
+        entries.iter_mut().find(|(key, _)| key == name).map(|(_, value)| value)
+    }
+
+    pub(crate) fn items_mut(&mut self) -> &mut [Node] {
+        match &mut self.kind {
+            Kind::List(items) => items,
+            _ => &mut [],
+        }
+    }
+
+    /// Calls `action` on each node at a dotted path, in which `*` matches any field or item.
+    pub(crate) fn visit(&mut self, path: &str, action: &mut dyn FnMut(&mut Node)) {
+        if path.is_empty() {
+            return action(self);
+        }
+        let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+        match &mut self.kind {
+            Kind::Map(entries) => {
+                let matching = entries.iter_mut().filter(|(name, _)| first == "*" || name == first);
+                matching.for_each(|(_, value)| value.visit(rest, action));
+            }
+            Kind::List(items) if first == "*" => {
+                items.iter_mut().for_each(|item| item.visit(rest, action))
+            }
+            _ => {}
         }
     }
 

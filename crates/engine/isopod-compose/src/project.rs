@@ -1,18 +1,22 @@
-//! A project that is whole: defaults filled in, references checked, profiles applied.
+//! The model of a loaded project, and the queries that planners and executors ask of it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use crate::env_file;
-use crate::error::{ComposeError, Result, Warning};
-use crate::load::{Environment, LoadOptions, Source};
-use crate::node::{Kind, Node, Place};
+use crate::load::LoadOptions;
+use crate::node::Node;
+use crate::shape::parse_duration;
 
 /// A project: what is to be there. All values are in their long form.
 #[derive(Debug, Clone)]
 pub struct Project {
     /// Its name.
     pub name: String,
+    /// The directory that relative paths were resolved against.
+    pub directory: PathBuf,
+    /// The compose files, in merge order.
+    pub files: Vec<PathBuf>,
     /// Services that are wanted, by name.
     pub services: BTreeMap<String, Service>,
     /// Services that no wanted profile switches on.
@@ -45,7 +49,7 @@ pub struct Service {
 /// When a service that is waited for counts as there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// It runs.
+    /// It runs. A wait for this also waits for a health check, if the container has one.
     Started,
     /// Its health check passes.
     Healthy,
@@ -66,6 +70,85 @@ pub struct Dependency {
     pub restart: bool,
 }
 
+impl Project {
+    /// Creates a project without services, with the name, directory and files of the options.
+    #[must_use]
+    pub fn empty(options: &LoadOptions) -> Self {
+        Self {
+            name: options.name.clone().unwrap_or_default(),
+            directory: options.directory.clone(),
+            files: options.files.clone(),
+            services: BTreeMap::new(),
+            disabled: BTreeMap::new(),
+            networks: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            secrets: BTreeMap::new(),
+            configs: BTreeMap::new(),
+            extensions: Vec::new(),
+            environment: BTreeMap::new(),
+            has_variables: options.no_interpolate,
+        }
+    }
+
+    /// Returns a service, enabled or not.
+    #[must_use]
+    pub fn service(&self, name: &str) -> Option<&Service> {
+        self.services.get(name).or_else(|| self.disabled.get(name))
+    }
+
+    /// Returns the image that a service's containers run.
+    #[must_use]
+    pub fn image_of(&self, service: &Service) -> String {
+        service
+            .text("image")
+            .map_or_else(|| format!("{}-{}", self.name, service.name), str::to_owned)
+    }
+
+    /// Returns a service's `platform`, or else `DOCKER_DEFAULT_PLATFORM`.
+    #[must_use]
+    pub fn platform_of<'a>(&'a self, service: &'a Service) -> Option<&'a str> {
+        let default = self.environment.get("DOCKER_DEFAULT_PLATFORM").map(String::as_str);
+        service.text("platform").or(default).filter(|platform| !platform.is_empty())
+    }
+
+    /// Reports whether another service waits for this one to complete.
+    #[must_use]
+    pub fn is_job(&self, service: &str) -> bool {
+        self.waiting_for(service, Condition::Completed).next().is_some()
+    }
+
+    /// Reports whether services wait for this condition, and all of them with `required: false`.
+    #[must_use]
+    pub fn is_optional(&self, service: &str, condition: Condition) -> bool {
+        let required = self.waiting_for(service, condition).map(|dependency| dependency.required);
+        condition != Condition::Started && required.max() == Some(false)
+    }
+
+    fn waiting_for(&self, service: &str, condition: Condition) -> impl Iterator<Item = Dependency> {
+        let dependents = self.services.values().filter(move |other| {
+            other.at("depends_on").is_some_and(|all| all.get(service).is_some())
+        });
+        dependents.flat_map(Service::dependencies).filter(move |dependency| {
+            dependency.service == service && dependency.condition == condition
+        })
+    }
+
+    /// Keeps only the named services, their dependencies, and the resources that those use.
+    pub fn select(&mut self, named: &[String]) {
+        let kept: Vec<String> =
+            crate::ordered(self, named, false).iter().map(|service| service.name.clone()).collect();
+        self.disabled.extend(self.services.extract_if(.., |name, _| !kept.contains(name)));
+        for (section, all) in [
+            ("networks", &mut self.networks),
+            ("volumes", &mut self.volumes),
+            ("secrets", &mut self.secrets),
+            ("configs", &mut self.configs),
+        ] {
+            all.retain(|key, _| self.services.values().any(|service| service.uses(section, key)));
+        }
+    }
+}
+
 impl Service {
     /// A field, or one below: `deploy.replicas`.
     #[must_use]
@@ -77,6 +160,12 @@ impl Service {
     #[must_use]
     pub fn text(&self, path: &str) -> Option<&str> {
         self.at(path).and_then(Node::as_str)
+    }
+
+    /// Returns the items of a list.
+    #[must_use]
+    pub fn items(&self, path: &str) -> &[Node] {
+        self.at(path).map(Node::items).unwrap_or_default()
     }
 
     /// Texts of a list.
@@ -108,7 +197,8 @@ impl Service {
     #[must_use]
     pub fn readiness(&self) -> Condition {
         let disabled = self.at("healthcheck.disable").and_then(Node::as_bool) == Some(true);
-        let checked = self.at("healthcheck").is_some() && !disabled;
+        let checked =
+            self.words("healthcheck.test").first().is_some_and(|kind| kind != "NONE") && !disabled;
         if checked { Condition::Healthy } else { Condition::Started }
     }
 
@@ -137,500 +227,88 @@ impl Service {
                 restart: switch("restart", false),
             });
         }
-        let mut also = |service: &str| {
+        let links = self.items("links").iter().filter_map(|link| link.as_str()?.split(':').next());
+        let restarting = self.namespace_owners().chain(links).map(|service| (service, true));
+        for (service, restart) in
+            restarting.chain(self.volume_owners().map(|service| (service, false)))
+        {
             if !found.iter().any(|known| known.service == service) {
                 found.push(Dependency {
                     service: service.to_owned(),
                     condition: Condition::Started,
                     required: true,
-                    restart: true,
+                    restart,
                 });
             }
-        };
-        for field in ["network_mode", "ipc", "pid"] {
-            if let Some(other) = self.text(field).and_then(|mode| mode.strip_prefix("service:")) {
-                also(other);
-            }
-        }
-        for entry in self.words("volumes_from") {
-            let name = entry.split(':').next().unwrap_or_default();
-            if !entry.starts_with("container:") {
-                also(name);
-            }
-        }
-        for link in self.words("links") {
-            also(link.split(':').next().unwrap_or_default());
         }
         found
     }
-}
 
-/// The sections of names that services refer to.
-const SECTIONS: [&str; 4] = ["networks", "volumes", "secrets", "configs"];
+    /// Returns the services whose namespaces or volumes its containers share.
+    #[must_use]
+    pub fn shared_with(&self) -> Vec<&str> {
+        self.namespace_owners().chain(self.volume_owners()).collect()
+    }
 
-pub(crate) fn finish(
-    name: String,
-    whole: Node,
-    options: &LoadOptions,
-    source: &dyn Source,
-    environment: &Environment,
-    warnings: &mut Vec<Warning>,
-) -> Result<Project> {
-    let mut all = BTreeMap::new();
-    for (service, node) in whole.get("services").map(Node::entries).unwrap_or_default() {
-        let node = defaults(service, node.clone(), source, environment)?;
-        all.insert(service.clone(), Service { name: service.clone(), node });
-    }
-    let (services, disabled) = by_profiles(all, options, source, environment)?;
-    let mut project = Project {
-        name,
-        services,
-        disabled,
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        secrets: BTreeMap::new(),
-        configs: BTreeMap::new(),
-        extensions: whole
-            .entries()
-            .iter()
-            .filter(|(name, _)| name.starts_with("x-"))
-            .cloned()
-            .collect(),
-        environment: source.variables(),
-        has_variables: options.no_interpolate,
-    };
-    for (name, value) in environment {
-        project.environment.entry(name.clone()).or_insert_with(|| value.clone());
-    }
-    for service in project.services.values() {
-        check_service(service, &project, warnings)?;
-    }
-    check_order(&project)?;
-    let mut used = used_names(&project);
-    for section in SECTIONS {
-        let mut found = BTreeMap::new();
-        for (name, places) in used.remove(section).unwrap_or_default() {
-            let declared = whole.get(section).and_then(|all| all.get(&name));
-            let node = match (section, declared) {
-                (_, Some(node)) => node.clone(),
-                ("networks", None) if name == "default" => {
-                    Node::new(Kind::Map(Vec::new()), &places.0)
-                }
-                (_, None) => {
-                    return Err(ComposeError::Field {
-                        place: places.0,
-                        field: places.1,
-                        reason: format!(
-                            "refers to undefined {} {name:?}: expected it under {section}",
-                            section.trim_end_matches('s')
-                        ),
-                    });
-                }
-            };
-            let node = resource(section, &name, node, &project.name)?;
-            found.insert(name, node);
-        }
-        for (name, node) in whole.get(section).map(Node::entries).unwrap_or_default() {
-            if !found.contains_key(name) && matches!(section, "volumes" | "networks") {
-                warnings.push(Warning {
-                    place: Some(node.place.clone()),
-                    message: format!("{section}.{name}: no service uses it"),
-                });
-            }
-        }
-        match section {
-            "networks" => project.networks = found,
-            "volumes" => project.volumes = found,
-            "secrets" => project.secrets = found,
-            _ => project.configs = found,
-        }
-    }
-    Ok(project)
-}
-
-/// Fills in what a service leaves out, and reads its environment files.
-fn defaults(
-    name: &str,
-    mut node: Node,
-    source: &dyn Source,
-    environment: &Environment,
-) -> Result<Node> {
-    node.remove_empty();
-    let place = node.place.clone();
-    let outer = |name: &str| source.variable(name).or_else(|| environment.get(name).cloned());
-    let mut values = Node::new(Kind::Map(Vec::new()), &place);
-    for file in node.remove("env_file").as_ref().map(Node::items).unwrap_or_default() {
-        let path = Path::new(file.get("path").and_then(Node::as_str).unwrap_or_default());
-        let required = file.get("required").and_then(Node::as_bool).unwrap_or(true);
-        if !required && !source.exists(path) {
-            continue;
-        }
-        let text = source.read(path).map_err(|source| ComposeError::Read {
-            path: path.to_owned(),
-            wanted: Some(format!("{}: services.{name}.env_file", file.place)),
-            source,
-        })?;
-        let raw = file.get("format").is_some();
-        let pairs = if raw { raw_pairs(&text) } else { env_file::parse(&text, path, &outer)? };
-        for (name, value) in pairs {
-            if let Some(value) = value {
-                values.set(&name, Node::text(value, &file.place));
-            }
-        }
-    }
-    for (name, value) in node.remove("environment").as_ref().map(Node::entries).unwrap_or_default()
-    {
-        let value = match value.kind {
-            // Without a value it is the caller's; unset there, it is unset here.
-            Kind::Null => match outer(name) {
-                Some(text) => Node::text(text, &value.place),
-                None => value.clone(),
-            },
-            _ => value.clone(),
-        };
-        values.set(name, value);
-    }
-    if !values.entries().is_empty() {
-        node.set("environment", values);
-    }
-    label_files(name, &mut node, source, &outer)?;
-    if let Some(mut build) = node.get("build").cloned() {
-        build.remove_empty();
-        if build.get("dockerfile").is_none() && build.get("dockerfile_inline").is_none() {
-            build.set("dockerfile", Node::text("Dockerfile", &build.place));
-        }
-        if let Some(args) = build.get("args").cloned() {
-            let mut filled = Node::new(Kind::Map(Vec::new()), &args.place);
-            for (name, value) in args.entries() {
-                match (&value.kind, outer(name)) {
-                    (Kind::Null, Some(text)) => filled.set(name, Node::text(text, &value.place)),
-                    _ => filled.set(name, value.clone()),
-                }
-            }
-            build.set("args", filled);
-        }
-        node.set("build", build);
-    }
-    if let Some(depends) = node.get("depends_on").cloned() {
-        let mut filled = Node::new(Kind::Map(Vec::new()), &depends.place);
-        for (other, value) in depends.entries() {
-            let mut value = value.clone();
-            if value.get("condition").is_none() {
-                value.set("condition", Node::text("service_started", &value.place.clone()));
-            }
-            if value.get("required").is_none() {
-                value.set("required", Node::new(Kind::Bool(true), &value.place.clone()));
-            }
-            filled.set(other, value);
-        }
-        node.set("depends_on", filled);
-    }
-    if node.get("networks").is_none() && node.get("network_mode").is_none() {
-        let mut networks = Node::new(Kind::Map(Vec::new()), &place);
-        networks.set("default", Node::new(Kind::Map(Vec::new()), &place));
-        node.set("networks", networks);
-    }
-    Ok(node)
-}
-
-fn label_files(
-    name: &str,
-    node: &mut Node,
-    source: &dyn Source,
-    outer: &dyn Fn(&str) -> Option<String>,
-) -> Result<()> {
-    let Some(files) = node.remove("label_file") else { return Ok(()) };
-    let mut labels = Node::new(Kind::Map(Vec::new()), &files.place);
-    for file in files.items() {
-        let path = Path::new(file.as_str().unwrap_or_default());
-        let text = source.read(path).map_err(|source| ComposeError::Read {
-            path: path.to_owned(),
-            wanted: Some(format!("{}: services.{name}.label_file", file.place)),
-            source,
-        })?;
-        for (name, value) in env_file::parse(&text, path, outer)? {
-            labels.set(&name, Node::text(value.unwrap_or_default(), &file.place));
-        }
-    }
-    for (name, value) in node.get("labels").map(Node::entries).unwrap_or_default().to_vec() {
-        labels.set(&name, value);
-    }
-    node.set("labels", labels);
-    Ok(())
-}
-
-fn raw_pairs(text: &str) -> Vec<(String, Option<String>)> {
-    text.lines()
-        .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
-        .filter_map(|line| line.split_once('='))
-        .map(|(name, value)| (name.to_owned(), Some(value.to_owned())))
-        .collect()
-}
-
-type Services = BTreeMap<String, Service>;
-
-/// Parts services into those that are wanted, and the rest.
-fn by_profiles(
-    all: Services,
-    options: &LoadOptions,
-    source: &dyn Source,
-    environment: &Environment,
-) -> Result<(Services, Services)> {
-    let mut wanted: BTreeSet<String> = options.profiles.iter().cloned().collect();
-    if wanted.is_empty() {
-        let variable = source
-            .variable("COMPOSE_PROFILES")
-            .or_else(|| environment.get("COMPOSE_PROFILES").cloned())
-            .unwrap_or_default();
-        wanted.extend(
-            variable.split(',').map(str::trim).filter(|p| !p.is_empty()).map(str::to_owned),
-        );
-    }
-    for name in &options.services {
-        match all.get(name) {
-            Some(service) => wanted.extend(service.words("profiles")),
-            None => return Err(ComposeError::Project(format!("no such service: {name}"))),
-        }
-    }
-    Ok(all.into_iter().partition(|(_, service)| {
-        let profiles = service.words("profiles");
-        profiles.is_empty()
-            || wanted.contains("*")
-            || profiles.iter().any(|profile| wanted.contains(profile))
-    }))
-}
-
-fn check_service(service: &Service, project: &Project, warnings: &mut Vec<Warning>) -> Result<()> {
-    let name = &service.name;
-    let refuse = |place: &Place, field: &str, reason: String| {
-        Err(ComposeError::Field {
-            place: place.clone(),
-            field: format!("services.{name}{field}"),
-            reason,
-        })
-    };
-    if service.at("image").is_none() && service.at("build").is_none() {
-        return refuse(
-            &service.node.place,
-            "",
-            "has neither an image nor a build context specified: expected image or build"
-                .to_owned(),
-        );
-    }
-    if let (Some(mode), Some(_)) = (service.at("network_mode"), service.at("networks")) {
-        return refuse(&mode.place, ".network_mode", "cannot be together with networks".to_owned());
-    }
-    for dependency in service.dependencies() {
-        let known = project.services.contains_key(&dependency.service);
-        let place = service.at("depends_on").unwrap_or(&service.node).place.clone();
-        if dependency.service == *name {
-            return refuse(&place, ".depends_on", "it waits for itself".to_owned());
-        }
-        if known {
-            continue;
-        }
-        if !dependency.required {
-            warnings.push(Warning {
-                place: Some(place),
-                message: format!(
-                    "services.{name}.depends_on: {:?} is not there, and not required",
-                    dependency.service
-                ),
-            });
-        } else if project.disabled.contains_key(&dependency.service) {
-            return refuse(
-                &place,
-                ".depends_on",
-                format!("{:?} is switched off: none of its profiles is wanted", dependency.service),
-            );
-        } else {
-            return refuse(
-                &place,
-                ".depends_on",
-                format!("depends on undefined service {:?}", dependency.service),
-            );
-        }
-    }
-    let scale = service.at("scale").or_else(|| service.at("deploy.replicas"));
-    if let Some(node) = scale
-        && node.as_int().is_some_and(|count| !(0..=1000).contains(&count))
-    {
-        return refuse(&node.place, ".scale", "expected 0 to 1000".to_owned());
-    }
-    if service.scale() > 1
-        && let Some(node) = service.at("container_name")
-    {
-        let reason = format!("one name cannot be that of {} containers", service.scale());
-        return refuse(&node.place, ".container_name", reason);
-    }
-    if let Some(node) = service.at("restart") {
-        let text = node.as_str().unwrap_or_default();
-        let kind = text.split(':').next().unwrap_or_default();
-        let count = text
-            .split_once(':')
-            .is_none_or(|(kind, count)| kind == "on-failure" && count.parse::<u32>().is_ok());
-        if !matches!(kind, "no" | "always" | "on-failure" | "unless-stopped" | "") || !count {
-            return refuse(
-                &node.place,
-                ".restart",
-                format!(
-                    "invalid value {text:?}: expected no, always, on-failure[:COUNT] or unless-stopped"
-                ),
-            );
-        }
-    }
-    if let Some(node) = service.at("pull_policy") {
-        let text = node.as_str().unwrap_or_default();
-        let known = ["always", "never", "missing", "if_not_present", "build", "daily", "weekly"];
-        if !known.contains(&text) && !text.starts_with("every_") {
-            return refuse(
-                &node.place,
-                ".pull_policy",
-                format!("invalid value {text:?}: expected one of {}", known.join(", ")),
-            );
-        }
-    }
-    for (index, mount) in
-        service.at("volumes").map(Node::items).unwrap_or_default().iter().enumerate()
-    {
-        let field = format!(".volumes[{index}]");
-        if mount.get("target").is_none() {
-            return refuse(&mount.place, &field, "expected a target".to_owned());
-        }
-        let kind = mount.get("type").and_then(Node::as_str).unwrap_or_default();
-        if kind == "bind" && mount.get("source").is_none() {
-            return refuse(&mount.place, &field, "a bind mount needs a source".to_owned());
-        }
-        if kind.is_empty() {
-            return refuse(
-                &mount.place,
-                &field,
-                "expected a type: bind, volume, tmpfs or image".to_owned(),
-            );
-        }
-    }
-    for (index, port) in service.at("ports").map(Node::items).unwrap_or_default().iter().enumerate()
-    {
-        let target = port.get("target").and_then(Node::as_int).unwrap_or_default();
-        if !(1..=65535).contains(&target) {
-            return refuse(
-                &port.place,
-                &format!(".ports[{index}]"),
-                "expected a target from 1 to 65535".to_owned(),
-            );
-        }
-    }
-    Ok(())
-}
-
-/// Refuses services that wait for each other in a circle.
-fn check_order(project: &Project) -> Result<()> {
-    let mut done: BTreeSet<&str> = BTreeSet::new();
-    loop {
-        let ready: Vec<&str> = project
-            .services
-            .values()
-            .filter(|service| !done.contains(service.name.as_str()))
-            .filter(|service| {
-                service.dependencies().iter().all(|dependency| {
-                    done.contains(dependency.service.as_str())
-                        || !project.services.contains_key(&dependency.service)
-                })
-            })
-            .map(|service| service.name.as_str())
-            .collect();
-        if ready.is_empty() {
-            break;
-        }
-        done.extend(ready);
-    }
-    let circle: Vec<&Service> =
-        project.services.values().filter(|s| !done.contains(s.name.as_str())).collect();
-    let Some(first) = circle.first() else { return Ok(()) };
-    let names: Vec<&str> = circle.iter().map(|service| service.name.as_str()).collect();
-    Err(ComposeError::Field {
-        place: first.at("depends_on").unwrap_or(&first.node).place.clone(),
-        field: format!("services.{}.depends_on", first.name),
-        reason: format!("services wait for each other in a circle: {}", names.join(", ")),
-    })
-}
-
-type Used = BTreeMap<&'static str, BTreeMap<String, (Place, String)>>;
-
-/// Names that services refer to, with where the first one does.
-fn used_names(project: &Project) -> Used {
-    let mut used = Used::new();
-    let mut note = |section: &'static str, name: &str, node: &Node, field: String| {
-        used.entry(section)
-            .or_default()
-            .entry(name.to_owned())
-            .or_insert_with(|| (node.place.clone(), field));
-    };
-    for service in project.services.values() {
-        let field = |rest: &str| format!("services.{}.{rest}", service.name);
-        for (name, node) in service.at("networks").map(Node::entries).unwrap_or_default() {
-            note("networks", name, node, field("networks"));
-        }
-        for mount in service.at("volumes").map(Node::items).unwrap_or_default() {
-            let kind = mount.get("type").and_then(Node::as_str);
-            if let (Some("volume"), Some(source)) = (kind, mount.get("source")) {
-                note("volumes", source.as_str().unwrap_or_default(), mount, field("volumes"));
-            }
-        }
-        for section in ["secrets", "configs"] {
-            let of_build = service.at("build").and_then(|build| build.get(section));
-            for list in [service.at(section), of_build].into_iter().flatten() {
-                for grant in list.items() {
-                    let name = grant.get("source").and_then(Node::as_str).unwrap_or_default();
-                    note(section, name, grant, field(section));
-                }
-            }
-        }
-    }
-    used
-}
-
-/// Fills in a network's, volume's, secret's or configuration's name, and takes values in.
-fn resource(section: &str, key: &str, mut node: Node, project: &str) -> Result<Node> {
-    let place = node.place.clone();
-    let refuse = |reason: String| {
-        Err(ComposeError::Field { place: place.clone(), field: format!("{section}.{key}"), reason })
-    };
-    // `external: {name: x}` is the old form of `external: true` and `name: x`.
-    let external = node.remove("external");
-    let is_external = match external.as_ref().map(|external| &external.kind) {
-        None | Some(Kind::Bool(false)) => false,
-        Some(Kind::Bool(true)) => true,
-        Some(Kind::Map(_)) => {
-            let name = external.as_ref().and_then(|external| external.get("name")).cloned();
-            if let Some(name) = name {
-                node.set("name", name);
-            }
-            true
-        }
-        _ => return refuse("external: expected true or false".to_owned()),
-    };
-    if node.get("name").and_then(Node::as_str).is_none_or(str::is_empty) {
-        let name = if is_external { key.to_owned() } else { format!("{project}_{key}") };
-        node.set("name", Node::text(name, &place));
-    }
-    if is_external {
-        node.set("external", Node::new(Kind::Bool(true), &place));
-    }
-    if matches!(section, "secrets" | "configs") {
-        if is_external {
-            return refuse(
-                "external ones are kept by a cluster: give a file, environment or content"
-                    .to_owned(),
-            );
-        }
-        let sources: Vec<&str> = ["file", "environment", "content"]
+    fn namespace_owners(&self) -> impl Iterator<Item = &str> {
+        ["network_mode", "ipc", "pid"]
             .into_iter()
-            .filter(|name| node.get(name).is_some())
-            .collect();
-        if sources.len() != 1 {
-            return refuse("expected one of file, environment, content".to_owned());
+            .filter_map(|field| self.text(field)?.strip_prefix("service:"))
+    }
+
+    fn volume_owners(&self) -> impl Iterator<Item = &str> {
+        let entries = self.items("volumes_from").iter().filter_map(Node::as_str);
+        entries
+            .filter(|entry| !entry.starts_with("container:"))
+            .filter_map(|entry| entry.split(':').next())
+    }
+
+    /// Returns the services whose images are additional contexts of its build.
+    #[must_use]
+    pub fn build_dependencies(&self) -> Vec<String> {
+        let contexts = self.pairs("build.additional_contexts").into_values();
+        contexts.filter_map(|context| context.strip_prefix("service:").map(str::to_owned)).collect()
+    }
+
+    /// Returns the keys that it uses of `networks`, `volumes`, `secrets` or `configs`, each with
+    /// the node that refers to it.
+    #[must_use]
+    pub fn references(&self, section: &str) -> Vec<(&str, &Node)> {
+        if section == "networks" {
+            let networks = self.at(section).map(Node::entries).unwrap_or_default();
+            return networks.iter().map(|(key, node)| (key.as_str(), node)).collect();
+        }
+        let items = self.items(section).iter().chain(self.items(&format!("build.{section}")));
+        items
+            .filter(|item| {
+                section != "volumes" || item.get("type").and_then(Node::as_str) == Some("volume")
+            })
+            .filter_map(|item| {
+                Some((item.get("source")?.as_str().filter(|key| !key.is_empty())?, item))
+            })
+            .collect()
+    }
+
+    /// Reports whether it uses an entry of a top-level section.
+    #[must_use]
+    pub fn uses(&self, section: &str, key: &str) -> bool {
+        self.references(section).iter().any(|(used, _)| *used == key)
+    }
+
+    /// Returns a duration field.
+    #[must_use]
+    pub fn duration(&self, path: &str) -> Option<Duration> {
+        parse_duration(self.text(path)?)
+    }
+
+    /// Returns the age at which a periodic `pull_policy` pulls the image again.
+    #[must_use]
+    pub fn refresh_interval(&self) -> Option<Duration> {
+        match self.text("pull_policy")? {
+            "daily" => parse_duration("1d"),
+            "weekly" => parse_duration("1w"),
+            "refresh" => self.duration("pull_refresh_after"),
+            policy => parse_duration(policy.strip_prefix("every_")?),
         }
     }
-    Ok(node)
 }

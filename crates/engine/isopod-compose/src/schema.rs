@@ -1,9 +1,12 @@
 //! The compose specification's fields, as a table.
 
+use crate::merge;
 use crate::node::Node;
 use crate::shape::{Field, Items, Shape, Support};
 use crate::short;
-use Shape::{Any, Bool, Bytes, Choice, Command, Duration, Hosts, Int, Mode, Number, Pairs, Test};
+use Shape::{
+    Any, Bool, Bytes, Choice, Command, Duration, External, Hosts, Int, Mode, Number, Pairs, Test,
+};
 use Shape::{Text, WordOrWords, Words};
 
 const fn field(name: &'static str, shape: Shape) -> Field {
@@ -18,12 +21,15 @@ const fn no(name: &'static str, reason: &'static str) -> Field {
     Field { name, shape: Any, support: Support::No(reason) }
 }
 
-const SWARM: &str = "it is for a cluster";
-const WINDOWS: &str = "it is for Windows";
+const SWARM: &str = "it applies only to Swarm";
+const GPUS: &str = "the engine has no GPU driver: pass the device files with devices";
+const MODELS: &str = "it needs Docker Model Runner";
+const ATTESTATIONS: &str = "the builder does not generate attestations";
+const WINDOWS: &str = "it applies only to Windows";
 
 /// A whole file.
 pub(crate) const PROJECT: Shape = Shape::Object(&[
-    warn("version", Text, "it is obsolete: the newest specification is always meant"),
+    field("version", Text),
     field("name", Text),
     field("include", Shape::Items(&INCLUDES)),
     field("services", Shape::Named(&SERVICE)),
@@ -31,7 +37,7 @@ pub(crate) const PROJECT: Shape = Shape::Object(&[
     field("volumes", Shape::Named(&VOLUME)),
     field("secrets", Shape::Named(&SECRET)),
     field("configs", Shape::Named(&CONFIG)),
-    no("models", "language models need a runner of their own"),
+    no("models", MODELS),
 ]);
 
 const INCLUDES: Items = Items {
@@ -70,7 +76,10 @@ pub(crate) const SERVICE: Shape = Shape::Object(&[
     field("cpus", Number),
     field("cpuset", Text),
     no("credential_spec", WINDOWS),
-    field("depends_on", Shape::NamedOrNames(&DEPENDENCY)),
+    field(
+        "depends_on",
+        Shape::NamedOrNames(&DEPENDENCY, &[("condition", "service_started"), ("required", "true")]),
+    ),
     field("deploy", Shape::Object(DEPLOY)),
     field("develop", Shape::Object(&[field("watch", Shape::Items(&WATCHES))])),
     field("device_cgroup_rules", Words),
@@ -86,7 +95,7 @@ pub(crate) const SERVICE: Shape = Shape::Object(&[
     field("extends", Shape::Short(short::extends, &EXTENDS)),
     field("external_links", Words),
     field("extra_hosts", Hosts),
-    no("gpus", "there is no device driver for it"),
+    no("gpus", GPUS),
     field("group_add", Words),
     field("healthcheck", Shape::Object(HEALTHCHECK)),
     field("hostname", Text),
@@ -97,15 +106,15 @@ pub(crate) const SERVICE: Shape = Shape::Object(&[
     field("label_file", WordOrWords),
     field("labels", Pairs),
     field("links", Words),
-    field("logging", Shape::Object(&[field("driver", Text), field("options", Pairs)])),
+    field("logging", Shape::MergedBy(merge::logging, &LOGGING)),
     field("mac_address", Text),
     field("mem_limit", Bytes),
     field("mem_reservation", Bytes),
     field("mem_swappiness", Int),
     field("memswap_limit", Bytes),
-    no("models", "language models need a runner of their own"),
+    no("models", MODELS),
     field("network_mode", Text),
-    field("networks", Shape::NamedOrNames(&ATTACHMENT)),
+    field("networks", Shape::NamedOrNames(&ATTACHMENT, &[])),
     field("oom_kill_disable", Bool),
     field("oom_score_adj", Int),
     field("pid", Text),
@@ -113,12 +122,13 @@ pub(crate) const SERVICE: Shape = Shape::Object(&[
     field("platform", Text),
     field("ports", Shape::Items(&PORTS)),
     field("post_start", Shape::Items(&HOOKS)),
-    no("pre_start", "let another service do it, and wait for its end by depends_on"),
+    no("pre_start", "use a separate service and depends_on with service_completed_successfully"),
     field("pre_stop", Shape::Items(&HOOKS)),
     field("privileged", Bool),
     field("profiles", Words),
-    no("provider", "services of other providers are not run"),
+    no("provider", "provider plugins are not run"),
     field("pull_policy", Text),
+    field("pull_refresh_after", Duration),
     field("read_only", Bool),
     field("restart", Text),
     field("runtime", Text),
@@ -134,7 +144,7 @@ pub(crate) const SERVICE: Shape = Shape::Object(&[
     field("tmpfs", WordOrWords),
     field("tty", Bool),
     field("ulimits", Shape::Named(&Shape::Short(short::ulimit, &ULIMIT))),
-    no("use_api_socket", "give a scoped socket by volumes instead"),
+    no("use_api_socket", "mount a scoped socket with volumes instead"),
     field("user", Text),
     field("userns_mode", Text),
     field("uts", Text),
@@ -142,6 +152,8 @@ pub(crate) const SERVICE: Shape = Shape::Object(&[
     field("volumes_from", Words),
     field("working_dir", Text),
 ]);
+
+const LOGGING: Shape = Shape::Object(&[field("driver", Text), field("options", Pairs)]);
 
 const BLKIO: &[Field] = &[
     field("weight", Int),
@@ -178,9 +190,12 @@ const BUILD: Shape = Shape::Object(&[
     field("labels", Pairs),
     field("network", Text),
     field("no_cache", Bool),
+    field("no_cache_filter", WordOrWords),
     field("platforms", Words),
     field("privileged", Bool),
+    warn("provenance", Text, ATTESTATIONS),
     field("pull", Bool),
+    warn("sbom", Text, ATTESTATIONS),
     field("secrets", Shape::Items(&GRANTS)),
     field("shm_size", Bytes),
     field("ssh", Pairs),
@@ -201,7 +216,7 @@ const DEPENDENCY: Shape = Shape::Object(&[
 const DEPLOY: &[Field] = &[
     warn("endpoint_mode", Text, SWARM),
     field("labels", Pairs),
-    field("mode", Choice(&["replicated", "global", "replicated-job", "global-job"])),
+    field("mode", Text),
     warn("placement", Any, SWARM),
     field("replicas", Int),
     field(
@@ -216,7 +231,7 @@ const DEPLOY: &[Field] = &[
                 Shape::Object(&[
                     warn("cpus", Number, SWARM),
                     field("memory", Bytes),
-                    no("devices", "there is no device driver for it"),
+                    no("devices", GPUS),
                     warn("generic_resources", Any, SWARM),
                 ]),
             ),
@@ -225,10 +240,13 @@ const DEPLOY: &[Field] = &[
     field(
         "restart_policy",
         Shape::Object(&[
-            field("condition", Choice(&["none", "on-failure", "any"])),
-            warn("delay", Duration, "the engine waits longer each time"),
+            field(
+                "condition",
+                Choice(&["none", "on-failure", "any", "no", "always", "unless-stopped"]),
+            ),
+            warn("delay", Duration, "the engine uses exponential backoff"),
             field("max_attempts", Int),
-            warn("window", Duration, "the engine decides when a start has succeeded"),
+            warn("window", Duration, "the engine decides when a restart has succeeded"),
         ]),
     ),
     warn("rollback_config", Any, SWARM),
@@ -310,19 +328,20 @@ const PORTS: Items = Items {
         short::port,
         &Shape::Object(&[
             field("name", Text),
-            field("mode", Choice(&["ingress", "host"])),
+            field("mode", Text),
             field("target", Int),
             field("host_ip", Text),
             field("published", Text),
             field("protocol", Choice(&["tcp", "udp", "sctp"])),
-            warn("app_protocol", Text, "nothing here needs to know"),
+            field("app_protocol", Text),
         ]),
     ),
     single: false,
     key: Some(|node| {
         let protocol = node.get("protocol").and_then(Node::as_str).unwrap_or("tcp");
         let target = node.get("target").and_then(Node::as_int).unwrap_or_default();
-        format!("{}:{}:{target}/{protocol}", text(node, "host_ip"), text(node, "published"))
+        let address = node.get("host_ip").and_then(Node::as_str).unwrap_or("0.0.0.0");
+        format!("{address}:{}:{target}/{protocol}", text(node, "published"))
     }),
 };
 
@@ -339,7 +358,9 @@ const GRANTS: Items = Items {
     ),
     single: false,
     key: Some(|node| match node.get("target").and_then(Node::as_str) {
-        Some(target) => target.to_owned(),
+        Some(target) => {
+            target.trim_start_matches("/run/secrets/").trim_start_matches('/').to_owned()
+        }
         None => text(node, "source"),
     }),
 };
@@ -350,7 +371,7 @@ const MOUNTS: Items = Items {
     shape: Shape::Short(
         short::volume,
         &Shape::Object(&[
-            field("type", Choice(&["bind", "volume", "tmpfs", "image"])),
+            field("type", Choice(&["bind", "volume", "tmpfs", "image", "cluster", "npipe"])),
             field("source", Text),
             field("target", Text),
             field("read_only", Bool),
@@ -361,7 +382,7 @@ const MOUNTS: Items = Items {
                     field("propagation", Text),
                     field("create_host_path", Bool),
                     field("recursive", Text),
-                    warn("selinux", Text, "labels are not changed"),
+                    warn("selinux", Text, "files are not relabeled"),
                 ]),
             ),
             field(
@@ -377,7 +398,7 @@ const MOUNTS: Items = Items {
         ]),
     ),
     single: false,
-    key: Some(|node| text(node, "target")),
+    key: Some(|node| short::clean(&text(node, "target"))),
 };
 
 const NETWORK: Shape = Shape::Object(&[
@@ -386,13 +407,13 @@ const NETWORK: Shape = Shape::Object(&[
     field("driver_opts", Pairs),
     field("enable_ipv4", Bool),
     field("enable_ipv6", Bool),
-    field("external", Any),
+    field("external", External),
     field("internal", Bool),
     field(
         "ipam",
         Shape::Object(&[
             field("driver", Text),
-            field("config", Shape::Items(&SUBNETS)),
+            field("config", Shape::MergedBy(merge::subnets, &Shape::Items(&SUBNETS))),
             field("options", Pairs),
         ]),
     ),
@@ -408,23 +429,28 @@ const SUBNETS: Items = Items {
         field("aux_addresses", Pairs),
     ]),
     single: false,
-    key: Some(|node| text(node, "subnet")),
+    key: None,
 };
 
 const VOLUME: Shape = Shape::Object(&[
     field("driver", Text),
     field("driver_opts", Pairs),
-    field("external", Any),
+    field("external", External),
     field("labels", Pairs),
     field("name", Text),
 ]);
 
-const SECRET: Shape = Shape::Object(&[
+/// A top-level secret or config.
+pub(crate) const SECRET: Shape = Shape::Object(&[
     no("driver", SWARM),
     no("driver_opts", SWARM),
     field("environment", Text),
     field("content", Text),
-    field("external", Any),
+    Field {
+        name: "external",
+        shape: External,
+        support: Support::No("it needs Swarm: use file, environment or content"),
+    },
     field("file", Text),
     field("labels", Pairs),
     field("name", Text),

@@ -1,10 +1,16 @@
 //! Shapes of fields, and bringing values into their long form: one place knows what a field may
 //! be, so that the same table checks files, merges them and prints them.
 
-use isopod_base::units::{parse_bytes, parse_duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use crate::error::{ComposeError, Result, Warning};
-use crate::node::{Kind, Node, Place};
+use isopod_base::units::{self, parse_bytes};
+
+use crate::command::split_command;
+use crate::context::Context;
+use crate::error::{ComposeError, Result};
+use crate::merge::{unique, whole_value};
+use crate::node::{Kind, Node, Place, Tag};
 
 /// What a field may be.
 #[derive(Clone, Copy)]
@@ -42,8 +48,12 @@ pub(crate) enum Shape {
     Hosts,
     /// Values of one shape by free names.
     Named(&'static Shape),
-    /// Likewise, or a list of names alone.
-    NamedOrNames(&'static Shape),
+    /// Likewise, or a list of names alone, each of which implies the given fields.
+    NamedOrNames(&'static Shape, &'static [(&'static str, &'static str)]),
+    /// `external`: a switch, or the old form with a name.
+    External,
+    /// A shape with a merge rule of its own.
+    MergedBy(fn(Node, Node) -> Node, &'static Shape),
     /// Fields.
     Object(&'static [Field]),
     /// A list.
@@ -86,21 +96,88 @@ pub(crate) fn canonical(
     node: Node,
     shape: Shape,
     field: &str,
-    warnings: &mut Vec<Warning>,
+    context: &mut Context,
 ) -> Result<Node> {
     let place = node.place.clone();
     let tag = node.tag;
-    let mut out = convert(node, shape, field, &place, warnings)?;
+    // A value that is to be removed can look like anything, and so can a variable.
+    if tag == Tag::Reset || is_unresolved(&node, shape, context) {
+        return Ok(node);
+    }
+    let mut out = convert(node, shape, field, &place, context)?;
     out.tag = tag;
     Ok(out)
 }
 
+fn is_unresolved(node: &Node, shape: Shape, context: &Context) -> bool {
+    context.keep_variables
+        && node.as_str().is_some_and(|text| text.contains('$'))
+        && !matches!(shape, Shape::WordOrWords | Shape::Test | Shape::Items(_))
+}
+
+/// Parses Go's durations, which compose extends by days (`d`) and weeks (`w`).
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    let (mut rest, mut days) = (text, Duration::ZERO);
+    for (unit, factor) in [('w', 7.0), ('d', 1.0)] {
+        if let Some((count, tail)) = rest.split_once(unit) {
+            days = days.checked_add(
+                Duration::try_from_secs_f64(count.parse::<f64>().ok()? * factor * 86_400.0).ok()?,
+            )?;
+            rest = if tail.is_empty() { "0" } else { tail };
+        }
+    }
+    days.checked_add(units::parse_duration(rest).ok()?)
+}
+
+/// Returns the fields in use that are ignored or unsupported, with their paths.
+pub(crate) fn limitations<'a>(
+    node: &'a Node,
+    shape: Shape,
+    path: &str,
+) -> Vec<(String, &'a Node, Support)> {
+    let mut found = Vec::new();
+    match shape {
+        Shape::Object(fields) => {
+            for known in fields {
+                let Some(value) = node.get(known.name).filter(|value| !is_off(value)) else {
+                    continue;
+                };
+                match known.support {
+                    Support::Yes => {
+                        found.extend(limitations(value, known.shape, &child(path, known.name)))
+                    }
+                    support => found.push((child(path, known.name), value, support)),
+                }
+            }
+        }
+        Shape::Items(items) => {
+            for (index, item) in node.items().iter().enumerate() {
+                found.extend(limitations(item, items.shape, &format!("{path}[{index}]")));
+            }
+        }
+        Shape::Short(_, long) | Shape::MergedBy(_, long) => return limitations(node, *long, path),
+        _ => {}
+    }
+    found
+}
+
+/// Reports whether a value asks for nothing, like `gpus: []` or `sbom: false`.
+fn is_off(node: &Node) -> bool {
+    match &node.kind {
+        Kind::Null | Kind::Bool(false) => true,
+        Kind::Text(text) => matches!(text.as_str(), "" | "false"),
+        Kind::List(items) => items.is_empty(),
+        Kind::Map(entries) => entries.is_empty(),
+        _ => false,
+    }
+}
+
+fn child(path: &str, name: &str) -> String {
+    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
+}
+
 fn refuse<T>(place: &Place, field: &str, reason: impl Into<String>) -> Result<T> {
-    Err(ComposeError::Field {
-        place: place.clone(),
-        field: field.to_owned(),
-        reason: reason.into(),
-    })
+    Err(ComposeError::field(place, field, reason))
 }
 
 fn convert(
@@ -108,7 +185,7 @@ fn convert(
     shape: Shape,
     field: &str,
     place: &Place,
-    warnings: &mut Vec<Warning>,
+    context: &mut Context,
 ) -> Result<Node> {
     let wrong = |node: &Node, expected: &str| {
         refuse(place, field, format!("invalid value {}: expected {expected}", node.describe()))
@@ -117,7 +194,7 @@ fn convert(
         Shape::Any => Ok(node),
         Shape::Text => match scalar(&node) {
             Some(text) => Ok(Node::text(text, place)),
-            None => wrong(&node, "a text"),
+            None => wrong(&node, "a string"),
         },
         Shape::Bool => match &node.kind {
             Kind::Bool(_) => Ok(node),
@@ -130,7 +207,7 @@ fn convert(
         },
         Shape::Int => match node.as_int().or_else(|| node.as_str()?.trim().parse().ok()) {
             Some(number) => Ok(Node::new(Kind::Int(number), place)),
-            None => wrong(&node, "a whole number"),
+            None => wrong(&node, "an integer"),
         },
         Shape::Mode => match (&node.kind, scalar(&node)) {
             (Kind::Int(number), _) => Ok(Node::text(format!("{number:04o}"), place)),
@@ -142,7 +219,7 @@ fn convert(
             _ => wrong(&node, "a number"),
         },
         Shape::Duration => match scalar(&node) {
-            Some(text) if parse_duration(&text).is_ok() => Ok(Node::text(text, place)),
+            Some(text) if parse_duration(&text).is_some() => Ok(Node::text(text, place)),
             _ => wrong(&node, "a duration such as 1m30s"),
         },
         Shape::Bytes => match (&node.kind, scalar(&node)) {
@@ -161,12 +238,24 @@ fn convert(
             Some(text) if choices.contains(&text.as_str()) => Ok(Node::text(text, place)),
             _ => wrong(&node, &format!("one of {}", choices.join(", "))),
         },
-        Shape::Words => words(node, false, field, place),
-        Shape::WordOrWords => words(node, true, field, place),
+        Shape::Words | Shape::WordOrWords => {
+            let list = words(node, matches!(shape, Shape::WordOrWords), field, place)?;
+            Ok(Node::new(Kind::List(unique(list.items().iter().cloned(), whole_value)), place))
+        }
+        Shape::External if matches!(node.kind, Kind::Map(_)) => Ok(node),
+        Shape::External => convert(node, Shape::Bool, field, place, context),
+        Shape::MergedBy(_, inner) => convert(node, *inner, field, place, context),
         Shape::Command => match &node.kind {
+            Kind::Null => Ok(node),
             Kind::Text(text) => {
-                let words = split(text).or_else(|reason| refuse(place, field, reason))?;
-                let words = words.into_iter().map(|word| Node::text(word, place)).collect();
+                let command = split_command(text).or_else(|reason| refuse(place, field, reason))?;
+                if let Some(operator) = command.operator {
+                    let message = format!(
+                        "{field}: everything from the unquoted {operator} on is ignored: no shell runs the command, so quote it or use sh -c"
+                    );
+                    context.warn(place, message);
+                }
+                let words = command.words.into_iter().map(|word| Node::text(word, place)).collect();
                 Ok(Node::new(Kind::List(words), place))
             }
             _ => words(node, false, field, place),
@@ -187,23 +276,28 @@ fn convert(
         },
         Shape::Pairs => pairs(node, field, place),
         Shape::Hosts => hosts(node, field, place),
-        Shape::Named(inner) => named(node, *inner, field, place, warnings),
-        Shape::NamedOrNames(inner) => {
-            if let Kind::List(names) = &node.kind {
-                let mut entries: Vec<(String, Node)> = Vec::new();
-                for name in names {
-                    let Some(text) = scalar(name) else { return wrong(name, "a name") };
-                    if entries.iter().any(|(known, _)| *known == text) {
-                        return refuse(&name.place, field, format!("{text:?} is there twice"));
-                    }
-                    entries.push((text, Node::new(Kind::Null, &name.place)));
-                }
-                let map = Node::new(Kind::Map(entries), place);
-                return named(map, *inner, field, place, warnings);
+        Shape::Named(inner) => named(node, *inner, field, place, context),
+        Shape::NamedOrNames(inner, implied) => {
+            let Kind::List(names) = &node.kind else {
+                return named(node, *inner, field, place, context);
+            };
+            let mut entries = BTreeMap::new();
+            for name in names {
+                let Some(text) = scalar(name) else { return wrong(name, "a name") };
+                let fields = implied
+                    .iter()
+                    .map(|(key, value)| ((*key).to_owned(), Node::text(*value, &name.place)));
+                entries.insert(text, Node::new(Kind::Map(fields.collect()), &name.place));
             }
-            named(node, *inner, field, place, warnings)
+            named(
+                Node::new(Kind::Map(entries.into_iter().collect()), place),
+                *inner,
+                field,
+                place,
+                context,
+            )
         }
-        Shape::Object(fields) => object(node, fields, field, place, warnings),
+        Shape::Object(fields) => object(node, fields, field, place, context),
         Shape::Items(items) => {
             let entries = match node.kind {
                 Kind::List(entries) => entries,
@@ -213,17 +307,26 @@ fn convert(
             let mut out: Vec<Node> = Vec::new();
             for (index, entry) in entries.into_iter().enumerate() {
                 let name = format!("{field}[{index}]");
+                if is_unresolved(&entry, items.shape, context) {
+                    out.push(entry);
+                    continue;
+                }
                 for long in lengthen(entry, items.shape, &name)? {
-                    out.push(canonical(long, inner(items.shape), &name, warnings)?);
+                    context.charge(&long, &name)?;
+                    out.push(canonical(long, inner(items.shape), &name, context)?);
                 }
             }
+            let out = match items.key {
+                Some(key) => unique(out, key),
+                None => out,
+            };
             Ok(Node::new(Kind::List(out), place))
         }
         Shape::Short(..) => {
             let mut longs = lengthen(node, shape, field)?;
             match longs.pop() {
                 Some(long) if longs.is_empty() => {
-                    convert(long, inner(shape), field, place, warnings)
+                    convert(long, inner(shape), field, place, context)
                 }
                 _ => refuse(place, field, "expected a single value"),
             }
@@ -264,7 +367,8 @@ fn words(node: Node, single: bool, field: &str, place: &Place) -> Result<Node> {
         Kind::List(items) => items,
         _ if single && scalar(&node).is_some() => vec![node],
         _ => {
-            let expected = if single { "a text or a list of texts" } else { "a list of texts" };
+            let expected =
+                if single { "a string or a list of strings" } else { "a list of strings" };
             let reason = format!("invalid value {}: expected {expected}", node.describe());
             return refuse(place, field, reason);
         }
@@ -274,7 +378,7 @@ fn words(node: Node, single: bool, field: &str, place: &Place) -> Result<Node> {
         match scalar(&item) {
             Some(text) => out.push(Node::text(text, &item.place)),
             None => {
-                let reason = format!("invalid value {}: expected a text", item.describe());
+                let reason = format!("invalid value {}: expected a string", item.describe());
                 return refuse(&item.place, &format!("{field}[{index}]"), reason);
             }
         }
@@ -283,20 +387,22 @@ fn words(node: Node, single: bool, field: &str, place: &Place) -> Result<Node> {
 }
 
 fn pairs(node: Node, field: &str, place: &Place) -> Result<Node> {
-    let mut out = Node::new(Kind::Map(Vec::new()), place);
+    let mut out = BTreeMap::new();
     match node.kind {
         Kind::Map(entries) => {
             for (name, value) in entries {
                 let place = value.place.clone();
                 let kind = match (&value.kind, scalar(&value)) {
                     (Kind::Null, _) => Kind::Null,
+                    _ if value.tag == Tag::Reset => Kind::Null,
                     (_, Some(text)) => Kind::Text(text),
                     _ => {
-                        let reason = format!("invalid value {}: expected a text", value.describe());
+                        let reason =
+                            format!("invalid value {}: expected a string", value.describe());
                         return refuse(&place, &format!("{field}.{name}"), reason);
                     }
                 };
-                out.set(&name, Node { tag: value.tag, ..Node::new(kind, &place) });
+                out.insert(name, Node { tag: value.tag, ..Node::new(kind, &place) });
             }
         }
         Kind::List(items) => {
@@ -309,7 +415,9 @@ fn pairs(node: Node, field: &str, place: &Place) -> Result<Node> {
                     Some((name, value)) => (name.to_owned(), Kind::Text(value.to_owned())),
                     None => (text, Kind::Null),
                 };
-                out.set(&name, Node::new(value, &item.place));
+                if !name.is_empty() {
+                    out.insert(name, Node::new(value, &item.place));
+                }
             }
         }
         Kind::Null => {}
@@ -321,14 +429,16 @@ fn pairs(node: Node, field: &str, place: &Place) -> Result<Node> {
             return refuse(place, field, reason);
         }
     }
-    Ok(out)
+    Ok(Node::new(Kind::Map(out.into_iter().collect()), place))
 }
 
 fn hosts(node: Node, field: &str, place: &Place) -> Result<Node> {
     let mut out = Vec::new();
-    let mut add = |name: &str, address: &str, place: &Place| {
-        let address = address.trim_start_matches('[').trim_end_matches(']');
-        out.push(Node::text(format!("{name}={address}"), place));
+    let mut add = |name: &str, addresses: &str, place: &Place| {
+        for address in addresses.split(',') {
+            let address = address.trim_start_matches('[').trim_end_matches(']');
+            out.push(Node::text(format!("{name}={address}"), place));
+        }
     };
     match &node.kind {
         Kind::Map(entries) => {
@@ -379,12 +489,12 @@ fn named(
     inner: Shape,
     field: &str,
     place: &Place,
-    warnings: &mut Vec<Warning>,
+    context: &mut Context,
 ) -> Result<Node> {
     let entries = mapping(node, field, place)?;
     let mut out = Vec::with_capacity(entries.len());
     for (name, value) in entries {
-        let below = if field.is_empty() { name.clone() } else { format!("{field}.{name}") };
+        let below = child(field, &name);
         let valid = !name.is_empty()
             && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
         if !valid && matches!(field, "services" | "networks" | "volumes" | "secrets" | "configs") {
@@ -395,14 +505,7 @@ fn named(
             Kind::Null => Node { tag: value.tag, ..Node::new(Kind::Map(Vec::new()), &value.place) },
             _ => value,
         };
-        // Entries of free names without fields of their own are texts or objects.
-        let value = match (inner, &value.kind) {
-            (Shape::Text, Kind::Map(entries)) if entries.is_empty() => {
-                Node { tag: value.tag, ..Node::text("", &value.place) }
-            }
-            _ => canonical(value, inner, &below, warnings)?,
-        };
-        out.push((name, value));
+        out.push((name, canonical(value, inner, &below, context)?));
     }
     Ok(Node::new(Kind::Map(out), place))
 }
@@ -412,12 +515,12 @@ fn object(
     fields: &'static [Field],
     field: &str,
     place: &Place,
-    warnings: &mut Vec<Warning>,
+    context: &mut Context,
 ) -> Result<Node> {
     let entries = mapping(node, field, place)?;
     let mut out = Vec::with_capacity(entries.len());
     for (name, value) in entries {
-        let below = if field.is_empty() { name.clone() } else { format!("{field}.{name}") };
+        let below = child(field, &name);
         if name.starts_with("x-") {
             out.push((name, value));
             continue;
@@ -426,26 +529,17 @@ fn object(
             let names: Vec<&str> = fields.iter().map(|known| known.name).collect();
             return refuse(&value.place, &below, unknown(&name, &names));
         };
-        match known.support {
-            Support::Yes => {}
-            Support::Warn(reason) => warnings.push(Warning {
-                place: Some(value.place.clone()),
-                message: format!("{below}: it has no effect: {reason}"),
-            }),
-            Support::No(reason) => {
-                return refuse(&value.place, &below, format!("not supported: {reason}"));
+        // Null keeps the value of an earlier file, except that it restores the image's command.
+        if value.kind == Kind::Null
+            && value.tag != Tag::Reset
+            && !matches!(known.shape, Shape::Command)
+        {
+            if value.tag == Tag::Override {
+                out.push((name, Node { tag: Tag::Reset, ..value }));
             }
-        }
-        let unset = matches!(value.kind, Kind::Null) && value.tag == crate::node::Tag::None;
-        if unset && !matches!(known.shape, Shape::Any | Shape::Named(_) | Shape::NamedOrNames(_)) {
             continue;
         }
-        // What is to be taken away need not look like anything.
-        let value = match value.tag {
-            crate::node::Tag::Reset => value,
-            _ => canonical(value, known.shape, &below, warnings)?,
-        };
-        out.push((name, value));
+        out.push((name, canonical(value, known.shape, &below, context)?));
     }
     Ok(Node::new(Kind::Map(out), place))
 }
@@ -457,7 +551,7 @@ fn unknown(name: &str, known: &[&str]) -> String {
         Some((distance, near)) if distance <= 2 && distance < name.len() => {
             format!("unknown field: did you mean {near:?}?")
         }
-        _ => "unknown field (fields of your own begin with x-)".to_owned(),
+        _ => "unknown field (extension fields start with x-)".to_owned(),
     }
 }
 
@@ -475,40 +569,4 @@ fn distance(a: &str, b: &str) -> usize {
         }
     }
     row[b.len()]
-}
-
-/// Splits a command as a shell would: quotes and backslashes.
-pub(crate) fn split(text: &str) -> std::result::Result<Vec<String>, String> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut quote = None;
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        match (quote, c) {
-            (Some('\''), '\'') | (Some('"'), '"') => quote = None,
-            (Some('"'), '\\') => match chars.next() {
-                Some(next @ ('"' | '\\' | '$' | '`')) => word.get_or_insert_default().push(next),
-                Some('\n') => {}
-                Some(next) => word.get_or_insert_default().extend(['\\', next]),
-                None => return Err("a backslash stands at the end".to_owned()),
-            },
-            (Some(_), c) => word.get_or_insert_default().push(c),
-            (None, '\'' | '"') => {
-                quote = Some(c);
-                word.get_or_insert_default();
-            }
-            (None, '\\') => match chars.next() {
-                Some('\n') => {}
-                Some(next) => word.get_or_insert_default().push(next),
-                None => return Err("a backslash stands at the end".to_owned()),
-            },
-            (None, c) if c.is_whitespace() => words.extend(word.take()),
-            (None, c) => word.get_or_insert_default().push(c),
-        }
-    }
-    if quote.is_some() {
-        return Err("a quote is not closed".to_owned());
-    }
-    words.extend(word);
-    Ok(words)
 }

@@ -1,6 +1,9 @@
 //! Short forms: `8080:80`, `./data:/data:ro`, and the like.
 
+use std::path::Path;
+
 use crate::node::{Kind, Node, Place};
+use crate::paths::join_path;
 use crate::shape::scalar;
 
 type Longs = std::result::Result<Vec<Node>, String>;
@@ -24,7 +27,9 @@ pub(crate) fn port(node: &Node) -> Longs {
         )
     };
     let (ports, protocol) = text.split_once('/').unwrap_or((&text, "tcp"));
-    if !matches!(protocol, "tcp" | "udp" | "sctp") {
+    let protocol =
+        if protocol.is_empty() { "tcp".to_owned() } else { protocol.to_ascii_lowercase() };
+    if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {
         return Err(invalid("unknown protocol"));
     }
     let (rest, target) = match ports.rsplit_once(':') {
@@ -34,20 +39,21 @@ pub(crate) fn port(node: &Node) -> Longs {
     let (address, published) = match rest {
         None => (None, None),
         Some(rest) => match rest.rsplit_once(':') {
+            Some(("", published)) => (None, Some(published)),
             Some((address, published)) => {
                 let address = address.trim_start_matches('[').trim_end_matches(']');
                 if address.parse::<std::net::IpAddr>().is_err() {
-                    return Err(invalid("the address is none"));
+                    return Err(invalid("invalid IP address"));
                 }
                 (Some(address.to_owned()), Some(published))
             }
             None => (None, Some(rest)),
         },
     };
-    let (first, last) = range(target).ok_or_else(|| invalid("the target is no port"))?;
+    let (first, last) = range(target).ok_or_else(|| invalid("invalid container port"))?;
     let published = published.filter(|published| !published.is_empty());
     let outer = match published {
-        Some(text) => Some(range(text).ok_or_else(|| invalid("the published port is none"))?),
+        Some(text) => Some(range(text).ok_or_else(|| invalid("invalid host port"))?),
         None => None,
     };
     let mut longs = Vec::new();
@@ -67,7 +73,7 @@ pub(crate) fn port(node: &Node) -> Longs {
         ];
         entries.extend(address.clone().map(|address| ("host_ip", Kind::Text(address))));
         entries.extend(published.map(|published| ("published", Kind::Text(published))));
-        entries.push(("protocol", Kind::Text(protocol.to_owned())));
+        entries.push(("protocol", Kind::Text(protocol.clone())));
         longs.push(map(&node.place, entries));
     }
     Ok(longs)
@@ -83,17 +89,20 @@ pub(crate) fn range(text: &str) -> Option<(u16, u16)> {
 pub(crate) fn volume(node: &Node) -> Longs {
     let text = text_of(node);
     let parts: Vec<&str> = text.split(':').collect();
+    let is_options = |text: &str| {
+        text.split(',').all(|option| matches!(option, "ro" | "rw" | "z" | "Z" | "nocopy"))
+    };
     let (source, target, options) = match parts[..] {
         [target] => (None, target, ""),
-        [source, target] if target.starts_with('/') => (Some(source), target, ""),
-        [target, options] if target.starts_with('/') => (None, target, options),
+        [target, options] if target.starts_with('/') && is_options(options) => {
+            (None, target, options)
+        }
+        [source, target] => (Some(source), target, ""),
         [source, target, options] => (Some(source), target, options),
         _ => return Err(format!("invalid volume {text:?}: expected [SOURCE:]TARGET[:OPTIONS]")),
     };
-    if !target.starts_with('/') || source == Some("") {
-        return Err(format!(
-            "invalid volume {text:?}: expected [SOURCE:]TARGET[:OPTIONS] with an absolute target"
-        ));
+    if target.is_empty() || source == Some("") {
+        return Err(format!("invalid volume {text:?}: empty section between colons"));
     }
     let is_path = |source: &str| source.starts_with(['/', '.', '~']);
     let bind = source.is_some_and(is_path);
@@ -104,26 +113,38 @@ pub(crate) fn volume(node: &Node) -> Longs {
     let mut bind_options =
         if bind { vec![("create_host_path", Kind::Bool(true))] } else { Vec::new() };
     let mut volume_options = Vec::new();
-    for option in options.split(',').filter(|option| !option.is_empty()) {
+    if options.split(',').rfind(|option| matches!(*option, "ro" | "rw")) == Some("ro") {
+        entries.push(("read_only", Kind::Bool(true)));
+    }
+    for option in options.split(',') {
         match option {
-            "ro" => entries.push(("read_only", Kind::Bool(true))),
-            "rw" => {}
             "z" | "Z" if bind => bind_options.push(("selinux", Kind::Text(option.to_owned()))),
-            "nocopy" if !bind => volume_options.push(("nocopy", Kind::Bool(true))),
+            "nocopy" if !bind => volume_options = vec![("nocopy", Kind::Bool(true))],
             "shared" | "rshared" | "slave" | "rslave" | "private" | "rprivate" if bind => {
                 bind_options.push(("propagation", Kind::Text(option.to_owned())));
             }
-            "cached" | "delegated" | "consistent" => {}
-            _ => return Err(format!("invalid volume {text:?}: unknown option {option:?}")),
+            // Like docker compose, ignores the options of other engines and platforms.
+            _ => {}
         }
     }
     let mut long = map(place, entries);
     if bind {
-        long.set("bind", map(place, bind_options));
+        let mut options = map(place, Vec::new());
+        bind_options.into_iter().for_each(|(name, kind)| options.set(name, Node::new(kind, place)));
+        long.set("bind", options);
     } else if !volume_options.is_empty() {
         long.set("volume", map(place, volume_options));
     }
     Ok(vec![long])
+}
+
+/// Normalizes a mount target, so that `/data/` and `/data` are one mount.
+pub(crate) fn clean(target: &str) -> String {
+    if target.starts_with('/') {
+        join_path(Path::new("/"), target).display().to_string()
+    } else {
+        target.to_owned()
+    }
 }
 
 /// `SOURCE[:TARGET[:PERMISSIONS]]`
@@ -134,7 +155,7 @@ pub(crate) fn device(node: &Node) -> Longs {
     let target = parts.next().unwrap_or(&source).to_owned();
     let permissions = parts.next().unwrap_or("rwm").to_owned();
     let valid = permissions.bytes().all(|b| matches!(b, b'r' | b'w' | b'm'));
-    if !source.starts_with('/') || parts.next().is_some() || !valid {
+    if source.is_empty() || parts.next().is_some() || !valid {
         return Err(format!("invalid device {text:?}: expected /DEVICE[:TARGET[:rwm]]"));
     }
     let entries = vec![

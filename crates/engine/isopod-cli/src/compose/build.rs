@@ -4,29 +4,43 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
-use isopod_compose::{Node, Project, Service, ordered};
-use isopod_docker_types::ImageInspect;
+use isopod_compose::{Node, Project, Service, build_order, is_remote_context, labels, ordered};
+use isopod_compose_executor::{
+    BoxError, Event, ImageOptions, ImageSource, Object, Reporter, Status,
+};
 use tempfile::NamedTempFile;
 
-use super::project::{Found, PROJECT, chosen, find};
-use crate::args::{self, Flag, Parsed, boolean, list, text, typed};
-use crate::commands::{self, Command, Operands};
+use super::console::{Console, warn};
+use super::each;
+use super::project::{PROJECT, load_without_env};
+use crate::args::{Flag, Parsed, boolean, list, text, typed};
+use crate::commands::{Command, Operands};
 use crate::image::pull_image;
-use crate::output::stderr;
 use crate::reference::with_tag;
-use crate::session::{Session, answered};
-use isopod_client::image_path;
+use crate::session::Session;
 
 static BUILD_FLAGS: &[Flag] = &[
-    list("build-arg", ' ', "Value of a build argument: NAME=VALUE (repeatable)"),
-    boolean("no-cache", ' ', "Build every step anew"),
-    boolean("pull", ' ', "Look for newer base images"),
-    boolean("quiet", 'q', "Print no progress"),
-    text("progress", ' ', "How to show progress: auto, plain, tty, quiet"),
-    boolean("push", ' ', "Push the images afterwards"),
-    list("ssh", ' ', "An agent for RUN --mount=type=ssh (default, or ID=SOCKET)"),
+    list("build-arg", ' ', "Build argument: NAME=VALUE (repeatable)"),
+    text("builder", ' ', "Ignored: the engine has one builder"),
+    boolean("force-rm", ' ', "Ignored: intermediate containers are always removed"),
+    boolean("no-cache", ' ', "Do not use the build cache"),
+    boolean("parallel", ' ', "Ignored: images are built one after another"),
+    text("provenance", ' ', "Ignored: the builder generates no attestations"),
+    boolean("pull", ' ', "Always pull newer base images"),
+    boolean("quiet", 'q', "Hide the build output"),
+    boolean("push", ' ', "Push the images of services that name one"),
+    text("sbom", ' ', "Ignored: the builder generates no attestations"),
+    list("ssh", ' ', "SSH agent for RUN --mount=type=ssh: default, or ID=SOCKET"),
     typed("memory", 'm', "bytes", "Memory limit of RUN"),
-    boolean("with-dependencies", ' ', "Build what the named services wait for, too"),
+    boolean("with-dependencies", ' ', "Build dependencies too"),
+];
+
+/// Flags of the commands that build and pull missing images.
+pub(super) static IMAGE_FLAGS: &[Flag] = &[
+    boolean("build", ' ', "Build images even if they exist"),
+    text("pull", ' ', "Pull policy: always, missing or never").named("policy"),
+    boolean("quiet-build", ' ', "Hide the build output"),
+    boolean("quiet-pull", ' ', "Hide the pull progress"),
 ];
 
 pub(super) static BUILD: Command = Command {
@@ -36,271 +50,216 @@ pub(super) static BUILD: Command = Command {
     examples: &[("compose build web", "Build the image of a service")],
     flags: &[BUILD_FLAGS, PROJECT],
     operands: Operands::AtLeast(0),
-    run: |session, flags| {
-        Box::pin(async move {
-            let found = find(&flags, true)?;
-            let how = Build {
-                no_cache: flags.on("no-cache"),
-                pull: flags.on("pull"),
-                quiet: flags.on("quiet"),
-                arguments: flags.list("build-arg").to_vec(),
-                options: options(&flags),
-                ..Build::default()
-            };
-            chosen(&found.project, &found.rest)?;
-            let no_deps = !flags.on("with-dependencies");
-            for service in ordered(&found.project, &found.rest, no_deps) {
-                if service.at("build").is_some() {
-                    build(&session, &found.project, service, &how).await?;
-                }
-            }
-            Ok(0)
-        })
-    },
+    run: |session, flags| Box::pin(run(session, flags)),
     ..Command::DEFAULT
 };
 
-/// How to build.
-#[derive(Debug, Default)]
-pub(super) struct Build {
-    pub(super) no_cache: bool,
-    pub(super) pull: bool,
-    /// Show no progress of builds.
-    pub(super) quiet: bool,
-    /// Nor of pulls.
-    pub(super) quiet_pull: bool,
-    pub(super) arguments: Vec<String>,
-    /// Further flags of `isopod build`.
-    pub(super) options: Vec<String>,
-    /// Build images that are there.
-    pub(super) rebuild: bool,
-    /// Build nothing.
-    pub(super) no_build: bool,
-    /// Leave out what the named services wait for.
-    pub(super) no_deps: bool,
-    /// When to pull, before what services say.
-    pub(super) policy: Option<String>,
-}
-
-/// What is passed on to `isopod build` as it is.
-fn options(flags: &Parsed) -> Vec<String> {
-    let mut options: Vec<String> =
-        flags.on("push").then(|| "--push".to_owned()).into_iter().collect();
-    for flag in ["progress", "memory"] {
-        options.extend(flags.get(flag).map(|value| format!("--{flag}={value}")));
-    }
-    options.extend(flags.list("ssh").iter().map(|agent| format!("--ssh={agent}")));
-    options
-}
-
-/// The image that a service's containers are made of.
-pub(super) fn image_of(project: &Project, service: &Service) -> String {
-    match service.text("image") {
-        Some(image) => image.to_owned(),
-        None => format!("{}-{}", project.name, service.name),
-    }
-}
-
-/// Builds or pulls what is missing, or what the policies want anew.
-pub(super) async fn ensure(
-    session: &Rc<Session>,
-    found: &Found,
-    named: &[String],
-    how: &Build,
-) -> Result<()> {
-    for service in ordered(&found.project, named, how.no_deps) {
-        let image = image_of(&found.project, service);
-        let own =
-            how.policy.as_deref().or_else(|| service.text("pull_policy")).unwrap_or("missing");
-        let there = is_there(session, &image).await?;
-        let builds = service.at("build").is_some();
-        let platform = service.text("platform").unwrap_or_default();
-        if builds && (how.rebuild || own == "build" || (!there && own != "always")) {
-            if how.no_build {
-                if !there {
-                    bail!(
-                        "service {}: there is no image {image}, and --no-build was given",
-                        service.name
-                    );
-                }
-                continue;
-            }
-            build(session, &found.project, service, how).await?;
-        } else if own == "always" || (!there && own != "never" && !builds) {
-            pull_image(session, &with_tag(&image), platform, !how.quiet_pull)
-                .await
-                .with_context(|| format!("service {}: pull {image}", service.name))?;
-        } else if !there {
-            bail!("service {}: there is no image {image}, and its policy is {own:?}", service.name);
-        }
-    }
-    Ok(())
-}
-
-/// What [`ensure`] would do, in words.
-pub(super) async fn preview(
-    session: &Session,
-    found: &Found,
-    named: &[String],
-    no_deps: bool,
-    rebuild: bool,
-) -> Result<Vec<String>> {
-    let mut lines = Vec::new();
-    for service in ordered(&found.project, named, no_deps) {
-        let image = image_of(&found.project, service);
-        let there = is_there(session, &image).await?;
-        let builds = service.at("build").is_some();
-        if builds && (rebuild || !there) {
-            lines.push(format!("build image {image}"));
-        } else if !there {
-            lines.push(format!("pull image {image}"));
-        }
-    }
-    Ok(lines)
-}
-
-pub(super) async fn is_there(session: &Session, image: &str) -> Result<bool> {
-    let path = format!("/images/{}/json", image_path(image));
-    match session.client.get::<ImageInspect>(&path).await {
-        Ok(_) => Ok(true),
-        Err(error) if answered(&error, 404) => Ok(false),
-        Err(error) => Err(error.into()),
-    }
-}
-
-/// Builds a service's image by the command for it.
-pub(super) async fn build(
-    session: &Rc<Session>,
-    project: &Project,
-    service: &Service,
-    how: &Build,
-) -> Result<()> {
-    let Some(command) = commands::find("build") else {
-        bail!("service {}: images cannot be built by this version", service.name);
-    };
-    writeln!(stderr(), " Image {}  Building", image_of(project, service))
-        .context("write to standard error")?;
-    let mut files = Vec::new();
-    let words = build_words(project, service, how, &mut files)?;
-    let parsed = match args::parse(command.flags, &words, true) {
-        Ok(parsed) => parsed,
-        Err(args::Problem::Wrong(reason)) => bail!("service {}: build: {reason}", service.name),
-        Err(args::Problem::Help) => bail!("service {}: build: unexpected --help", service.name),
-    };
-    let code = (command.run)(session.clone(), parsed)
-        .await
-        .with_context(|| format!("service {}: build", service.name))?;
-    if code != 0 {
-        bail!("service {}: the build ended with status {code}", service.name);
-    }
-    Ok(())
-}
-
-/// The words of the command. What it reads from files that are not there yet is in `files`.
-fn build_words(
-    project: &Project,
-    service: &Service,
-    how: &Build,
-    files: &mut Vec<NamedTempFile>,
-) -> Result<Vec<String>> {
-    let mut keep = |text: &str| -> Result<String> {
-        let mut file = NamedTempFile::new().context("keep a text for a build")?;
-        file.write_all(text.as_bytes()).context("keep a text for a build")?;
-        let path = file.path().display().to_string();
-        files.push(file);
-        Ok(path)
-    };
-    let text = |path: &str| service.text(&format!("build.{path}"));
-    let mut words = vec!["--tag".to_owned(), image_of(project, service)];
-    let mut add = |flag: &str, value: String| words.extend([format!("--{flag}"), value]);
-    for tag in service.words("build.tags") {
-        add("tag", tag);
-    }
-    let context = text("context").unwrap_or(".").to_owned();
-    match (text("dockerfile_inline"), text("dockerfile")) {
-        (Some(inline), _) => add("file", keep(inline)?),
-        (None, Some(file)) => {
-            let path = std::path::Path::new(&context).join(file);
-            add("file", path.display().to_string());
-        }
-        (None, None) => {}
-    }
-    for (name, value) in service.at("build.args").map(Node::entries).unwrap_or_default() {
-        if let Some(value) = value.as_str() {
-            add("build-arg", format!("{name}={value}"));
-        }
-    }
-    for argument in &how.arguments {
-        add("build-arg", argument.clone());
-    }
-    for (name, value) in service.labels("build.labels") {
-        add("label", format!("{name}={value}"));
-    }
-    for (flag, path) in [("target", "target"), ("network", "network")] {
-        if let Some(value) = text(path) {
-            add(flag, value.to_owned());
-        }
-    }
-    for (flag, path) in
-        [("cache-from", "cache_from"), ("cache-to", "cache_to"), ("allow", "entitlements")]
+async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (project, services) = load_without_env(&flags, &flags.operands)?;
+    for flag in ["provenance", "sbom"]
+        .into_iter()
+        .filter(|flag| flags.get(flag).is_some_and(|value| value != "false"))
     {
-        for value in service.words(&format!("build.{path}")) {
-            add(flag, value);
+        warn(format!("--{flag} is ignored: the builder generates no attestations"));
+    }
+    let mut images = Images::new(&session, &project, &flags);
+    images.options.extend(
+        ["no-cache", "pull"].iter().filter(|flag| flags.on(flag)).map(|flag| format!("--{flag}")),
+    );
+    images.options.extend(flags.get("memory").map(|limit| format!("--memory={limit}")));
+    images.options.extend(flags.list("ssh").iter().map(|agent| format!("--ssh={agent}")));
+    for argument in flags.list("build-arg") {
+        let inherited =
+            project.environment.get(argument).map(|value| format!("{argument}={value}"));
+        images.options.push(format!("--build-arg={}", inherited.as_ref().unwrap_or(argument)));
+    }
+    let console = Console { quiet: images.quiet_build, ..Console::default() };
+    for service in
+        build_order(&project, &ordered(&project, &services, !flags.on("with-dependencies")))?
+    {
+        console.report(Event::Status(Object::Image, &project.image_of(service), Status::Building));
+        let mut platforms = service.words("build.platforms");
+        if platforms.is_empty() {
+            platforms.extend(project.platform_of(service).map(str::to_owned));
+        }
+        let push = flags.on("push") && service.text("image").is_some();
+        images
+            .build_for(service, &platforms, push)
+            .await
+            .with_context(|| format!("service {}: build", service.name))?;
+    }
+    Ok(0)
+}
+
+/// Reads [`IMAGE_FLAGS`].
+pub(super) fn image_options(flags: &Parsed) -> Result<ImageOptions> {
+    let pull_policy = match flags.get("pull") {
+        None | Some("policy") => None,
+        Some(policy @ ("always" | "missing" | "never" | "build")) => Some(policy.to_owned()),
+        Some(other) => bail!("invalid --pull {other:?}: expected always, missing or never"),
+    };
+    Ok(ImageOptions {
+        rebuild: flags.on("build") || flags.on("watch"),
+        no_build: flags.on("no-build"),
+        pull_policy,
+    })
+}
+
+/// Pulls and builds images with the `pull` and `build` commands.
+pub(super) struct Images<'a> {
+    session: &'a Rc<Session>,
+    project: &'a Project,
+    quiet_build: bool,
+    quiet_pull: bool,
+    /// Further flags of `build`.
+    options: Vec<String>,
+}
+
+impl<'a> Images<'a> {
+    pub(super) fn new(session: &'a Rc<Session>, project: &'a Project, flags: &Parsed) -> Self {
+        let quiet = flags.on("quiet") || flags.get("progress") == Some("quiet");
+        let quiet_build = quiet || flags.on("quiet-build");
+        let progress = if quiet_build {
+            Some("quiet")
+        } else {
+            flags.get("progress").filter(|mode| *mode != "json")
+        };
+        let options = progress.map(|mode| format!("--progress={mode}")).into_iter().collect();
+        Self { session, project, quiet_build, quiet_pull: quiet || flags.on("quiet-pull"), options }
+    }
+
+    async fn build_for(&self, service: &Service, platforms: &[String], push: bool) -> Result<()> {
+        let mut line = BuildLine::default();
+        line.add_sources(self.project, service)?;
+        line.add_settings(self.project, service);
+        line.add("platform", (!platforms.is_empty()).then(|| platforms.join(",")));
+        line.add("push", push.then_some(true));
+        line.words.extend(self.options.iter().cloned());
+        line.words.push(service.text("build.context").unwrap_or(".").to_owned());
+        match each::run(self.session, "build", line.words).await? {
+            0 => Ok(()),
+            code => bail!("exit status {code}"),
         }
     }
-    if service.at("build.privileged").and_then(Node::as_bool) == Some(true) {
-        add("allow", "security.insecure".to_owned());
+}
+
+impl ImageSource for Images<'_> {
+    async fn pull(&self, image: &str, platform: &str) -> Result<(), BoxError> {
+        Ok(pull_image(self.session, &with_tag(image), platform, !self.quiet_pull).await?)
     }
-    for (id, socket) in service.labels("build.ssh") {
-        add("ssh", if socket.is_empty() { id } else { format!("{id}={socket}") });
+
+    async fn build(&self, service: &Service) -> Result<(), BoxError> {
+        // Of several platforms, a container needs only the engine's.
+        let mut platforms = service.words("build.platforms");
+        if platforms.len() > 1 || self.project.platform_of(service).is_some() {
+            platforms = self.project.platform_of(service).map(str::to_owned).into_iter().collect();
+        }
+        Ok(self.build_for(service, &platforms, false).await?)
     }
-    for host in service.words("build.extra_hosts") {
-        add("add-host", host.replacen('=', ":", 1));
+}
+
+/// The arguments of `build`, and the temporary files that they name.
+#[derive(Default)]
+struct BuildLine {
+    words: Vec<String>,
+    files: Vec<NamedTempFile>,
+}
+
+impl BuildLine {
+    fn add(&mut self, flag: &str, values: impl IntoIterator<Item = impl std::fmt::Display>) {
+        self.words.extend(values.into_iter().map(|value| format!("--{flag}={value}")));
     }
-    for platform in service.words("build.platforms") {
-        add("platform", platform);
+
+    fn temporary(&mut self, content: &str) -> Result<String> {
+        let mut file = NamedTempFile::new().context("create a temporary file")?;
+        file.write_all(content.as_bytes()).context("write a temporary file")?;
+        let path = file.path().display().to_string();
+        self.files.push(file);
+        Ok(path)
     }
-    if let Some(size) = service.at("build.shm_size").and_then(Node::as_int) {
-        add("shm-size", size.to_string());
-    }
-    for grant in service.at("build.secrets").map(Node::items).unwrap_or_default() {
-        let source = grant.get("source").and_then(Node::as_str).unwrap_or_default();
-        let id = grant.get("target").and_then(Node::as_str).unwrap_or(source);
-        let secret = project.secrets.get(source).context("a secret that is not there")?;
-        let place = |name: &str| secret.get(name).and_then(Node::as_str);
-        let value = match (place("file"), place("environment")) {
-            (Some(file), _) => format!("id={id},src={file}"),
-            (_, Some(variable)) => {
-                let value = project.environment.get(variable).with_context(|| {
-                    format!("{}: the variable {variable:?} is not set", secret.place)
-                })?;
-                format!("id={id},src={}", keep(value)?)
+
+    /// Adds the Dockerfile, secrets and additional contexts.
+    fn add_sources(&mut self, project: &Project, service: &Service) -> Result<()> {
+        let context = service.text("build.context").unwrap_or(".");
+        let file = match (service.text("build.dockerfile_inline"), service.text("build.dockerfile"))
+        {
+            (Some(inline), _) => Some(self.temporary(inline)?),
+            (None, Some(file)) if is_remote_context(context) => Some(file.to_owned()),
+            (None, file) => {
+                file.map(|file| std::path::Path::new(context).join(file).display().to_string())
             }
-            _ => bail!("{}: a secret of a build must be a file or a variable", secret.place),
         };
-        add("secret", value);
+        self.add("file", file);
+        for grant in service.items("build.secrets") {
+            let source = grant.get("source").and_then(Node::as_str).unwrap_or_default();
+            let id = grant.get("target").and_then(Node::as_str).unwrap_or(source);
+            let secret = project
+                .secrets
+                .get(source)
+                .with_context(|| format!("undefined secret {source:?}"))?;
+            let field = |name: &str| secret.get(name).and_then(Node::as_str);
+            let path = match (field("file"), field("environment")) {
+                (Some(file), _) => file.to_owned(),
+                (_, Some(variable)) => {
+                    let value = project.environment.get(variable);
+                    self.temporary(value.with_context(|| {
+                        format!("{}: the variable {variable:?} is not set", secret.place)
+                    })?)?
+                }
+                _ => bail!("{}: a build secret needs file or environment", secret.place),
+            };
+            self.add("secret", [format!("id={id},src={path}")]);
+        }
+        for (name, value) in service.labels("build.additional_contexts") {
+            let other = value.strip_prefix("service:").and_then(|other| project.service(other));
+            let value = other.map_or(value.clone(), |other| {
+                format!("docker-image://{}", project.image_of(other))
+            });
+            self.add("build-context", [format!("{name}={value}")]);
+        }
+        Ok(())
     }
-    for (name, value) in service.labels("build.additional_contexts") {
-        let value = match value.strip_prefix("service:") {
-            Some(other) => {
-                let other = project.services.get(other).context("a service that is not there")?;
-                format!("docker-image://{}", image_of(project, other))
-            }
-            None => value,
-        };
-        add("build-context", format!("{name}={value}"));
-    }
-    let on = |path: &str| service.at(&format!("build.{path}")).and_then(Node::as_bool);
-    for (flag, on) in [
-        ("--no-cache", how.no_cache || on("no_cache") == Some(true)),
-        ("--pull", how.pull || on("pull") == Some(true)),
-        ("--quiet", how.quiet),
-    ] {
-        if on {
-            words.push(flag.to_owned());
+
+    fn add_settings(&mut self, project: &Project, service: &Service) {
+        let pair = |(name, value): (String, String)| format!("{name}={value}");
+        let on = |path: &str| service.at(path).and_then(Node::as_bool).filter(|on| *on);
+        self.add("tag", [project.image_of(service)]);
+        for (flag, field) in [
+            ("tag", "build.tags"),
+            ("cache-from", "build.cache_from"),
+            ("cache-to", "build.cache_to"),
+            ("allow", "build.entitlements"),
+            ("no-cache-filter", "build.no_cache_filter"),
+        ] {
+            self.add(flag, service.words(field));
+        }
+        self.add("build-arg", service.pairs("build.args").into_iter().map(pair));
+        self.add("label", service.labels("build.labels").into_iter().map(pair));
+        self.add(
+            "label",
+            [
+                format!("{}={}", labels::PROJECT, project.name),
+                format!("{}={}", labels::SERVICE, service.name),
+            ],
+        );
+        self.add("target", service.text("build.target"));
+        self.add("network", service.text("build.network"));
+        self.add("shm-size", service.at("build.shm_size").and_then(Node::as_int));
+        self.add("no-cache", on("build.no_cache"));
+        self.add("pull", on("build.pull"));
+        self.add("allow", on("build.privileged").map(|_| "security.insecure"));
+        self.add(
+            "add-host",
+            service.words("build.extra_hosts").iter().map(|host| host.replacen('=', ":", 1)),
+        );
+        let agents = service.labels("build.ssh").into_iter();
+        self.add(
+            "ssh",
+            agents.map(|(id, socket)| if socket.is_empty() { id } else { pair((id, socket)) }),
+        );
+        for (name, limit) in service.at("build.ulimits").map(Node::entries).unwrap_or_default() {
+            let number = |field| limit.get(field).and_then(Node::as_int).unwrap_or_default();
+            self.add("ulimit", [format!("{name}={}:{}", number("soft"), number("hard"))]);
         }
     }
-    words.extend(how.options.iter().cloned());
-    words.push(context);
-    Ok(words)
 }

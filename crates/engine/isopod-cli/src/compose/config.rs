@@ -5,36 +5,42 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
-use isopod_compose::{config_hash, labels};
-use isopod_docker_types::ContainerSummary;
+use isopod_compose::{Project, config_hash, find_variables, labels};
+use isopod_docker_types::Filters;
 
-use super::build::image_of;
-use super::project::{PROJECT, chosen, find};
+use super::project::{PROJECT, find, lookup};
 use crate::args::{Flag, Parsed, boolean, text, typed};
 use crate::commands::{Command, Operands};
 use crate::output::{align, stdout};
 use crate::session::Session;
-use isopod_client::{filters, query};
 
 static FLAGS: &[Flag] = &[
-    text("format", ' ', "yaml or json").default("yaml"),
+    text("format", ' ', "Output format: yaml or json").default("yaml"),
     text("output", 'o', "Write to a file"),
-    text("hash", ' ', "Print the configuration hash of services: names, or *"),
-    boolean("services", ' ', "Print names of services"),
-    boolean("volumes", ' ', "Print names of volumes"),
-    boolean("networks", ' ', "Print names of networks"),
-    boolean("profiles", ' ', "Print names of profiles"),
-    boolean("images", ' ', "Print names of images"),
-    boolean("environment", ' ', "Print the variables that the files can use"),
-    boolean("quiet", 'q', "Only check"),
-    boolean("no-interpolate", ' ', "Leave variables as they are"),
+    text("hash", ' ', "Print the configuration hashes of the listed services, or * for all"),
+    boolean("services", ' ', "Print service names"),
+    boolean("volumes", ' ', "Print volume names"),
+    boolean("networks", ' ', "Print network names"),
+    boolean("profiles", ' ', "Print profile names"),
+    boolean("images", ' ', "Print image names"),
+    boolean("environment", ' ', "Print the environment used for interpolation"),
+    boolean("quiet", 'q', "Validate without printing"),
+    boolean("no-interpolate", ' ', "Do not interpolate variables"),
+    boolean("no-consistency", ' ', "Do not check references between services and resources"),
+    boolean("no-env-resolution", ' ', "Do not read the env_file of services"),
+    boolean("no-normalize", ' ', "Ignored: the output is always in long form"),
+    boolean("no-path-resolution", ' ', "Do not make paths absolute"),
+    boolean("variables", ' ', "Print the variables that the files refer to, with their defaults"),
 ];
 
 pub(super) static CONFIG: Command = Command {
     names: &["compose config", "compose convert"],
     usage: "[OPTIONS] [SERVICE...]",
-    summary: "Check a compose file and print what it means",
-    examples: &[("compose config", "Print the whole project"), ("compose config -q", "Only check")],
+    summary: "Validate the compose files and print the resolved project",
+    examples: &[
+        ("compose config", "Print the whole project"),
+        ("compose config -q", "Validate only"),
+    ],
     flags: &[FLAGS, PROJECT],
     operands: Operands::AtLeast(0),
     run: |_, flags| Box::pin(async move { config(&flags) }),
@@ -42,9 +48,10 @@ pub(super) static CONFIG: Command = Command {
 };
 
 static LIST_FLAGS: &[Flag] = &[
-    boolean("all", 'a', "Show projects that do not run, too"),
-    typed("filter", ' ', "filter", "Only those that match: name=TEXT"),
-    text("format", ' ', "table or json").default("table"),
+    boolean("all", 'a', "Show stopped projects too"),
+    typed("filter", ' ', "filter", "Filter the list: name=TEXT"),
+    text("format", ' ', "Output format: table or json"),
+    text("output", 'o', "Same as --format"),
     boolean("quiet", 'q', "Print names only"),
 ];
 
@@ -60,15 +67,15 @@ pub(super) static LIST: Command = Command {
 };
 
 static VERSION_FLAGS: &[Flag] = &[
-    text("format", 'f', "pretty or json").default("pretty"),
-    boolean("short", ' ', "Print the version alone"),
+    text("format", 'f', "Output format: pretty or json").default("pretty"),
+    boolean("short", ' ', "Print the version number only"),
 ];
 
 pub(super) static VERSION: Command = Command {
     names: &["compose version"],
     usage: "[OPTIONS]",
-    summary: "Show the version of this program",
-    examples: &[("compose version --short", "For scripts")],
+    summary: "Show the version",
+    examples: &[("compose version --short", "Print the version number")],
     flags: &[VERSION_FLAGS],
     operands: Operands::None,
     run: |_, flags| Box::pin(async move { version(&flags) }),
@@ -87,12 +94,18 @@ fn version(flags: &Parsed) -> Result<i32> {
 }
 
 fn config(flags: &Parsed) -> Result<i32> {
-    let mut found = find(flags, true)?;
-    let names = chosen(&found.project, &found.rest)?;
-    if !found.rest.is_empty() {
-        found.project.services.retain(|name, _| names.contains(name));
+    let mut lookup = lookup(flags, &flags.operands);
+    let lists_names =
+        ["services", "volumes", "networks", "profiles", "images"].iter().any(|flag| flags.on(flag));
+    lookup.no_interpolate = flags.on("no-interpolate") || flags.on("variables");
+    lookup.skip.consistency = flags.on("no-consistency");
+    lookup.skip.env_files = flags.on("no-env-resolution") || lists_names;
+    lookup.skip.path_resolution = flags.on("no-path-resolution");
+    let (mut project, services) = find(&lookup)?;
+    if !services.is_empty() {
+        project.select(&services);
     }
-    let project = &found.project;
+    let project = &project;
     let all = project.services.values().chain(project.disabled.values());
     let lines: Option<Vec<String>> = if flags.on("quiet") {
         return Ok(0);
@@ -103,9 +116,9 @@ fn config(flags: &Parsed) -> Result<i32> {
     } else if flags.on("networks") {
         Some(project.networks.keys().cloned().collect())
     } else if flags.on("images") {
-        Some(project.services.values().map(|service| image_of(project, service)).collect())
+        Some(project.services.values().map(|service| project.image_of(service)).collect())
     } else if flags.on("environment") {
-        let variables = found.project.environment.iter();
+        let variables = project.environment.iter();
         Some(variables.map(|(name, value)| format!("{name}={value}")).collect())
     } else if flags.on("profiles") {
         let mut profiles: Vec<String> = all.flat_map(|service| service.words("profiles")).collect();
@@ -122,6 +135,7 @@ fn config(flags: &Parsed) -> Result<i32> {
     };
     let text = match (lines, flags.get("format").unwrap_or("yaml")) {
         (Some(lines), _) => lines.iter().map(|line| format!("{line}\n")).collect(),
+        (None, format) if flags.on("variables") => variables(project, format == "json"),
         (None, "yaml") => project.to_yaml(),
         (None, "json") => format!("{:#}\n", project.to_json()),
         (None, other) => bail!("invalid --format {other:?}: expected yaml or json"),
@@ -133,10 +147,43 @@ fn config(flags: &Parsed) -> Result<i32> {
     Ok(0)
 }
 
+/// Lists the variables of a project that was loaded without interpolation.
+fn variables(project: &Project, json: bool) -> String {
+    let mut found = BTreeMap::new();
+    let mut pending = vec![project.to_json()];
+    pending.extend(project.disabled.values().map(|service| service.node.to_json()));
+    while let Some(value) = pending.pop() {
+        match value {
+            serde_json::Value::String(text) => find_variables(&text, &mut found),
+            serde_json::Value::Array(items) => pending.extend(items),
+            serde_json::Value::Object(entries) => pending.extend(entries.into_values()),
+            _ => {}
+        }
+    }
+    if json {
+        let documents = found.iter().map(|(name, variable)| {
+            let document = serde_json::json!({
+                "Name": name, "DefaultValue": variable.default,
+                "PresenceValue": variable.alternate, "Required": variable.required,
+            });
+            (name, document)
+        });
+        return format!("{:#}\n", serde_json::Value::from_iter(documents));
+    }
+    let mut table = "NAME\tREQUIRED\tDEFAULT VALUE\tALTERNATE VALUE\n".to_owned();
+    for (name, variable) in found {
+        table += &format!(
+            "{name}\t{}\t{}\t{}\n",
+            variable.required, variable.default, variable.alternate
+        );
+    }
+    align(&table)
+}
+
 async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let filter = filters(&[format!("label={}", labels::PROJECT)]);
-    let path = format!("/containers/json{}", query(&[("all", "1"), ("filters", &filter)]));
-    let containers: Vec<ContainerSummary> = session.client.get(&path).await?;
+    let mut filters = Filters::default();
+    filters.add("label", labels::PROJECT);
+    let containers = session.client.containers().list(true, &filters).await?;
     let mut projects: BTreeMap<String, (BTreeMap<String, usize>, String)> = BTreeMap::new();
     for container in containers {
         let label = |name: &str| container.labels.get(name).cloned().unwrap_or_default();
@@ -144,7 +191,10 @@ async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         *states.entry(container.state.clone()).or_default() += 1;
         *files = label(labels::CONFIG_FILES);
     }
-    projects.retain(|_, (states, _)| flags.on("all") || states.contains_key("running"));
+    projects.retain(|_, (states, _)| {
+        flags.on("all")
+            || ["running", "paused", "restarting"].iter().any(|state| states.contains_key(*state))
+    });
     for filter in flags.list("filter") {
         match filter.split_once('=') {
             Some(("name", text)) => projects.retain(|name, _| name.contains(text)),
@@ -156,7 +206,7 @@ async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             states.iter().map(|(state, count)| format!("{state}({count})")).collect();
         (name, states.join(", "), files)
     });
-    let text = match flags.get("format") {
+    let text = match flags.get("format").or(flags.get("output")) {
         _ if flags.on("quiet") => projects.keys().map(|name| format!("{name}\n")).collect(),
         Some("json") => {
             let all = rows.map(|(name, status, files)| {

@@ -1,49 +1,37 @@
-//! Commands that do one thing to the containers of services, by the engine's own commands.
+//! Commands that apply one of the engine's commands to the containers of services.
 
 use std::io::Write;
 use std::rc::Rc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use isopod_compose::{Node, Plan, Step, labels, ordered};
+use isopod_compose::{Node, container_name, labels};
+use isopod_compose_executor::{Labeled, all_containers, containers};
 
-use super::execute::{How, execute};
-use super::hooks;
-use super::observe::{containers, name_of, service_of};
-use super::project::{Found, PROJECT, chosen, find};
-use crate::args::{self, Flag, Parsed, boolean, text, typed};
+use super::project::{PROJECT, is_selected, load_existing, removes_orphans};
+use crate::args::{self, Flag, Parsed, boolean, text};
 use crate::commands::{self, Command, Operands};
-use crate::output::stdout;
+use crate::output::{format_flags, stdout};
 use crate::session::Session;
 
 static NONE: &[Flag] = &[];
-static START_FLAGS: &[Flag] = &[
-    boolean("wait", ' ', "Wait until everything runs, or is healthy"),
-    typed("wait-timeout", ' ', "int", "Seconds to wait at most"),
+static KILL_FLAGS: &[Flag] = &[
+    text("signal", 's', "Signal to send").default("KILL"),
+    boolean(
+        "remove-orphans",
+        ' ',
+        "Include containers of services that are not in the compose file",
+    ),
 ];
-static RESTART_FLAGS: &[Flag] = &[
-    boolean("no-deps", ' ', "Accepted as docker has it: other services are left alone"),
-    typed("timeout", 't', "int", "Seconds until a container that is stopped is killed"),
-];
-static TIMEOUT: &[Flag] =
-    &[typed("timeout", 't', "int", "Seconds until a container that is stopped is killed")];
-static SIGNAL: &[Flag] = &[text("signal", 's', "Signal to send").default("KILL")];
 static STATS_FLAGS: &[Flag] = &[
-    boolean("all", 'a', "Show services that do not run, too"),
-    text("format", ' ', "How to print: 'table', 'json', or a Go template"),
-    boolean("no-stream", ' ', "Print once"),
-    boolean("no-trunc", ' ', "Do not shorten ids"),
+    boolean("all", 'a', "Show stopped containers too"),
+    text("format", ' ', "Output format: table, json, or a Go template"),
+    boolean("no-stream", ' ', "Print once and exit"),
+    boolean("no-trunc", ' ', "Do not truncate output"),
 ];
 static EVENTS_FLAGS: &[Flag] = &[
-    boolean("json", ' ', "Print JSON documents, one a line"),
-    text("since", ' ', "Begin with events after a time or age"),
-    text("until", ' ', "End at a time or age"),
-];
-static REMOVE_FLAGS: &[Flag] = &[
-    boolean("all", 'a', "Accepted as docker has it"),
-    boolean("force", 'f', "Accepted as docker has it: nothing is asked"),
-    boolean("stop", 's', "Stop them first"),
-    boolean("volumes", 'v', "Remove anonymous volumes too"),
+    boolean("json", ' ', "Print one JSON object per line"),
+    text("since", ' ', "Show events since a timestamp or relative time"),
+    text("until", ' ', "Stop at a timestamp or relative time"),
 ];
 
 macro_rules! each {
@@ -62,57 +50,35 @@ macro_rules! each {
 }
 
 each!(
-    START,
-    "compose start",
-    START_FLAGS,
-    "Start the containers of services",
-    "compose start",
-    start
+    KILL,
+    "compose kill",
+    KILL_FLAGS,
+    "Send a signal to services",
+    "compose kill -s HUP web",
+    kill
 );
-each!(STOP, "compose stop", TIMEOUT, "Stop the containers of services", "compose stop web", stop);
-each!(
-    RESTART,
-    "compose restart",
-    RESTART_FLAGS,
-    "Restart the containers of services",
-    "compose restart web",
-    restart
-);
-each!(KILL, "compose kill", SIGNAL, "Send a signal to services", "compose kill -s HUP web", kill);
-each!(
-    REMOVE,
-    "compose rm",
-    REMOVE_FLAGS,
-    "Remove stopped containers of services",
-    "compose rm -fs web",
-    remove
-);
-
-each!(PAUSE, "compose pause", NONE, "Freeze services", "compose pause web", pause);
-each!(UNPAUSE, "compose unpause", NONE, "Let frozen services go on", "compose unpause", unpause);
+each!(PAUSE, "compose pause", NONE, "Pause services", "compose pause web", pause);
+each!(UNPAUSE, "compose unpause", NONE, "Unpause services", "compose unpause", unpause);
 each!(TOP, "compose top", NONE, "Show the processes of services", "compose top web", top);
 each!(
     STATS,
     "compose stats",
     STATS_FLAGS,
-    "Show what services use",
+    "Show the resource usage of services",
     "compose stats --no-stream",
     stats
 );
-each!(WAIT, "compose wait", NONE, "Wait until services end", "compose wait job", wait);
 each!(
     EVENTS,
     "compose events",
     EVENTS_FLAGS,
-    "Show what happens to a project's containers",
+    "Stream the events of a project's containers",
     "compose events --json",
     events
 );
 
-static VOLUMES_FLAGS: &[Flag] = &[
-    text("format", ' ', "How to print: 'table', 'json', or a Go template"),
-    boolean("quiet", 'q', "Show names only"),
-];
+static VOLUMES_FLAGS: &[Flag] =
+    &[format_flags()[0], format_flags()[1], boolean("quiet", 'q', "Print names only")];
 each!(
     VOLUMES,
     "compose volumes",
@@ -124,7 +90,7 @@ each!(
 
 /// Runs one of the engine's own commands.
 pub(super) async fn run(session: &Rc<Session>, name: &str, words: Vec<String>) -> Result<i32> {
-    let command = commands::find(name).context("a command of the engine's is missing")?;
+    let command = commands::find(name).with_context(|| format!("no such command: {name}"))?;
     match args::parse(command.flags, &words, !command.operand_ends_flags) {
         Ok(parsed) => (command.run)(session.clone(), parsed).await,
         Err(args::Problem::Wrong(reason)) => bail!("{reason}"),
@@ -132,23 +98,17 @@ pub(super) async fn run(session: &Rc<Session>, name: &str, words: Vec<String>) -
     }
 }
 
-/// Names of the containers of the services that are named, in a state that `fits`.
-async fn names(
-    session: &Session,
-    found: &Found,
-    fits: impl Fn(&str) -> bool,
-) -> Result<Vec<String>> {
-    let services = chosen(&found.project, &found.rest)?;
-    let order: Vec<String> = ordered(&found.project, &[], false)
-        .into_iter()
-        .map(|service| service.name.clone())
-        .collect();
-    let mut all = containers(session, &found.project.name).await?;
-    all.retain(|container| services.contains(&service_of(container)) && fits(&container.state));
-    all.sort_by_key(|container| {
-        order.iter().position(|name| *name == service_of(container)).unwrap_or(usize::MAX)
+/// Returns the names of the selected containers whose state `fits`.
+async fn names(session: &Session, flags: &Parsed, fits: fn(&str) -> bool) -> Result<Vec<String>> {
+    let (project, services) = load_existing(session, flags, &flags.operands).await?;
+    let orphans =
+        flags.given("remove-orphans") && removes_orphans(&project, flags) && services.is_empty();
+    let mut all = all_containers(&session.client, &project.name).await?;
+    all.retain(|container| {
+        fits(&container.state)
+            && (orphans || (is_selected(&project, &services, container) && !container.is_one_off()))
     });
-    Ok(all.iter().map(name_of).collect())
+    Ok(all.iter().map(|container| container.name().to_owned()).collect())
 }
 
 async fn act(
@@ -158,77 +118,19 @@ async fn act(
     options: Vec<String>,
     fits: fn(&str) -> bool,
 ) -> Result<i32> {
-    let found = find(flags, true)?;
-    let mut names = names(&session, &found, fits).await?;
-    if action == "stop" || action == "rm" {
-        names.reverse();
-    }
+    let names = names(&session, flags, fits).await?;
     if names.is_empty() {
         return Ok(0);
     }
-    if matches!(action, "stop" | "restart" | "rm") {
-        for name in &names {
-            hooks::stopping(&session, &found.project, name).await?;
-        }
-    }
-    let code = run(&session, action, [options, names.clone()].concat()).await?;
-    if matches!(action, "start" | "restart") && code == 0 {
-        for name in &names {
-            hooks::started(&session, &found.project, name).await?;
-        }
-    }
-    Ok(code)
-}
-
-fn timeout(flags: &Parsed) -> Vec<String> {
-    flags.get("timeout").map(|time| format!("--timeout={time}")).into_iter().collect()
-}
-
-async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let code =
-        act(session.clone(), &flags, "start", Vec::new(), |state| state != "running").await?;
-    if code == 0 && flags.on("wait") {
-        let found = Rc::new(find(&flags, true)?);
-        let all = containers(&session, &found.project.name).await?;
-        let mut plan = Plan::default();
-        for service in ordered(&found.project, &found.rest, true) {
-            let own = all.iter().filter(|container| service_of(container) == service.name);
-            let step = Step::Wait {
-                service: service.name.clone(),
-                containers: own.map(name_of).collect(),
-                condition: service.readiness(),
-            };
-            plan.steps.push((step, Vec::new()));
-        }
-        let wait = flags.int("wait-timeout").map(|s| Duration::from_secs(s.unsigned_abs()));
-        execute(&session, &found, &plan, &How { wait, ..How::default() }).await?;
-    }
-    Ok(code)
-}
-
-async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    act(session, &flags, "stop", timeout(&flags), |state| state == "running").await
-}
-
-async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    act(session, &flags, "restart", timeout(&flags), |_| true).await
+    run(&session, action, [options, names].concat()).await
 }
 
 async fn kill(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let signal = format!("--signal={}", flags.get("signal").unwrap_or("KILL"));
-    act(session, &flags, "kill", vec![signal], |state| state == "running").await
-}
-
-async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let mut options = Vec::new();
-    if flags.on("volumes") {
-        options.push("--volumes".to_owned());
-    }
-    if flags.on("stop") {
-        options.push("--force".to_owned());
-        return act(session, &flags, "rm", options, |_| true).await;
-    }
-    act(session, &flags, "rm", options, |state| state != "running").await
+    act(session, &flags, "kill", vec![signal], |state| {
+        matches!(state, "running" | "paused" | "restarting")
+    })
+    .await
 }
 
 async fn pause(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -239,13 +141,8 @@ async fn unpause(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     act(session, &flags, "unpause", Vec::new(), |state| state == "paused").await
 }
 
-async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    act(session, &flags, "wait", Vec::new(), |_| true).await
-}
-
 async fn top(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let found = find(&flags, true)?;
-    for name in names(&session, &found, |state| state == "running").await? {
+    for name in names(&session, &flags, |state| state == "running").await? {
         writeln!(stdout(), "{name}").context("write to standard output")?;
         run(&session, "top", vec![name]).await?;
         writeln!(stdout()).context("write to standard output")?;
@@ -266,35 +163,45 @@ async fn stats(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn volumes(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let found = find(&flags, true)?;
-    let mut words = vec![format!("--filter=label={}={}", labels::PROJECT, found.project.name)];
-    let services = chosen(&found.project, &found.rest)?;
-    if !found.rest.is_empty() {
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let mut words = vec![format!("--filter=label={}={}", labels::PROJECT, project.name)];
+    if !services.is_empty() {
         // Nothing, unless one of the volumes is theirs: filters by name are alternatives.
         words.push("--filter=name=^$".to_owned());
-        for service in services.iter().filter_map(|name| found.project.services.get(name)) {
+        for service in services.iter().filter_map(|name| project.services.get(name)) {
             for mount in service.at("volumes").map(Node::items).unwrap_or_default() {
                 let key = mount.get("source").and_then(Node::as_str).unwrap_or_default();
-                let volume = found.project.volumes.get(key).and_then(|volume| volume.get("name"));
+                let volume = project.volumes.get(key).and_then(|volume| volume.get("name"));
                 words.extend(volume.and_then(Node::as_str).map(|n| format!("--filter=name=^{n}$")));
             }
         }
     }
-    words.extend(flags.get("format").map(|format| format!("--format={format}")));
+    words.extend(
+        flags.get("format").or(flags.get("output")).map(|format| format!("--format={format}")),
+    );
     words.extend(flags.on("quiet").then(|| "--quiet".to_owned()));
     run(&session, "volume ls", words).await
 }
 
 async fn events(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let found = find(&flags, true)?;
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
     let mut words = vec![
         "--filter=type=container".to_owned(),
-        format!("--filter=label={}={}", labels::PROJECT, found.project.name),
+        format!("--filter=label={}={}", labels::PROJECT, project.name),
     ];
-    for service in &chosen(&found.project, &found.rest)? {
-        if !found.rest.is_empty() {
-            words.push(format!("--filter=label={}={service}", labels::SERVICE));
-        }
+    // Label filters must all match, so several services are selected by their containers' names.
+    if let [service] = &services[..] {
+        words.push(format!("--filter=label={}={service}", labels::SERVICE));
+    } else if !services.is_empty() {
+        let existing = containers(&session.client, &project.name).await?;
+        let existing =
+            existing.iter().filter(|container| is_selected(&project, &services, container));
+        let declared =
+            services.iter().filter_map(|name| project.service(name)).flat_map(|service| {
+                (1..=service.scale().max(1)).map(|number| container_name(&project, service, number))
+            });
+        let names = existing.map(|container| container.name().to_owned()).chain(declared);
+        words.extend(names.map(|name| format!("--filter=container={name}")));
     }
     words.extend(flags.on("json").then(|| "--format=json".to_owned()));
     for name in ["since", "until"] {

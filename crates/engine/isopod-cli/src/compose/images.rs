@@ -4,32 +4,33 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
-use isopod_compose::{Service, ordered};
+use isopod_client::api::optional;
+use isopod_compose::ordered;
+use isopod_compose_executor::{Labeled, containers};
 
-use super::build::image_of;
+use super::console::warn;
 use super::each;
-use super::observe::{containers, name_of, service_of};
-use super::project::{Found, PROJECT, chosen, find};
+use super::project::{PROJECT, load_existing, load_without_env};
 use crate::args::{Flag, Parsed, boolean, text};
 use crate::commands::{Command, Operands};
 use crate::image::pull_image;
-use crate::output::{align, short_id, stderr, stdout};
+use crate::output::{align, short_id, stdout};
 use crate::reference::{split_tag, with_tag};
 use crate::session::Session;
 
 static PULL_FLAGS: &[Flag] = &[
-    boolean("ignore-buildable", ' ', "Leave out images that can be built"),
-    boolean("ignore-pull-failures", ' ', "Go on after a failure"),
-    boolean("include-deps", ' ', "Those of what the named services wait for, too"),
-    text("policy", ' ', "missing or always").default("always"),
-    boolean("quiet", 'q', "Print no progress"),
+    boolean("ignore-buildable", ' ', "Skip images that can be built"),
+    boolean("ignore-pull-failures", ' ', "Continue after a failure"),
+    boolean("include-deps", ' ', "Include dependencies"),
+    text("policy", ' ', "Pull policy: missing or always").default("always"),
+    boolean("quiet", 'q', "Hide the progress"),
 ];
 
 pub(super) static PULL: Command = Command {
     names: &["compose pull"],
     usage: "[OPTIONS] [SERVICE...]",
-    summary: "Download the images of services",
-    examples: &[("compose pull", "Download all images of a project")],
+    summary: "Pull the images of services",
+    examples: &[("compose pull", "Pull all images of a project")],
     flags: &[PULL_FLAGS, PROJECT],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(pull(session, flags)),
@@ -37,16 +38,16 @@ pub(super) static PULL: Command = Command {
 };
 
 static PUSH_FLAGS: &[Flag] = &[
-    boolean("ignore-push-failures", ' ', "Go on after a failure"),
-    boolean("include-deps", ' ', "Those of what the named services wait for, too"),
-    boolean("quiet", 'q', "Print no progress"),
+    boolean("ignore-push-failures", ' ', "Continue after a failure"),
+    boolean("include-deps", ' ', "Include dependencies"),
+    boolean("quiet", 'q', "Hide the progress"),
 ];
 
 pub(super) static PUSH: Command = Command {
     names: &["compose push"],
     usage: "[OPTIONS] [SERVICE...]",
-    summary: "Upload the images that were built for services",
-    examples: &[("compose push web", "Upload the image of a service")],
+    summary: "Push the built images of services",
+    examples: &[("compose push web", "Push the image of a service")],
     flags: &[PUSH_FLAGS, PROJECT],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(push(session, flags)),
@@ -54,8 +55,9 @@ pub(super) static PUSH: Command = Command {
 };
 
 static IMAGES_FLAGS: &[Flag] = &[
-    text("format", ' ', "table or json").default("table"),
-    boolean("quiet", 'q', "Print ids only"),
+    text("format", ' ', "Output format: table or json"),
+    text("output", 'o', "Same as --format"),
+    boolean("quiet", 'q', "Print IDs only"),
 ];
 
 pub(super) static IMAGES: Command = Command {
@@ -69,47 +71,50 @@ pub(super) static IMAGES: Command = Command {
     ..Command::DEFAULT
 };
 
-/// The services that are named, with what they wait for if `--include-deps` says so.
-fn services<'a>(found: &'a Found, flags: &Parsed) -> Result<Vec<&'a Service>> {
-    chosen(&found.project, &found.rest)?;
-    Ok(ordered(&found.project, &found.rest, !flags.on("include-deps")))
-}
-
 async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let found = find(&flags, true)?;
+    let (project, services) = load_without_env(&flags, &flags.operands)?;
     let missing = match flags.get("policy") {
         Some("missing") => true,
         None | Some("always") => false,
         Some(other) => bail!("invalid --policy {other:?}: expected missing or always"),
     };
-    let mut code = 0;
-    for service in services(&found, &flags)? {
-        let builds = service.at("build").is_some();
-        if service.text("image").is_none() || (builds && flags.on("ignore-buildable")) {
+    let mut pulled = std::collections::BTreeSet::new();
+    for service in ordered(&project, &services, !flags.on("include-deps")) {
+        let Some(image) = service.text("image") else { continue };
+        let buildable = project
+            .services
+            .values()
+            .any(|other| other.at("build").is_some() && project.image_of(other) == image);
+        let policy =
+            service.text("pull_policy").filter(|_| !flags.given("policy")).unwrap_or_default();
+        let skipped =
+            matches!(policy, "never" | "build") || (buildable && flags.on("ignore-buildable"));
+        // `latest` is pulled even under the policy `missing`, as in docker compose.
+        let only_missing = missing
+            || (matches!(policy, "missing" | "if_not_present")
+                && !with_tag(image).ends_with(":latest"));
+        if skipped
+            || !pulled.insert(image)
+            || (only_missing && optional(session.client.images().inspect(image).await)?.is_some())
+        {
             continue;
         }
-        let (name, image) = (&service.name, image_of(&found.project, service));
-        if missing && super::build::is_there(&session, &image).await? {
-            continue;
-        }
-        let platform = service.text("platform").unwrap_or_default();
-        match pull_image(&session, &with_tag(&image), platform, !flags.on("quiet")).await {
-            Ok(()) => {}
-            Err(error) if flags.on("ignore-pull-failures") || builds => {
-                let words = isopod_base::chain(error.as_ref()).to_string();
-                writeln!(stderr(), "{name}: {words}").context("write to standard error")?;
-                code = i32::from(!builds);
+        let platform = project.platform_of(service).unwrap_or_default();
+        let result = pull_image(&session, &with_tag(image), platform, !flags.on("quiet")).await;
+        match result.with_context(|| format!("service {}: pull {image}", service.name)) {
+            Err(error) if flags.on("ignore-pull-failures") || buildable => {
+                warn(isopod_base::chain(error.as_ref()))
             }
-            Err(error) => return Err(error.context(format!("service {name}: pull {image}"))),
+            result => result?,
         }
     }
-    Ok(code)
+    Ok(0)
 }
 
 async fn push(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let found = find(&flags, true)?;
+    let (project, services) = load_without_env(&flags, &flags.operands)?;
     let mut code = 0;
-    for service in services(&found, &flags)? {
+    for service in ordered(&project, &services, !flags.on("include-deps")) {
         let (Some(image), Some(_)) = (service.text("image"), service.at("build")) else { continue };
         let mut words: Vec<String> =
             flags.on("quiet").then(|| "--quiet".to_owned()).into_iter().collect();
@@ -117,9 +122,7 @@ async fn push(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         match each::run(&session, "push", words).await {
             Ok(status) => code = code.max(status),
             Err(error) if flags.on("ignore-push-failures") => {
-                let words = isopod_base::chain(error.as_ref()).to_string();
-                writeln!(stderr(), "{}: {words}", service.name)
-                    .context("write to standard error")?;
+                warn(format!("service {}: {}", service.name, isopod_base::chain(error.as_ref())));
             }
             Err(error) => {
                 return Err(error.context(format!("service {}: push {image}", service.name)));
@@ -130,19 +133,22 @@ async fn push(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn images(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let found = find(&flags, true)?;
-    chosen(&found.project, &found.rest)?;
-    let mut all = containers(&session, &found.project.name).await?;
-    all.retain(|container| found.rest.is_empty() || found.rest.contains(&service_of(container)));
-    let text = match flags.get("format") {
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let mut all = containers(&session.client, &project.name).await?;
+    all.retain(|container| {
+        services.is_empty() || services.iter().any(|name| name == container.service())
+    });
+    let text = match flags.get("format").or(flags.get("output")) {
         _ if flags.on("quiet") => {
-            all.iter().map(|container| format!("{}\n", short_id(&container.image_id))).collect()
+            let ids: std::collections::BTreeSet<String> =
+                all.iter().map(|container| short_id(&container.image_id)).collect();
+            ids.iter().map(|id| format!("{id}\n")).collect()
         }
         Some("json") => {
             let documents = all.iter().map(|container| {
                 let (repository, tag) = split_tag(&container.image);
                 serde_json::json!({
-                    "ID": container.image_id, "ContainerName": name_of(container),
+                    "ID": container.image_id, "ContainerName": container.name(),
                     "Repository": repository, "Tag": if tag.is_empty() { "latest" } else { tag },
                 })
             });
@@ -151,7 +157,7 @@ async fn images(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         None | Some("table") => {
             let mut table = "CONTAINER\tIMAGE\tIMAGE ID\n".to_owned();
             for container in &all {
-                let (name, id) = (name_of(container), short_id(&container.image_id));
+                let (name, id) = (container.name(), short_id(&container.image_id));
                 table += &format!("{name}\t{}\t{id}\n", container.image);
             }
             align(&table)

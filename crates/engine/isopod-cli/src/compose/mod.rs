@@ -1,25 +1,20 @@
-//! `up`, `down` and `compose …`: compose files as a client of the engine's API.
+//! `up`, `down`, `watch` and `compose ...`: the flags and the output of compose commands.
 //!
-//! What is read and planned is `isopod_compose`'s; here plans are carried out. `up`, `down` and
-//! `watch` are at the top level too and take a directory; the engine's own `ps`, `logs` and the
-//! like keep their meaning, and those of a project are under `compose`, as in docker.
+//! `isopod-compose` loads and plans, and `isopod-compose-executor` executes. The top-level `ps`,
+//! `logs` and so on are the engine's; those of a project are under `compose`, as in docker.
 
 mod build;
 mod config;
-mod down;
+mod console;
 mod each;
-mod execute;
-mod hooks;
+mod foreground;
 mod images;
+mod lifecycle;
 mod logs;
-mod network;
-mod observe;
 mod once;
 mod one;
 mod project;
 mod ps;
-mod request;
-mod secrets;
 mod up;
 mod watch;
 
@@ -31,7 +26,7 @@ pub(crate) use project::rewrite;
 pub(crate) const COMMANDS: &[&Command] = &[
     &up::UP,
     &up::CREATE,
-    &down::DOWN,
+    &lifecycle::DOWN,
     &watch::WATCH,
     &config::CONFIG,
     &config::LIST,
@@ -42,16 +37,16 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &one::ATTACH,
     &one::EXPORT,
     &one::COMMIT,
-    &each::START,
-    &each::STOP,
-    &each::RESTART,
+    &lifecycle::START,
+    &lifecycle::STOP,
+    &lifecycle::RESTART,
     &each::KILL,
-    &each::REMOVE,
+    &lifecycle::REMOVE,
     &each::PAUSE,
     &each::UNPAUSE,
     &each::TOP,
     &each::STATS,
-    &each::WAIT,
+    &lifecycle::WAIT,
     &each::EVENTS,
     &one::PORT,
     &one::COPY,

@@ -1,49 +1,49 @@
 //! `compose run`: one more container of a service, with another command, for one use.
 
 use std::io::Write;
+use std::path::Path;
 use std::rc::Rc;
 
-use anyhow::{Context, Result, bail};
-use http::Method;
+use anyhow::{Context, Result, anyhow};
 use isopod_base::id;
-use isopod_compose::{Service, UpOptions, labels, up};
-use isopod_docker_types::{ContainerCreateRequest, EndpointSettings, RestartPolicy};
+use isopod_compose::{Project, UpOptions, labels, ordered, split_command};
+use isopod_compose_executor::{
+    ContainerSpec, container_spec, create_container, ensure_images, plan_up, read_env_files,
+    start_container,
+};
+use isopod_docker_types::{ContainerConfig, HostConfig, Mount, RestartPolicy};
 
-use super::build::{Build, ensure};
+use super::build::{IMAGE_FLAGS, Images, image_options};
+use super::console::Console;
 use super::each;
-use super::execute::{How, execute, make, surroundings};
-use super::observe::observe;
-use super::project::{Found, PROJECT, chosen, find};
-use super::request::{endpoints, request};
+use super::lifecycle::ORPHANS;
+use super::project::{PROJECT, load, removes_orphans};
+use super::up::NO_DEPS;
 use crate::args::{Flag, Parsed, boolean, list, switch_on, text};
 use crate::commands::{Command, Operands};
 use crate::container::{bind_specs, published};
 use crate::output::stdout;
 use crate::session::Session;
 use crate::terminal::stdin_is_terminal;
-use isopod_client::{Payload, segment};
 
 static FLAGS: &[Flag] = &[
-    boolean("build", ' ', "Build the image first, although it is there"),
-    list("cap-add", ' ', "Capability to add"),
-    list("cap-drop", ' ', "Capability to take away"),
+    list("cap-add", ' ', "Add a Linux capability"),
+    list("cap-drop", ' ', "Drop a Linux capability"),
     boolean("detach", 'd', "Run in the background and print the container's name"),
-    text("entrypoint", ' ', "Entry point instead of the service's"),
-    list("env", 'e', "Environment variable: NAME=VALUE, or NAME to take ours"),
-    switch_on("interactive", 'i', "Pass standard input on"),
+    text("entrypoint", ' ', "Override the entrypoint"),
+    list("env", 'e', "Environment variable: NAME=VALUE, or NAME to pass it through"),
+    list("env-from-file", ' ', "Read the container's environment variables from a file"),
+    switch_on("interactive", 'i', "Keep standard input open"),
     list("label", 'l', "Label: NAME=VALUE"),
     text("name", ' ', "Name of the container"),
-    boolean("no-deps", ' ', "Leave out what the service waits for"),
-    boolean("no-tty", 'T', "Give the command no terminal"),
+    boolean("no-tty", 'T', "Do not allocate a TTY"),
     list("publish", 'p', "Publish a port: [[IP:]PORT:]PORT[/PROTOCOL]"),
-    text("pull", ' ', "Pull the image: always, missing or never").named("policy"),
-    boolean("quiet-build", ' ', "Print no progress of builds"),
-    boolean("quiet-pull", ' ', "Print no progress of pulls"),
-    boolean("rm", ' ', "Remove the container when it ends"),
+    boolean("quiet", 'q', "Hide the progress"),
+    boolean("rm", ' ', "Remove the container when it exits"),
     boolean("service-ports", 'P', "Publish the service's ports"),
-    boolean("tty", 't', "Accepted as docker has it: there is a terminal wherever ours is one"),
-    boolean("use-aliases", ' ', "Answer to the service's names in its networks"),
-    text("user", 'u', "User, and group after a colon"),
+    boolean("tty", 't', "Ignored: a TTY is allocated when run from a terminal"),
+    boolean("use-aliases", ' ', "Use the service's network aliases"),
+    text("user", 'u', "User: NAME|UID[:GROUP|GID]"),
     list("volume", 'v', "Mount: SOURCE:PATH[:OPTIONS]"),
     text("workdir", 'w', "Working directory"),
 ];
@@ -51,14 +51,14 @@ static FLAGS: &[Flag] = &[
 pub(super) static RUN: Command = Command {
     names: &["compose run"],
     usage: "[OPTIONS] SERVICE [COMMAND] [ARG...]",
-    summary: "Run a command in a new container of a service",
-    details: "What the service waits for is started first. The service's ports are not published, \
+    summary: "Run a one-off command in a new container of a service",
+    details: "Dependencies are started first. The service's ports are not published, \
               so that this\ncontainer and the service's own can run side by side.",
     examples: &[
-        ("compose run --rm web sh", "Work in a shell where a service would run"),
-        ("compose run --rm -e DEBUG=1 web make test", "With a variable of one's own"),
+        ("compose run --rm web sh", "Open a shell in the service's environment"),
+        ("compose run --rm -e DEBUG=1 web make test", "Run tests with an extra variable"),
     ],
-    flags: &[FLAGS, PROJECT],
+    flags: &[FLAGS, NO_DEPS, IMAGE_FLAGS, ORPHANS, PROJECT],
     operands: Operands::AtLeast(1),
     operand_ends_flags: true,
     run: |session, flags| Box::pin(run(session, flags)),
@@ -67,86 +67,78 @@ pub(super) static RUN: Command = Command {
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (name, command) = flags.operands.split_first().expect("one operand or more");
-    let only = Parsed::with_operands(&flags, vec![name.clone()]);
-    let found = Rc::new(find(&only, true)?);
-    chosen(&found.project, std::slice::from_ref(name))?;
-    let Some(service) = found.project.services.get(name) else {
-        bail!(
-            "service {name:?} is switched off: --profile switches on the profile that it belongs to"
-        );
+    let (project, services) = load(&flags, std::slice::from_ref(name))?;
+    let service = project.services.get(name).with_context(|| format!("no such service: {name}"))?;
+    let mut console = Console::new(&flags);
+    console.quiet |= flags.on("quiet");
+    let executor = console.executor(&session, &project, &flags)?;
+    let options = UpOptions {
+        services,
+        no_deps: flags.on("no-deps"),
+        remove_orphans: removes_orphans(&project, &flags),
+        prepare: true,
+        ..UpOptions::default()
     };
-    prepare(&session, &found, service, &flags).await?;
+    let images = Images::new(&session, &project, &flags);
+    ensure_images(
+        &executor,
+        &ordered(&project, &options.services, options.no_deps),
+        &image_options(&flags)?,
+        &images,
+    )
+    .await?;
+    executor.execute(&plan_up(&executor, &options, false).await?).await?;
 
-    let around = surroundings(&session, &found.project, service).await?;
-    let mut body = request(&found, service, 1, &around)?;
-    let mut networks = endpoints(&found.project, service, 1);
-    change(&mut body, &flags, command)?;
+    let mut spec = container_spec(&executor, service, 1, &[]).await?;
+    override_config(&mut spec.request.config, &project, &flags, command)?;
+    override_host(spec.request.host_config.get_or_insert_default(), &project, &flags)?;
     if !flags.on("use-aliases") {
-        without_aliases(&mut body, &mut networks);
+        remove_aliases(&mut spec);
     }
-    let slug = id::full();
-    let given = flags.get("name").map(str::to_owned);
-    let container =
-        given.unwrap_or_else(|| format!("{}-{name}-run-{}", found.project.name, &slug[..12]));
-    make(&session, &found, service, &container, &body, &networks).await?;
+    let generated = || format!("{}-{name}-run-{}", project.name, &id::full()[..12]);
+    let container = flags.get("name").map_or_else(generated, str::to_owned);
+    let interactive = spec.request.config.attach_stdin;
+    create_container(&executor, service, &container, spec).await?;
     if flags.on("detach") {
-        let path = format!("/containers/{}/start", segment(&container));
-        session.client.call(Method::POST, &path, Payload::Empty).await?;
+        start_container(&executor, &container).await?;
         writeln!(stdout(), "{container}").context("write to standard output")?;
         return Ok(0);
     }
-    let mut words = vec!["--attach".to_owned()];
-    if body.config.attach_stdin {
-        words.push("--interactive".to_owned());
-    }
-    words.push(container);
-    each::run(&session, "start", words).await
+    each::run(
+        &session,
+        "start",
+        vec!["--attach".to_owned(), format!("--interactive={interactive}"), container],
+    )
+    .await
 }
 
-/// Images, networks, volumes, and what the service waits for.
-async fn prepare(
-    session: &Rc<Session>,
-    found: &Rc<Found>,
-    service: &Service,
+fn override_config(
+    config: &mut ContainerConfig,
+    project: &Project,
     flags: &Parsed,
+    command: &[String],
 ) -> Result<()> {
-    let services = vec![service.name.clone()];
-    let build = Build {
-        quiet: flags.on("quiet-build"),
-        quiet_pull: flags.on("quiet-pull"),
-        rebuild: flags.on("build"),
-        policy: flags.get("pull").map(str::to_owned),
-        no_deps: flags.on("no-deps"),
-        ..Build::default()
-    };
-    ensure(session, found, &services, &build).await?;
-    let observed = observe(session, &found.project).await?;
-    let no_deps = flags.on("no-deps");
-    let options = UpOptions { services, no_deps, prepare: true, ..UpOptions::default() };
-    execute(session, found, &up(&found.project, &observed, &options)?, &How::default()).await
-}
-
-/// What a container for one use has otherwise than the service's own.
-fn change(body: &mut ContainerCreateRequest, flags: &Parsed, command: &[String]) -> Result<()> {
-    let config = &mut body.config;
+    if let Some(entrypoint) = flags.get("entrypoint") {
+        let words = split_command(entrypoint)
+            .map_err(|reason| anyhow!("invalid --entrypoint: {reason}"))?
+            .words;
+        // One empty word resets the image's entrypoint.
+        config.entrypoint = Some(if words.is_empty() { vec![String::new()] } else { words }.into());
+        config.cmd = None;
+    }
     if !command.is_empty() {
         config.cmd = Some(command.to_vec().into());
     }
-    if let Some(entrypoint) = flags.get("entrypoint") {
-        config.entrypoint = Some(vec![entrypoint.to_owned()].into());
-        if command.is_empty() {
-            config.cmd = None;
-        }
-    }
-    for variable in flags.list("env") {
-        let (name, value) = match variable.split_once('=') {
-            Some((name, value)) => (name, value.to_owned()),
-            None => (variable.as_str(), std::env::var(variable).unwrap_or_default()),
-        };
-        let begin = format!("{name}=");
-        config.env.retain(|known| !known.starts_with(&begin));
-        config.env.push(format!("{begin}{value}"));
-    }
+    let mut variables =
+        read_env_files(flags.list("env-from-file").iter().map(Into::into).collect())?;
+    variables.extend(flags.list("env").iter().filter_map(
+        |variable| match variable.split_once('=') {
+            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+            None => Some((variable.clone(), project.environment.get(variable)?.clone())),
+        },
+    ));
+    config.env.retain(|known| !variables.contains_key(known.split('=').next().unwrap_or_default()));
+    config.env.extend(variables.iter().map(|(name, value)| format!("{name}={value}")));
     for label in flags.list("label") {
         let (name, value) = label.split_once('=').unwrap_or((label, ""));
         config.labels.insert(name.to_owned(), value.to_owned());
@@ -165,8 +157,10 @@ fn change(body: &mut ContainerCreateRequest, flags: &Parsed, command: &[String])
     if !flags.on("service-ports") {
         config.exposed_ports.clear();
     }
+    Ok(())
+}
 
-    let host = body.host_config.get_or_insert_default();
+fn override_host(host: &mut HostConfig, project: &Project, flags: &Parsed) -> Result<()> {
     host.auto_remove = flags.on("rm");
     host.restart_policy = RestartPolicy::default();
     if !flags.on("service-ports") {
@@ -180,16 +174,31 @@ fn change(body: &mut ContainerCreateRequest, flags: &Parsed, command: &[String])
             .get_or_insert_default()
             .extend(bindings.unwrap_or_default());
     }
-    host.binds.extend(bind_specs(flags.list("volume"))?);
+    for volume in flags.list("volume") {
+        let Some((source, rest)) = volume.split_once(':') else {
+            host.mounts.retain(|mount| mount.target != *volume);
+            host.mounts.push(Mount {
+                kind: "volume".to_owned(),
+                target: volume.clone(),
+                ..Mount::default()
+            });
+            continue;
+        };
+        let target = rest.split(':').next().map(Path::new);
+        host.mounts.retain(|mount| Some(Path::new(&mount.target)) != target);
+        let declared = project.volumes.get(source).and_then(|volume| volume.get("name")?.as_str());
+        host.binds.extend(bind_specs(&[format!("{}:{rest}", declared.unwrap_or(source))])?);
+    }
     host.cap_add.extend_from_slice(flags.list("cap-add"));
     host.cap_drop.extend_from_slice(flags.list("cap-drop"));
     Ok(())
 }
 
-/// Others must not be sent here who look for the service.
-fn without_aliases(body: &mut ContainerCreateRequest, networks: &mut [(String, EndpointSettings)]) {
-    let first = body.networking_config.iter_mut().flat_map(|all| all.endpoints_config.values_mut());
-    let all = first.flatten().chain(networks.iter_mut().map(|(_, endpoint)| endpoint));
+/// Keeps lookups of the service from resolving to this container.
+fn remove_aliases(spec: &mut ContainerSpec) {
+    let first =
+        spec.request.networking_config.iter_mut().flat_map(|all| all.endpoints_config.values_mut());
+    let all = first.flatten().chain(spec.more_networks.iter_mut().map(|(_, endpoint)| endpoint));
     for endpoint in all {
         endpoint.aliases.clear();
         // A fixed address belongs to the service's own container.

@@ -1,24 +1,28 @@
 //! Commands about one container of a service, by the engine's own commands.
 
+use std::io::Write;
 use std::rc::Rc;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
+use isopod_compose_executor::{Labeled, all_containers};
+use isopod_docker_types::ContainerSummary;
 
 use super::each::run;
-use super::observe::{containers, name_of, number_of, service_of};
-use super::project::{PROJECT, chosen, find};
+use super::project::{PROJECT, load_existing};
 use crate::args::{Flag, Parsed, boolean, list, switch_on, text, typed};
 use crate::commands::{Command, Operands};
+use crate::output::stdout;
 use crate::session::Session;
+use crate::terminal::stdin_is_terminal;
 
 static EXEC_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run in the background"),
-    boolean("interactive", 'i', "Accepted as docker has it: input is passed on unless -d is given"),
-    boolean("tty", 't', "Accepted as docker has it: there is a terminal wherever ours is one"),
+    switch_on("interactive", 'i', "Keep standard input open"),
+    boolean("tty", 't', "Ignored: a TTY is allocated when run from a terminal"),
     list("env", 'e', "Environment variable: NAME=VALUE"),
-    boolean("no-tty", 'T', "Give the command no terminal"),
-    boolean("privileged", ' ', "Give the command the host's privileges"),
-    text("user", 'u', "User, and group after a colon"),
+    boolean("no-tty", 'T', "Do not allocate a TTY"),
+    boolean("privileged", ' ', "Give extended privileges to the command"),
+    text("user", 'u', "User: NAME|UID[:GROUP|GID]"),
     text("workdir", 'w', "Working directory"),
 ];
 
@@ -26,7 +30,7 @@ pub(super) static EXEC: Command = Command {
     names: &["compose exec"],
     usage: "[OPTIONS] SERVICE COMMAND [ARG...]",
     summary: "Run a command in a container of a service",
-    examples: &[("compose exec web sh", "Work in a shell in a service's container")],
+    examples: &[("compose exec web sh", "Open a shell in a service's container")],
     flags: &[EXEC_FLAGS, INDEX, PROJECT],
     operands: Operands::AtLeast(2),
     operand_ends_flags: true,
@@ -35,19 +39,19 @@ pub(super) static EXEC: Command = Command {
 };
 
 static INDEX: &[Flag] =
-    &[typed("index", ' ', "int", "Which of the service's containers").default("1")];
+    &[typed("index", ' ', "int", "Replica number of the container (default: the first)")];
 
 static ATTACH_FLAGS: &[Flag] = &[
-    text("detach-keys", ' ', "Keys that leave the container running"),
+    text("detach-keys", ' ', "Key sequence for detaching"),
     boolean("no-stdin", ' ', "Do not attach standard input"),
-    switch_on("sig-proxy", ' ', "Pass signals on to the process"),
+    switch_on("sig-proxy", ' ', "Forward signals to the process"),
 ];
 
 pub(super) static ATTACH: Command = Command {
     names: &["compose attach"],
     usage: "[OPTIONS] SERVICE",
     summary: "Attach standard input, output and error to a service's container",
-    examples: &[("compose attach web", "Watch what a service prints")],
+    examples: &[("compose attach web", "Attach to a service's output")],
     flags: &[ATTACH_FLAGS, INDEX, PROJECT],
     operands: Operands::Exactly(1),
     run: |session, flags| Box::pin(attach(session, flags)),
@@ -60,7 +64,7 @@ pub(super) static EXPORT: Command = Command {
     names: &["compose export"],
     usage: "[OPTIONS] SERVICE",
     summary: "Write a service's file system as a tar archive",
-    examples: &[("compose export -o web.tar web", "Keep what a container's files are now")],
+    examples: &[("compose export -o web.tar web", "Save a container's file system")],
     flags: &[EXPORT_FLAGS, INDEX, PROJECT],
     operands: Operands::Exactly(1),
     run: |session, flags| Box::pin(export(session, flags)),
@@ -69,29 +73,29 @@ pub(super) static EXPORT: Command = Command {
 
 static COMMIT_FLAGS: &[Flag] = &[
     text("author", 'a', "Author"),
-    list("change", 'c', "Instruction of a Dockerfile to apply"),
-    text("message", 'm', "What it is about"),
-    switch_on("pause", 'p', "Freeze the container meanwhile"),
+    list("change", 'c', "Dockerfile instruction to apply"),
+    text("message", 'm', "Commit message"),
+    switch_on("pause", 'p', "Pause the container during the commit"),
 ];
 
 pub(super) static COMMIT: Command = Command {
     names: &["compose commit"],
     usage: "[OPTIONS] SERVICE [REPOSITORY[:TAG]]",
-    summary: "Make an image of the changes of a service's container",
-    examples: &[("compose commit web web:patched", "Keep a service as it is now")],
+    summary: "Create an image from a service's container",
+    examples: &[("compose commit web web:patched", "Save a container's changes as an image")],
     flags: &[COMMIT_FLAGS, INDEX, PROJECT],
     operands: Operands::AtLeast(1),
     run: |session, flags| Box::pin(commit(session, flags)),
     ..Command::DEFAULT
 };
 
-static PORT_FLAGS: &[Flag] = &[text("protocol", ' ', "tcp, udp or sctp").default("tcp")];
+static PORT_FLAGS: &[Flag] = &[text("protocol", ' ', "Protocol: tcp, udp or sctp").default("tcp")];
 
 pub(super) static PORT: Command = Command {
     names: &["compose port"],
     usage: "[OPTIONS] SERVICE PRIVATE_PORT",
-    summary: "Show where a service's port is published",
-    examples: &[("compose port web 80", "Show the address")],
+    summary: "Print the host address of a published port",
+    examples: &[("compose port web 80", "Print the address of port 80")],
     flags: &[PORT_FLAGS, INDEX, PROJECT],
     operands: Operands::Exactly(2),
     run: |session, flags| Box::pin(port(session, flags)),
@@ -99,15 +103,16 @@ pub(super) static PORT: Command = Command {
 };
 
 static COPY_FLAGS: &[Flag] = &[
-    boolean("archive", 'a', "Keep the owner of files"),
-    boolean("follow-link", 'L', "Copy what a source leads to if it is a symbolic link"),
+    boolean("all", ' ', "Include one-off containers when copying to a service"),
+    boolean("archive", 'a', "Preserve file ownership"),
+    boolean("follow-link", 'L', "Follow a symbolic link in SRC_PATH"),
 ];
 
 pub(super) static COPY: Command = Command {
     names: &["compose cp"],
     usage: "[OPTIONS] SERVICE:SRC_PATH DEST_PATH|-\n[OPTIONS] SRC_PATH|- SERVICE:DEST_PATH",
-    summary: "Copy files between a container of a service and here",
-    examples: &[("compose cp web:/etc/nginx/nginx.conf .", "Take a file out")],
+    summary: "Copy files between a service's containers and the local file system",
+    examples: &[("compose cp web:/etc/nginx/nginx.conf .", "Copy a file from a container")],
     flags: &[COPY_FLAGS, INDEX, PROJECT],
     operands: Operands::Exactly(2),
     run: |session, flags| Box::pin(copy(session, flags)),
@@ -118,12 +123,12 @@ async fn exec(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (service, command) = flags.operands.split_first().expect("two operands or more");
     let container = container(&session, &flags, service).await?;
     let detach = flags.on("detach");
-    let terminal = !flags.on("no-tty") && !detach && crate::output::stdout().is_terminal();
+    let terminal = !flags.on("no-tty") && !detach && stdin_is_terminal() && stdout().is_terminal();
     let mut words = Vec::new();
     for (flag, on) in [
         ("--detach", detach),
         ("--privileged", flags.on("privileged")),
-        ("--interactive", !detach),
+        ("--interactive", !detach && !flags.off("interactive")),
         ("--tty", terminal),
     ] {
         words.extend(on.then(|| flag.to_owned()));
@@ -168,12 +173,20 @@ async fn commit(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn port(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let [service, port] = flags.operands.as_slice() else {
-        bail!("a service and a port are needed")
+    let [service, port] = flags.operands.as_slice() else { bail!("expected a service and a port") };
+    let container = replicas(&session, &flags, service).await?.remove(0);
+    let (port, protocol) =
+        port.split_once('/').unwrap_or((port, flags.get("protocol").unwrap_or("tcp")));
+    let bindings = container.ports.iter().filter(|known| {
+        known.private_port.to_string() == port && known.kind == protocol && known.public_port != 0
+    });
+    let Some(binding) = bindings.min_by_key(|binding| binding.ip.contains(':')) else {
+        bail!("no published port {port}/{protocol} for container {}", container.name());
     };
-    let container = container(&session, &flags, service).await?;
-    let protocol = flags.get("protocol").unwrap_or("tcp");
-    run(&session, "port", vec![container, format!("{port}/{protocol}")]).await
+    let host =
+        if binding.ip.contains(':') { format!("[{}]", binding.ip) } else { binding.ip.clone() };
+    writeln!(stdout(), "{host}:{}", binding.public_port).context("write to standard output")?;
+    Ok(0)
 }
 
 async fn copy(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -181,29 +194,62 @@ async fn copy(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     for flag in ["archive", "follow-link"] {
         words.extend(flags.on(flag).then(|| format!("--{flag}")));
     }
-    for operand in &flags.operands {
-        words.push(match operand.split_once(':') {
-            Some((service, path)) if !service.contains(['/', '.']) => {
-                format!("{}:{path}", container(&session, &flags, service).await?)
+    let (source, destination) = (&flags.operands[0], &flags.operands[1]);
+    let split = |operand: &'_ str| {
+        let (service, path) = operand
+            .split_once(':')
+            .filter(|(service, _)| !service.contains('/') && !service.starts_with('.'))?;
+        Some((service.to_owned(), path.to_owned()))
+    };
+    match (split(source), split(destination)) {
+        (Some((service, path)), None) => {
+            words.extend([
+                format!("{}:{path}", container(&session, &flags, &service).await?),
+                destination.clone(),
+            ]);
+            run(&session, "cp", words).await
+        }
+        (None, Some((service, path))) => {
+            let replicas = replicas(&session, &flags, &service).await?;
+            if source == "-" && replicas.len() > 1 {
+                bail!("standard input can be copied to one container only: choose it with --index");
             }
-            _ => operand.clone(),
-        });
+            let mut code = 0;
+            for container in replicas {
+                let operands = [source.clone(), format!("{}:{path}", container.name())];
+                code = code.max(run(&session, "cp", [&words[..], &operands].concat()).await?);
+            }
+            Ok(code)
+        }
+        _ => bail!("exactly one of the two paths must be SERVICE:PATH"),
     }
-    run(&session, "cp", words).await
 }
 
-/// The name of a service's container with the number that `--index` gives, or the first.
+/// Returns the name of the container that `--index` selects, or of the first running one.
 async fn container(session: &Session, flags: &Parsed, service: &str) -> Result<String> {
-    let only = Parsed::with_operands(flags, vec![service.to_owned()]);
-    let project = find(&only, true)?.project;
-    chosen(&project, std::slice::from_ref(&service.to_owned()))?;
-    let index = flags.int("index").unwrap_or(1);
-    let all = containers(session, &project.name).await?;
-    let one = all.iter().find(|container| {
-        service_of(container) == service && i64::from(number_of(container)) == index
+    Ok(replicas(session, flags, service).await?[0].name().to_owned())
+}
+
+/// Returns a service's containers, running ones first. There is at least one.
+async fn replicas(
+    session: &Session,
+    flags: &Parsed,
+    service: &str,
+) -> Result<Vec<ContainerSummary>> {
+    let (project, _) = load_existing(session, flags, &[service.to_owned()]).await?;
+    let index = flags.int("index").filter(|index| *index > 0);
+    let mut all = all_containers(&session.client, &project.name).await?;
+    all.retain(|container| {
+        container.service() == service
+            && index.is_none_or(|index| i64::from(container.number()) == index)
     });
-    match one {
-        Some(one) => Ok(name_of(one)),
-        None => bail!("service {service:?} is not running container #{index}"),
+    if !flags.on("all") && all.iter().any(|container| !container.is_one_off()) {
+        all.retain(|container| !container.is_one_off());
+    }
+    all.sort_by_key(|container| container.state != "running");
+    match (all.is_empty(), index) {
+        (true, Some(index)) => bail!("service {service:?} is not running container #{index}"),
+        (true, None) => bail!("service {service:?} is not running"),
+        (false, _) => Ok(all),
     }
 }

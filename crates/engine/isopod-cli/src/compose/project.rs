@@ -1,34 +1,28 @@
 //! Finding and reading the project that a command is about.
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use anyhow::{Result, bail};
+use isopod_compose::{LoadOptions, Project, is_true};
+use isopod_compose_executor::{Error, Labeled, ProjectLookup, adopt, find_project};
+use isopod_docker_types::ContainerSummary;
 
-use anyhow::{Context, Result, anyhow, bail};
-use isopod_compose::{FILE_LIMIT_BYTES, FILE_NAMES, LoadOptions, Project, Source, load};
-
+use super::console::warn;
 use crate::args::{Flag, Parsed, boolean, list, text};
-use crate::output::stderr;
+use crate::session::Session;
 
-/// Flags of every command about a project. The short ones of docker stand before the command
-/// (`compose -f FILE up`), where [`rewrite`] makes long ones of them.
+/// Flags of every command on a project. Docker's short forms stand before the command
+/// (`compose -f FILE up`), where [`rewrite`] turns them into these.
 pub(super) static PROJECT: &[Flag] = &[
-    list("file", ' ', "Compose file (repeatable; later ones go over earlier ones)"),
-    text("project-name", ' ', "Name of the project (default: that of its directory)"),
-    text("project-directory", ' ', "Directory that paths are relative to"),
-    list("profile", ' ', "Profile to switch on (repeatable)"),
-    list("env-file", ' ', "Environment file instead of .env (repeatable)"),
+    list("file", ' ', "Compose file (repeatable; later files override earlier ones)"),
+    text("project-name", ' ', "Project name (default: the directory's name)"),
+    text(
+        "project-directory",
+        ' ',
+        "Base directory of relative paths (default: that of the first file)",
+    ),
+    list("profile", ' ', "Profile to enable (repeatable)"),
+    list("env-file", ' ', "Environment file to use instead of .env (repeatable)"),
+    text("progress", ' ', "Progress output: auto, plain, tty or quiet"),
 ];
-
-/// A project and where it came from.
-pub(super) struct Found {
-    pub(super) project: Project,
-    pub(super) directory: PathBuf,
-    pub(super) files: Vec<PathBuf>,
-    /// Operands that are not the directory: names of services, mostly.
-    pub(super) rest: Vec<String>,
-}
 
 /// Moves the flags between `compose` and its command behind the command, in their long form.
 pub(crate) fn rewrite(words: &[String]) -> Vec<String> {
@@ -36,7 +30,10 @@ pub(crate) fn rewrite(words: &[String]) -> Vec<String> {
     let mut flags = Vec::new();
     let mut rest = words[1..].iter();
     while let Some(word) = rest.next() {
-        let (name, inline) = match word.split_once('=') {
+        let attached = word.split_at_checked(2).filter(|(flag, value)| {
+            matches!(*flag, "-f" | "-p") && !value.is_empty() && !value.starts_with('=')
+        });
+        let (name, inline) = match attached.or_else(|| word.split_once('=')) {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (word.as_str(), None),
         };
@@ -46,14 +43,17 @@ pub(crate) fn rewrite(words: &[String]) -> Vec<String> {
             "--project-directory" => "project-directory",
             "--profile" => "profile",
             "--env-file" => "env-file",
-            // How docker's command shows progress.
-            "--ansi" | "--progress" | "--parallel" => "",
-            "--compatibility" | "--verbose" => continue,
+            "--progress" => "progress",
+            "--ansi" | "--parallel" => "",
+            "--all-resources" | "--compatibility" | "--no-ansi" | "--verbose" => continue,
             "--dry-run" => {
                 flags.push(word.clone());
                 continue;
             }
             _ => {
+                if matches!(name, "ls" | "version") {
+                    flags.clear();
+                }
                 let mut out = vec![words[0].clone(), word.clone()];
                 out.append(&mut flags);
                 out.extend(rest.cloned());
@@ -68,158 +68,98 @@ pub(crate) fn rewrite(words: &[String]) -> Vec<String> {
     words.to_vec()
 }
 
-/// Reads the project that the flags and operands mean; warnings go to standard error.
-pub(super) fn find(flags: &Parsed, named: bool) -> Result<Found> {
-    let current = std::env::current_dir().context("find the current directory")?;
-    let mut rest = flags.operands.clone();
-    let mut start = current.clone();
-    let mut files: Vec<PathBuf> =
-        flags.list("file").iter().map(|file| current.join(file)).collect();
-    if files.is_empty()
-        && let Some(variable) = std::env::var("COMPOSE_FILE").ok().filter(|text| !text.is_empty())
-    {
-        let separator = std::env::var("COMPOSE_PATH_SEPARATOR").unwrap_or(":".to_owned());
-        files = variable.split(&separator).map(|file| current.join(file)).collect();
-    }
-    if let Some(first) = rest.first()
-        && is_directory(first, &current, &files)
-    {
-        start = current.join(first);
-        rest.remove(0);
-    }
-    let mut lone = None;
-    if files.is_empty() {
-        match search(&start) {
-            Some(found) => files = found,
-            None if start.join("Dockerfile").is_file() => {
-                files.push(start.join("compose.yaml"));
-                lone = Some(lone_dockerfile(&start)?);
-            }
-            None => bail!(
-                "no configuration file provided: not found: {} (nor a Dockerfile) in {} or above it",
-                FILE_NAMES.join(", "),
-                start.display()
-            ),
-        }
-    }
-    let directory = match flags.get("project-directory") {
-        Some(text) => current.join(text),
-        None => files[0].parent().unwrap_or(&current).to_owned(),
-    };
-    let directory = directory.canonicalize().unwrap_or(directory);
-    let files: Vec<PathBuf> =
-        files.iter().map(|file| file.canonicalize().unwrap_or_else(|_| file.clone())).collect();
-    let options = LoadOptions {
-        directory: directory.clone(),
-        files: files.clone(),
+/// Translates the flags, and the operands that name a directory or services.
+pub(super) fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
+    ProjectLookup {
+        files: flags.list("file").to_vec(),
+        project_directory: flags.get("project-directory").map(str::to_owned),
         name: flags.get("project-name").map(str::to_owned),
         profiles: flags.list("profile").to_vec(),
-        env_files: flags.list("env-file").iter().map(|file| current.join(file)).collect(),
-        services: if named { rest.clone() } else { Vec::new() },
-        no_interpolate: flags.on("no-interpolate"),
+        env_files: flags.list("env-file").to_vec(),
+        operands: operands.to_vec(),
+        ..ProjectLookup::default()
+    }
+}
+
+/// Loads a project and prints its warnings. Returns it with the names of the selected services.
+pub(super) fn find(lookup: &ProjectLookup) -> Result<(Project, Vec<String>), Error> {
+    let found = find_project(lookup)?;
+    found.warnings.iter().for_each(warn);
+    Ok((found.project, found.services))
+}
+
+/// Loads a project for a command that creates containers.
+pub(super) fn load(flags: &Parsed, operands: &[String]) -> Result<(Project, Vec<String>)> {
+    Ok(find(&lookup(flags, operands))?)
+}
+
+/// Loads a project for a command that does not need the environment files of its services.
+pub(super) fn load_without_env(
+    flags: &Parsed,
+    operands: &[String],
+) -> Result<(Project, Vec<String>)> {
+    let mut lookup = lookup(flags, operands);
+    lookup.skip.env_files = true;
+    Ok(find(&lookup)?)
+}
+
+/// Loads a project for a command on existing containers.
+///
+/// With a project name and no `--file`, everything with the project's label belongs to it.
+pub(super) async fn load_existing(
+    session: &Session,
+    flags: &Parsed,
+    operands: &[String],
+) -> Result<(Project, Vec<String>)> {
+    let mut lookup = lookup(flags, operands);
+    let by_name = lookup.name.clone().filter(|_| lookup.files.is_empty());
+    lookup.skip.env_files = true;
+    lookup.allow_unknown_services = by_name.is_some();
+    let without_files = |name| {
+        (
+            Project::empty(&LoadOptions { name: Some(name), ..LoadOptions::default() }),
+            operands.to_vec(),
+        )
     };
-    let (project, warnings) = load(&Disk { lone }, &options)?;
-    for warning in warnings {
-        writeln!(stderr(), "warning: {warning}").context("write to standard error")?;
+    let (mut project, services) = match (find(&lookup), by_name) {
+        (Ok(found), None) => return Ok(found),
+        (Ok(found), Some(_)) => found,
+        (Err(Error::NoComposeFile { name: Some(name), .. }), _) => without_files(name),
+        (Err(error), Some(name)) => {
+            warn(format!("ignoring the compose file: {}", isopod_base::chain(&error)));
+            without_files(name)
+        }
+        (Err(error), None) => return Err(error.into()),
+    };
+    adopt(&session.client, &mut project).await?;
+    if let Some(name) = services.iter().find(|name| project.service(name).is_none()) {
+        bail!("no such service: {name}");
     }
-    Ok(Found { project, directory, files, rest })
+    Ok((project, services))
 }
 
-/// Whether an operand is the project's directory and not the name of a service.
-fn is_directory(text: &str, current: &Path, files: &[PathBuf]) -> bool {
-    let path_like = text.contains('/') || matches!(text, "." | "..");
-    let elsewhere = files.is_empty() && search(current).is_none();
-    files.is_empty() && (path_like || elsewhere) && current.join(text).is_dir()
-}
-
-/// The compose file of a directory or of one above it, with its override.
-fn search(start: &Path) -> Option<Vec<PathBuf>> {
-    for directory in start.ancestors() {
-        let found = FILE_NAMES.iter().map(|name| directory.join(name)).find(|path| path.is_file());
-        if let Some(file) = found {
-            let stem = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            let over = ["yaml", "yml"]
-                .iter()
-                .map(|end| directory.join(format!("{stem}.override.{end}")))
-                .find(|path| path.is_file());
-            return Some(std::iter::once(file).chain(over).collect());
-        }
-        if directory.join("Dockerfile").is_file() {
-            // A project of its own begins here.
-            return None;
-        }
-    }
-    None
-}
-
-/// The compose file that a lone Dockerfile stands for: it is built and run, and the ports that it
-/// exposes are published.
-fn lone_dockerfile(directory: &Path) -> Result<(PathBuf, String)> {
-    let full = directory.canonicalize().context("find the project's directory")?;
-    let name = full.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    let name: String =
-        name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
-    let name = name.trim_matches('-');
-    let name = if name.is_empty() { "app" } else { name };
-    let text = format!("services:\n  {name}:\n    build: .\n    x-isopod-publish-all: true\n");
-    Ok((full.join("compose.yaml"), text))
-}
-
-/// The file system and the environment.
-struct Disk {
-    lone: Option<(PathBuf, String)>,
-}
-
-impl Source for Disk {
-    fn read(&self, path: &Path) -> io::Result<String> {
-        if let Some((known, text)) = &self.lone
-            && (path == known || path.file_name() == known.file_name())
-        {
-            return Ok(text.clone());
-        }
-        let mut text = String::new();
-        if path == Path::new("-") || path.ends_with("/-") {
-            io::stdin().take(FILE_LIMIT_BYTES as u64 + 1).read_to_string(&mut text)?;
-            return Ok(text);
-        }
-        let file = std::fs::File::open(path)?;
-        if file.metadata()?.is_dir() {
-            return Err(io::Error::new(io::ErrorKind::IsADirectory, "it is a directory"));
-        }
-        file.take(FILE_LIMIT_BYTES as u64 + 1).read_to_string(&mut text)?;
-        Ok(text)
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        path.is_file()
-    }
-
-    fn variable(&self, name: &str) -> Option<String> {
-        std::env::var(name).ok()
-    }
-
-    fn variables(&self) -> BTreeMap<String, String> {
-        let text = |text: OsString| text.into_string().ok();
-        std::env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?))).collect()
+/// Reports whether a container belongs to a named service, or to an enabled one if none is named.
+pub(super) fn is_selected(
+    project: &Project,
+    named: &[String],
+    container: &ContainerSummary,
+) -> bool {
+    match named {
+        [] => project.services.contains_key(container.service()),
+        named => named.iter().any(|name| name == container.service()),
     }
 }
 
-/// Services that are named, or all; unknown ones are an error.
-pub(super) fn chosen(project: &Project, named: &[String]) -> Result<Vec<String>> {
-    for name in named {
-        if !project.services.contains_key(name) && !project.disabled.contains_key(name) {
-            return Err(anyhow!("no such service: {name}"));
-        }
-    }
-    Ok(match named {
-        [] => project.services.keys().cloned().collect(),
-        named => named.to_vec(),
-    })
+/// Returns `--remove-orphans`, or else `COMPOSE_REMOVE_ORPHANS`.
+pub(super) fn removes_orphans(project: &Project, flags: &Parsed) -> bool {
+    let variable =
+        project.environment.get("COMPOSE_REMOVE_ORPHANS").is_some_and(|value| is_true(value));
+    flags.on("remove-orphans") || (variable && !flags.off("remove-orphans"))
 }
 
 /// `--dry-run`
 pub(super) static DRY_RUN: &[Flag] =
-    &[boolean("dry-run", ' ', "Print the plan, and change nothing")];
+    &[boolean("dry-run", ' ', "Print the plan without executing it")];
 
 #[cfg(test)]
 mod tests {
@@ -240,6 +180,7 @@ mod tests {
             ),
             ("compose --profile=dev up", "compose up --profile=dev"),
             ("compose --ansi never --dry-run up", "compose up --dry-run"),
+            ("compose -pshop -f=a ps", "compose ps --project-name=shop --file=a"),
             ("compose -f", "compose -f"),
             ("ps -a", "ps -a"),
         ] {

@@ -5,40 +5,67 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 use isopod_compose::labels;
+use isopod_compose_executor::{Labeled, all_containers};
 use isopod_docker_types::{ContainerSummary, Port};
 
-use super::observe::{containers, name_of, service_of};
-use super::project::{PROJECT, chosen, find};
-use crate::args::{Flag, Parsed, boolean, list, switch_on, text, typed};
+use super::project::{PROJECT, load_existing};
+use crate::args::{Flag, Parsed, boolean, list, switch_on, typed};
 use crate::commands::{Command, Operands};
-use crate::output::{align, stdout};
+use crate::container::container_row;
+use crate::output::{Columns, Listing, align, format_flags, print_rows, stdout};
 use crate::session::Session;
+use crate::template::Value;
 
 static FLAGS: &[Flag] = &[
-    boolean("all", 'a', "Show stopped containers too"),
-    boolean("quiet", 'q', "Print ids only"),
-    boolean("services", ' ', "Print names of services"),
-    typed("filter", ' ', "filter", "Only those that match: status=STATE"),
-    list("status", ' ', "Only those in this state, such as running or exited (repeatable)"),
-    boolean("no-trunc", ' ', "Accepted as docker has it: nothing is shortened"),
-    switch_on("orphans", ' ', "Those of services that the files do not have, too"),
-    text("format", ' ', "table or json").default("table"),
+    boolean("all", 'a', "Show stopped and one-off containers too"),
+    boolean("quiet", 'q', "Print IDs only"),
+    boolean("services", ' ', "Print service names only"),
+    typed("filter", ' ', "filter", "Filter the list: status=STATE"),
+    list("status", ' ', "Filter by state, such as running or exited (repeatable)"),
+    boolean("no-trunc", ' ', "Do not truncate output"),
+    switch_on("orphans", ' ', "Include containers of services that are not in the compose file"),
 ];
+
+static COLUMNS: Columns = Columns {
+    type_name: "*formatter.ContainerContext",
+    titles: &[
+        ("Command", "COMMAND"),
+        ("CreatedAt", "CREATED AT"),
+        ("ExitCode", "EXIT CODE"),
+        ("Health", "HEALTH"),
+        ("ID", "CONTAINER ID"),
+        ("Image", "IMAGE"),
+        ("Labels", "LABELS"),
+        ("Mounts", "MOUNTS"),
+        ("Name", "NAME"),
+        ("Names", "NAMES"),
+        ("Networks", "NETWORKS"),
+        ("Ports", "PORTS"),
+        ("Project", "PROJECT"),
+        ("RunningFor", "CREATED"),
+        ("Service", "SERVICE"),
+        ("Size", "SIZE"),
+        ("State", "STATE"),
+        ("Status", "STATUS"),
+    ],
+    // The default table is `rows`.
+    table: "",
+};
 
 pub(super) static PS: Command = Command {
     names: &["compose ps"],
     usage: "[OPTIONS] [SERVICE...]",
     summary: "List the containers of a project",
     examples: &[("compose ps", "List services, states and addresses")],
-    flags: &[FLAGS, PROJECT],
+    flags: &[FLAGS, &format_flags(), PROJECT],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(run(session, flags)),
     ..Command::DEFAULT
 };
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let found = find(&flags, true)?;
-    chosen(&found.project, &found.rest)?;
+    let listing = Listing::from_flags(&flags, COLUMNS.table)?;
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
     let mut states: Vec<&str> = flags.list("status").iter().map(String::as_str).collect();
     for filter in flags.list("filter") {
         match filter.split_once('=') {
@@ -47,52 +74,67 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     let all = flags.on("all") || !states.is_empty();
-    let mut listed = listed(&session, &found.project.name, &found.rest, all).await?;
+    let mut listed = listed(&session, &project.name, &services, all).await?;
     listed.retain(|container| states.is_empty() || states.contains(&container.state.as_str()));
     if flags.off("orphans") {
-        listed.retain(|container| found.project.services.contains_key(&service_of(container)));
+        listed.retain(|container| project.services.contains_key(container.service()));
     }
-    let text = match flags.get("format") {
+    let text = match &listing {
         _ if flags.on("quiet") => {
             listed.iter().map(|container| format!("{}\n", container.id)).collect()
         }
         _ if flags.on("services") => {
-            let mut services: Vec<String> = listed.iter().map(service_of).collect();
+            let mut services: Vec<&str> = listed.iter().map(Labeled::service).collect();
             services.dedup();
             services.iter().map(|name| format!("{name}\n")).collect()
         }
-        Some("json") => {
-            listed.iter().map(|container| format!("{}\n", document(container))).collect()
+        Listing::Table(template) if template.is_empty() => rows(&listed),
+        _ => {
+            let documents: Vec<Value> = listed
+                .iter()
+                .map(|container| {
+                    document(container, !flags.on("no-trunc") && !matches!(listing, Listing::Json))
+                })
+                .collect();
+            return print_rows(&COLUMNS, &listing, &documents).map(|()| 0);
         }
-        None | Some("table") => rows(&listed),
-        Some(other) => bail!("invalid --format {other:?}: expected table or json"),
     };
     stdout().write_all(text.as_bytes()).context("write to standard output")?;
     Ok(0)
 }
 
-/// A container as docker compose describes it.
-fn document(container: &ContainerSummary) -> serde_json::Value {
+/// Returns the fields of `ps`, with those that docker compose adds.
+fn document(container: &ContainerSummary, truncate: bool) -> Value {
     // `Up 2 minutes (healthy)`, `Exited (3) 1 second ago`
     let inner = container.status.split_once('(').and_then(|(_, rest)| rest.split_once(')'));
     let inner = inner.map_or("", |(inner, _)| inner);
     let health =
         if container.state == "running" { inner.trim_start_matches("health: ") } else { "" };
+    let map = |fields: Vec<(&str, Value)>| {
+        fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Vec<_>>()
+    };
     let publishers = container.ports.iter().map(|port| {
-        serde_json::json!({
-            "URL": port.ip, "TargetPort": port.private_port,
-            "PublishedPort": port.public_port, "Protocol": port.kind,
-        })
+        Value::Map(map(vec![
+            ("URL", Value::text(&port.ip)),
+            ("TargetPort", Value::Int(port.private_port.into())),
+            ("PublishedPort", Value::Int(port.public_port.into())),
+            ("Protocol", Value::text(&port.kind)),
+        ]))
     });
-    let label = |name: &str| container.labels.get(name).cloned().unwrap_or_default();
-    serde_json::json!({
-        "ID": container.id, "Name": name_of(container), "Project": label(labels::PROJECT),
-        "Service": service_of(container), "Image": container.image,
-        "Command": container.command, "Created": container.created,
-        "State": container.state, "Status": container.status, "Health": health,
-        "ExitCode": inner.parse::<i32>().unwrap_or(0),
-        "Publishers": serde_json::Value::from_iter(publishers),
-    })
+    let mut fields = map(vec![
+        ("Name", Value::text(container.name())),
+        ("Project", Value::text(container.label(labels::PROJECT))),
+        ("Service", Value::text(container.service())),
+        ("Created", Value::Int(container.created)),
+        ("Health", Value::text(health)),
+        ("ExitCode", Value::Int(inner.parse().unwrap_or(0))),
+        ("Publishers", Value::List(publishers.collect())),
+    ]);
+    if let Value::Map(mut common) = container_row(container, truncate) {
+        common.retain(|(name, _)| fields.iter().all(|(own, _)| own != name));
+        fields.append(&mut common);
+    }
+    Value::Map(fields)
 }
 
 async fn listed(
@@ -101,9 +143,13 @@ async fn listed(
     services: &[String],
     all: bool,
 ) -> Result<Vec<ContainerSummary>> {
-    let mut found = containers(session, project).await?;
-    found.retain(|container| services.is_empty() || services.contains(&service_of(container)));
-    found.retain(|container| all || container.state != "exited" && container.state != "created");
+    let mut found = all_containers(&session.client, project).await?;
+    found.retain(|container| {
+        services.is_empty() || services.iter().any(|name| name == container.service())
+    });
+    found.retain(|container| {
+        all || !(container.is_one_off() || matches!(container.state.as_str(), "exited" | "created"))
+    });
     Ok(found)
 }
 
@@ -121,8 +167,8 @@ fn rows(containers: &[ContainerSummary]) -> String {
         urls.dedup();
         text += &format!(
             "{}\t{}\t{}\t{}\n",
-            service_of(container),
-            name_of(container),
+            container.service(),
+            container.name(),
             container.status,
             urls.join(" ")
         );

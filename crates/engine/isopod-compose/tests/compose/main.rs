@@ -3,7 +3,8 @@
 //!
 //! A case is a file `cases/KIND/NAME.txt` of sections: `--- FILE` begins one, the first lines may
 //! set variables (`$NAME=value`) and options (`@profile x`, `@file x`, `@name x`, `@service x`,
-//! `@observed SERVICE NUMBER STATE [HASH]`, `@up FLAG`), and the last section is `--- expected`.
+//! `@observed SERVICE NUMBER STATE [HASH]`, `@up FLAG`, `@down`, `@start`, `@stop`, `@restart`,
+//! `@changed-network KEY`, `@changed-volume KEY`), and the last section is `--- expected`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,7 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use isopod_compose::{
-    LoadOptions, Observed, ObservedContainer, Source, UpOptions, config_hash, down, load, up,
+    Drift, LoadOptions, Observed, ObservedContainer, Source, UpOptions, config_hash, down_services,
+    load, reconcile,
 };
 
 /// Files of a case.
@@ -157,10 +159,28 @@ impl Case {
             let (service, id) = image.split_once(' ').expect("SERVICE ID");
             observed.images.insert(service.to_owned(), id.to_owned());
         }
-        if let Some(flags) = self.all("down").pop() {
-            return down(&project, &observed, flags.contains('v'), flags.contains("orphans"))
-                .to_string();
+        let named = self.all("service");
+        for (command, flags) in &self.options {
+            let plan = match command.as_str() {
+                "down" => down_services(
+                    &project,
+                    &observed,
+                    &named,
+                    flags.contains('v'),
+                    flags.contains("orphans"),
+                ),
+                "start" => isopod_compose::start(&project, &observed, &named, flags == "wait"),
+                "stop" => isopod_compose::stop(&project, &observed, &named),
+                "restart" => {
+                    isopod_compose::restart(&project, &observed, &named, flags == "no-deps")
+                }
+                _ => continue,
+            };
+            return plan.to_string();
         }
+        let mut drift = Drift::default();
+        drift.networks.extend(self.all("changed-network"));
+        drift.volumes.extend(self.all("changed-volume"));
         let flags = self.all("up");
         let has = |flag: &str| flags.iter().any(|known| known == flag);
         let mut scale = BTreeMap::new();
@@ -179,7 +199,7 @@ impl Case {
             wait: has("wait"),
             prepare: has("prepare"),
         };
-        match up(&project, &observed, &options) {
+        match reconcile(&project, &observed, &options, &drift) {
             Ok(plan) if plan.is_empty() => format!("{plan}nothing to change\n"),
             Ok(plan) => plan.to_string(),
             Err(error) => format!("error: {error}\n"),
@@ -257,4 +277,70 @@ fn config_is_stable() {
             .unwrap_or_else(|error| panic!("{}: {error}\n{}", path.display(), first.to_yaml()));
         assert_eq!(second.to_yaml(), first.to_yaml(), "{}", path.display());
     }
+}
+
+/// Each way of multiplying a small file ends in an error that names the limit.
+#[test]
+fn expansion_is_bounded() {
+    let lines = |count, line: &dyn Fn(usize) -> String| (1..count).map(line).collect::<String>();
+    let doubling = format!("V0=xx\n{}", lines(40, &|i| format!("V{i}=$V{0}$V{0}\n", i - 1)));
+    let megabyte = "x".repeat(1 << 20);
+    let includes = lines(15, &|i| {
+        format!("--- {i}.yaml\ninclude: [{}]\n", format!("{}.yaml,", i + 1).repeat(9))
+    });
+    for (input, expected) in [
+        (
+            format!("--- .env\n{doubling}--- compose.yaml\nservices: {{}}"),
+            "variables expand to more than 4 MiB",
+        ),
+        (
+            format!("$V={megabyte}\n--- compose.yaml\nx-a: [{}]", "$V,".repeat(300)),
+            "project expands",
+        ),
+        (
+            format!("--- compose.yaml\nx-a: &a {megabyte}\nx-b: [{}]", "*a,".repeat(300)),
+            "aliases expand",
+        ),
+        (
+            format!(
+                "--- compose.yaml\nservices:\n  a: {{image: {megabyte}}}\n{}",
+                lines(300, &|i| format!("  s{i}: {{extends: a}}\n"))
+            ),
+            "project expands",
+        ),
+        (
+            format!("--- compose.yaml\ninclude: [1.yaml]\n{includes}--- 15.yaml\nservices: {{}}"),
+            "project expands",
+        ),
+    ] {
+        let found = read(&input).config();
+        assert!(
+            found.starts_with("error: ") && found.contains(expected),
+            "{expected}: {found:.200}"
+        );
+    }
+}
+
+/// A container is recreated when its hash changes, so the hash must survive an upgrade.
+#[test]
+fn config_hash_is_that_of_earlier_releases() {
+    let case = read(
+        "--- compose.yaml
+services:
+  web:
+    image: nginx
+    command: nginx -g 'daemon off;'
+    environment: [A=1, B]
+    ports: ['8080:80', {target: 53, protocol: udp}]
+    volumes: ['data:/data', '/srv:/srv:ro']
+    healthcheck: {test: 'true', interval: 90s}
+    secrets: [token]
+volumes: {data: {}}
+secrets: {token: {file: /token}}",
+    );
+    let (project, _) = load(&case.files, &case.load_options()).expect("a valid project");
+    assert_eq!(
+        config_hash(&project, &project.services["web"]),
+        "14d4c8a0af40d46a1ed67bf5947c109a146d8a0c46be7b77d5530293de28e14a"
+    );
 }

@@ -231,7 +231,7 @@ impl<'a> Scanner<'a> {
             '!' => {
                 let ends_at_comma = in_flow && cursor.peek_second() != '<';
                 let tag =
-                    cursor.take_while(|c| !is_blank(c) && !(ends_at_comma && is_flow_indicator(c)));
+                    cursor.take_while(|c| !(is_blank(c) || ends_at_comma && is_flow_indicator(c)));
                 Token::Tag(tag.to_owned())
             }
             '\'' | '"' => Token::Scalar { text: scalars::quoted(cursor)?, plain: false },

@@ -2,49 +2,51 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
-use isopod_base::units::parse_duration;
 use isopod_compose::{Node, Project, Service, config_hash, labels};
 use isopod_docker_types::{
-    BindOptions, CommandLine, ContainerConfig, ContainerCreateRequest, DeviceMapping,
-    EndpointIpamConfig, EndpointSettings, Healthcheck, HostConfig, LogConfig, Mount,
-    MountImageOptions, NetworkingConfig, PortBinding, Present, Resources, RestartPolicy,
-    ThrottleDevice, TmpfsOptions, Ulimit, VolumeOptions, WeightDevice,
+    CommandLine, ContainerConfig, ContainerCreateRequest, DeviceMapping, EndpointIpamConfig,
+    EndpointSettings, Healthcheck, HostConfig, LogConfig, MountPoint, NetworkingConfig,
+    PortBinding, Present, Resources, RestartPolicy, ThrottleDevice, Ulimit, WeightDevice,
 };
 
-use super::build::image_of;
-use super::project::Found;
+use crate::error::{Error, Result};
+use crate::mounts;
 
 /// What a container needs of others that are there by then.
 #[derive(Debug, Default)]
-pub(super) struct Surroundings {
+pub(crate) struct Surroundings {
     /// Ids of the first containers of services.
-    pub(super) containers: BTreeMap<String, String>,
+    pub(crate) containers: BTreeMap<String, String>,
     /// Id of the image.
-    pub(super) image: String,
-    /// Anonymous volumes of the container before: targets and names.
-    pub(super) volumes: Vec<(String, String)>,
+    pub(crate) image: String,
+    /// The paths that the image declares as volumes.
+    pub(crate) image_volumes: Vec<String>,
+    /// The mounts of the container that is replaced.
+    pub(crate) previous_mounts: Vec<MountPoint>,
 }
 
 /// The request for one container of a service.
-pub(super) fn request(
-    found: &Found,
+pub(crate) fn request(
+    project: &Project,
     service: &Service,
     number: u32,
     around: &Surroundings,
 ) -> Result<ContainerCreateRequest> {
-    let project = &found.project;
-    let mut config = config(found, service, number, around);
-    let mut host = host(service, around)?;
+    let mut config = config(project, service, number, around);
+    let mut host = host(project, service, around)?;
     resources(service, &mut host.resources);
-    mounts(project, service, around, &mut host)?;
+    mounts::add(project, service, around, &mut host)?;
     ports(service, &mut config, &mut host);
     let networking = networks(project, service, number, around, &mut host)?;
     Ok(ContainerCreateRequest { config, host_config: Some(host), networking_config: networking })
 }
 
-fn config(found: &Found, service: &Service, number: u32, around: &Surroundings) -> ContainerConfig {
-    let project = &found.project;
+fn config(
+    project: &Project,
+    service: &Service,
+    number: u32,
+    around: &Surroundings,
+) -> ContainerConfig {
     let text = |path: &str| service.text(path).unwrap_or_default().to_owned();
     let command = |path: &str| service.at(path).map(|_| CommandLine::from(service.words(path)));
     let mut all = service.labels("labels");
@@ -60,7 +62,7 @@ fn config(found: &Found, service: &Service, number: u32, around: &Surroundings) 
             format!("{}:{condition}:{}", dependency.service, dependency.restart)
         })
         .collect();
-    let files: Vec<String> = found.files.iter().map(|file| file.display().to_string()).collect();
+    let files: Vec<String> = project.files.iter().map(|file| file.display().to_string()).collect();
     for (name, value) in [
         (labels::PROJECT, project.name.clone()),
         (labels::SERVICE, service.name.clone()),
@@ -69,7 +71,7 @@ fn config(found: &Found, service: &Service, number: u32, around: &Surroundings) 
         (labels::CONFIG_HASH, config_hash(project, service)),
         (labels::IMAGE, around.image.clone()),
         (labels::CONFIG_FILES, files.join(",")),
-        (labels::WORKING_DIR, found.directory.display().to_string()),
+        (labels::WORKING_DIR, project.directory.display().to_string()),
         (labels::DEPENDS_ON, depends.join(",")),
         (labels::VERSION, env!("CARGO_PKG_VERSION").to_owned()),
     ] {
@@ -86,27 +88,40 @@ fn config(found: &Found, service: &Service, number: u32, around: &Surroundings) 
         open_stdin: flag(service, "stdin_open"),
         env: environment
             .iter()
-            .filter_map(|(name, value)| Some(format!("{name}={}", value.as_str()?)))
+            // A name without a value unsets the image's variable.
+            .map(|(name, value)| {
+                value.as_str().map_or_else(|| name.clone(), |value| format!("{name}={value}"))
+            })
             .collect(),
         cmd: command("command"),
         entrypoint: command("entrypoint"),
         healthcheck: healthcheck(service),
-        image: image_of(project, service),
+        image: project.image_of(service),
         working_dir: text("working_dir"),
         mac_address: text("mac_address"),
         labels: all,
         stop_signal: text("stop_signal"),
         stop_timeout: service
-            .text("stop_grace_period")
-            .and_then(|text| parse_duration(text).ok())
+            .duration("stop_grace_period")
             .map(|time| i64::try_from(time.as_secs()).unwrap_or(i64::MAX)),
         exposed_ports: service
             .words("expose")
-            .into_iter()
-            .map(|port| if port.contains('/') { port } else { format!("{port}/tcp") })
+            .iter()
+            .flat_map(|ports| exposed(ports))
             .map(|port| (port, Present {}))
             .collect(),
         ..ContainerConfig::default()
+    }
+}
+
+/// Expands `PORT[-PORT][/PROTOCOL]`. The engine reports anything else.
+fn exposed(entry: &str) -> Vec<String> {
+    let (ports, protocol) = entry.split_once('/').unwrap_or((entry, "tcp"));
+    match ports.split_once('-').map(|(first, last)| (first.parse::<u16>(), last.parse::<u16>())) {
+        Some((Ok(first), Ok(last))) => {
+            (first..=last).map(|port| format!("{port}/{protocol}")).collect()
+        }
+        _ => vec![format!("{ports}/{protocol}")],
     }
 }
 
@@ -116,8 +131,7 @@ fn healthcheck(service: &Service) -> Option<Healthcheck> {
         return Some(Healthcheck { test: vec!["NONE".to_owned()], ..Healthcheck::default() });
     }
     let nanos = |name: &str| {
-        let text = check.get(name).and_then(Node::as_str)?;
-        i64::try_from(parse_duration(text).ok()?.as_nanos()).ok()
+        i64::try_from(service.duration(&format!("healthcheck.{name}"))?.as_nanos()).ok()
     };
     Some(Healthcheck {
         test: service.words("healthcheck.test"),
@@ -136,12 +150,33 @@ fn flag(service: &Service, path: &str) -> bool {
 /// `service:x` and `container:x` as the engine has it.
 fn shared(mode: &str, around: &Surroundings) -> Result<String> {
     let Some(service) = mode.strip_prefix("service:") else { return Ok(mode.to_owned()) };
-    let id = around.containers.get(service);
-    let id = id.with_context(|| format!("service {service:?} has no container to share with"))?;
-    Ok(format!("container:{id}"))
+    Ok(format!("container:{}", container_of(service, around)?))
 }
 
-fn host(service: &Service, around: &Surroundings) -> Result<HostConfig> {
+fn container_of<'a>(service: &str, around: &'a Surroundings) -> Result<&'a String> {
+    around
+        .containers
+        .get(service)
+        .ok_or_else(|| Error::Failed(format!("service {service:?} has no container to share with")))
+}
+
+/// Replaces the path of a seccomp profile by its content, which is what the engine expects.
+fn security_options(project: &Project, service: &Service) -> Result<Vec<String>> {
+    let inline = |option: String| match option.split_once(['=', ':']) {
+        Some(("seccomp", path))
+            if !matches!(path, "unconfined" | "builtin") && !path.starts_with('{') =>
+        {
+            let path = project.directory.join(path);
+            let profile = std::fs::read_to_string(&path)
+                .map_err(Error::io(format!("read the seccomp profile {}", path.display())))?;
+            Ok(format!("seccomp={profile}"))
+        }
+        _ => Ok(option),
+    };
+    service.words("security_opt").into_iter().map(inline).collect()
+}
+
+fn host(project: &Project, service: &Service, around: &Surroundings) -> Result<HostConfig> {
     let text = |path: &str| service.text(path).unwrap_or_default().to_owned();
     let mode = |path: &str| shared(service.text(path).unwrap_or_default(), around);
     let mut volumes_from = Vec::new();
@@ -150,9 +185,7 @@ fn host(service: &Service, around: &Surroundings) -> Result<HostConfig> {
             Some(container) => container.to_owned(),
             None => {
                 let (name, rest) = entry.split_once(':').unwrap_or((&entry, "rw"));
-                let id = around.containers.get(name);
-                let id = id.with_context(|| format!("volumes_from: {name:?} has no container"))?;
-                format!("{id}:{rest}")
+                format!("{}:{rest}", container_of(name, around)?)
             }
         });
     }
@@ -178,12 +211,16 @@ fn host(service: &Service, around: &Surroundings) -> Result<HostConfig> {
         group_add: service.words("group_add"),
         ipc_mode: mode("ipc")?,
         pid_mode: mode("pid")?,
-        links: service.words("external_links"),
+        links: if service.at("network_mode").is_some() {
+            service.words("external_links")
+        } else {
+            Vec::new()
+        },
         oom_score_adj: int(service, "oom_score_adj").unwrap_or(0),
         privileged: flag(service, "privileged"),
         publish_all_ports: flag(service, "x-isopod-publish-all"),
         readonly_rootfs: flag(service, "read_only"),
-        security_opt: service.words("security_opt"),
+        security_opt: security_options(project, service)?,
         storage_opt: service.pairs("storage_opt"),
         uts_mode: text("uts"),
         userns_mode: text("userns_mode"),
@@ -199,22 +236,24 @@ fn int(service: &Service, path: &str) -> Option<i64> {
     service.at(path).and_then(Node::as_int)
 }
 
+/// Returns the restart policy. That of `deploy` has precedence, as in docker compose.
 fn restart(service: &Service) -> RestartPolicy {
-    if let Some(text) = service.text("restart") {
-        let (name, count) = text.split_once(':').unwrap_or((text, "0"));
-        return RestartPolicy {
-            name: name.to_owned(),
-            maximum_retry_count: count.parse().unwrap_or(0),
-        };
-    }
-    let Some(policy) = service.at("deploy.restart_policy") else { return RestartPolicy::default() };
-    let name = match policy.get("condition").and_then(Node::as_str) {
-        Some("none") => "no",
-        Some("on-failure") => "on-failure",
-        _ => "always",
+    let (name, attempts) = match (service.at("deploy.restart_policy"), service.text("restart")) {
+        (Some(_), _) => (
+            service.text("deploy.restart_policy.condition").unwrap_or("any"),
+            int(service, "deploy.restart_policy.max_attempts"),
+        ),
+        (None, Some(text)) => {
+            text.split_once(':').map_or((text, None), |(name, count)| (name, count.parse().ok()))
+        }
+        (None, None) => return RestartPolicy::default(),
     };
-    let attempts = policy.get("max_attempts").and_then(Node::as_int).unwrap_or(0);
-    let maximum_retry_count = if name == "on-failure" { attempts } else { 0 };
+    let name = match name {
+        "none" => "no",
+        "any" => "always",
+        name => name,
+    };
+    let maximum_retry_count = attempts.filter(|_| name == "on-failure").unwrap_or(0);
     RestartPolicy { name: name.to_owned(), maximum_retry_count }
 }
 
@@ -241,12 +280,20 @@ fn resources(service: &Service, out: &mut Resources) {
     let field = |node: &Node, name: &str| {
         node.get(name).and_then(Node::as_str).unwrap_or_default().to_owned()
     };
-    out.devices = items(service, "devices")
+    out.devices = service
+        .items("devices")
         .iter()
         .map(|device| DeviceMapping {
             path_on_host: field(device, "source"),
-            path_in_container: field(device, "target"),
-            cgroup_permissions: field(device, "permissions"),
+            path_in_container: field(
+                device,
+                if device.get("target").is_some() { "target" } else { "source" },
+            ),
+            cgroup_permissions: device
+                .get("permissions")
+                .and_then(Node::as_str)
+                .unwrap_or("rwm")
+                .to_owned(),
         })
         .collect();
     out.ulimits = service
@@ -261,7 +308,8 @@ fn resources(service: &Service, out: &mut Resources) {
         })
         .collect();
     let rates = |name: &str| -> Vec<ThrottleDevice> {
-        items(service, &format!("blkio_config.{name}"))
+        service
+            .items(&format!("blkio_config.{name}"))
             .iter()
             .map(|node| ThrottleDevice {
                 path: field(node, "path"),
@@ -272,7 +320,8 @@ fn resources(service: &Service, out: &mut Resources) {
     out.blkio_weight = int(service, "blkio_config.weight")
         .and_then(|weight| u16::try_from(weight).ok())
         .unwrap_or(0);
-    out.blkio_weight_device = items(service, "blkio_config.weight_device")
+    out.blkio_weight_device = service
+        .items("blkio_config.weight_device")
         .iter()
         .map(|node| WeightDevice {
             path: field(node, "path"),
@@ -289,90 +338,8 @@ fn resources(service: &Service, out: &mut Resources) {
     out.blkio_device_write_iops = rates("device_write_iops");
 }
 
-fn items<'a>(service: &'a Service, path: &str) -> &'a [Node] {
-    service.at(path).map(Node::items).unwrap_or_default()
-}
-
-fn mounts(
-    project: &Project,
-    service: &Service,
-    around: &Surroundings,
-    host: &mut HostConfig,
-) -> Result<()> {
-    let mut targets = Vec::new();
-    for node in items(service, "volumes") {
-        let text = |path: &str| node.at(path).and_then(Node::as_str).unwrap_or_default().to_owned();
-        let on = |path: &str| node.at(path).and_then(Node::as_bool).unwrap_or(false);
-        let kind = text("type");
-        let mut mount = Mount {
-            source: text("source"),
-            target: text("target"),
-            read_only: on("read_only"),
-            consistency: String::new(),
-            kind: kind.clone(),
-            ..Mount::default()
-        };
-        targets.push(mount.target.clone());
-        match kind.as_str() {
-            "bind" => {
-                mount.bind_options = Some(BindOptions {
-                    propagation: text("bind.propagation"),
-                    create_mountpoint: on("bind.create_host_path"),
-                    non_recursive: text("bind.recursive") == "disabled",
-                    ..BindOptions::default()
-                });
-            }
-            "volume" => {
-                if let Some(name) =
-                    project.volumes.get(&mount.source).and_then(|volume| volume.get("name"))
-                {
-                    mount.source = name.as_str().unwrap_or_default().to_owned();
-                } else if let Some((_, known)) =
-                    around.volumes.iter().find(|(target, _)| *target == mount.target)
-                {
-                    mount.source.clone_from(known);
-                }
-                mount.volume_options = Some(VolumeOptions {
-                    no_copy: on("volume.nocopy"),
-                    subpath: text("volume.subpath"),
-                    ..VolumeOptions::default()
-                });
-            }
-            "tmpfs" => {
-                let number = |path: &str| node.at(path).and_then(Node::as_int).unwrap_or(0);
-                mount.tmpfs_options = Some(TmpfsOptions {
-                    size_bytes: number("tmpfs.size"),
-                    mode: u32::try_from(number("tmpfs.mode")).unwrap_or(0),
-                    ..TmpfsOptions::default()
-                });
-            }
-            "image" => {
-                mount.image_options = Some(MountImageOptions { subpath: text("image.subpath") });
-            }
-            _ => {}
-        }
-        host.mounts.push(mount);
-    }
-    // Volumes that the image asks for go over to the next container.
-    for (target, name) in &around.volumes {
-        if !targets.contains(target) {
-            host.mounts.push(Mount {
-                kind: "volume".to_owned(),
-                source: name.clone(),
-                target: target.clone(),
-                ..Mount::default()
-            });
-        }
-    }
-    for entry in service.words("tmpfs") {
-        let (path, options) = entry.split_once(':').unwrap_or((&entry, ""));
-        host.tmpfs.insert(path.to_owned(), options.to_owned());
-    }
-    super::secrets::file_mounts(project, service, host)
-}
-
 fn ports(service: &Service, config: &mut ContainerConfig, host: &mut HostConfig) {
-    for port in items(service, "ports") {
+    for port in service.items("ports") {
         let text =
             |name: &str| port.get(name).and_then(Node::as_str).unwrap_or_default().to_owned();
         let target = port.get("target").and_then(Node::as_int).unwrap_or(0);
@@ -409,7 +376,7 @@ fn networks(
 const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
 
 /// The networks of a service, the one with the highest priority first, with its settings there.
-pub(super) fn endpoints(
+pub(crate) fn endpoints(
     project: &Project,
     service: &Service,
     number: u32,
@@ -468,5 +435,6 @@ fn links(project: &Project, service: &Service) -> Vec<String> {
             let other = project.services.get(name)?;
             Some(format!("{}:{alias}", isopod_compose::container_name(project, other, 1)))
         })
+        .chain(service.words("external_links"))
         .collect()
 }

@@ -1,12 +1,10 @@
 //! Secrets and configurations: files of the host are mounted, texts are copied in.
 
-use anyhow::{Context, Result};
-use http::Method;
+use isopod_client::{Client, Payload};
 use isopod_compose::{Node, Project, Service};
 use isopod_docker_types::{HostConfig, Mount};
 
-use crate::session::Session;
-use isopod_client::{Payload, query, segment};
+use crate::error::{Error, Result};
 
 /// One that a service is given.
 struct Grant<'a> {
@@ -32,16 +30,15 @@ fn grants<'a>(project: &'a Project, service: &'a Service) -> Vec<Grant<'a>> {
 }
 
 /// Mounts those that are files of the host.
-pub(super) fn file_mounts(
+pub(crate) fn file_mounts(
     project: &Project,
     service: &Service,
     host: &mut HostConfig,
 ) -> Result<()> {
     for Grant { target, resource, .. } in grants(project, service) {
         let Some(file) = resource.get("file").and_then(Node::as_str) else { continue };
-        std::fs::metadata(file).with_context(|| {
-            format!("{}: file {file} of service {}", resource.place, service.name)
-        })?;
+        std::fs::metadata(file)
+            .map_err(Error::io(format!("{}: cannot read {file}", resource.place)))?;
         host.mounts.push(Mount {
             kind: "bind".to_owned(),
             source: file.to_owned(),
@@ -54,8 +51,8 @@ pub(super) fn file_mounts(
 }
 
 /// Copies the others into a container that has not been started.
-pub(super) async fn copy_texts(
-    session: &Session,
+pub(crate) async fn copy_texts(
+    client: &Client,
     project: &Project,
     service: &Service,
     container: &str,
@@ -67,24 +64,27 @@ pub(super) async fn copy_texts(
             (Some(content), _) => content.as_str().unwrap_or_default().to_owned(),
             (_, Some(variable)) => {
                 let name = variable.as_str().unwrap_or_default();
-                project.environment.get(name).cloned().with_context(|| {
-                    format!("{}: the variable {name:?} is not set", resource.place)
+                project.environment.get(name).cloned().ok_or_else(|| {
+                    Error::Failed(format!("{}: the variable {name:?} is not set", resource.place))
                 })?
             }
             _ => continue,
         };
         let text = |name: &str| grant.get(name).and_then(Node::as_str);
         let mode = match text("mode") {
-            Some(mode) => {
-                u32::from_str_radix(mode.trim_start_matches("0o"), 8).with_context(|| {
-                    format!("{}: mode {mode:?}: expected octal digits", grant.place)
-                })?
-            }
+            Some(mode) => u32::from_str_radix(mode.trim_start_matches("0o"), 8).map_err(|_| {
+                Error::Failed(format!(
+                    "{}: invalid mode {mode:?}: expected octal digits",
+                    grant.place
+                ))
+            })?,
             None => 0o444,
         };
         let id = |name: &str| -> Result<u64> {
             let Some(id) = text(name) else { return Ok(0) };
-            id.parse().with_context(|| format!("{}: {name} {id:?}: expected a number", grant.place))
+            id.parse().map_err(|_| {
+                Error::Failed(format!("{}: invalid {name} {id:?}: expected a number", grant.place))
+            })
         };
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
@@ -94,14 +94,15 @@ pub(super) async fn copy_texts(
         let path = target.trim_start_matches('/');
         archive
             .append_data(&mut header, path, content.as_bytes())
-            .with_context(|| format!("pack {target}"))?;
+            .map_err(Error::io(format!("archive {target}")))?;
         any = true;
     }
     if !any {
         return Ok(());
     }
-    let bytes = archive.into_inner().context("pack secrets and configurations")?;
-    let path = format!("/containers/{}/archive{}", segment(container), query(&[("path", "/")]));
-    let payload = Payload::read_from(std::io::Cursor::new(bytes));
-    Ok(session.client.call(Method::PUT, &path, payload).await?)
+    let bytes = archive.into_inner().map_err(Error::io("archive secrets and configs"))?;
+    Ok(client
+        .containers()
+        .upload(container, "/", Payload::read_from(std::io::Cursor::new(bytes)))
+        .await?)
 }

@@ -1,0 +1,98 @@
+//! Prints an executor's progress on standard error, and asks its question.
+
+use std::io::{BufRead, Read, Write};
+
+use anyhow::Result;
+use isopod_compose::{Condition, Project};
+use isopod_compose_executor::{Event, Executor, Object, Reporter, Status};
+use isopod_docker_types::ContainerCreateRequest;
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::args::Parsed;
+use crate::output::stderr;
+use crate::session::Session;
+use crate::terminal::stdin_is_terminal;
+
+#[derive(Default)]
+pub(super) struct Console {
+    /// Prints warnings only.
+    pub(super) quiet: bool,
+    /// Answers yes without asking.
+    pub(super) yes: bool,
+    /// Receives the names of the containers that start.
+    pub(super) started: Option<UnboundedSender<String>>,
+}
+
+impl Console {
+    pub(super) fn new(flags: &Parsed) -> Self {
+        Self { quiet: flags.get("progress") == Some("quiet"), yes: flags.on("yes"), started: None }
+    }
+
+    /// Creates an executor that reports here, with the options that the flags set.
+    pub(super) fn executor<'a>(
+        &'a self,
+        session: &'a Session,
+        project: &'a Project,
+        flags: &Parsed,
+    ) -> Result<Executor<'a>> {
+        let mut executor = Executor::new(&session.client, project, self);
+        executor.stop_timeout_s = flags.int("timeout");
+        executor.remove_volumes = flags.on("volumes");
+        executor.renew_volumes = flags.on("renew-anon-volumes");
+        let seconds = flags.int("wait-timeout").filter(|seconds| *seconds > 0);
+        executor.wait_timeout =
+            seconds.map(|seconds| std::time::Duration::from_secs(seconds.unsigned_abs()));
+        executor.default_environment =
+            session.with_proxies(&ContainerCreateRequest::default())?.config.env;
+        Ok(executor)
+    }
+}
+
+impl Reporter for Console {
+    fn report(&self, event: Event<'_>) {
+        if let (
+            Event::Status(Object::Container, name, Status::Started | Status::Restarted),
+            Some(started),
+        ) = (event, &self.started)
+        {
+            let _ = started.send(name.to_owned());
+        }
+        let text = match event {
+            Event::Warning(message) => format!("warning: {message}\n").into_bytes(),
+            _ if self.quiet => return,
+            Event::Status(object, name, status) => {
+                format!(" {object:?} {name}  {status:?}\n").into_bytes()
+            }
+            Event::Waiting(name, condition) => {
+                let until = match condition {
+                    Condition::Started => "ready",
+                    Condition::Healthy => "healthy",
+                    Condition::Completed => "completed",
+                };
+                format!(" Container {name}  Waiting until {until}\n").into_bytes()
+            }
+            Event::Watch(message) => format!(" {message}\n").into_bytes(),
+            Event::Output(bytes) => bytes.to_vec(),
+        };
+        // A closed standard error must not leave a plan half done.
+        let _ = stderr().write_all(&text);
+    }
+
+    fn confirm_volume_recreation(&self, name: &str) -> bool {
+        if self.yes || !stdin_is_terminal() || !stderr().is_terminal() {
+            return self.yes;
+        }
+        let _ = write!(
+            stderr(),
+            "Volume {name} differs from its definition. Recreate it, and lose its data? [y/N] "
+        );
+        let mut answer = String::new();
+        let _ = std::io::stdin().lock().take(1024).read_line(&mut answer);
+        matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+    }
+}
+
+/// Prints a warning.
+pub(super) fn warn(message: impl std::fmt::Display) {
+    Console::default().report(Event::Warning(&message.to_string()));
+}

@@ -1,0 +1,282 @@
+//! `up` without `-d`: follows the logs from the moment each container starts, and stops the
+//! services on a signal or when one exits.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use isopod_base::times::Timestamp;
+use isopod_client::api::{LogOptions, optional};
+use isopod_compose::{Node, Plan, Project, ordered};
+use isopod_compose_executor::{Error, Executor, Labeled, Watcher, containers, observe};
+use isopod_docker_types::ContainerSummary;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::JoinSet;
+
+use super::build::Images;
+use super::{logs, ps};
+use crate::args::Parsed;
+use crate::output::{stderr, stdout};
+use crate::session::Session;
+
+/// The pause before a restarting container is checked again.
+const RESTART_POLL: Duration = Duration::from_millis(200);
+
+/// SIGINT and SIGTERM.
+pub(super) struct Interrupts(Signal, Signal);
+
+impl Interrupts {
+    pub(super) fn new() -> Result<Self> {
+        let listen = |kind| signal(kind).context("listen for signals");
+        Ok(Self(listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?))
+    }
+
+    /// Waits for a signal, and returns the exit code that stands for it.
+    pub(super) async fn next(&mut self) -> i32 {
+        tokio::select! {
+            _ = self.0.recv() => 130,
+            _ = self.1.recv() => 143,
+        }
+    }
+}
+
+/// The containers that `up` is attached to.
+pub(super) struct Foreground<'a> {
+    session: &'a Rc<Session>,
+    project: &'a Project,
+    named: &'a [String],
+    flags: &'a Parsed,
+    /// The services whose exit is awaited.
+    monitored: Vec<String>,
+    /// The time from which to read each container's log, or `None` while it is being followed.
+    cursors: BTreeMap<String, Option<Timestamp>>,
+    start: Timestamp,
+    followers: JoinSet<(ContainerSummary, Result<Option<i32>>)>,
+}
+
+impl<'a> Foreground<'a> {
+    pub(super) fn new(
+        session: &'a Rc<Session>,
+        project: &'a Project,
+        named: &'a [String],
+        flags: &'a Parsed,
+    ) -> Self {
+        let services = ordered(project, named, !flags.on("attach-dependencies"));
+        let mut monitored: Vec<String> =
+            services.iter().map(|service| service.name.clone()).collect();
+        monitored.extend(
+            flags
+                .list("attach")
+                .iter()
+                .cloned()
+                .chain(flags.get("exit-code-from").map(str::to_owned)),
+        );
+        let (cursors, followers) = Default::default();
+        Self {
+            session,
+            project,
+            named,
+            flags,
+            monitored,
+            cursors,
+            start: Timestamp::now(),
+            followers,
+        }
+    }
+
+    /// Executes the plan, and stays until the containers exit or the user interrupts.
+    pub(super) async fn run(
+        mut self,
+        executor: &Executor<'_>,
+        plan: &Plan,
+        mut started: UnboundedReceiver<String>,
+        watch: Option<(Watcher<'_>, &Images<'_>)>,
+    ) -> Result<i32> {
+        let mut interrupts = Interrupts::new()?;
+        let mut interrupted = false;
+        let mut execution = std::pin::pin!(executor.execute(plan));
+        let result = loop {
+            tokio::select! {
+                result = &mut execution => break result,
+                Some(name) = started.recv() => self.follow(Some(&name)).await?,
+                _ = interrupts.next() => {
+                    if std::mem::replace(&mut interrupted, true) {
+                        return Ok(130);
+                    }
+                    executor.cancel();
+                }
+            }
+        };
+        match result {
+            Ok(()) | Err(Error::Canceled) if interrupted => {
+                return self.stop(executor, &mut interrupts).await.map(|()| 130);
+            }
+            Err(error) => {
+                // The last lines of a failed job explain the error.
+                let _ = tokio::time::timeout(RESTART_POLL, self.drain()).await;
+                return Err(error.into());
+            }
+            Ok(()) => {}
+        }
+        let table = ps::table(self.session, &self.project.name, self.named).await?;
+        stderr().write_all(table.as_bytes()).context("write to standard error")?;
+        self.follow(None).await?;
+
+        let watching = watch.is_some();
+        let mut watch = std::pin::pin!(async {
+            match watch {
+                Some((watcher, images)) => watcher.run(executor, images).await,
+                None => std::future::pending().await,
+            }
+        });
+        let code = loop {
+            if self.followers.is_empty() && !watching {
+                return self.exit_code(0).await;
+            }
+            tokio::select! {
+                Some(ended) = self.followers.join_next() => {
+                    let (container, code) = ended.context("follow a log")?;
+                    self.cursors.insert(container.id.clone(), Some(Timestamp::now()));
+                    if let Some(code) = code?.filter(|code| self.aborts(container.service(), *code)) {
+                        break code;
+                    }
+                }
+                Some(name) = started.recv(), if watching => self.follow(Some(&name)).await?,
+                Err(error) = &mut watch => return Err(error.into()),
+                _ = interrupts.next() => break 130,
+            }
+        };
+        self.stop(executor, &mut interrupts).await?;
+        self.exit_code(code).await
+    }
+
+    /// Starts following the named container, or all, unless they are followed already.
+    async fn follow(&mut self, name: Option<&str>) -> Result<()> {
+        let width = self.monitored.iter().map(|service| service.len() + 2).max().unwrap_or(0);
+        for container in containers(&self.session.client, &self.project.name).await? {
+            let service = container.service().to_owned();
+            if name.is_some_and(|name| name != container.name())
+                || !self.monitored.contains(&service)
+            {
+                continue;
+            }
+            let Some(since) =
+                self.cursors.insert(container.id.clone(), None).unwrap_or(Some(self.start))
+            else {
+                continue;
+            };
+            let prefix = self.shows(&service).then(|| logs::prefix(&container, width, self.flags));
+            let (session, timestamps) = (self.session.clone(), self.flags.on("timestamps"));
+            self.followers.spawn_local(async move {
+                let code = follow(&session, &container, prefix.as_deref(), since, timestamps).await;
+                (container, code)
+            });
+        }
+        Ok(())
+    }
+
+    fn shows(&self, service: &str) -> bool {
+        let listed = |flag| self.flags.list(flag).iter().any(|name| name == service);
+        let attach = self
+            .project
+            .service(service)
+            .and_then(|service| service.at("attach"))
+            .and_then(Node::as_bool);
+        !listed("no-attach")
+            && (listed("attach") || (self.flags.list("attach").is_empty() && attach != Some(false)))
+    }
+
+    /// Reports whether a container's exit stops everything. A job's success does not.
+    fn aborts(&self, service: &str, code: i32) -> bool {
+        let from = self.flags.get("exit-code-from");
+        let on_exit = from.is_some() || self.flags.on("abort-on-container-exit");
+        match code {
+            0 => on_exit && (from == Some(service) || !self.project.is_job(service)),
+            _ => on_exit || self.flags.on("abort-on-container-failure"),
+        }
+    }
+
+    async fn drain(&mut self) {
+        while self.followers.join_next().await.is_some() {}
+    }
+
+    /// Stops the services, dependents first. A second signal kills them.
+    async fn stop(&mut self, executor: &Executor<'_>, interrupts: &mut Interrupts) -> Result<()> {
+        writeln!(stderr(), "Gracefully stopping... (press Ctrl+C again to force)")
+            .context("write to standard error")?;
+        let observed = observe(&self.session.client, self.project).await?;
+        let named = if self.named.is_empty() { self.named } else { &self.monitored };
+        let plan = isopod_compose::stop(self.project, &observed, named);
+        tokio::select! {
+            result = executor.execute(&plan) => result?,
+            _ = interrupts.next() => {
+                for container in observed.containers.iter().filter(|container| self.monitored.contains(&container.service)) {
+                    let _ = self.session.client.containers().kill(&container.id, "KILL").await;
+                }
+            }
+        }
+        let _ = tokio::time::timeout(Duration::from_secs(2), self.drain()).await;
+        Ok(())
+    }
+
+    /// Returns the code of the service that `--exit-code-from` names, or else `default`.
+    async fn exit_code(&self, default: i32) -> Result<i32> {
+        let Some(service) = self.flags.get("exit-code-from") else { return Ok(default) };
+        let all = containers(&self.session.client, &self.project.name).await?;
+        let container = all.iter().find(|container| container.service() == service);
+        let container = container
+            .with_context(|| format!("--exit-code-from: service {service:?} has no container"))?;
+        let state = self.session.client.containers().inspect(&container.id).await?.state;
+        Ok(i32::try_from(state.exit_code).unwrap_or(1))
+    }
+}
+
+/// Prints a container's log across its restarts. Returns its exit code, or `None` if it was removed.
+async fn follow(
+    session: &Session,
+    container: &ContainerSummary,
+    prefix: Option<&str>,
+    mut since: Timestamp,
+    timestamps: bool,
+) -> Result<Option<i32>> {
+    let containers = session.client.containers();
+    loop {
+        let nanos = since.nanos();
+        let options = LogOptions {
+            follow: true,
+            timestamps,
+            since: format!("{}.{:09}", nanos / 1_000_000_000, nanos % 1_000_000_000),
+            ..LogOptions::default()
+        };
+        // Some log drivers cannot be read back.
+        let printed = match prefix {
+            Some(prefix) => logs::print(session, &container.id, &options, prefix).await.is_ok(),
+            None => false,
+        };
+        since = Timestamp::now();
+        if !printed {
+            optional(containers.wait(&container.id).await)?;
+        }
+        let Some(state) =
+            optional(containers.inspect(&container.id).await)?.map(|container| container.state)
+        else {
+            return Ok(None);
+        };
+        if !state.running && !state.restarting {
+            if prefix.is_some() {
+                writeln!(
+                    stdout(),
+                    "{} exited with code {}",
+                    logs::short_name(container),
+                    state.exit_code
+                )
+                .context("write to standard output")?;
+            }
+            return Ok(Some(i32::try_from(state.exit_code).unwrap_or(1)));
+        }
+        tokio::time::sleep(RESTART_POLL).await;
+    }
+}

@@ -1,0 +1,236 @@
+//! Commands that change the state of existing containers: `start`, `stop`, `restart`, `rm`,
+//! `down` and `wait`.
+
+use std::io::Write;
+use std::rc::Rc;
+
+use anyhow::{Context, Result, bail};
+use isopod_client::api::optional;
+use isopod_compose::{Plan, Project, Step, ordered};
+use isopod_compose_executor::{
+    Event, Executor, Labeled, Object, Reporter, Status, containers, observe, plan_down,
+};
+
+use super::console::{Console, warn};
+use super::project::{DRY_RUN, PROJECT, is_selected, load_existing, removes_orphans};
+use crate::args::{Flag, Parsed, boolean, text, typed};
+use crate::commands::{Command, Operands};
+use crate::output::stdout;
+use crate::session::Session;
+
+pub(super) static TIMEOUT: &[Flag] =
+    &[typed("timeout", 't', "int", "Seconds to wait for a container to stop before killing it")];
+pub(super) static WAITING: &[Flag] = &[
+    boolean("wait", ' ', "Wait until the services are running or healthy; implies detached mode"),
+    typed("wait-timeout", ' ', "int", "Maximum seconds to wait"),
+];
+pub(super) static ORPHANS: &[Flag] = &[boolean(
+    "remove-orphans",
+    ' ',
+    "Remove containers of services that are not in the compose file",
+)];
+
+pub(super) static START: Command = Command {
+    names: &["compose start"],
+    usage: "[OPTIONS] [SERVICE...]",
+    summary: "Start existing containers in dependency order",
+    examples: &[("compose start", "Start a stopped project")],
+    flags: &[WAITING, PROJECT, DRY_RUN],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(start(session, flags)),
+    ..Command::DEFAULT
+};
+
+pub(super) static STOP: Command = Command {
+    names: &["compose stop"],
+    usage: "[OPTIONS] [SERVICE...]",
+    summary: "Stop services without removing their containers",
+    examples: &[("compose stop web", "Stop one service")],
+    flags: &[TIMEOUT, PROJECT, DRY_RUN],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(stop(session, flags)),
+    ..Command::DEFAULT
+};
+
+pub(super) static RESTART: Command = Command {
+    names: &["compose restart"],
+    usage: "[OPTIONS] [SERVICE...]",
+    summary: "Restart services",
+    details: "Changes to the compose file are not applied: use `up` for that.",
+    examples: &[("compose restart web", "Restart one service")],
+    flags: &[
+        &[boolean(
+            "no-deps",
+            ' ',
+            "Do not restart services that depend on these with restart: true",
+        )],
+        TIMEOUT,
+        PROJECT,
+        DRY_RUN,
+    ],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(restart(session, flags)),
+    ..Command::DEFAULT
+};
+
+static REMOVE_FLAGS: &[Flag] = &[
+    boolean("all", 'a', "Ignored: deprecated in docker compose"),
+    boolean("force", 'f', "Ignored: there is no confirmation prompt"),
+    boolean("stop", 's', "Stop running containers first"),
+    boolean("volumes", 'v', "Remove anonymous volumes too"),
+];
+
+pub(super) static REMOVE: Command = Command {
+    names: &["compose rm"],
+    usage: "[OPTIONS] [SERVICE...]",
+    summary: "Remove the stopped containers of services",
+    examples: &[("compose rm -s web", "Stop and remove one service's containers")],
+    flags: &[REMOVE_FLAGS, PROJECT, DRY_RUN],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(remove(session, flags)),
+    ..Command::DEFAULT
+};
+
+static DOWN_FLAGS: &[Flag] = &[
+    boolean("volumes", 'v', "Remove named and anonymous volumes too"),
+    text("rmi", ' ', "Remove images too: all, or local (built images without a custom name)"),
+];
+
+pub(super) static DOWN: Command = Command {
+    names: &["compose down", "down"],
+    usage: "[OPTIONS] [DIR] [SERVICE...]",
+    summary: "Stop and remove a project's containers and networks",
+    details: "With services named, removes only those and the services that depend on them.",
+    examples: &[
+        ("down", "Remove the project's containers and networks"),
+        ("down -v --rmi local", "Also remove its volumes and built images"),
+        ("compose -p shop down", "Remove a project whose files are gone"),
+    ],
+    flags: &[DOWN_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(down(session, flags)),
+    ..Command::DEFAULT
+};
+
+pub(super) static WAIT: Command = Command {
+    names: &["compose wait"],
+    usage: "[OPTIONS] [SERVICE...]",
+    summary: "Wait until services exit, and return their exit code",
+    examples: &[("compose wait tests", "Exit as the service does")],
+    flags: &[&[boolean("down-project", ' ', "Take the project down afterwards")], PROJECT],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(wait(session, flags)),
+    ..Command::DEFAULT
+};
+
+/// Executes a plan, or prints it under `--dry-run`.
+async fn apply(session: &Session, project: &Project, flags: &Parsed, plan: &Plan) -> Result<i32> {
+    if flags.on("dry-run") {
+        write!(stdout(), "{plan}").context("write to standard output")?;
+    } else {
+        Console::new(flags).executor(session, project, flags)?.execute(plan).await?;
+    }
+    Ok(0)
+}
+
+async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let observed = observe(&session.client, &project).await?;
+    let selected = ordered(&project, &services, true);
+    if let Some(service) = selected.iter().find(|service| service.scale() > 0)
+        && selected.iter().all(|service| observed.of(service).next().is_none())
+    {
+        bail!("service {:?} has no container to start: create it with `up`", service.name);
+    }
+    apply(
+        &session,
+        &project,
+        &flags,
+        &isopod_compose::start(&project, &observed, &services, flags.on("wait")),
+    )
+    .await
+}
+
+async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let observed = observe(&session.client, &project).await?;
+    apply(&session, &project, &flags, &isopod_compose::stop(&project, &observed, &services)).await
+}
+
+async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let observed = observe(&session.client, &project).await?;
+    apply(
+        &session,
+        &project,
+        &flags,
+        &isopod_compose::restart(&project, &observed, &services, flags.on("no-deps")),
+    )
+    .await
+}
+
+async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let mut plan = Plan::default();
+    if flags.on("stop") {
+        plan =
+            isopod_compose::stop(&project, &observe(&session.client, &project).await?, &services);
+    }
+    let stops: Vec<usize> = (0..plan.steps.len()).collect();
+    for container in containers(&session.client, &project.name).await? {
+        let stopped = matches!(container.state.as_str(), "created" | "exited" | "dead");
+        if is_selected(&project, &services, &container) && (stopped || flags.on("stop")) {
+            plan.steps
+                .push((Step::Remove { name: container.name().to_owned(), why: "" }, stops.clone()));
+        }
+    }
+    apply(&session, &project, &flags, &plan).await
+}
+
+async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let rmi = flags.get("rmi");
+    if let Some(other) = rmi.filter(|rmi| !matches!(*rmi, "all" | "local")) {
+        bail!("invalid --rmi {other:?}: expected all or local");
+    }
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let console = Console::new(&flags);
+    let executor = Executor::new(&session.client, &project, &console);
+    let plan =
+        plan_down(&executor, &services, flags.on("volumes"), removes_orphans(&project, &flags))
+            .await?;
+    apply(&session, &project, &flags, &plan).await?;
+    for service in ordered(&project, &services, true).into_iter().filter(|_| !flags.on("dry-run")) {
+        if rmi == Some("all") || (rmi == Some("local") && service.text("image").is_none()) {
+            let image = project.image_of(service);
+            match optional(session.client.images().remove(&image, false).await) {
+                Ok(None) => {}
+                Ok(Some(_)) => {
+                    console.report(Event::Status(Object::Image, &image, Status::Removed))
+                }
+                Err(error) => warn(format!("image {image}: {}", isopod_base::chain(&error))),
+            }
+        }
+    }
+    Ok(0)
+}
+
+async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let mut all = containers(&session.client, &project.name).await?;
+    all.retain(|container| is_selected(&project, &services, container));
+    if all.is_empty() {
+        bail!("no containers for project {:?}", project.name);
+    }
+    let mut failure = None;
+    for container in all {
+        let code = session.client.containers().wait(&container.id).await?.status_code;
+        writeln!(stdout(), "{code}").context("write to standard output")?;
+        failure = failure.or((code != 0).then(|| i32::try_from(code).unwrap_or(1)));
+    }
+    if flags.on("down-project") {
+        let console = Console::new(&flags);
+        let executor = console.executor(&session, &project, &flags)?;
+        executor.execute(&plan_down(&executor, &[], false, true).await?).await?;
+    }
+    Ok(failure.unwrap_or(0))
+}

@@ -1,0 +1,118 @@
+//! Creates, starts and replaces the containers of services.
+
+use isopod_client::api::RemoveOptions;
+use isopod_compose::Service;
+use isopod_docker_types::{ContainerCreateRequest, EndpointSettings, MountPoint};
+
+use crate::error::Result;
+use crate::event::{Object, Status};
+use crate::execute::Executor;
+use crate::hooks;
+use crate::observe::{Labeled, containers};
+use crate::request::{Surroundings, endpoints, request};
+use crate::secrets::copy_texts;
+
+const FORCE: RemoveOptions = RemoveOptions { force: true, volumes: false };
+
+/// The definition of one container, which `run` adjusts before it is created.
+#[derive(Debug, Clone)]
+pub struct ContainerSpec {
+    /// The request, with the first network.
+    pub request: ContainerCreateRequest,
+    /// The other networks, by name.
+    pub more_networks: Vec<(String, EndpointSettings)>,
+}
+
+/// Returns the definition of a service's container. `previous` are the mounts of its predecessor.
+pub async fn container_spec(
+    executor: &Executor<'_>,
+    service: &Service,
+    number: u32,
+    previous: &[MountPoint],
+) -> Result<ContainerSpec> {
+    let (client, project) = (executor.client, executor.project);
+    let image = client.images().inspect(&project.image_of(service)).await?;
+    let mut around = Surroundings {
+        image: image.id,
+        image_volumes: image
+            .config
+            .map(|config| config.volumes.into_keys().collect())
+            .unwrap_or_default(),
+        previous_mounts: previous.to_vec(),
+        ..Surroundings::default()
+    };
+    if !service.shared_with().is_empty() {
+        for container in containers(client, &project.name).await? {
+            around.containers.entry(container.service().to_owned()).or_insert(container.id);
+        }
+    }
+    let more_networks = endpoints(project, service, number).into_iter().skip(1).collect();
+    let mut request = request(project, service, number, &around)?;
+    let declared = |variable: &str| {
+        let name = variable.split('=').next().unwrap_or_default();
+        service.at("environment").is_some_and(|environment| environment.get(name).is_some())
+    };
+    request.config.env.extend(
+        executor.default_environment.iter().filter(|variable| !declared(variable)).cloned(),
+    );
+    Ok(ContainerSpec { request, more_networks })
+}
+
+/// Creates a container, connects its networks, and copies its secrets and configs in.
+pub async fn create_container(
+    executor: &Executor<'_>,
+    service: &Service,
+    name: &str,
+    spec: ContainerSpec,
+) -> Result<()> {
+    let (client, project) = (executor.client, executor.project);
+    let platform = project.platform_of(service).unwrap_or_default();
+    let created = client.containers().create(name, platform, &spec.request).await?;
+    for warning in &created.warnings {
+        executor.warn(format!("{name}: {warning}"));
+    }
+    let complete = async {
+        for (network, endpoint) in spec.more_networks {
+            client.networks().connect(&network, &created.id, endpoint).await?;
+        }
+        copy_texts(client, project, service, &created.id).await
+    };
+    let result = complete.await;
+    if result.is_err() {
+        // The next `up` must not start an incomplete container.
+        let _ = client.containers().remove(&created.id, FORCE).await;
+    }
+    result
+}
+
+/// Starts a container and runs its `post_start` hooks.
+pub async fn start_container(executor: &Executor<'_>, name: &str) -> Result<()> {
+    executor.client.containers().start(name).await?;
+    executor.status(Object::Container, name, Status::Started);
+    hooks::post_start(executor, name).await
+}
+
+/// Replaces a container. The old one is kept until the new one exists, and restored on failure.
+pub(crate) async fn recreate(
+    executor: &Executor<'_>,
+    service: &Service,
+    number: u32,
+    name: &str,
+    id: &str,
+) -> Result<()> {
+    let containers = executor.client.containers();
+    let old = containers.inspect(id).await?;
+    let old_name = old.name.trim_start_matches('/');
+    let previous = if executor.renew_volumes { &[][..] } else { &old.mounts };
+    let spec = container_spec(executor, service, number, previous).await?;
+    executor.stop(old_name).await?;
+    containers.rename(id, &format!("{}_{old_name}", id.get(..12).unwrap_or(id))).await?;
+    if let Err(error) = create_container(executor, service, name, spec).await {
+        containers.rename(id, old_name).await?;
+        if old.state.running {
+            containers.start(id).await?;
+        }
+        return Err(error);
+    }
+    Ok(containers.remove(id, FORCE).await?)
+}

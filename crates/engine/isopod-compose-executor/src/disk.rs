@@ -1,0 +1,115 @@
+//! The file system and the process's environment as the source of a project.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use isopod_compose::{FILE_LIMIT_BYTES, LoadOptions, Source, join_path, load_environment};
+
+use crate::error::{Error, Result};
+
+pub(crate) struct Disk {
+    pub(crate) variables: BTreeMap<String, String>,
+    /// The files read so far. Loading reads some twice, which stdin and pipes do not allow.
+    pub(crate) cache: RefCell<BTreeMap<PathBuf, String>>,
+}
+
+impl Disk {
+    pub(crate) fn new() -> Self {
+        let variables = std::env::vars_os().filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        });
+        Self { variables: variables.collect(), cache: RefCell::default() }
+    }
+}
+
+impl Source for Disk {
+    fn read(&self, path: &Path) -> io::Result<String> {
+        if let Some(text) = self.cache.borrow().get(path) {
+            return Ok(text.clone());
+        }
+        let reader: Box<dyn Read> = if path.ends_with("-") {
+            Box::new(io::stdin())
+        } else {
+            Box::new(std::fs::File::open(path)?)
+        };
+        let mut bytes = Vec::new();
+        if reader.take(FILE_LIMIT_BYTES as u64 + 1).read_to_end(&mut bytes)? > FILE_LIMIT_BYTES {
+            return Err(io::Error::other(format!(
+                "the file is larger than {} MiB",
+                FILE_LIMIT_BYTES >> 20
+            )));
+        }
+        let text =
+            decode(&bytes).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?;
+        self.cache.borrow_mut().insert(path.to_owned(), text.clone());
+        Ok(text)
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        path.metadata().is_ok_and(|metadata| !metadata.is_dir())
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        self.variables.get(name).cloned()
+    }
+
+    fn variables(&self) -> BTreeMap<String, String> {
+        self.variables.clone()
+    }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Comment lines may be in any encoding.
+fn decode(bytes: &[u8]) -> std::result::Result<String, String> {
+    let unit = match bytes {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => {
+            let mut lines = bytes.split(|byte| *byte == b'\n');
+            return match lines.position(|line| {
+                !line.trim_ascii_start().starts_with(b"#") && str::from_utf8(line).is_err()
+            }) {
+                Some(index) => {
+                    Err(format!("line {} is not valid UTF-8: save the file as UTF-8", index + 1))
+                }
+                None => Ok(String::from_utf8_lossy(bytes).into_owned()),
+            };
+        }
+    };
+    let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+    String::from_utf16(&units).map_err(|_| "invalid UTF-16: save the file as UTF-8".to_owned())
+}
+
+/// Returns the working directory as the shell has it, with symbolic links unresolved.
+pub fn current_directory() -> Result<PathBuf> {
+    let physical = std::env::current_dir().map_err(Error::io("find the current directory"))?;
+    let identity =
+        |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
+    let logical = std::env::var_os("PWD").map(|path| join_path(Path::new("/"), path));
+    Ok(logical
+        .filter(|path| identity(path).is_some() && identity(path) == identity(&physical))
+        .unwrap_or(physical))
+}
+
+/// Returns the variables that environment files define. References resolve among the files.
+pub fn read_env_files(files: Vec<PathBuf>) -> Result<BTreeMap<String, String>> {
+    if files.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let disk = Disk { variables: BTreeMap::new(), cache: RefCell::default() };
+    Ok(load_environment(&disk, &LoadOptions { env_files: files, ..LoadOptions::default() })?.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encodings() {
+        assert_eq!(decode(b"\xff\xfeA\0=\0\xe9\0").as_deref(), Ok("\u{feff}A=é"));
+        assert_eq!(decode(b"# caf\xe9\nA=1").as_deref(), Ok("# caf\u{fffd}\nA=1"));
+        assert!(decode(b"A=1\nB=caf\xe9").is_err_and(|reason| reason.starts_with("line 2 ")));
+    }
+}

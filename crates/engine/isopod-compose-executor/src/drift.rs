@@ -1,0 +1,174 @@
+//! Detects networks, volumes and containers that no longer match their definitions.
+
+use std::collections::BTreeMap;
+
+use isopod_compose::{Drift, Node, Service, labels};
+use isopod_docker_types::{
+    ContainerSummary, NetworkCreateRequest, NetworkInspect, Volume, VolumeCreateRequest,
+};
+
+use crate::error::{Error, Result};
+use crate::execute::Executor;
+use crate::network::{network_request, volume_request};
+use crate::observe::{Labeled, Snapshot, text};
+
+/// Compares what the selected services use with its definition.
+pub(crate) async fn detect(
+    executor: &Executor<'_>,
+    snapshot: &Snapshot,
+    selected: &[&Service],
+) -> Result<Drift> {
+    let project = executor.project;
+    let is_managed = |section: &str,
+                      key: &str,
+                      node: &Node,
+                      name: &str,
+                      labels: &BTreeMap<String, String>| {
+        if node.get("external").is_some()
+            || !selected.iter().any(|service| service.uses(section, key))
+        {
+            return false;
+        }
+        let owned = labels.get(labels::PROJECT) == Some(&project.name);
+        if !owned {
+            executor.warn(format!("{section}.{key}: {name} exists but was not created for this project: set external: true to use it"));
+        }
+        owned
+    };
+    let mut drift = Drift::default();
+    for (key, network) in &snapshot.networks {
+        if is_managed("networks", key, &project.networks[key], &network.name, &network.labels)
+            && network_differs(network, &network_request(project, key))
+        {
+            check_unshared(executor, snapshot, "network", key, &network.name).await?;
+            drift.networks.insert(key.clone());
+        }
+    }
+    for (key, volume) in &snapshot.volumes {
+        if !is_managed("volumes", key, &project.volumes[key], &volume.name, &volume.labels)
+            || !volume_differs(volume, &volume_request(project, key))
+        {
+            continue;
+        }
+        if executor.reporter.confirm_volume_recreation(&volume.name) {
+            check_unshared(executor, snapshot, "volume", key, &volume.name).await?;
+            drift.volumes.insert(key.clone());
+        } else {
+            executor.warn(format!("volume {} differs from its definition and is kept: --yes recreates it, and its data is lost", volume.name));
+        }
+    }
+    for container in &snapshot.containers {
+        let Some(service) = selected.iter().find(|service| service.name == container.service())
+        else {
+            continue;
+        };
+        if let Some(reason) = stale_reason(executor, snapshot, service, container).await? {
+            drift.containers.insert(container.id.clone(), reason);
+        }
+    }
+    Ok(drift)
+}
+
+fn network_differs(network: &NetworkInspect, request: &NetworkCreateRequest) -> bool {
+    if let Some(hash) = network.labels.get(labels::DEFINITION_HASH) {
+        return Some(hash) != request.labels.get(labels::DEFINITION_HASH);
+    }
+    // Without the hash, a value that the engine chose looks like a declared one. So only the
+    // values that are declared now are compared.
+    let matches = |declared: &str, actual: &str| declared.is_empty() || declared == actual;
+    let mut subnets = request.ipam.iter().flat_map(|ipam| &ipam.config);
+    network.driver != request.driver
+        || network.internal != request.internal
+        || request.enable_ipv6.is_some_and(|enabled| enabled != network.enable_ipv6)
+        || user_labels(&network.labels) != user_labels(&request.labels)
+        || request.options.iter().any(|(name, value)| network.options.get(name) != Some(value))
+        || !subnets.all(|declared| {
+            network.ipam.config.iter().any(|actual| {
+                matches(&declared.subnet, &actual.subnet)
+                    && matches(&declared.gateway, &actual.gateway)
+                    && matches(&declared.ip_range, &actual.ip_range)
+            })
+        })
+}
+
+fn volume_differs(volume: &Volume, request: &VolumeCreateRequest) -> bool {
+    (!request.driver.is_empty() && volume.driver != request.driver)
+        || volume.options != request.driver_opts
+        || user_labels(&volume.labels) != user_labels(&request.labels)
+}
+
+fn user_labels(labels: &BTreeMap<String, String>) -> Vec<(&String, &String)> {
+    labels
+        .iter()
+        .filter(|(name, _)| !name.starts_with("com.docker.") && !name.starts_with("io.isopod."))
+        .collect()
+}
+
+/// Fails before anything is stopped if a container outside the plan would block the replacement.
+async fn check_unshared(
+    executor: &Executor<'_>,
+    snapshot: &Snapshot,
+    kind: &str,
+    key: &str,
+    name: &str,
+) -> Result<()> {
+    let is_volume = kind == "volume";
+    let mut filters = isopod_docker_types::Filters::default();
+    filters.add(kind, name);
+    let mut users = executor.client.containers().list(is_volume, &filters).await?;
+    users.retain(|user| {
+        let ours = snapshot.containers.iter().any(|container| container.id == user.id);
+        let service = executor.project.service(user.service());
+        !(ours && service.is_some_and(|service| service.uses(&format!("{kind}s"), key)))
+    });
+    let names: Vec<&str> = users.iter().map(Labeled::name).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Failed(format!(
+        "{kind} {name} must be recreated because its definition has changed, but other containers use it: remove {} first",
+        names.join(", ")
+    )))
+}
+
+/// Explains why a container is attached to other objects than its service names.
+async fn stale_reason(
+    executor: &Executor<'_>,
+    snapshot: &Snapshot,
+    service: &Service,
+    container: &ContainerSummary,
+) -> Result<Option<&'static str>> {
+    for (key, _) in service.references("volumes") {
+        let name = executor.project.volumes.get(key).map(|volume| text(volume, "name"));
+        if !container.mounts.iter().any(|mount| Some(&mount.name) == name.as_ref()) {
+            return Ok(Some("one of its volumes has another name"));
+        }
+    }
+    for network in
+        service.references("networks").iter().filter_map(|(key, _)| snapshot.networks.get(*key))
+    {
+        let endpoint = container.network_settings.networks.get(&network.name);
+        if endpoint.is_none_or(|endpoint| {
+            !endpoint.network_id.is_empty() && endpoint.network_id != network.id
+        }) {
+            return Ok(Some("it is not connected to one of its networks"));
+        }
+    }
+    if service.shared_with().is_empty() {
+        return Ok(None);
+    }
+    let host = executor.client.containers().inspect(&container.id).await?.host_config;
+    let is_shared = |owner: &str| {
+        let mut modes = [&host.network_mode, &host.ipc_mode, &host.pid_mode]
+            .into_iter()
+            .chain(&host.volumes_from);
+        modes.any(|mode| {
+            snapshot
+                .containers
+                .iter()
+                .any(|other| other.service() == owner && mode.contains(&other.id))
+        })
+    };
+    Ok((!service.shared_with().into_iter().all(is_shared))
+        .then_some("a container whose namespaces or volumes it shared is gone"))
+}

@@ -1,0 +1,70 @@
+//! Failures of finding and running a project.
+
+use std::io;
+use std::path::PathBuf;
+
+use isopod_client::ClientError;
+use isopod_compose::{ComposeError, FILE_NAMES, Step};
+
+/// The error of an [`ImageSource`](crate::ImageSource).
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A project cannot be found or run.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request to the engine failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The project is invalid.
+    #[error(transparent)]
+    Compose(#[from] ComposeError),
+    /// There is no project in a directory or its parents.
+    #[error("no configuration file provided: not found: {} or Dockerfile in {} or its parents", FILE_NAMES.join(", "), directory.display())]
+    NoComposeFile {
+        /// The directory where the search started.
+        directory: PathBuf,
+        /// The project name that was given, by which its containers can still be found.
+        name: Option<String>,
+    },
+    /// A step of a plan failed.
+    #[error("cannot {step}")]
+    Step {
+        /// The step.
+        step: Box<Step>,
+        /// The cause.
+        source: Box<Error>,
+    },
+    /// A pull or build failed.
+    #[error("service {service}: {action}")]
+    Image {
+        /// The service.
+        service: String,
+        /// The operation and the image.
+        action: String,
+        /// The cause.
+        source: BoxError,
+    },
+    /// A local file cannot be read.
+    #[error("{action}")]
+    Io {
+        /// The operation and the path.
+        action: String,
+        /// The cause.
+        source: io::Error,
+    },
+    /// A container or hook failed, or the state of the engine conflicts with the project.
+    #[error("{0}")]
+    Failed(String),
+    /// [`Executor::cancel`](crate::Executor::cancel) was called.
+    #[error("canceled")]
+    Canceled,
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Error>;
+
+impl Error {
+    pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+        |source| Self::Io { action: action.into(), source }
+    }
+}

@@ -1,0 +1,196 @@
+//! Executes a plan: each step as soon as its predecessors are done, several at once.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use isopod_client::api::{RemoveOptions, optional};
+use isopod_client::{Client, ClientError};
+use isopod_compose::{Plan, Project, Step};
+
+use crate::container::{container_spec, create_container, recreate, start_container};
+use crate::error::{Error, Result};
+use crate::event::{Event, Object, Reporter, Status};
+use crate::hooks;
+use crate::network::{create_network, volume_request};
+use crate::wait::{Limits, wait};
+
+/// The number of steps that run concurrently. Waits do not count.
+const MAX_CONCURRENT_STEPS: usize = 16;
+
+/// A project on an engine, with the options for executing its plans.
+pub struct Executor<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) project: &'a Project,
+    pub(crate) reporter: &'a dyn Reporter,
+    canceled: AtomicBool,
+    /// Seconds until a container that is stopped is killed, in place of `stop_grace_period`.
+    pub stop_timeout_s: Option<i64>,
+    /// Removes anonymous volumes with their containers.
+    pub remove_volumes: bool,
+    /// Gives recreated containers new anonymous volumes.
+    pub renew_volumes: bool,
+    /// Variables (`NAME=VALUE`) for new containers that do not set them, such as proxies.
+    pub default_environment: Vec<String>,
+    /// The time after the start of a plan at which its waits fail.
+    pub wait_timeout: Option<Duration>,
+}
+
+impl<'a> Executor<'a> {
+    /// Creates an executor with default options.
+    pub fn new(client: &'a Client, project: &'a Project, reporter: &'a dyn Reporter) -> Self {
+        Self {
+            client,
+            project,
+            reporter,
+            canceled: AtomicBool::new(false),
+            stop_timeout_s: None,
+            remove_volumes: false,
+            renew_volumes: false,
+            default_environment: Vec::new(),
+            wait_timeout: None,
+        }
+    }
+
+    /// Ends the running [`execute`](Self::execute) once the steps in progress are done.
+    ///
+    /// Dropping its future instead could leave a container half replaced.
+    pub fn cancel(&self) {
+        self.canceled.store(true, Ordering::Relaxed);
+    }
+
+    /// Executes all steps. After a failure no new step starts, and the first error is returned.
+    pub async fn execute(&self, plan: &Plan) -> Result<()> {
+        self.canceled.store(false, Ordering::Relaxed);
+        let deadline = self.wait_timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let limits = Limits { deadline, canceled: &self.canceled };
+        let is_change = |index: usize| !matches!(plan.steps[index].0, Step::Wait { .. });
+        let mut pending: Vec<usize> = (0..plan.steps.len()).collect();
+        let mut done = vec![false; plan.steps.len()];
+        let mut running = FuturesUnordered::new();
+        let (mut changes, mut failure) = (0, None);
+        loop {
+            pending.retain(|&index| {
+                let (step, after) = &plan.steps[index];
+                let blocked = is_change(index) && changes >= MAX_CONCURRENT_STEPS;
+                if blocked || limits.is_canceled() || !after.iter().all(|before| done[*before]) {
+                    return true;
+                }
+                changes += usize::from(is_change(index));
+                running.push(async move { (index, self.perform(plan, step, limits).await) });
+                false
+            });
+            let Some((index, result)) = running.next().await else { break };
+            changes -= usize::from(is_change(index));
+            match result {
+                Ok(()) => done[index] = true,
+                Err(Error::Canceled) => {}
+                Err(error) => {
+                    failure.get_or_insert(Error::Step {
+                        step: plan.steps[index].0.clone().into(),
+                        source: error.into(),
+                    });
+                    self.cancel();
+                }
+            }
+        }
+        failure.or_else(|| done.contains(&false).then_some(Error::Canceled)).map_or(Ok(()), Err)
+    }
+
+    async fn perform(&self, plan: &Plan, step: &Step, limits: Limits<'_>) -> Result<()> {
+        let containers = self.client.containers();
+        let service = |name: &str| {
+            self.project
+                .service(name)
+                .ok_or_else(|| Error::Failed(format!("no such service: {name}")))
+        };
+        match step {
+            Step::CreateNetwork(key, name) => {
+                create_network(self, key).await?;
+                self.status(Object::Network, name, Status::Created);
+            }
+            Step::CreateVolume(key, name) => {
+                self.client.volumes().create(&volume_request(self.project, key)).await?;
+                self.status(Object::Volume, name, Status::Created);
+            }
+            Step::Create { service: key, number, name } => {
+                let spec = container_spec(self, service(key)?, *number, &[]).await?;
+                create_container(self, service(key)?, name, spec).await?;
+                self.status(Object::Container, name, Status::Created);
+            }
+            Step::Recreate { service: key, number, name, id, .. } => {
+                recreate(self, service(key)?, *number, name, id).await?;
+                self.status(Object::Container, name, Status::Recreated);
+            }
+            Step::Start(name) => start_container(self, name).await?,
+            Step::Restart(name) => {
+                hooks::pre_stop(self, name).await?;
+                containers.restart(name, self.stop_timeout_s).await?;
+                self.status(Object::Container, name, Status::Restarted);
+                hooks::post_start(self, name).await?;
+            }
+            Step::Stop(name) => {
+                self.stop(name).await?;
+                self.status(Object::Container, name, Status::Stopped);
+            }
+            Step::Wait { service, containers, condition } => {
+                wait(self, service, containers, *condition, limits).await?
+            }
+            Step::Remove { name, .. } => {
+                self.stop(name).await?;
+                let options = RemoveOptions { force: true, volumes: self.remove_volumes };
+                match containers.remove(name, options).await {
+                    // A container of `run --rm` removes itself once it is stopped.
+                    Err(error) if !matches!(error.status(), Some(404 | 409)) => {
+                        return Err(error.into());
+                    }
+                    _ => self.status(Object::Container, name, Status::Removed),
+                }
+            }
+            Step::RemoveNetwork(name) => self.removed(
+                plan,
+                Object::Network,
+                name,
+                self.client.networks().remove(name).await,
+            )?,
+            Step::RemoveVolume(name) => {
+                self.removed(plan, Object::Volume, name, self.client.volumes().remove(name).await)?
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn stop(&self, container: &str) -> Result<()> {
+        hooks::pre_stop(self, container).await?;
+        optional(self.client.containers().stop(container, self.stop_timeout_s).await)?;
+        Ok(())
+    }
+
+    /// Reports a removal. That the object is in use is an error only if the plan replaces it.
+    fn removed(
+        &self,
+        plan: &Plan,
+        object: Object,
+        name: &str,
+        result: std::result::Result<(), ClientError>,
+    ) -> Result<()> {
+        let replaced = plan.steps.iter().any(|(step, _)| matches!(step, Step::CreateNetwork(_, new) | Step::CreateVolume(_, new) if new == name));
+        match optional(result) {
+            Ok(_) => self.status(object, name, Status::Removed),
+            Err(error) if !replaced && matches!(error.status(), Some(403 | 409)) => {
+                self.warn(format!("{name} is still in use and was not removed"));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn status(&self, object: Object, name: &str, status: Status) {
+        self.reporter.report(Event::Status(object, name, status));
+    }
+
+    pub(crate) fn warn(&self, message: String) {
+        self.reporter.report(Event::Warning(&message));
+    }
+}

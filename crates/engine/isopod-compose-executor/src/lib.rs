@@ -1,0 +1,52 @@
+//! Runs compose projects on an engine: finds the files, observes the engine, and executes plans.
+//!
+//! The crate prints nothing. Progress goes to a [`Reporter`], and pulls and builds to an
+//! [`ImageSource`], because credentials and their display belong to the caller.
+//!
+//! ```no_run
+//! # async fn example(client: isopod_client::Client) -> Result<(), isopod_compose_executor::Error> {
+//! use isopod_compose::UpOptions;
+//! use isopod_compose_executor::{Event, Executor, ProjectLookup, Reporter, find_project, plan_up};
+//!
+//! struct Log;
+//! impl Reporter for Log {
+//!     fn report(&self, event: Event<'_>) {
+//!         eprintln!("{event:?}");
+//!     }
+//! }
+//!
+//! let found = find_project(&ProjectLookup::default())?;
+//! let executor = Executor::new(&client, &found.project, &Log);
+//! let plan = plan_up(&executor, &UpOptions::default(), false).await?;
+//! executor.execute(&plan).await
+//! # }
+//! ```
+
+mod container;
+mod discover;
+mod disk;
+mod drift;
+mod error;
+mod event;
+mod execute;
+mod hooks;
+mod images;
+mod mounts;
+mod network;
+mod observe;
+mod planning;
+mod request;
+mod secrets;
+mod wait;
+mod watch;
+
+pub use container::{ContainerSpec, container_spec, create_container, start_container};
+pub use discover::{FoundProject, ProjectLookup, find_project};
+pub use disk::{current_directory, read_env_files};
+pub use error::{BoxError, Error};
+pub use event::{Event, Object, Reporter, Status};
+pub use execute::Executor;
+pub use images::{ImageAction, ImageOptions, ImageSource, ensure_images, plan_images};
+pub use observe::{Labeled, adopt, all_containers, containers, label_filter, observe};
+pub use planning::{plan_down, plan_up};
+pub use watch::Watcher;

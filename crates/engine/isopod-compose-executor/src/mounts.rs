@@ -1,0 +1,100 @@
+//! Converts a service's volumes to mounts, and carries anonymous volumes over to a new container.
+
+use std::path::Path;
+
+use isopod_compose::{Node, Project, Service};
+use isopod_docker_types::{
+    BindOptions, HostConfig, Mount, MountImageOptions, TmpfsOptions, VolumeOptions,
+};
+
+use crate::error::Result;
+use crate::network::pairs;
+use crate::observe::text;
+use crate::request::Surroundings;
+
+pub(crate) fn add(
+    project: &Project,
+    service: &Service,
+    around: &Surroundings,
+    host: &mut HostConfig,
+) -> Result<()> {
+    host.mounts.extend(service.items("volumes").iter().map(|node| mount(project, node)));
+    for entry in service.words("tmpfs") {
+        let (path, options) = entry.split_once(':').unwrap_or((&entry, ""));
+        host.tmpfs.insert(path.to_owned(), options.to_owned());
+    }
+    crate::secrets::file_mounts(project, service, host)?;
+    inherit(around, host);
+    Ok(())
+}
+
+fn mount(project: &Project, node: &Node) -> Mount {
+    let on = |path: &str| node.at(path).and_then(Node::as_bool).unwrap_or(false);
+    let number = |path: &str| node.at(path).and_then(Node::as_int).unwrap_or(0);
+    let mut mount = Mount {
+        kind: text(node, "type"),
+        source: text(node, "source"),
+        target: text(node, "target"),
+        read_only: on("read_only"),
+        ..Mount::default()
+    };
+    match mount.kind.as_str() {
+        "bind" => {
+            let recursive = text(node, "bind.recursive");
+            mount.bind_options = Some(BindOptions {
+                propagation: text(node, "bind.propagation"),
+                create_mountpoint: on("bind.create_host_path"),
+                non_recursive: recursive == "disabled",
+                read_only_non_recursive: recursive == "writable",
+                read_only_force_recursive: recursive == "readonly",
+            });
+        }
+        "volume" => {
+            if let Some(volume) = project.volumes.get(&mount.source) {
+                mount.source = text(volume, "name");
+            }
+            mount.volume_options = Some(VolumeOptions {
+                no_copy: on("volume.nocopy"),
+                subpath: text(node, "volume.subpath"),
+                labels: pairs(node, "volume.labels"),
+                ..VolumeOptions::default()
+            });
+        }
+        "tmpfs" => {
+            mount.tmpfs_options = Some(TmpfsOptions {
+                size_bytes: number("tmpfs.size"),
+                mode: u32::try_from(number("tmpfs.mode")).unwrap_or(0),
+                ..TmpfsOptions::default()
+            });
+        }
+        "image" => {
+            mount.image_options = Some(MountImageOptions { subpath: text(node, "image.subpath") })
+        }
+        _ => {}
+    }
+    mount
+}
+
+/// Reuses the previous container's volumes where the service or its image asks for an anonymous one.
+fn inherit(around: &Surroundings, host: &mut HostConfig) {
+    for previous in around.previous_mounts.iter().filter(|mount| mount.kind == "volume") {
+        let is_target = |path: &String| Path::new(path) == Path::new(&previous.destination);
+        match host.mounts.iter_mut().find(|mount| is_target(&mount.target)) {
+            Some(mount) if mount.kind == "volume" && mount.source.is_empty() => {
+                mount.source.clone_from(&previous.name)
+            }
+            None if around.image_volumes.iter().any(is_target)
+                && !host.tmpfs.keys().any(is_target) =>
+            {
+                host.mounts.push(Mount {
+                    kind: "volume".to_owned(),
+                    source: previous.name.clone(),
+                    target: previous.destination.clone(),
+                    read_only: !previous.rw,
+                    ..Mount::default()
+                });
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Waits for containers to meet a `depends_on` condition.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use isopod_compose::Condition;
+use isopod_docker_types::ContainerState;
+
+use crate::error::{Error, Result};
+use crate::event::{Event, Object, Status};
+use crate::execute::Executor;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The events that end a wait early.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits<'a> {
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) canceled: &'a AtomicBool,
+}
+
+impl Limits<'_> {
+    pub(crate) fn is_canceled(self) -> bool {
+        self.canceled.load(Ordering::Relaxed)
+    }
+}
+
+/// Waits for all containers of a service. The failure of an optional dependency is a warning.
+pub(crate) async fn wait(
+    executor: &Executor<'_>,
+    service: &str,
+    containers: &[String],
+    condition: Condition,
+    limits: Limits<'_>,
+) -> Result<()> {
+    for name in containers {
+        for attempt in 0_u64.. {
+            let state = executor.client.containers().inspect(name).await?.state;
+            match judge(&state, condition) {
+                Ok(Some(status)) => {
+                    executor.status(Object::Container, name, status);
+                    break;
+                }
+                Err(reason) if executor.project.is_optional(service, condition) => {
+                    executor.warn(format!(
+                        "optional dependency {service:?} failed: container {name} {reason}"
+                    ));
+                    return Ok(());
+                }
+                Err(reason) if condition == Condition::Completed => {
+                    return Err(Error::Failed(format!(
+                        "service {service:?} didn't complete successfully: container {name} {reason}"
+                    )));
+                }
+                Err(reason) => return Err(Error::Failed(format!("container {name} {reason}"))),
+                Ok(None) if limits.is_canceled() => return Err(Error::Canceled),
+                Ok(None) if limits.deadline.is_some_and(|deadline| Instant::now() > deadline) => {
+                    return Err(Error::Failed(format!(
+                        "timeout waiting for container {name}{}",
+                        last_check(&state)
+                    )));
+                }
+                Ok(None) if attempt == 0 => {
+                    executor.reporter.report(Event::Waiting(name, condition))
+                }
+                Ok(None) => {}
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the status that meets the condition, `None` to keep waiting, or why it cannot be met.
+fn judge(
+    state: &ContainerState,
+    condition: Condition,
+) -> std::result::Result<Option<Status>, String> {
+    let health = state
+        .health
+        .as_ref()
+        .map(|health| health.status.as_str())
+        .filter(|status| *status != "none");
+    let exited = !state.running && !state.restarting && state.status != "created";
+    match (condition, health) {
+        (Condition::Completed, _) if exited && state.exit_code == 0 => Ok(Some(Status::Exited)),
+        _ if exited => Err(format!("exited ({})", state.exit_code)),
+        (Condition::Completed, _) => Ok(None),
+        _ if !state.running || state.restarting => Ok(None),
+        (_, Some("healthy")) => Ok(Some(Status::Healthy)),
+        (_, Some("unhealthy")) => Err(format!("is unhealthy{}", last_check(state))),
+        (_, Some(_)) => Ok(None),
+        (Condition::Started, None) => Ok(Some(Status::Running)),
+        (Condition::Healthy, None) => Err("has no healthcheck configured".to_owned()),
+    }
+}
+
+/// Describes the result of the last health check, if there was one.
+fn last_check(state: &ContainerState) -> String {
+    let Some(check) = state.health.as_ref().and_then(|health| health.log.last()) else {
+        return String::new();
+    };
+    let line =
+        check.output.trim().lines().last().map(|line| format!(": {line}")).unwrap_or_default();
+    format!(" (last health check exited with {}{line})", check.exit_code)
+}

@@ -1,0 +1,228 @@
+//! Validation in two stages: the project's consistency when it is loaded, and support for a
+//! service's features when it is about to run.
+
+use std::collections::BTreeSet;
+
+use crate::context::Context;
+use crate::error::{ComposeError, Result};
+use crate::node::Node;
+use crate::plan::ordered;
+use crate::project::{Project, Service};
+use crate::schema::{SECRET, SERVICE};
+use crate::shape::{Support, limitations};
+
+/// The largest number of containers of one service.
+pub const MAX_SCALE: u32 = 1000;
+
+/// Checks all enabled services.
+pub(crate) fn services(project: &Project, context: &mut Context) -> Result<()> {
+    for service in project.services.values() {
+        fields(service)?;
+        lists(service)?;
+        dependencies(service, project, context)?;
+        build(service, project)?;
+    }
+    let startable: BTreeSet<&str> =
+        ordered(project, &[], false).iter().map(|service| service.name.as_str()).collect();
+    let stuck: Vec<&Service> = project
+        .services
+        .values()
+        .filter(|service| !startable.contains(service.name.as_str()))
+        .collect();
+    let Some(first) = stuck.first() else { return Ok(()) };
+    let names: Vec<&str> = stuck.iter().map(|service| service.name.as_str()).collect();
+    refuse(first, "depends_on", format!("dependency cycle among {}", names.join(", ")))
+}
+
+/// Checks that containers of a service can be created: that it uses no unsupported feature.
+pub fn check_runnable(project: &Project, service: &Service) -> Result<()> {
+    let mut found = limitations(&service.node, SERVICE, &format!("services.{}", service.name));
+    for (section, all) in [("secrets", &project.secrets), ("configs", &project.configs)] {
+        for (key, node) in
+            service.references(section).into_iter().filter_map(|(key, _)| all.get_key_value(key))
+        {
+            found.extend(limitations(node, SECRET, &format!("{section}.{key}")));
+        }
+    }
+    for (field, node, support) in found {
+        if let Support::No(reason) = support {
+            return Err(ComposeError::field(
+                &node.place,
+                &field,
+                format!("not supported: {reason}"),
+            ));
+        }
+    }
+    if let Some(field) =
+        ["env_file", "label_file"].into_iter().find(|field| service.at(field).is_some())
+    {
+        return refuse(service, field, "the files could not be read");
+    }
+    for (index, mount) in service.items("volumes").iter().enumerate() {
+        let target = mount.get("target").and_then(Node::as_str).unwrap_or_default();
+        if !target.starts_with('/') {
+            let reason = format!("the mount target {target:?} must be an absolute path");
+            return refuse_item(service, "volumes", index, reason);
+        }
+    }
+    Ok(())
+}
+
+/// Warns about fields without effect, and about resources that no service uses.
+pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut Context) {
+    if let Some(version) = whole.get("version") {
+        context.warn(&version.place, "version is obsolete and ignored: remove it".to_owned());
+    }
+    let mut found = Vec::new();
+    for service in project.services.values() {
+        found.extend(limitations(&service.node, SERVICE, &format!("services.{}", service.name)));
+    }
+    for (field, node, support) in found {
+        if let Support::Warn(reason) = support {
+            context.warn(&node.place, format!("{field} is ignored: {reason}"));
+        }
+    }
+    for section in ["networks", "volumes"] {
+        let all = project.services.values().chain(project.disabled.values());
+        let used: BTreeSet<&str> =
+            all.flat_map(|service| service.references(section)).map(|(key, _)| key).collect();
+        for (key, node) in whole.get(section).map(Node::entries).unwrap_or_default() {
+            if !used.contains(key.as_str()) {
+                context.warn(&node.place, format!("{section}.{key} is not used by any service"));
+            }
+        }
+    }
+}
+
+fn refuse(service: &Service, field: &str, reason: impl Into<String>) -> Result<()> {
+    let place = &service.at(field).unwrap_or(&service.node).place;
+    Err(ComposeError::field(place, &format!("services.{}.{field}", service.name), reason))
+}
+
+fn refuse_item(
+    service: &Service,
+    field: &str,
+    index: usize,
+    reason: impl Into<String>,
+) -> Result<()> {
+    let path = format!("services.{}.{field}[{index}]", service.name);
+    Err(ComposeError::field(&service.items(field)[index].place, &path, reason))
+}
+
+fn fields(service: &Service) -> Result<()> {
+    let has = |field| service.at(field).is_some();
+    if !has("image") && !has("build") && !has("provider") {
+        let reason = "has neither an image nor a build context specified";
+        return Err(ComposeError::field(
+            &service.node.place,
+            &format!("services.{}", service.name),
+            reason,
+        ));
+    }
+    if has("network_mode") && has("networks") {
+        return refuse(service, "network_mode", "cannot be combined with networks");
+    }
+    for field in ["scale", "deploy.replicas"] {
+        if service
+            .at(field)
+            .and_then(Node::as_int)
+            .is_some_and(|count| !(0..=MAX_SCALE.into()).contains(&count))
+        {
+            return refuse(service, field, format!("expected 0 to {MAX_SCALE}"));
+        }
+    }
+    if service.scale() > 1 && has("container_name") {
+        let reason =
+            format!("a container name must be unique, but there are {} replicas", service.scale());
+        return refuse(service, "container_name", reason);
+    }
+    if let Some(text) = service.text("restart") {
+        let counted =
+            text.strip_prefix("on-failure:").is_some_and(|count| count.parse::<u32>().is_ok());
+        if !counted
+            && !matches!(text, "no" | "none" | "any" | "always" | "on-failure" | "unless-stopped")
+        {
+            let reason = format!(
+                "invalid value {text:?}: expected no, always, on-failure[:COUNT] or unless-stopped"
+            );
+            return refuse(service, "restart", reason);
+        }
+    }
+    if let Some(text) = service.text("pull_policy") {
+        let known = ["always", "never", "missing", "if_not_present", "build", "refresh"];
+        if !known.contains(&text) && service.refresh_interval().is_none() {
+            let reason = format!(
+                "invalid value {text:?}: expected {}, daily, weekly or every_DURATION",
+                known.join(", ")
+            );
+            return refuse(service, "pull_policy", reason);
+        }
+    }
+    Ok(())
+}
+
+fn lists(service: &Service) -> Result<()> {
+    for (index, mount) in service.items("volumes").iter().enumerate() {
+        let required: &[&str] = match mount.get("type").and_then(Node::as_str) {
+            Some("bind" | "image") => &["target", "source"],
+            _ => &["target", "type"],
+        };
+        if let Some(field) = required.iter().find(|field| mount.get(field).is_none()) {
+            return refuse_item(service, "volumes", index, format!("missing field {field:?}"));
+        }
+    }
+    for (index, port) in service.items("ports").iter().enumerate() {
+        if !(1..=65535).contains(&port.get("target").and_then(Node::as_int).unwrap_or_default()) {
+            return refuse_item(service, "ports", index, "expected a target from 1 to 65535");
+        }
+    }
+    Ok(())
+}
+
+fn dependencies(service: &Service, project: &Project, context: &mut Context) -> Result<()> {
+    for dependency in service.dependencies() {
+        let other = &dependency.service;
+        let reason = if *other == service.name {
+            "a service cannot depend on itself".to_owned()
+        } else if project.services.contains_key(other) {
+            continue;
+        } else if !dependency.required {
+            let place = &service.at("depends_on").unwrap_or(&service.node).place;
+            let message = format!(
+                "services.{}.depends_on: optional dependency {other:?} is not enabled",
+                service.name
+            );
+            context.warn(place, message);
+            continue;
+        } else if let Some(disabled) = project.disabled.get(other) {
+            let profiles = disabled.words("profiles").join(" or ");
+            format!("service {other:?} is disabled: enable it with --profile {profiles}")
+        } else {
+            format!("depends on undefined service {other:?}")
+        };
+        return refuse(service, "depends_on", reason);
+    }
+    Ok(())
+}
+
+fn build(service: &Service, project: &Project) -> Result<()> {
+    for name in service.build_dependencies() {
+        if project.service(&name).is_none_or(|other| other.at("build").is_none()) {
+            let reason = format!("{name:?} is not a service with a build section");
+            return refuse(service, "build.additional_contexts", reason);
+        }
+    }
+    let platforms = service.words("build.platforms");
+    match service.text("platform") {
+        Some(platform)
+            if !platforms.is_empty() && !platforms.iter().any(|known| known == platform) =>
+        {
+            refuse(
+                service,
+                "build.platforms",
+                format!("must include the service's platform {platform:?}"),
+            )
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,349 @@
+//! Plans `up`: networks and volumes first, then the containers of each service in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Drift, Observed, ObservedContainer, Plan, Step, UpOptions};
+use super::{config_hash, container_name, ordered};
+use crate::check::check_runnable;
+use crate::error::{ComposeError, Result};
+use crate::node::Node;
+use crate::project::{Condition, Project, Service};
+
+/// Plans bringing a project up.
+///
+/// Fails if an external network or volume is missing, or a service needs an unsupported feature.
+pub fn up(project: &Project, observed: &Observed, options: &UpOptions) -> Result<Plan> {
+    reconcile(project, observed, options, &Drift::default())
+}
+
+/// Plans like [`up`], and also replaces what has drifted from its definition.
+pub fn reconcile(
+    project: &Project,
+    observed: &Observed,
+    options: &UpOptions,
+    drift: &Drift,
+) -> Result<Plan> {
+    let mut planner = Planner::new(project, observed, options);
+    let selected = ordered(project, &options.services, options.no_deps);
+    for service in selected.iter().filter(|service| planner.scale(service) > 0) {
+        check_runnable(project, service)?;
+    }
+    let networks = planner.resources(Resource::Network, &selected, &drift.networks)?;
+    let volumes = planner.resources(Resource::Volume, &selected, &drift.volumes)?;
+    if options.remove_orphans {
+        for container in observed.orphans(project) {
+            planner.remove(container, "its service is not in the project");
+        }
+    }
+    let selected: BTreeSet<&str> = selected.iter().map(|service| service.name.as_str()).collect();
+    for service in ordered(project, &[], false) {
+        let is_selected = selected.contains(service.name.as_str());
+        let mut after: Vec<usize> = [("networks", &networks), ("volumes", &volumes)]
+            .into_iter()
+            .flat_map(|(section, steps)| {
+                service
+                    .references(section)
+                    .into_iter()
+                    .filter_map(|(key, _)| steps.get(key).copied())
+            })
+            .collect();
+        if is_selected {
+            after.extend(planner.wait_for_dependencies(service));
+        }
+        if is_selected && !(options.prepare && options.services.contains(&service.name)) {
+            let outcome = planner.containers(service, drift, &after);
+            planner.done.insert(&service.name, outcome);
+        } else {
+            planner.restore(service, &after)?;
+        }
+    }
+    Ok(planner.finish())
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Resource {
+    Network,
+    Volume,
+}
+
+/// The planned state of a service.
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    /// Its last steps.
+    pub(super) steps: Vec<usize>,
+    /// Names of its containers.
+    pub(super) containers: Vec<String>,
+    /// Steps that wait for it.
+    waits: Vec<(Condition, usize)>,
+    /// Whether one of its containers is new.
+    renewed: bool,
+}
+
+pub(super) struct Planner<'a> {
+    project: &'a Project,
+    observed: &'a Observed,
+    options: &'a UpOptions,
+    pub(super) plan: Plan,
+    pub(super) done: BTreeMap<&'a str, Outcome>,
+    /// Containers that are stopped or removed so that a network or volume can be replaced.
+    stopped: BTreeMap<&'a str, usize>,
+    removed: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(
+        project: &'a Project,
+        observed: &'a Observed,
+        options: &'a UpOptions,
+    ) -> Self {
+        let (plan, done, stopped, removed) = Default::default();
+        Self { project, observed, options, plan, done, stopped, removed }
+    }
+
+    fn scale(&self, service: &Service) -> usize {
+        self.options.scale.get(&service.name).copied().unwrap_or_else(|| service.scale()) as usize
+    }
+
+    /// Creates the missing networks or volumes and replaces the changed ones. Returns the steps by key.
+    fn resources(
+        &mut self,
+        resource: Resource,
+        selected: &[&Service],
+        changed: &BTreeSet<String>,
+    ) -> Result<BTreeMap<&'a str, usize>> {
+        let (kind, section, declared, existing) = match resource {
+            Resource::Network => {
+                ("network", "networks", &self.project.networks, &self.observed.networks)
+            }
+            Resource::Volume => {
+                ("volume", "volumes", &self.project.volumes, &self.observed.volumes)
+            }
+        };
+        let mut steps = BTreeMap::new();
+        for (key, node) in declared {
+            let name = node.get("name").and_then(Node::as_str).unwrap_or_default().to_owned();
+            let needed = selected.iter().any(|service| service.uses(section, key));
+            if !needed || (existing.contains(&name) && !changed.contains(key)) {
+                continue;
+            }
+            if node.get("external").is_some() {
+                let reason = format!(
+                    "external {kind} {name:?} not found: create it with `isopod {kind} create {name}`"
+                );
+                return Err(ComposeError::field(&node.place, &format!("{section}.{key}"), reason));
+            }
+            let (remove, create) = match resource {
+                Resource::Network => {
+                    (Step::RemoveNetwork(name.clone()), Step::CreateNetwork(key.clone(), name))
+                }
+                Resource::Volume => {
+                    (Step::RemoveVolume(name.clone()), Step::CreateVolume(key.clone(), name))
+                }
+            };
+            let removal = changed.contains(key).then(|| {
+                let released = self.release(resource, section, key);
+                self.plan.add(remove, released)
+            });
+            steps.insert(key.as_str(), self.plan.add(create, removal));
+        }
+        Ok(steps)
+    }
+
+    /// Stops the containers on a network, or removes the containers that mount a volume.
+    fn release(&mut self, resource: Resource, section: &str, key: &str) -> Vec<usize> {
+        let mut steps = Vec::new();
+        for container in &self.observed.containers {
+            if !self
+                .project
+                .service(&container.service)
+                .is_some_and(|service| service.uses(section, key))
+            {
+                continue;
+            }
+            if resource == Resource::Volume {
+                steps.push(self.remove(container, "its volume is recreated"));
+            } else if container.running {
+                let stop = || self.plan.add(Step::Stop(container.name.clone()), []);
+                steps.push(*self.stopped.entry(&container.id).or_insert_with(stop));
+            }
+        }
+        steps
+    }
+
+    fn remove(&mut self, container: &'a ObservedContainer, why: &'static str) -> usize {
+        let stop = self.stopped.get(container.id.as_str()).copied();
+        let remove = || self.plan.add(Step::Remove { name: container.name.clone(), why }, stop);
+        *self.removed.entry(&container.id).or_insert_with(remove)
+    }
+
+    /// Brings back the released containers of a service that was not selected.
+    fn restore(&mut self, service: &Service, after: &[usize]) -> Result<()> {
+        for container in self.observed.of(service) {
+            let (id, name) = (container.id.as_str(), container.name.clone());
+            let mut after = after.to_vec();
+            if self.removed.contains_key(id) {
+                check_runnable(self.project, service)?;
+                let step = Step::Create {
+                    service: service.name.clone(),
+                    number: container.number,
+                    name: name.clone(),
+                };
+                after = vec![self.plan.add(step, after)];
+            } else if !self.stopped.contains_key(id) {
+                continue;
+            }
+            if container.running {
+                self.plan.add(Step::Start(name), after);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the steps that a service's containers must wait for.
+    pub(super) fn wait_for_dependencies(&mut self, service: &Service) -> Vec<usize> {
+        let mut after = Vec::new();
+        for dependency in service.dependencies() {
+            let Some(outcome) = self.done.get(dependency.service.as_str()) else { continue };
+            if self.options.no_start || dependency.condition == Condition::Started {
+                after.extend(&outcome.steps);
+            } else {
+                after.extend(self.wait(&dependency.service, dependency.condition));
+            }
+        }
+        after
+    }
+
+    /// Returns the step that waits for a service, and adds it if it is new.
+    fn wait(&mut self, service: &str, condition: Condition) -> Option<usize> {
+        let outcome =
+            self.done.get_mut(service).filter(|outcome| !outcome.containers.is_empty())?;
+        if let Some((_, step)) = outcome.waits.iter().find(|(known, _)| *known == condition) {
+            return Some(*step);
+        }
+        let step = Step::Wait {
+            service: service.to_owned(),
+            containers: outcome.containers.clone(),
+            condition,
+        };
+        let step = self.plan.add(step, outcome.steps.iter().copied());
+        outcome.waits.push((condition, step));
+        Some(step)
+    }
+
+    /// Adds the steps of `--wait`, and returns the plan.
+    pub(super) fn finish(mut self) -> Plan {
+        let names: Vec<&str> = self.done.keys().copied().filter(|_| self.options.wait).collect();
+        for name in names {
+            let condition = match self.project.services[name].readiness() {
+                _ if self.project.is_job(name) => Condition::Completed,
+                // The failure of that wait is tolerated, and this one's must not be.
+                Condition::Healthy if self.project.is_optional(name, Condition::Healthy) => {
+                    Condition::Started
+                }
+                condition => condition,
+            };
+            self.wait(name, condition);
+        }
+        self.plan
+    }
+
+    fn is_renewed(&self, service: &str) -> bool {
+        self.done.get(service).is_some_and(|outcome| outcome.renewed)
+    }
+
+    fn recreate_reason(
+        &self,
+        service: &Service,
+        container: &ObservedContainer,
+        hash: &str,
+        drift: &Drift,
+    ) -> Option<&'static str> {
+        let named =
+            self.options.services.is_empty() || self.options.services.contains(&service.name);
+        if self.options.no_recreate {
+            None
+        } else if self.options.force_recreate && named {
+            Some("--force-recreate was given")
+        } else if container.config_hash != hash {
+            Some("its configuration has changed")
+        } else if self
+            .observed
+            .images
+            .get(&service.name)
+            .is_some_and(|image| *image != container.image)
+        {
+            Some("its image has changed")
+        } else if service.shared_with().into_iter().any(|other| self.is_renewed(other)) {
+            Some("a container whose namespaces or volumes it shares is recreated")
+        } else {
+            drift.containers.get(&container.id).copied()
+        }
+    }
+
+    /// Adds the steps that bring a service's containers to the declared number and state.
+    fn containers(&mut self, service: &Service, drift: &Drift, after: &[usize]) -> Outcome {
+        let hash = config_hash(self.project, service);
+        let scale = self.scale(service);
+        let mut existing: Vec<&ObservedContainer> = self
+            .observed
+            .of(service)
+            .filter(|container| !self.removed.contains_key(container.id.as_str()))
+            .collect();
+        existing.sort_by_key(|container| (container.number, &container.id));
+        let mut after = after.to_vec();
+        // A surplus container may hold a port or a name that a new one needs.
+        for container in existing.split_off(existing.len().min(scale)) {
+            after.push(self.remove(container, "the service is scaled down"));
+        }
+        let restart = service
+            .dependencies()
+            .iter()
+            .any(|dependency| dependency.restart && self.is_renewed(&dependency.service));
+        let is_job = self.project.is_job(&service.name);
+        let mut outcome = Outcome::default();
+        for container in &existing {
+            let number = container.number;
+            if let Some(why) = self.recreate_reason(service, container, &hash, drift) {
+                let name = container_name(self.project, service, number);
+                let step = Step::Recreate {
+                    service: service.name.clone(),
+                    number,
+                    name: name.clone(),
+                    id: container.id.clone(),
+                    why,
+                };
+                self.create(step, name, &after, &mut outcome);
+                continue;
+            }
+            let name = container.name.clone();
+            outcome.containers.push(name.clone());
+            let step = match (container.running, self.stopped.contains_key(container.id.as_str())) {
+                (_, true) => Step::Start(name),
+                // A job runs once, until something about it changes.
+                _ if self.options.no_start || (is_job && container.completed) => continue,
+                (false, _) => Step::Start(name),
+                (true, _) if restart => Step::Restart(name),
+                (true, _) => continue,
+            };
+            outcome.steps.push(self.plan.add(step, after.iter().copied()));
+        }
+        let free =
+            (1..).filter(|number| !existing.iter().any(|container| container.number == *number));
+        for number in free.take(scale - existing.len()) {
+            let name = container_name(self.project, service, number);
+            let step = Step::Create { service: service.name.clone(), number, name: name.clone() };
+            self.create(step, name, &after, &mut outcome);
+        }
+        outcome
+    }
+
+    fn create(&mut self, step: Step, name: String, after: &[usize], outcome: &mut Outcome) {
+        let mut last = self.plan.add(step, after.iter().copied());
+        if !self.options.no_start {
+            last = self.plan.add(Step::Start(name.clone()), [last]);
+        }
+        outcome.renewed = true;
+        outcome.steps.push(last);
+        outcome.containers.push(name);
+    }
+}
