@@ -3,6 +3,7 @@
 mod api;
 mod areas;
 mod graph;
+mod kube;
 mod size;
 mod sources;
 mod test;
@@ -23,6 +24,9 @@ Commands:
           UPDATE_EXPECT=1 rewrites the golden graph.
   api DIR Print the public names of the crates in the checkout DIR. After a release, they
           go into xtask/golden/released-api.txt, which tidy checks.
+  kube-schema DIR
+          Print isopod-kube-schema's table of types. DIR holds checkouts of Kubernetes' api,
+          apimachinery, apiextensions-apiserver and kube-aggregator at one release.
   size    Build the toolbox and print what each of its parts adds to the binary.
 ";
 
@@ -34,6 +38,7 @@ fn main() -> ExitCode {
             other => other.map(|_| ()),
         },
         ["tidy"] => tidy(),
+        ["kube-schema", sources] => kube::render(Path::new(sources)).map(|text| print(&text)),
         ["api", checkout] => api::render(Path::new(checkout)).map(|text| print(&text)),
         ["size"] => size::report(&root()).map(|text| print(&text)),
         ["help" | "--help" | "-h"] => {
