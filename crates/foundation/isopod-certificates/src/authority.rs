@@ -78,7 +78,7 @@ impl Authority {
         if !description.authority {
             return Err(CertificateError::contents(
                 certificate_path,
-                "this certificate is no authority's: it cannot sign others",
+                "this is not a CA certificate: it cannot sign others",
             ));
         }
         let key = read_key(key_path)?;

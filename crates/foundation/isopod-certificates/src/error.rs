@@ -41,13 +41,13 @@ pub enum CertificateError {
         source: rcgen::Error,
     },
     /// The authority ends before anything could be signed.
-    #[error("the authority's certificate has expired on {until}: create another")]
+    #[error("the CA certificate expired on {until}: create a new CA")]
     Expired {
         /// Its last moment.
         until: String,
     },
     /// A certificate has lifetimes that no calendar has.
-    #[error("{days} days from now is outside of the calendar")]
+    #[error("{days} days from now is out of range")]
     Calendar {
         /// The lifetime.
         days: u32,

@@ -86,7 +86,7 @@ impl Api {
         // body then ends with an error.
         let work = tokio::spawn(async move { api.dispatch(request, peer, tls).await });
         let result = work.await.unwrap_or_else(|_panicked| {
-            Err(ApiError::new(Code::Unknown, "the registry failed; its log says why"))
+            Err(ApiError::new(Code::Unknown, "internal error; see the registry's log"))
         });
         let mut response = match result {
             Ok(response) => response,
@@ -171,14 +171,14 @@ impl Api {
         if let Some(upstream) = &self.upstream {
             return Err(ApiError::new(
                 Code::Unsupported,
-                format!("this registry is a copy of {upstream}: push there"),
+                format!("this registry is a pull-through cache of {upstream}: push there"),
             ));
         }
         if self.settings.read_only {
             return Err(ApiError::new(Code::Unsupported, "this registry is read-only"));
         }
         if self.settings.no_delete && *method == Method::DELETE && !upload {
-            return Err(ApiError::new(Code::Unsupported, "nothing can be deleted here"));
+            return Err(ApiError::new(Code::Unsupported, "deletion is disabled in this registry"));
         }
         Ok(())
     }

@@ -108,7 +108,7 @@ impl Access {
             Some((name, password)) if self.verify(name, password).await => {
                 Ok(Who::User(name.to_owned()))
             }
-            _ => Err(self.challenge("wrong user or password", &[], "")),
+            _ => Err(self.challenge("incorrect username or password", &[], "")),
         }
     }
 
@@ -179,10 +179,10 @@ impl Access {
     fn check_token(&self, token: &str, needs: &[Scope]) -> Result<(), &'static str> {
         let tokens = lock(&self.tokens);
         let Some(known) = tokens.get(token).filter(|token| token.ends > Instant::now()) else {
-            return Err("the token is unknown or has run out");
+            return Err("the token is invalid or has expired");
         };
         let allowed = needs.iter().all(|need| known.scopes.iter().any(|has| has.covers(need)));
-        if allowed { Ok(()) } else { Err("the token does not allow this") }
+        if allowed { Ok(()) } else { Err("the token's scope is insufficient") }
     }
 
     /// `401`, with how to do better.

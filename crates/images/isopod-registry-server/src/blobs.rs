@@ -33,7 +33,7 @@ impl Api {
             Wanted::Unsatisfiable => {
                 return Err(ApiError::new(
                     Code::RangeInvalid,
-                    format!("the blob has {size} bytes: no such range"),
+                    format!("range not satisfiable: the blob has {size} bytes"),
                 )
                 .header(header::CONTENT_RANGE, &format!("bytes */{size}")));
             }

@@ -83,7 +83,7 @@ impl HttpBody for Body {
                 }
                 Some(Err(error)) => Poll::Ready(Some(Err(error))),
                 None if *left > 0 => {
-                    Poll::Ready(Some(Err(io::Error::other("the content broke off"))))
+                    Poll::Ready(Some(Err(io::Error::other("the content ended early"))))
                 }
                 None => Poll::Ready(None),
             },

@@ -9,44 +9,56 @@ use anyhow::{Context, Result, anyhow, bail};
 use http::Method;
 use isopod_base::units::{parse_bytes, parse_duration};
 use isopod_client::{Client, Endpoint, JsonLines, PLAIN_PORT, Payload};
+use isopod_command::{Command, Flag, Parsed, Program, Reply, Request, boolean, list, text};
 use isopod_daemon::log::{self, LevelFilter};
 use isopod_daemon::{notify, signals};
 use isopod_images::{Images, Options};
-use lexopt::prelude::*;
 
 use crate::ride::Started;
 use crate::server::Registry;
 use crate::settings::{AuthKind, Settings};
 
-const HELP: &str = "\
-Usage:  isopod registry [OPTIONS]
+/// The exit code for invalid flags.
+const USAGE: i32 = 125;
 
-Serves images to docker, podman, skopeo, containerd and others (OCI distribution 1.1).
+#[rustfmt::skip]
+const FLAGS: &[Flag] = &[
+    list("listen", 'l', "Address to listen on; repeatable").named("ADDR:PORT").default("127.0.0.1:5000"),
+    text("data-root", ' ', "Use a separate image store in this directory, without an engine").named("DIR"),
+    text("host", 'H', "Socket of the engine").named("unix://PATH"),
+    text("tls-cert", ' ', "TLS certificate chain (PEM)").named("FILE"),
+    text("tls-key", ' ', "TLS private key (PEM)").named("FILE"),
+    boolean("plain-http", ' ', "Allow a non-loopback address without TLS"),
+    text("htpasswd", ' ', "Users and their bcrypt hashes (htpasswd -B)").named("FILE"),
+    text("auth", ' ', "Authentication scheme").named("basic|token").default("basic"),
+    boolean("anonymous-pull", ' ', "Allow pulls without credentials"),
+    boolean("read-only", ' ', "Refuse pushes and deletions"),
+    boolean("no-delete", ' ', "Refuse deletions"),
+    text("upstream", ' ', "Act as a pull-through cache of this registry").named("URL"),
+    text("upstream-user", ' ', "User name at the upstream registry").named("NAME"),
+    text("upstream-password-file", ' ', "File with the upstream user's password").named("FILE"),
+    text("cache-age", ' ', "Time for which cached content is kept").named("DURATION").default("168h"),
+    text("max-blob", ' ', "Maximum blob size").named("SIZE").default("256GiB"),
+    text("log-level", ' ', "debug, info, warn or error").named("LEVEL").default("info"),
+];
 
-It shares the engine's store: what the engine has is pushed here without being copied. The engine
-is started if none runs, and the registry ends with this command. With --data-root the registry has
-a store of its own and needs no engine.
-
-Options:
-  -l, --listen ADDR:PORT           Where to listen (default 127.0.0.1:5000; repeatable)
-      --data-root DIR              Keep everything there instead of in the engine's store
-  -H, --host unix://PATH           Socket of the engine
-      --tls-cert FILE              Certificate chain (PEM)
-      --tls-key FILE               Its key (PEM)
-      --plain-http                 Let other machines speak to it without TLS
-      --htpasswd FILE              Users, with bcrypt hashes (htpasswd -B)
-      --auth basic|token           How clients show who they are (default basic)
-      --anonymous-pull             Pulling needs no user
-      --read-only                  Refuse pushes and deletions
-      --no-delete                  Refuse deletions
-      --upstream URL               Be a copy of that registry, filled when something is pulled
-      --upstream-user NAME         User there
-      --upstream-password-file FILE
-      --cache-age DURATION         How long a copy is kept (default 168h)
-      --max-blob SIZE              Largest blob that is taken (default 256GiB)
-      --log-level LEVEL            debug, info, warn or error (default info)
-  -h, --help                       This text
-";
+static COMMAND: Command<(), Result<Given>> = Command {
+    names: &["registry"],
+    summary: "Run an OCI image registry (distribution specification 1.1)",
+    details: "By default the registry shares the engine's image store, so a push from that engine \
+              copies nothing. The engine is started if none is running, and the registry stops \
+              with this command.",
+    examples: &[
+        ("registry --listen 127.0.0.1:5000", "Serve the local machine"),
+        (
+            "registry --data-root cache --upstream https://registry.example",
+            "Cache another registry",
+        ),
+    ],
+    flags: &[FLAGS],
+    run: |(), flags| read(&flags),
+    ..Command::DEFAULT
+};
 
 /// What the command line says.
 struct Given {
@@ -59,19 +71,8 @@ struct Given {
 /// `isopod registry …`; `args[0]` is the name of the part. Returns the exit code.
 pub fn main(args: Vec<OsString>) -> i32 {
     let given = match parse(args) {
-        Ok(Some(given)) => given,
-        Ok(None) => {
-            let _ = std::io::stdout().write_all(HELP.as_bytes());
-            return 0;
-        }
-        Err(error) => {
-            let error = isopod_base::chain(error.as_ref()).to_string();
-            let _ = writeln!(
-                std::io::stderr(),
-                "isopod registry: {error}\nSee 'isopod registry --help'."
-            );
-            return 125;
-        }
+        Ok(given) => given,
+        Err(reply) => return reply.print(),
     };
     log::to_stderr(given.log_level, true);
     match run(given) {
@@ -84,69 +85,68 @@ pub fn main(args: Vec<OsString>) -> i32 {
     }
 }
 
-fn parse(args: Vec<OsString>) -> Result<Option<Given>> {
-    let mut parser = lexopt::Parser::from_iter(args);
-    let mut settings = Settings { listen: Vec::new(), ..Settings::default() };
-    let (mut data_root, mut host, mut log_level) = (None, None, LevelFilter::INFO);
-    while let Some(argument) = parser.next()? {
-        match argument {
-            Short('h') | Long("help") => return Ok(None),
-            Short('l') | Long("listen") => {
-                settings.listen.push(address(&parser.value()?.string()?)?)
-            }
-            Long("data-root") => data_root = Some(path(&mut parser)?),
-            Short('H') | Long("host") => host = Some(parser.value()?.string()?),
-            Long("tls-cert") => settings.tls_certificate = Some(path(&mut parser)?),
-            Long("tls-key") => settings.tls_key = Some(path(&mut parser)?),
-            Long("plain-http") => settings.plain_http = true,
-            Long("htpasswd") => settings.htpasswd = Some(path(&mut parser)?),
-            Long("auth") => {
-                settings.auth = match parser.value()?.string()?.as_str() {
-                    "basic" => AuthKind::Basic,
-                    "token" => AuthKind::Token,
-                    other => bail!("--auth {other:?}: expected basic or token"),
-                };
-            }
-            Long("anonymous-pull") => settings.anonymous_pull = true,
-            Long("read-only") => settings.read_only = true,
-            Long("no-delete") => settings.no_delete = true,
-            Long("upstream") => settings.upstream = Some(parser.value()?.string()?),
-            Long("upstream-user") => settings.upstream_user = Some(parser.value()?.string()?),
-            Long("upstream-password-file") => {
-                settings.upstream_password_file = Some(path(&mut parser)?);
-            }
-            Long("cache-age") => {
-                let text = parser.value()?.string()?;
-                settings.cache_age =
-                    parse_duration(&text).with_context(|| format!("--cache-age {text:?}"))?;
-            }
-            Long("max-blob") => {
-                let text = parser.value()?.string()?;
-                settings.max_blob_bytes =
-                    parse_bytes(&text).with_context(|| format!("--max-blob {text:?}"))?;
-            }
-            Long("log-level") => {
-                let text = parser.value()?.string()?;
-                log_level = text.parse().map_err(|_| {
-                    anyhow!("--log-level {text:?}: expected debug, info, warn or error")
-                })?;
-            }
-            argument => return Err(argument.unexpected().into()),
-        }
+fn parse(args: Vec<OsString>) -> Result<Given, Reply> {
+    let refuse = |text| Reply { code: USAGE, text, is_output: false };
+    let rest = args.into_iter().skip(1).map(OsString::into_string);
+    let words: Vec<String> = std::iter::once(Ok("registry".to_owned()))
+        .chain(rest)
+        .collect::<Result<_, _>>()
+        .map_err(|word| refuse(format!("isopod registry: {word:?} is not valid UTF-8\n")))?;
+    let program = Program { commands: vec![COMMAND.spec()], ..Program::new("isopod", "") };
+    match program.select(&words) {
+        Ok(Request::Command { flags, .. }) => (COMMAND.run)((), flags).map_err(|error| {
+            refuse(format!("isopod registry: {error:#}\nSee 'isopod registry --help'.\n"))
+        }),
+        Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
+        Err(help) if help.is_output => Err(help),
+        Err(usage) => Err(refuse(usage.text)),
     }
-    if settings.listen.is_empty() {
-        settings.listen = Settings::default().listen;
-    }
-    settings.check()?;
-    if data_root.is_some() && host.is_some() {
-        bail!("--host and --data-root: a registry with a store of its own needs no engine");
-    }
-    Ok(Some(Given { settings, data_root, host, log_level }))
 }
 
-fn path(parser: &mut lexopt::Parser) -> Result<PathBuf> {
-    let path = PathBuf::from(parser.value()?);
-    std::path::absolute(&path).with_context(|| format!("path {}", path.display()))
+fn read(flags: &Parsed) -> Result<Given> {
+    let path = |name: &str| {
+        flags.get(name).map(std::path::absolute).transpose().with_context(|| format!("--{name}"))
+    };
+    let mut settings = Settings {
+        tls_certificate: path("tls-cert")?,
+        tls_key: path("tls-key")?,
+        plain_http: flags.on("plain-http"),
+        htpasswd: path("htpasswd")?,
+        auth: match flags.get("auth") {
+            None | Some("basic") => AuthKind::Basic,
+            Some("token") => AuthKind::Token,
+            Some(other) => bail!("--auth {other:?}: expected basic or token"),
+        },
+        anonymous_pull: flags.on("anonymous-pull"),
+        read_only: flags.on("read-only"),
+        no_delete: flags.on("no-delete"),
+        upstream: flags.get("upstream").map(str::to_owned),
+        upstream_user: flags.get("upstream-user").map(str::to_owned),
+        upstream_password_file: path("upstream-password-file")?,
+        ..Settings::default()
+    };
+    if flags.given("listen") {
+        settings.listen =
+            flags.list("listen").iter().map(|it| address(it)).collect::<Result<_>>()?;
+    }
+    if let Some(text) = flags.get("cache-age") {
+        settings.cache_age =
+            parse_duration(text).with_context(|| format!("--cache-age {text:?}"))?;
+    }
+    if let Some(text) = flags.get("max-blob") {
+        settings.max_blob_bytes =
+            parse_bytes(text).with_context(|| format!("--max-blob {text:?}"))?;
+    }
+    settings.check()?;
+    if flags.given("data-root") && flags.given("host") {
+        bail!("--host and --data-root: a registry with its own image store needs no engine");
+    }
+    let level = flags.get("log-level").unwrap_or("info");
+    let log_level = log::parse_level(level)
+        .or_else(|| level.parse().ok())
+        .ok_or_else(|| anyhow!("--log-level {level:?}: expected debug, info, warn or error"))?;
+    let host = flags.get("host").map(str::to_owned);
+    Ok(Given { settings, data_root: path("data-root")?, host, log_level })
 }
 
 /// `ADDRESS:PORT`, `localhost:PORT`, `:PORT` or `PORT`; without an address, this machine alone.
@@ -202,12 +202,12 @@ async fn within_engine(host: Option<&str>, settings: &Settings) -> Result<()> {
         .stream(Method::POST, "/isopod/registry", &[], Payload::json(settings)?)
         .await
         .context(
-            "the registry shares the store of an engine, which could not be asked \
-             (--data-root DIR gives it a store of its own)",
+            "cannot reach the engine whose image store the registry shares \
+             (--data-root DIR gives it a separate store)",
         )?;
     let mut lines = JsonLines::new(answer.into_body());
-    let first = lines.next().await?.context("the engine said nothing")?;
-    match serde_json::from_str(first.get()).context("the engine's answer is not as expected")? {
+    let first = lines.next().await?.context("the engine sent no response")?;
+    match serde_json::from_str(first.get()).context("unexpected response from the engine")? {
         Started::Listening(addresses, tls) => announce(&addresses, tls),
         Started::Error(error) => bail!("{error}"),
     }
@@ -238,7 +238,7 @@ fn stop_signal() -> Result<impl Future<Output = ()> + Send> {
 mod tests {
     use super::*;
 
-    fn parsed(words: &str) -> Result<Option<Given>> {
+    fn parsed(words: &str) -> Result<Given, Reply> {
         let words = std::iter::once("registry").chain(words.split_whitespace());
         parse(words.map(OsString::from).collect())
     }
@@ -263,18 +263,21 @@ mod tests {
         assert!(parsed("--listen 0.0.0.0:1 --plain-http").is_ok());
         for (words, part) in [
             ("--listen 0.0.0.0:1", "can be reached from other machines"),
-            ("--tls-cert x", "--tls-key: expected"),
+            ("--tls-cert x", "--tls-key: required"),
             ("--auth token", "needs --htpasswd"),
             ("--auth digest", "expected basic or token"),
-            ("--anonymous-pull", "without --htpasswd"),
-            ("--upstream-user x", "without --upstream"),
+            ("--anonymous-pull", "requires --htpasswd"),
+            ("--upstream-user x", "requires --upstream"),
             ("--data-root /x --host unix:///y", "needs no engine"),
             ("--cache-age soon", "--cache-age"),
-            ("--nonsense", "invalid option '--nonsense'"),
-            ("extra", "unexpected argument \"extra\""),
+            ("--nonsense", "unknown flag: --nonsense"),
+            ("extra", "accepts no arguments"),
         ] {
             let error = match parsed(words) {
-                Err(error) => isopod_base::chain(error.as_ref()).to_string(),
+                Err(reply) => {
+                    assert_eq!(reply.code, USAGE, "{words}");
+                    reply.text
+                }
                 Ok(_) => panic!("{words} was taken"),
             };
             assert!(error.contains(part), "{words}: {error}");

@@ -148,13 +148,13 @@ impl ApiError {
     }
 
     pub(crate) fn no_page() -> Self {
-        Self::new(Code::NotFound, "no such page: expected a path of the distribution protocol")
+        Self::new(Code::NotFound, "not found: expected a path of the OCI distribution API")
     }
 
     /// A failure of the registry's own, which the client learns no details of.
     pub(crate) fn internal(error: &(dyn std::error::Error + 'static)) -> Self {
         tracing::error!(error = %isopod_base::chain(error), "a request failed");
-        Self::new(Code::Unknown, "the registry failed; its log says why")
+        Self::new(Code::Unknown, "internal error; see the registry's log")
     }
 
     pub(crate) fn into_response(self, head: bool) -> Response<Body> {
@@ -215,7 +215,7 @@ pub enum ServeError {
         reason: String,
     },
     /// A file cannot be read.
-    #[error("{}: cannot read it", path.display())]
+    #[error("cannot read {}", path.display())]
     File {
         /// Which.
         path: PathBuf,

@@ -60,11 +60,14 @@ impl Api {
                 if error.is::<http_body_util::LengthLimitError>() {
                     return ApiError::new(
                         Code::ManifestInvalid,
-                        format!("a manifest may have {limit} bytes at most"),
+                        format!("the manifest exceeds the limit of {limit} bytes"),
                     )
                     .status(StatusCode::PAYLOAD_TOO_LARGE);
                 }
-                ApiError::new(Code::ManifestInvalid, format!("the request broke off: {error}"))
+                ApiError::new(
+                    Code::ManifestInvalid,
+                    format!("the request body ended early: {error}"),
+                )
             })?
             .to_bytes();
         let (tag, algorithm) = match reference {
@@ -104,7 +107,7 @@ impl Api {
                 let missing: Vec<String> = missing.iter().map(Digest::to_string).collect();
                 return Err(ApiError::new(
                     Code::ManifestBlobUnknown,
-                    "the manifest needs what the repository does not have",
+                    "the manifest references content that the repository does not have",
                 )
                 .detail(serde_json::json!({ "missing": missing })));
             }
@@ -163,7 +166,7 @@ fn media_type_of(stated: &str, bytes: &[u8]) -> Result<String, ApiError> {
         (Some(stated), Some(own)) if stated != own => {
             return Err(ApiError::new(
                 Code::ManifestInvalid,
-                format!("the manifest says that it is {own}, but the request says {stated}"),
+                format!("the manifest's mediaType is {own}, but Content-Type is {stated}"),
             ));
         }
         (Some(media_type), _) | (None, Some(media_type)) => media_type,

@@ -34,7 +34,7 @@ pub fn ride(
             Ok(settings) => Registry::bind(&images, settings)
                 .await
                 .map_err(|error| isopod_base::chain(&error).to_string()),
-            Err(error) => Err(format!("the settings of the registry: {error}")),
+            Err(error) => Err(format!("invalid registry settings: {error}")),
         };
         let started = match &bound {
             Ok(registry) => Started::Listening(registry.addresses(), registry.is_tls()),

@@ -55,7 +55,7 @@ impl Sessions {
     /// The upload of an id, if it is this repository's.
     pub(crate) fn find(&self, repository: &str, id: &str) -> Result<Arc<Session>, ApiError> {
         let unknown = || {
-            ApiError::new(Code::BlobUploadUnknown, "no such upload: it has ended, or never was")
+            ApiError::new(Code::BlobUploadUnknown, "unknown upload: it has ended or never existed")
                 .detail(serde_json::json!({ "id": id.chars().take(100).collect::<String>() }))
         };
         let own = id.split_once('-').is_some_and(|(first, rest)| {
@@ -95,7 +95,7 @@ impl Sessions {
         if self.lock().len() >= MAX_OPEN {
             return Err(ApiError::new(
                 Code::TooManyRequests,
-                format!("{MAX_OPEN} uploads are under way: try again later"),
+                format!("{MAX_OPEN} uploads are in progress: try again later"),
             ));
         }
         Ok(())

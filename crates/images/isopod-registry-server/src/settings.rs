@@ -79,23 +79,23 @@ impl Settings {
         let refuse =
             |setting, reason: &str| Err(ServeError::Setting { setting, reason: reason.to_owned() });
         match (&self.tls_certificate, &self.tls_key) {
-            (Some(_), None) => return refuse("tls-key", "expected, since --tls-cert is given"),
-            (None, Some(_)) => return refuse("tls-cert", "expected, since --tls-key is given"),
+            (Some(_), None) => return refuse("tls-key", "required with --tls-cert"),
+            (None, Some(_)) => return refuse("tls-cert", "required with --tls-key"),
             _ => {}
         }
         if self.htpasswd.is_none() && self.auth == AuthKind::Token {
             return refuse("auth", "token needs --htpasswd FILE with the users");
         }
         if self.htpasswd.is_none() && self.anonymous_pull {
-            return refuse("anonymous-pull", "means nothing without --htpasswd");
+            return refuse("anonymous-pull", "requires --htpasswd");
         }
         if self.upstream.is_none()
             && (self.upstream_user.is_some() || self.upstream_password_file.is_some())
         {
-            return refuse("upstream-user", "means nothing without --upstream");
+            return refuse("upstream-user", "requires --upstream");
         }
         if self.upstream_user.is_some() != self.upstream_password_file.is_some() {
-            return refuse("upstream-user", "goes together with --upstream-password-file");
+            return refuse("upstream-user", "must be given together with --upstream-password-file");
         }
         let open = self.listen.iter().find(|address| !address.ip().is_loopback());
         if let Some(address) = open
@@ -106,7 +106,7 @@ impl Settings {
                 "listen",
                 &format!(
                     "{address} can be reached from other machines: give --tls-cert and --tls-key, \
-                     or --plain-http if something in front of it does TLS"
+                     or --plain-http if a reverse proxy terminates TLS"
                 ),
             );
         }

@@ -18,7 +18,7 @@ impl Api {
     /// `/v2/_token`
     pub(crate) async fn token(&self, call: Call) -> ApiResult {
         if !self.access.gives_tokens() {
-            return Err(ApiError::new(Code::NotFound, "this registry gives no tokens"));
+            return Err(ApiError::new(Code::NotFound, "token authentication is not enabled"));
         }
         let (who, scopes) = match call.method {
             Method::GET => (self.access.user(&call.headers).await?, scopes(&call.query)),
@@ -53,7 +53,7 @@ impl Api {
                 if self.access.verify(name, password).await {
                     return Ok(Who::User(name.to_owned()));
                 }
-                Err(self.access.challenge("wrong user or password", &[], ""))
+                Err(self.access.challenge("incorrect username or password", &[], ""))
             }
             other => Err(ApiError::new(
                 Code::Unsupported,

@@ -126,13 +126,13 @@ impl Api {
             if declared.is_some_and(|length: u64| length != last - first + 1) {
                 return Err(ApiError::new(
                     Code::SizeInvalid,
-                    "Content-Length and Content-Range do not fit each other",
+                    "Content-Length does not match Content-Range",
                 ));
             }
         }
         let limit = self.settings.max_blob_bytes;
         let too_large = || {
-            ApiError::new(Code::SizeInvalid, format!("a blob may have {limit} bytes at most"))
+            ApiError::new(Code::SizeInvalid, format!("the blob exceeds the limit of {limit} bytes"))
                 .status(StatusCode::PAYLOAD_TOO_LARGE)
         };
         if declared.is_some_and(|length| begin.saturating_add(length) > limit) {
@@ -169,7 +169,7 @@ fn offset(turn: &Turn<'_>) -> u64 {
 async fn next_piece(body: &mut Incoming) -> Result<Option<Bytes>, ApiError> {
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
-            ApiError::new(Code::BlobUploadInvalid, format!("the request broke off: {error}"))
+            ApiError::new(Code::BlobUploadInvalid, format!("the request body ended early: {error}"))
         })?;
         if let Ok(data) = frame.into_data() {
             return Ok(Some(data));

@@ -98,7 +98,7 @@ impl Upstream {
                     _ => false,
                 };
                 if here {
-                    tracing::warn!(upstream = %self, error = words, "served from the copy");
+                    tracing::warn!(upstream = %self, error = words, "served from the cache");
                     return Ok(());
                 }
                 Err(ApiError::new(Code::Unavailable, format!("upstream {self}: {words}")))
@@ -123,7 +123,7 @@ impl Upstream {
         }
         let document = repository.manifest(wanted).await?;
         if let Err(error) = store(&api.repositories, name, &document, tag) {
-            tracing::error!(error = %isopod_base::chain(&error), "a manifest could not be kept");
+            tracing::error!(error = %isopod_base::chain(&error), "cannot cache a manifest");
         }
         Ok(())
     }

@@ -222,7 +222,7 @@ fn parse(body: &[u8]) -> Result<Token, String> {
         .or_else(|| filled(body.access_token))
         .ok_or("authorization server did not include a token in the response")?;
     let mut header = HeaderValue::from_str(&format!("Bearer {token}"))
-        .map_err(|_| "the token contains characters that no header may hold")?;
+        .map_err(|_| "the token contains characters that are invalid in an HTTP header")?;
     header.set_sensitive(true);
     let life = match body.expires_in {
         // An hour at most: nothing is gained by trusting a longer promise.
@@ -276,7 +276,7 @@ pub(crate) enum Refusal {
 fn sensitive(text: String) -> Result<HeaderValue, Refusal> {
     let mut value = HeaderValue::from_str(&text).map_err(|_| {
         Refusal::Local(RequestError::Token(
-            "the token contains characters that no header may hold".to_owned(),
+            "the token contains characters that are invalid in an HTTP header".to_owned(),
         ))
     })?;
     value.set_sensitive(true);

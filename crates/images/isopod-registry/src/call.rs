@@ -161,7 +161,7 @@ impl Shared {
                 Err(error) if error.is_transient() => None,
                 Err(_) => return result,
             };
-            tracing::debug!(url = ?call.target, "a registry failed in a way that may pass");
+            tracing::debug!(url = ?call.target, "transient registry failure");
             if !call.retry || !retries.again(asked).await {
                 return result;
             }

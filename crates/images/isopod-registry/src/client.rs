@@ -204,7 +204,11 @@ impl Repository {
                 Ok(reply) if reply.response.status.is_success() => return Ok(reply),
                 Ok(reply) => {
                     let status = reply.response.status.as_u16();
-                    tracing::debug!(mirror = mirror.authority, status, "not to be had from mirror");
+                    tracing::debug!(
+                        mirror = mirror.authority,
+                        status,
+                        "the mirror does not have it"
+                    );
                 }
                 Err(error) => {
                     let error = isopod_base::chain(&error).to_string();

@@ -14,7 +14,7 @@ fn renew(path: &Path) {
     std::fs::write(path, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
 }
 
-async fn serve(listener: Listener) {
+pub(crate) async fn serve(listener: Listener) {
     while let Ok(incoming) = listener.accept().await {
         if let Ok(Established::Tls(mut stream)) = incoming.establish().await {
             let _ = stream.read(&mut [0; 4096]).await;
