@@ -4,6 +4,7 @@
 
 use crate::error::Result;
 use crate::host_firewall::{firewalld, legacy};
+use crate::links::BRIDGE_GROUP;
 use crate::nft::ruleset::{self, CatchAll, Chain};
 use crate::pools;
 use serde::Serialize;
@@ -82,7 +83,11 @@ fn firewall() -> Result<Vec<Finding>> {
     let is_firewallds = |chain: &Chain| firewalld.is_some_and(|own| own.table == chain.table);
     for chain in chains.iter().filter(|chain| chain.is_forward && !is_firewallds(chain)) {
         let blocking = blocking_chain(chain, &chain.name, MAX_JUMPS)?;
-        findings.extend(forward_chain(&chain.to_string(), blocking, chain.drops_by_default));
+        if blocking.is_none() && chain.drops_by_default && !chain.is_iptables_forward() {
+            findings.push(native_policy(chain));
+        } else {
+            findings.extend(forward_chain(&chain.to_string(), blocking, chain.drops_by_default));
+        }
     }
     for v6 in legacy::families() {
         let name = if v6 { "ip6tables-legacy FORWARD" } else { "iptables-legacy FORWARD" };
@@ -102,6 +107,19 @@ fn firewall() -> Result<Vec<Finding>> {
         findings.push(Finding::ok("firewall", "no firewall blocks forwarding by default"));
     }
     Ok(findings)
+}
+
+/// Reports a drop policy in a chain that isopod does not change.
+fn native_policy(chain: &Chain) -> Finding {
+    Finding::warning(
+        "firewall",
+        format!(
+            "nftables chain {chain} has policy drop, which blocks containers unless a rule accepts them"
+        ),
+        format!(
+            "add the rules `iifgroup {BRIDGE_GROUP} accept` and `oifgroup {BRIDGE_GROUP} accept` to it; they match isopod's bridges"
+        ),
+    )
 }
 
 /// Judges a forward chain. `blocking` names the chain that holds a catch-all drop or reject rule.

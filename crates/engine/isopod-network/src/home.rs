@@ -28,7 +28,7 @@ pub(crate) struct Home {
 impl Home {
     /// That of the last engine, if anything of it lives, or a new one.
     pub(crate) fn open(directory: PathBuf, program: PathBuf) -> Result<Self> {
-        let failed = Error::system(format!("make {}", directory.display()));
+        let failed = Error::system(format!("create {}", directory.display()));
         std::fs::create_dir_all(directory.join(forward::DIRECTORY)).map_err(failed)?;
         let file = directory.join(forward::NAMESPACE);
         let namespace = match Namespace::mounted_at(&file)? {
@@ -48,7 +48,7 @@ impl Home {
     pub(crate) fn link(&self) {
         if let Err(error) = outside::link(&self.namespace, &self.directory) {
             let error = isopod_base::chain(&error);
-            tracing::warn!(%error, "containers on bridges do not reach the outside");
+            tracing::warn!(%error, "containers on bridge networks have no external connectivity");
         }
     }
 

@@ -25,7 +25,7 @@ impl Namespace {
     pub fn new() -> Result<Self> {
         on_a_thread(|| {
             clone::unshare(clone::NEW_NETWORK)
-                .map_err(Error::system("make a network namespace"))?;
+                .map_err(Error::system("create a network namespace"))?;
             let namespace = Self::current()?;
             namespace.links.set_up(LOOPBACK)?;
             Ok(namespace)
@@ -48,7 +48,8 @@ impl Namespace {
     /// The one that is mounted on a file, if one is.
     pub(crate) fn mounted_at(file: &Path) -> Result<Option<Self>> {
         let Ok(fd) = open(&file.to_string_lossy()) else { return Ok(None) };
-        let kind = rustix::fs::fstatfs(&fd).map_err(Error::system("look at a namespace"))?.f_type;
+        let kind =
+            rustix::fs::fstatfs(&fd).map_err(Error::system("stat a network namespace"))?.f_type;
         if kind == NAMESPACE_MAGIC { Self::of_file(fd).map(Some) } else { Ok(None) }
     }
 
@@ -126,7 +127,7 @@ fn on_a_thread<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
             .map_err(Error::system("start a thread"))?;
         thread.join().unwrap_or_else(|_| {
             Err(Error::System {
-                action: "work in a network namespace".into(),
+                action: "run in a network namespace".into(),
                 source: std::io::Error::other("the thread panicked"),
             })
         })

@@ -74,7 +74,7 @@ pub(crate) fn link(namespace: &Namespace, directory: &Path) -> Result<()> {
     if !held::is_running(&file) {
         let log = directory.join("outside.log");
         let log = File::create(&log).map_err(Error::system(format!("make {}", log.display())))?;
-        let other = log.try_clone().map_err(Error::system("share a log"))?;
+        let other = log.try_clone().map_err(Error::system("duplicate the log file descriptor"))?;
         let mut command = Command::new(program);
         command.args(arguments).arg(directory.join(NAMESPACE)).stdout(other).stderr(log);
         if name == "slirp4netns" {
@@ -97,8 +97,8 @@ fn await_address(namespace: &Namespace, file: &Path, directory: &Path) -> Result
     }
     let log = std::fs::read_to_string(directory.join("outside.log")).unwrap_or_default();
     end(directory);
-    let last = log.lines().last().unwrap_or("it says nothing");
-    Err(Error::NotFound(format!("the program for it made no interface: {last}")))
+    let last = log.lines().last().unwrap_or("no output");
+    Err(Error::NotFound(format!("the user-mode network helper created no interface: {last}")))
 }
 
 /// Ends the program, if it runs.

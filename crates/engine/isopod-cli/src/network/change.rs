@@ -19,30 +19,32 @@ use crate::session::{Session, answered};
 use isopod_client::{Payload, filters, query, segment};
 
 static CONNECT_FLAGS: &[Flag] = &[
-    list("alias", ' ', "Further name of the container in the network").named("strings"),
-    list("driver-opt", ' ', "Option of the driver").named("strings"),
-    text("gw-priority", ' ', "The network of the highest one has the default gateway").default("0"),
+    list("alias", ' ', "Network-scoped alias for the container").named("strings"),
+    list("driver-opt", ' ', "Driver option for the endpoint").named("strings"),
+    text("gw-priority", ' ', "Gateway priority: the highest provides the default gateway")
+        .default("0"),
     text("ip", ' ', "IPv4 address such as 172.30.100.104"),
     text("ip6", ' ', "IPv6 address such as 2001:db8::33"),
-    list("link", ' ', "Another container, under a name of one's own (CONTAINER:ALIAS)"),
+    list("link", ' ', "Link to another container (CONTAINER:ALIAS)"),
     list("link-local-ip", ' ', "Link-local address").named("strings"),
 ];
 
 static DISCONNECT_FLAGS: &[Flag] =
-    &[boolean("force", 'f', "Do not mind if the container is not there")];
+    &[boolean("force", 'f', "Do not fail if the container does not exist")];
 
-static REMOVE_FLAGS: &[Flag] = &[boolean("force", 'f', "Do not mind if it is not there")];
+static REMOVE_FLAGS: &[Flag] =
+    &[boolean("force", 'f', "Do not fail if the network does not exist")];
 
 static PRUNE_FLAGS: &[Flag] = &[
-    typed("filter", ' ', "filter", "Only those that match, such as until=24h"),
-    boolean("force", 'f', "Do not ask"),
+    typed("filter", ' ', "filter", "Filter networks, such as until=24h"),
+    boolean("force", 'f', "Do not prompt for confirmation"),
 ];
 
 pub(super) static CONNECT: Command = Command {
     names: &["network connect"],
     usage: "[OPTIONS] NETWORK CONTAINER",
-    summary: "Put a container into a network, while it runs or not",
-    examples: &[("network connect --alias db backend postgres", "Under a further name")],
+    summary: "Connect a container to a network",
+    examples: &[("network connect --alias db backend postgres", "Connect with an alias")],
     flags: &[CONNECT_FLAGS],
     operands: Operands::Exactly(2),
     complete: Names::Networks,
@@ -53,8 +55,8 @@ pub(super) static CONNECT: Command = Command {
 pub(super) static DISCONNECT: Command = Command {
     names: &["network disconnect"],
     usage: "[OPTIONS] NETWORK CONTAINER",
-    summary: "Take a container out of a network",
-    examples: &[("network disconnect backend postgres", "Take it out")],
+    summary: "Disconnect a container from a network",
+    examples: &[("network disconnect backend postgres", "Disconnect postgres")],
     flags: &[DISCONNECT_FLAGS],
     operands: Operands::Exactly(2),
     complete: Names::Networks,
@@ -65,7 +67,7 @@ pub(super) static DISCONNECT: Command = Command {
 pub(super) static REMOVE: Command = Command {
     names: &["network rm", "network remove"],
     usage: "[OPTIONS] NETWORK [NETWORK...]",
-    summary: "Remove networks that no running container is in",
+    summary: "Remove one or more networks",
     examples: &[("network rm backend", "Remove a network")],
     flags: &[REMOVE_FLAGS],
     operands: Operands::AtLeast(1),
@@ -77,8 +79,8 @@ pub(super) static REMOVE: Command = Command {
 pub(super) static PRUNE: Command = Command {
     names: &["network prune"],
     usage: "[OPTIONS]",
-    summary: "Remove networks that no container uses",
-    examples: &[("network prune -f", "Without asking")],
+    summary: "Remove all unused networks",
+    examples: &[("network prune -f", "Prune without a prompt")],
     flags: &[PRUNE_FLAGS],
     operands: Operands::None,
     complete: Names::Files,

@@ -14,19 +14,19 @@ use crate::output::{stderr, stdout};
 use crate::session::Session;
 
 static FLAGS: &[Flag] = &[
-    boolean("attachable", ' ', "Accepted as docker has it: it matters in a swarm only"),
-    list("aux-address", ' ', "Address that no container gets, NAME=ADDRESS").named("map"),
+    boolean("attachable", ' ', "Ignored: applies only to swarm networks"),
+    list("aux-address", ' ', "Reserve an address, NAME=ADDRESS").named("map"),
     text("driver", 'd', "Driver: bridge or macvlan").default("bridge"),
-    list("gateway", ' ', "Gateway of a subnet").named("strings"),
-    boolean("internal", ' ', "Nothing leaves it, and nothing comes in"),
-    list("ip-range", ' ', "Part of a subnet that containers' addresses are from").named("strings"),
-    text("ipam-driver", ' ', "Driver of the address management").default("default"),
-    list("ipam-opt", ' ', "Option of the address management").named("map"),
-    switch_on("ipv4", ' ', "Give containers IPv4 addresses"),
-    boolean("ipv6", ' ', "Give containers IPv6 addresses"),
+    list("gateway", ' ', "Gateway address for a subnet").named("strings"),
+    boolean("internal", ' ', "Restrict external access to the network"),
+    list("ip-range", ' ', "Allocate container addresses from this sub-range").named("strings"),
+    text("ipam-driver", ' ', "IPAM driver").default("default"),
+    list("ipam-opt", ' ', "IPAM driver option").named("map"),
+    switch_on("ipv4", ' ', "Enable IPv4"),
+    boolean("ipv6", ' ', "Enable IPv6"),
     list("label", ' ', "Label (KEY=VALUE)"),
-    list("opt", 'o', "Option of the driver, such as parent=eth0").named("map"),
-    list("subnet", ' ', "Subnet such as 10.1.0.0/16").named("strings"),
+    list("opt", 'o', "Driver option, such as parent=eth0").named("map"),
+    list("subnet", ' ', "Subnet in CIDR notation, such as 10.1.0.0/16").named("strings"),
 ];
 
 pub(super) static CREATE: Command = Command {
@@ -35,9 +35,15 @@ pub(super) static CREATE: Command = Command {
     summary: "Create a network",
     examples: &[
         ("network create backend", "A network whose containers find each other by name"),
-        ("network create --subnet 10.1.0.0/16 --gateway 10.1.0.1 office", "With these addresses"),
-        ("network create --internal vault", "One without a way out"),
-        ("network create -d macvlan -o parent=eth0 --subnet 192.168.1.0/24 lan", "On the LAN"),
+        (
+            "network create --subnet 10.1.0.0/16 --gateway 10.1.0.1 office",
+            "Choose the subnet and gateway",
+        ),
+        ("network create --internal vault", "Create an internal network"),
+        (
+            "network create -d macvlan -o parent=eth0 --subnet 192.168.1.0/24 lan",
+            "Put containers on the LAN",
+        ),
     ],
     flags: &[FLAGS],
     operands: Operands::Exactly(1),

@@ -20,17 +20,17 @@ use crate::template::Value;
 use isopod_client::{filters, query};
 
 static LIST_FLAGS: &[Flag] = &[
-    typed("filter", 'f', "filter", "Only those that match, such as driver=host"),
-    boolean("no-trunc", ' ', "Do not shorten ids"),
-    boolean("quiet", 'q', "Show ids only"),
+    typed("filter", 'f', "filter", "Filter networks, such as driver=host"),
+    boolean("no-trunc", ' ', "Do not truncate IDs"),
+    boolean("quiet", 'q', "Print only network IDs"),
 ];
 
 static FORMAT: [Flag; 2] = format_flags();
 
 static INSPECT_FLAGS: &[Flag] = &[
-    text("format", 'f', "How to print: 'json', or a Go template"),
+    text("format", 'f', "Output format: 'json' or a Go template"),
     text("output", 'o', "Short for --format: json"),
-    boolean("verbose", 'v', "Accepted as docker has it"),
+    boolean("verbose", 'v', "Ignored: applies only to swarm networks"),
 ];
 
 /// All of them.
@@ -59,7 +59,7 @@ static LIST: Command = Command {
 static INSPECT: Command = Command {
     names: &["network inspect"],
     usage: "[OPTIONS] NETWORK [NETWORK...]",
-    summary: "Show all about networks",
+    summary: "Show detailed information about networks",
     examples: &[("network inspect host", "Show the host's network")],
     flags: &[INSPECT_FLAGS],
     operands: Operands::AtLeast(1),

@@ -16,6 +16,8 @@
 //! which kills the engine and starts another. `> text` is found in what the command printed,
 //! `= text` is all of it, `- text` is not found in it.
 //! A command that shall fail has `! text`, which its message has.
+//! `guest` is `sh` on a third machine, and `echo NAME` makes a container answer UDP port 53 with
+//! its name. In `hosts.txt`, `before:` prepares the host and `settings:` go into `daemon.json`.
 //! What is fetched is tried for some seconds, since servers take their time to listen.
 
 use crate::daemon::{Daemon, Outcome, skip};
@@ -33,12 +35,13 @@ const FILES: [(&str, &str); 5] = [
 ];
 
 /// How long what must come to be may take.
-const PATIENCE: Duration = Duration::from_secs(8);
+const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Two machines with a cable between them.
+/// The host, and two machines that each have a cable to it.
 struct World {
     host: NetworkSandbox,
     outside: NetworkSandbox,
+    guest: NetworkSandbox,
 }
 
 impl World {
@@ -47,7 +50,7 @@ impl World {
             skip("needs root");
             return None;
         }
-        if let Some(tool) = ["ip", "curl", "nft", "nsenter", "socat", "python3"]
+        if let Some(tool) = ["ip", "curl", "nft", "nsenter", "socat", "python3", "iptables"]
             .into_iter()
             .find(|t| peer(t).is_none())
         {
@@ -57,6 +60,7 @@ impl World {
         let world = Self {
             host: NetworkSandbox::new().expect("a network namespace"),
             outside: NetworkSandbox::new().expect("a network namespace"),
+            guest: NetworkSandbox::new().expect("a network namespace"),
         };
         let other = world.outside.path();
         world.must(
@@ -69,7 +73,20 @@ impl World {
         world.must(
             &world.outside,
             "ip link set eth0 up && ip addr add 10.9.0.2/24 dev eth0 && \
-             ip addr add fd09::2/64 dev eth0 nodad",
+             ip addr add fd09::2/64 dev eth0 nodad && ip route add 10.8.0.0/24 via 10.9.0.1",
+        );
+        let guest = world.guest.path();
+        world.must(
+            &world.host,
+            &format!(
+                "ip link add vpn type veth peer name eth0 netns {guest} && ip link set vpn up && \
+                 ip addr add 10.8.0.1/24 dev vpn"
+            ),
+        );
+        world.must(
+            &world.guest,
+            "ip link set eth0 up && ip addr add 10.8.0.2/24 dev eth0 && \
+             ip route add default via 10.8.0.1",
         );
         Some(world)
     }
@@ -106,6 +123,8 @@ struct Step {
 struct Case {
     name: String,
     differs: Option<String>,
+    before: String,
+    settings: Option<String>,
     steps: Vec<Step>,
 }
 
@@ -122,6 +141,14 @@ fn cases(text: &str) -> Vec<Case> {
         let case = cases.last_mut().expect("a case begins with ==");
         if let Some(why) = line.strip_prefix("differs: ") {
             case.differs = Some(why.into());
+            continue;
+        }
+        if let Some(script) = line.strip_prefix("before: ") {
+            case.before = script.into();
+            continue;
+        }
+        if let Some(settings) = line.strip_prefix("settings: ") {
+            case.settings = Some(settings.into());
             continue;
         }
         let mark = line.chars().next().expect("not empty");
@@ -162,6 +189,10 @@ fn expand(line: &str) -> String {
                     argument(),
                     argument()
                 );
+            }
+            // The answer to a datagram from a fixed source port.
+            "%datagram" => {
+                let _ = write!(out, "echo ping | socat -t 1 - UDP:{},sourceport=40404", argument());
             }
             // Looks up a name.
             "%name" => {
@@ -210,6 +241,8 @@ fn run_step(world: &World, daemon: &mut Daemon, step: &Step) -> Result<(), Strin
             }
             "host" => shell(&world.host, rest),
             "outside" => shell(&world.outside, rest),
+            "guest" => shell(&world.guest, rest),
+            "echo" => echo_server(world, daemon, rest),
             "crash" => {
                 daemon.crash(&world.host);
                 Outcome { code: 0, stdout: String::new(), stderr: String::new() }
@@ -236,6 +269,16 @@ fn run_step(world: &World, daemon: &mut Daemon, step: &Step) -> Result<(), Strin
             None => return Ok(()),
         }
     }
+}
+
+/// Starts a UDP server in a container's network, which ends after some seconds without a client.
+fn echo_server(world: &World, daemon: &Daemon, name: &str) -> Outcome {
+    let pid = daemon.ok(&["inspect", "-f", "{{.State.Pid}}", name]);
+    let server = format!(
+        "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', 53)); s.settimeout(15)\n\
+         while True: s.sendto(b'{name}', s.recvfrom(99)[1])"
+    );
+    shell(&world.host, &format!("nsenter -n -t {pid} python3 -c \"{server}\" >/dev/null 2>&1 &"))
 }
 
 fn problem(step: &Step, outcome: &Outcome) -> Option<String> {
@@ -295,6 +338,31 @@ fn scenarios() {
     }
     let log = if failures.is_empty() { String::new() } else { daemon.log() };
     assert!(failures.is_empty(), "{} failed:\n{}\n{log}", failures.len(), failures.join("\n"));
+}
+
+/// Firewalls, forwarding and routes of the host.
+#[test]
+fn hosts() {
+    let mut failures = Vec::new();
+    for case in cases(include_str!("networks/hosts.txt")) {
+        let Some(world) = World::new() else { return };
+        world.must(&world.host, "echo 1 > /proc/sys/net/ipv4/ip_forward");
+        world.must(&world.host, &case.before);
+        let configure = |directory: &std::path::Path| {
+            let Some(settings) = &case.settings else { return };
+            let hosts = format!("unix://{}/api.sock", directory.display());
+            let text = format!(r#"{{"hosts": ["{hosts}"], {settings}}}"#);
+            std::fs::write(directory.join("daemon.json"), text).expect("writable");
+        };
+        let Some(mut daemon) = Daemon::start_configured(&world.host, configure) else { return };
+        if daemon.is_peer() {
+            return skip("dockerd overrides the host's rules");
+        }
+        if let Err(error) = run_case(&world, &mut daemon, &case) {
+            failures.push(format!("{}\n  {error}\n{}", case.name, daemon.log()));
+        }
+    }
+    assert!(failures.is_empty(), "{} failed:\n{}", failures.len(), failures.join("\n"));
 }
 
 #[test]

@@ -26,7 +26,7 @@ impl Sockets {
     /// Opens them, in the place of whatever an engine before this one has left.
     pub fn open(namespace: &Namespace) -> Result<Self> {
         namespace.run(|| {
-            let failed = || Error::system("listen for a container's questions about names");
+            let failed = || Error::system("bind the container's DNS server");
             let udp = UdpSocket::bind((ADDRESS, 0)).map_err(failed())?;
             let tcp = TcpListener::bind((ADDRESS, 0)).map_err(failed())?;
             udp.set_nonblocking(true).map_err(failed())?;
@@ -48,7 +48,7 @@ impl Sockets {
                     .fixed_destination(&ADDRESS.octets(), port);
                 batch.add_rule(CHAIN, &rule);
             }
-            batch.commit("send a container's questions about names to the engine")?;
+            batch.commit("redirect the container's DNS queries to the engine")?;
             Ok(Self { udp, tcp })
         })
     }

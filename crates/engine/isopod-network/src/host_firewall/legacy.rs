@@ -59,7 +59,7 @@ pub(crate) fn families() -> impl Iterator<Item = bool> {
 pub(super) fn update(v6: bool, target: &Target<'_>) -> Result<()> {
     let chain = ForwardChain::read(v6)?;
     let rules: Vec<_> = chain.rules().map(exemption).collect();
-    let edit = target.plan(&rules, chain.drops_by_default(), Some(v6));
+    let edit = target.plan(&rules, chain.drops_by_default(), v6);
     // Appending first leaves no gap when a rule moves: `-D` deletes the first of two equal rules.
     edit.append.iter().try_for_each(|exemption| chain.change("-A", exemption))?;
     let mut stale = edit.delete.iter().filter_map(|&position| rules[position].as_ref());

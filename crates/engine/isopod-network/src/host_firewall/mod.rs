@@ -1,9 +1,10 @@
 //! Lets container traffic through the host's own firewall.
 //!
 //! A packet must be accepted by every chain on the forward hook, so our own table cannot override
-//! the `DROP` policy that Docker and ufw set. We append accept rules for our bridges to each such
-//! chain and keep them last. They replace only the policy: every rule of the host comes first, and
-//! our own table still decides what may reach a container.
+//! the `DROP` policy that Docker and ufw set. We append accept rules for our bridges to iptables'
+//! `FORWARD` chain and keep them last. They replace only the policy: every rule of the host comes
+//! first, and our own table still decides what may reach a container. Native nftables chains are
+//! never changed, since a drop policy there is the administrator's own choice.
 
 pub(crate) mod firewalld;
 pub(crate) mod legacy;
@@ -98,14 +99,11 @@ struct Edit {
 }
 
 impl Target<'_> {
-    /// Plans the changes to a chain. `rules` has `None` for each rule of the host; `v6` is `None`
-    /// for a chain that sees both address families.
-    fn plan(&self, rules: &[Option<Exemption>], drops_by_default: bool, v6: Option<bool>) -> Edit {
+    /// Plans the changes to a chain. `rules` has `None` for each rule of the host.
+    fn plan(&self, rules: &[Option<Exemption>], drops_by_default: bool, v6: bool) -> Edit {
         let mut missing = BTreeSet::new();
         if drops_by_default && self.mode == FirewallMode::Cooperative {
-            let applies = |zone: &&Zone| {
-                v6.is_none_or(|v6| zone.subnets.iter().any(|subnet| subnet.is_v6() == v6))
-            };
+            let applies = |zone: &&Zone| zone.subnets.iter().any(|subnet| subnet.is_v6() == v6);
             missing.extend(self.zones.iter().filter(applies).flat_map(exemptions));
         }
         let tail = rules.iter().rposition(Option::is_none).map_or(0, |last| last + 1);
@@ -139,7 +137,7 @@ pub(crate) struct HostFirewall {
 
 impl HostFirewall {
     /// Brings the host's chains in line with `zones`. Failures are only logged: containers still
-    /// run, and the administrator can allow their traffic herself.
+    /// run, and the administrator can allow their traffic by hand.
     pub(crate) fn update(&mut self, zones: &[Zone], mode: FirewallMode) {
         let errors = self.try_update(zones, mode).unwrap_or_else(|error| vec![error]);
         let failures: Vec<_> =
@@ -155,7 +153,7 @@ impl HostFirewall {
         foreign.retain(|name| zones.iter().all(|zone| zone.bridge != *name));
         let target = Target { zones, mode, foreign };
         let chains = ruleset::chains()?;
-        let forward = chains.iter().filter(|chain| chain.is_forward);
+        let forward = chains.iter().filter(|chain| chain.is_iptables_forward());
         let mut outcomes: Vec<_> = forward.map(|chain| nftables::update(chain, &target)).collect();
         outcomes.extend(legacy::families().map(|v6| legacy::update(v6, &target)));
         if mode == FirewallMode::Cooperative {
@@ -207,7 +205,7 @@ mod tests {
     }
 
     /// Returns `chain` after the planned edit. `host` stands for a rule of the host.
-    fn edited(chain: &str, drops: bool, v6: Option<bool>, mode: FirewallMode) -> String {
+    fn edited(chain: &str, drops: bool, v6: bool, mode: FirewallMode) -> String {
         let zones = [zone("a", false), zone("b", true)];
         let target = Target { zones: &zones, mode, foreign: ["other".to_owned()].into() };
         let parse = |word| Exemption::from_comment(&format!("{MARKER}{word}"));
@@ -228,15 +226,15 @@ mod tests {
             ("from:a to:a within:b from:other", "from:a to:a within:b from:other"),
             ("from:b", "from:a to:a within:b"),
         ] {
-            assert_eq!(edited(before, true, None, FirewallMode::Cooperative), after, "{before}");
+            assert_eq!(edited(before, true, false, FirewallMode::Cooperative), after, "{before}");
         }
     }
 
     #[test]
     fn exemptions_are_removed_where_they_are_not_needed() {
         let chain = "host from:a to:other";
-        assert_eq!(edited(chain, false, None, FirewallMode::Cooperative), "host to:other");
-        assert_eq!(edited(chain, true, Some(true), FirewallMode::Cooperative), "host to:other");
-        assert_eq!(edited(chain, true, None, FirewallMode::Strict), "host to:other");
+        assert_eq!(edited(chain, false, false, FirewallMode::Cooperative), "host to:other");
+        assert_eq!(edited(chain, true, true, FirewallMode::Cooperative), "host to:other");
+        assert_eq!(edited(chain, true, false, FirewallMode::Strict), "host to:other");
     }
 }

@@ -1,4 +1,4 @@
-//! Exemptions in nftables chains, those of iptables-nft included.
+//! Exemptions in the `FORWARD` chain of iptables-nft.
 //!
 //! The rules use only interface names, a counter and a comment. iptables-nft refuses to list or
 //! save a table that holds an expression it would not have written itself.
@@ -6,15 +6,14 @@
 use super::{Exemption, MARKER, Target};
 use crate::error::Result;
 use crate::nft::ruleset::{self, Chain};
-use crate::nft::{Batch, Direction, INET, IPV6, Rule};
+use crate::nft::{Batch, Direction, IPV6, Rule};
 
 /// Updates the exemptions in a base chain, in one transaction.
 pub(super) fn update(chain: &Chain, target: &Target<'_>) -> Result<()> {
     let stored = ruleset::rules(chain.family, &chain.table, Some(&chain.name))?;
     let rules: Vec<_> =
         stored.iter().map(|rule| Exemption::from_comment(&rule.find_text(MARKER)?)).collect();
-    let v6 = (chain.family != INET).then_some(chain.family == IPV6);
-    let edit = target.plan(&rules, chain.drops_by_default, v6);
+    let edit = target.plan(&rules, chain.drops_by_default, chain.family == IPV6);
     if edit.append.is_empty() && edit.delete.is_empty() {
         return Ok(());
     }

@@ -40,6 +40,13 @@ pub(crate) struct Chain {
     pub(crate) drops_by_default: bool,
 }
 
+impl Chain {
+    /// Whether this is the `FORWARD` chain of iptables-nft or ip6tables-nft.
+    pub(crate) fn is_iptables_forward(&self) -> bool {
+        self.is_forward && self.family != INET && self.table == "filter" && self.name == "FORWARD"
+    }
+}
+
 impl fmt::Display for Chain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let family = match self.family {
