@@ -17,7 +17,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 #[derive(Debug, thiserror::Error)]
 pub enum CacheError {
     /// Its journal.
-    #[error("its index at {} failed", path.display())]
+    #[error("cannot access the cache index at {}", path.display())]
     Journal {
         /// Where.
         path: PathBuf,
@@ -26,7 +26,7 @@ pub enum CacheError {
         source: isopod_journal::Error,
     },
     /// A lease in the store.
-    #[error("its hold on the image store failed")]
+    #[error("cannot update a lease in the image store")]
     Store(#[from] ContentError),
     /// A file.
     #[error("{}", path.display())]

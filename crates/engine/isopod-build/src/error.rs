@@ -40,13 +40,13 @@ pub enum BuildError {
     #[error(transparent)]
     Border(#[from] BorderError),
     /// The store.
-    #[error("the image store failed")]
+    #[error("image store error")]
     Store(#[source] Box<ImageError>),
     /// Snapshots.
-    #[error("a snapshot failed")]
+    #[error("snapshot error")]
     Snapshot(#[from] SnapshotError),
     /// The cache.
-    #[error("the build cache failed")]
+    #[error("build cache error")]
     Cache(#[from] CacheError),
     /// A file.
     #[error("{action} {}", path.display())]

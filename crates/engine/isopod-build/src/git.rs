@@ -101,7 +101,7 @@ impl Repository {
         let fetched = self.clone_to(&clone, how).and_then(|()| {
             if !how.keep_git_dir {
                 let git_dir = std::fs::remove_dir_all(clone.join(".git"));
-                git_dir.map_err(|error| GitError::Io("remove the history", error))?;
+                git_dir.map_err(|error| GitError::Io("remove the .git directory", error))?;
             }
             // No link in the repository leads out of it.
             let whole = clone.canonicalize().map_err(|e| GitError::Io("find the clone", e))?;
@@ -120,10 +120,10 @@ impl Repository {
     fn clone_to(&self, clone: &Path, how: Fetch<'_>) -> Result<(), GitError> {
         let reference = if self.reference.is_empty() { "HEAD" } else { &self.reference };
         if self.reference.starts_with('-') || self.url.contains("://-") {
-            let words = format!("{} is not the name of anything in a repository", self.reference);
+            let words = format!("invalid Git reference {}", self.reference);
             return Err(GitError::Failed { step: "fetch".to_owned(), words });
         }
-        std::fs::create_dir(clone).map_err(|error| GitError::Io("make a directory", error))?;
+        std::fs::create_dir(clone).map_err(|error| GitError::Io("create a directory", error))?;
         let git = |args: &[&str]| run(clone, args, how);
         git(&["init", "--quiet"])?;
         git(&["remote", "add", "origin", &self.url])?;

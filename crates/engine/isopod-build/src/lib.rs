@@ -38,7 +38,7 @@ pub use cache::{Cache, CacheEntry, CacheError, CacheUsage, PruneCache, Pruned};
 pub use cancel::Cancel;
 pub use error::BuildError;
 pub use event::{Event, Stream, Teller};
-pub use execute::{Builder, Contexts, Outcome, OutcomeImage, clean, import_cache};
+pub use execute::{Builder, Contexts, Outcome, OutcomeImage, PlatformBuild, clean, import_cache};
 pub use git::{Fetch, GitError, Repository};
 pub use plan::{
     BaseImage, Bases, CopyStep, Input, Op, Plan, PlanError, PlanStage, Planned, RunStep, Step,

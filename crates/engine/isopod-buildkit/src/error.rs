@@ -4,13 +4,13 @@
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
     /// Nobody opened it in time.
-    #[error("no active session for {0}: the client has not opened it, or is gone")]
+    #[error("no active session for {0}: the client has not opened it or has disconnected")]
     Missing(String),
     /// There is one of that name.
     #[error("session {0} already exists")]
     Exists(String),
     /// Too many.
-    #[error("there are {0} sessions already, as many as are allowed")]
+    #[error("too many sessions: the limit is {0}")]
     Full(usize),
     /// The client does not offer something.
     #[error("the client does not offer {0}")]
@@ -34,6 +34,6 @@ pub enum SessionError {
     #[error("the client sent {0}")]
     Protocol(String),
     /// A file is not any more what it was.
-    #[error("{0} became shorter while it was sent")]
+    #[error("{0} became shorter during the transfer")]
     Shrunk(String),
 }

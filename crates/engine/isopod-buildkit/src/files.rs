@@ -73,7 +73,7 @@ impl Files {
                     bytes += stat.path.len() + stat.link.len() + ENTRY_BYTES;
                     if bytes > LIST_BYTES {
                         return Err(SessionError::Protocol(format!(
-                            "more than {} files: leave some out by .dockerignore",
+                            "more than {} files: exclude some with .dockerignore",
                             waiting.len()
                         )));
                     }

@@ -100,9 +100,7 @@ impl Session {
                     return Err(SessionError::Receiver(text));
                 }
                 kind => {
-                    return Err(SessionError::Protocol(format!(
-                        "{kind:?} while it takes files in"
-                    )));
+                    return Err(SessionError::Protocol(format!("{kind:?} while receiving files")));
                 }
             }
         }
@@ -121,7 +119,7 @@ impl Session {
         T: Message + Default + 'static,
     {
         if !self.offers(TAKE) {
-            return Err(SessionError::Unsupported("to take results in"));
+            return Err(SessionError::Unsupported("an export service"));
         }
         let mut request = tonic::Request::new(messages);
         request.metadata_mut().insert(OUTPUT, MetadataValue::from(output));

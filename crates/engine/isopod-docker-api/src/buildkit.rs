@@ -12,9 +12,11 @@ mod control;
 mod dockerfile;
 mod gateway;
 mod inputs;
+mod linked;
 mod options;
 mod outputs;
 mod progress;
+mod push;
 mod report;
 mod rest;
 mod solve;
@@ -41,7 +43,7 @@ pub(crate) async fn grpc(call: Call) -> ApiResult<Reply> {
         let control = control::Server(api.clone());
         let served = isopod_buildkit::serve(stream, control, gateway::Server(api)).await;
         if let Err(error) = served {
-            tracing::debug!(error = %isopod_base::chain(&error), "a client of builds left early");
+            tracing::debug!(error = %isopod_base::chain(&error), "a BuildKit client disconnected");
         }
     })?;
     Ok(Reply::Upgrade(upgrade))
@@ -58,7 +60,7 @@ pub(crate) async fn session(call: Call) -> ApiResult<Reply> {
         .map_err(|error| ApiError::conflict(error.to_string()))?;
     let upgrade = Upgrade::new(&call.headers, move |stream| async move {
         if let Err(error) = place.hold(stream).await {
-            tracing::debug!(error = %isopod_base::chain(&error), "a session broke off");
+            tracing::debug!(error = %isopod_base::chain(&error), "a BuildKit session was interrupted");
         }
     })?;
     Ok(Reply::Upgrade(upgrade))

@@ -1,9 +1,10 @@
 //! A whole Dockerfile: its stages, and what stands before the first.
 
 use crate::error::{ParseError, Place};
-use crate::instruction::{Arg, From, Instruction, Kind};
+use crate::instruction::{Arg, Command, From, Instruction, Kind, Run};
 use crate::parse::instruction;
 use crate::source::{Source, Warning};
+use crate::values::has_non_string;
 
 /// Bounds on a Dockerfile.
 #[derive(Debug, Clone, Copy)]
@@ -65,7 +66,7 @@ impl Dockerfile {
             return Err(ParseError::new(
                 source.place(1, 1),
                 format!(
-                    "the file has {} bytes, more than the {} that are read",
+                    "the file has {} bytes, more than the limit of {}",
                     text.len(),
                     limits.bytes
                 ),
@@ -105,15 +106,28 @@ impl Dockerfile {
     }
 
     fn add(&mut self, instruction: Instruction) -> Result<(), ParseError> {
+        if let Kind::Cmd(Command::Shell(text))
+        | Kind::Entrypoint(Command::Shell(text))
+        | Kind::Run(Run { command: Command::Shell(text), .. }) = &instruction.kind
+            && has_non_string(text)
+        {
+            let message =
+                "The JSON array has an element that is not a string, so it runs as a shell command";
+            self.warnings
+                .push(Warning { place: instruction.place.clone(), message: message.into() });
+        }
         match (&instruction.kind, self.stages.last_mut()) {
             (Kind::From(from), _) => {
                 let (from, name) = (from.clone(), from.name.clone());
                 let taken = name.is_some() && self.stages.iter().any(|stage| stage.name == name);
                 if taken {
-                    return Err(ParseError::new(
-                        instruction.place,
-                        format!("duplicate name {:?} of a build stage", name.unwrap_or_default()),
-                    ));
+                    self.warnings.push(Warning {
+                        place: instruction.place.clone(),
+                        message: format!(
+                            "Duplicate stage name {:?}: later references use this stage",
+                            name.as_deref().unwrap_or_default()
+                        ),
+                    });
                 }
                 self.stages.push(Stage { from, head: instruction, name, instructions: Vec::new() });
             }
@@ -124,7 +138,7 @@ impl Dockerfile {
             (_, None) => {
                 return Err(ParseError::new(
                     instruction.place,
-                    "no build stage in current context: only ARG may stand before the first FROM",
+                    "no build stage in current context: only ARG may come before the first FROM",
                 ));
             }
             (_, Some(stage)) => stage.instructions.push(instruction),
@@ -132,13 +146,13 @@ impl Dockerfile {
         Ok(())
     }
 
-    /// The stage of that name or number.
+    /// Finds the last stage of that name, or the stage of that number.
     #[must_use]
     pub fn stage(&self, name: &str) -> Option<usize> {
         let lower = name.to_ascii_lowercase();
         self.stages
             .iter()
-            .position(|stage| stage.name.as_deref() == Some(&lower))
+            .rposition(|stage| stage.name.as_deref() == Some(&lower))
             .or_else(|| name.parse::<usize>().ok().filter(|number| *number < self.stages.len()))
     }
 }

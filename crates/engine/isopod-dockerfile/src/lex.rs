@@ -53,7 +53,14 @@ impl Lex {
     }
 
     fn expand(&self, word: &str, lookup: Lookup<'_>) -> Result<Expanded, LexError> {
-        let mut state = State { lex: *self, rest: word.chars().collect(), at: 0, lookup, depth: 0 };
+        let mut state = State {
+            lex: *self,
+            rest: word.chars().collect(),
+            at: 0,
+            lookup,
+            depth: 0,
+            in_pattern: false,
+        };
         let mut out = Expanded::default();
         state.until(None, &mut out).map_err(|reason| LexError { word: word.to_owned(), reason })?;
         Ok(out)
@@ -99,6 +106,8 @@ struct State<'a> {
     at: usize,
     lookup: Lookup<'a>,
     depth: usize,
+    /// Whether a pattern is being read, in which an escaped wildcard stays escaped.
+    in_pattern: bool,
 }
 
 impl State<'_> {
@@ -126,12 +135,15 @@ impl State<'_> {
                     out.bare(&value);
                 }
                 c if c == self.lex.escape => match self.next() {
+                    Some(next @ ('*' | '?' | '\\')) if self.in_pattern => {
+                        out.quoted(&format!("\\{next}"));
+                    }
                     // In a here-document only a dollar or the escape itself needs one.
                     Some(next) if self.lex.raw_quotes && next != '$' && next != c => {
                         out.quoted(&format!("{c}{next}"));
                     }
                     Some(next) => out.quoted(next.encode_utf8(&mut [0; 4])),
-                    None => out.quoted(c.encode_utf8(&mut [0; 4])),
+                    None => {}
                 },
                 c => out.bare(c.encode_utf8(&mut [0; 4])),
             }
@@ -226,13 +238,13 @@ impl State<'_> {
             '#' | '%' => {
                 let greedy = self.peek() == Some(c);
                 self.at += usize::from(greedy);
-                let pattern = self.inner('}')?;
+                let pattern = self.pattern('}')?;
                 trim(&value.unwrap_or_default(), &pattern, c == '#', greedy)
             }
             '/' => {
                 let all = self.peek() == Some('/');
                 self.at += usize::from(all);
-                let pattern = self.inner('/')?;
+                let pattern = self.pattern('/')?;
                 let replacement = self.inner('}')?;
                 replace(&value.unwrap_or_default(), &pattern, &replacement, all)
             }
@@ -256,6 +268,14 @@ impl State<'_> {
             (_, Some(value)) => Ok(value),
             _ => Err(format!("unsupported modifier ({modifier}) in substitution")),
         }
+    }
+
+    /// Reads a pattern. Only `*` and `?` are wildcards: BuildKit has no bracket expressions.
+    fn pattern(&mut self, stop: char) -> Result<String, String> {
+        let outer = std::mem::replace(&mut self.in_pattern, true);
+        let pattern = self.inner(stop);
+        self.in_pattern = outer;
+        Ok(pattern?.replace('[', "\\["))
     }
 
     /// An operand within braces, expanded itself.
@@ -286,7 +306,7 @@ impl State<'_> {
                     self.at += 1;
                 }
             }
-            Some('@' | '*' | '#' | '?' | '-' | '!' | '0') => self.at += 1,
+            Some('@' | '*' | '#' | '?' | '-' | '$' | '!') => self.at += 1,
             _ => {}
         }
         self.rest[start..self.at].iter().collect()
@@ -342,6 +362,7 @@ mod tests {
             "x" => Some("value".into()),
             "empty" => Some(String::new()),
             "path" => Some("/a/b/c.tar.gz".into()),
+            "odd" => Some("[a]*b".into()),
             "two" => Some("a b".into()),
             _ => None,
         }
@@ -381,6 +402,9 @@ mod tests {
             ("a$", "a$"),
             ("$.", "$."),
             ("$1", ""),
+            ("a$$x", "ax"),
+            ("${odd#[a]}", "*b"),
+            ("${odd%\\*b}", "[a]"),
             ("it\\'s", "it's"),
         ] {
             assert_eq!(Lex::new('\\').word(word, &lookup).expect(word), expected, "{word}");

@@ -7,7 +7,7 @@ use isopod_base::units::parse_bytes;
 pub struct Mount {
     /// What is mounted.
     pub kind: MountKind,
-    /// Where; empty only where the kind has a default of its own.
+    /// Where. If empty, the working directory, or the default of a secret or an agent.
     pub target: String,
     /// Stage, image or context that it comes from (`bind`, `cache`).
     pub from: Option<String>,
@@ -126,7 +126,7 @@ fn fields(text: &str) -> Result<Vec<(String, Option<String>)>, String> {
         }
     }
     if quoted {
-        return Err(format!("a quote is not closed in mount {text:?}"));
+        return Err(format!("unterminated quote in mount {text:?}"));
     }
     fields
         .into_iter()
@@ -161,32 +161,37 @@ fn set(
 ) -> Result<(), String> {
     use MountKind::{Bind, Cache, Secret, Ssh, Tmpfs};
     let switch = || match value {
-        None | Some("true" | "1") => Ok(true),
-        Some("false" | "0") => Ok(false),
+        None | Some("true" | "True" | "TRUE" | "t" | "T" | "1") => Ok(true),
+        Some("false" | "False" | "FALSE" | "f" | "F" | "0") => Ok(false),
         Some(other) => Err(format!("invalid value for {key}: {other:?}, expected true or false")),
     };
     let number = || {
         let value = needed()?;
-        value.parse::<u32>().map_err(|_| format!("invalid value for {key}: {value:?} is no number"))
+        value
+            .parse::<u32>()
+            .map_err(|_| format!("invalid value for {key}: {value:?} is not a number"))
     };
     let allowed: &[MountKind] = match key {
         "type" | "target" | "dst" | "destination" => return target(mount, key, needed),
-        "from" => &[Bind, Cache],
-        "source" | "src" => &[Bind, Cache, Secret, Ssh],
-        "ro" | "readonly" | "rw" | "readwrite" => &[Bind, Cache, Tmpfs],
-        "id" => &[Cache, Secret, Ssh],
+        "from" => &[Bind, Cache, Tmpfs, Ssh],
+        // BuildKit ignores these where they have no meaning.
+        "source" | "src" | "ro" | "readonly" | "rw" | "readwrite" | "id" | "env" => {
+            &[Bind, Cache, Tmpfs, Secret, Ssh]
+        }
         "sharing" => &[Cache],
         "mode" | "uid" | "gid" => &[Cache, Secret, Ssh],
         "size" => &[Tmpfs],
         "required" => &[Secret, Ssh],
-        "env" => &[Secret],
         _ => return Err(format!("unexpected key '{key}' in a mount")),
     };
     if !allowed.contains(&mount.kind) {
         return Err(format!("unexpected key '{key}' for mount type '{}'", name(mount.kind)));
     }
     match key {
-        "from" => mount.from = Some(needed()?),
+        "from" => {
+            let is_used = matches!(mount.kind, Bind | Cache);
+            mount.from = Some(needed()?).filter(|name| is_used && !name.is_empty());
+        }
         "source" | "src" => {
             mount.source = needed()?;
             if matches!(mount.kind, Secret | Ssh) {
@@ -195,9 +200,9 @@ fn set(
         }
         "ro" | "readonly" => mount.read_only = switch()?,
         "rw" | "readwrite" => mount.read_only = !switch()?,
-        "id" => mount.id = Some(needed()?),
+        "id" => mount.id = Some(needed()?).filter(|id| !id.is_empty()),
         "sharing" => {
-            mount.sharing = match needed()?.as_str() {
+            mount.sharing = match needed()?.to_ascii_lowercase().as_str() {
                 "shared" => Sharing::Shared,
                 "private" => Sharing::Private,
                 "locked" => Sharing::Locked,
@@ -214,7 +219,9 @@ fn set(
                 u32::from_str_radix(value.trim_start_matches("0o"), 8)
                     .ok()
                     .filter(|mode| *mode <= 0o7777)
-                    .ok_or_else(|| format!("invalid value for mode: {value:?} is no octal mode"))?,
+                    .ok_or_else(|| {
+                        format!("invalid value for mode: {value:?} is not an octal mode")
+                    })?,
             );
         }
         "uid" => mount.uid = Some(number()?),
@@ -226,7 +233,7 @@ fn set(
             );
         }
         "required" => mount.required = switch()?,
-        _ => mount.env = Some(needed()?),
+        _ => mount.env = Some(needed()?).filter(|_| mount.kind == Secret),
     }
     Ok(())
 }
@@ -253,16 +260,10 @@ fn name(kind: MountKind) -> &'static str {
 }
 
 fn check(mount: &Mount, text: &str) -> Result<(), String> {
-    let kind = name(mount.kind);
-    match mount.kind {
-        MountKind::Bind | MountKind::Cache | MountKind::Tmpfs if mount.target.is_empty() => {
-            Err(format!("invalid mount {text:?}: type {kind} needs a target"))
-        }
-        MountKind::Secret if mount.id.is_none() && mount.target.is_empty() => {
-            Err(format!("invalid mount {text:?}: a secret needs an id or a target"))
-        }
-        _ => Ok(()),
+    if mount.kind == MountKind::Secret && mount.id.is_none() && mount.target.is_empty() {
+        return Err(format!("invalid mount {text:?}: a secret needs an id or a target"));
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -286,12 +287,11 @@ mod tests {
     fn wrong_mounts() {
         for (text, part) in [
             ("type=nfs,target=/x", "unsupported mount type \"nfs\""),
-            ("type=cache", "needs a target"),
             ("type=cache,target=/x,sharing=all", "unsupported sharing value"),
-            ("type=tmpfs,target=/x,id=y", "unexpected key 'id' for mount type 'tmpfs'"),
+            ("type=tmpfs,target=/x,uid=1", "unexpected key 'uid' for mount type 'tmpfs'"),
             ("type=bind,target=/x,colour=red", "unexpected key 'colour'"),
             ("type=secret", "needs an id or a target"),
-            ("type=cache,target=/x,mode=999", "no octal mode"),
+            ("type=cache,target=/x,mode=999", "not an octal mode"),
             ("type=cache,target", "must be a key=value pair"),
             ("type=cache,,target=/x", "an empty field"),
         ] {

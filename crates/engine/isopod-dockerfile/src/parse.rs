@@ -5,7 +5,7 @@ use crate::flags::{self, Flag};
 use crate::instruction::{
     Arg, Command, Copy, CopySource, From, Health, Instruction, Kind, Network, Run, Security,
 };
-use crate::source::{Logical, Source, raw_words};
+use crate::source::{Logical, Source, raw_words, words_with_heredocs};
 use crate::values::{command, json_list, list, pairs};
 use isopod_base::units::parse_duration;
 
@@ -31,14 +31,28 @@ const KEYWORDS: [&str; 18] = [
     "WORKDIR",
 ];
 
+const NO_CHECK: Health = Health {
+    command: None,
+    interval_ns: None,
+    timeout_ns: None,
+    start_period_ns: None,
+    start_interval_ns: None,
+    retries: None,
+};
+
 /// Parses one instruction that stands alone: a trigger of a base image, or a change to apply.
 pub fn parse_instruction(
     origin: &str,
     text: &str,
     escape: char,
 ) -> Result<Instruction, ParseError> {
-    let logical = Logical::alone(text);
     let source = Source::new(origin, text);
+    // A trigger is stored with its here-documents on the following lines.
+    let mut logical = Logical::alone(text.lines().next().unwrap_or_default());
+    source.heredocs(&mut logical, escape, 1)?;
+    if logical.heredocs.is_empty() {
+        logical = Logical::alone(text);
+    }
     instruction(&source, &logical, escape)
 }
 
@@ -152,7 +166,7 @@ impl Line<'_> {
     fn from(&self, flags: Vec<Flag>, start: usize, arguments: &str) -> Result<From, ParseError> {
         let mut platform = None;
         self.flags(flags, &["platform"], |_, value| {
-            platform = Some(value_of(value)?);
+            platform = Some(value_of(value)?).filter(|value| !value.is_empty());
             Ok(())
         })?;
         let words: Vec<&str> = arguments.split_whitespace().collect();
@@ -233,7 +247,7 @@ impl Line<'_> {
         };
         self.flags(flags, known, |name, value| {
             match name {
-                "from" => copy.from = Some(value_of(value)?),
+                "from" => copy.from = Some(value_of(value)?).filter(|name| !name.is_empty()),
                 "chown" => copy.chown = Some(value_of(value)?),
                 "chmod" => copy.chmod = Some(value_of(value)?),
                 "checksum" => copy.checksum = Some(value_of(value)?),
@@ -247,7 +261,7 @@ impl Line<'_> {
         })?;
         let mut words = match json_list(arguments) {
             Some(words) => words,
-            None => raw_words(arguments, self.escape),
+            None => words_with_heredocs(arguments, self.escape),
         };
         let Some(destination) = words.pop().filter(|_| !words.is_empty()) else {
             return Err(self.error(
@@ -281,9 +295,8 @@ impl Line<'_> {
                     Some((name, default)) => (name.to_owned(), Some(default.to_owned())),
                     None => (word, None),
                 };
-                let plain = |c: char| c.is_alphanumeric() || "_-.".contains(c);
-                if name.is_empty() || !name.chars().all(plain) {
-                    return Err(self.error(start, format!("ARG names can not be blank or hold anything but letters, digits, '_', '-' and '.': found {name:?}")));
+                if name.is_empty() {
+                    return Err(self.error(start, "ARG names can not be blank"));
                 }
                 Ok(Arg { name, default })
             })
@@ -307,20 +320,16 @@ impl Line<'_> {
         start: usize,
         arguments: &str,
     ) -> Result<Health, ParseError> {
-        let mut health = Health {
-            command: None,
-            interval_ns: None,
-            timeout_ns: None,
-            start_period_ns: None,
-            start_interval_ns: None,
-            retries: None,
-        };
+        let mut health = NO_CHECK;
         let known = ["interval", "timeout", "start-period", "start-interval", "retries"];
-        let flagged = !flags.is_empty();
         self.flags(flags, &known, |name, value| {
             let value = value_of(value)?;
+            if value.is_empty() {
+                return Ok(());
+            }
             if name == "retries" {
-                let retries: i64 = value.parse().map_err(|_| format!("{value:?} is no number"))?;
+                let retries: i64 =
+                    value.parse().map_err(|_| format!("{value:?} is not a number"))?;
                 if retries < 0 {
                     return Err(format!("must be at least 1 (not {retries})"));
                 }
@@ -345,8 +354,7 @@ impl Line<'_> {
             "NONE" if !rest.trim().is_empty() => {
                 Err(self.error(start, "HEALTHCHECK NONE takes no arguments"))
             }
-            "NONE" if flagged => Err(self.error(start, "HEALTHCHECK NONE takes no flags")),
-            "NONE" => Ok(health),
+            "NONE" => Ok(NO_CHECK),
             "CMD" => {
                 let check = command(rest);
                 if rest.trim().is_empty() || check == Command::Exec(Vec::new()) {
@@ -409,7 +417,7 @@ fn value_of(value: Option<String>) -> Result<String, String> {
 }
 
 fn switch_of(value: Option<String>) -> Result<bool, String> {
-    match value.as_deref() {
+    match value.map(|value| value.to_ascii_lowercase()).as_deref() {
         None | Some("true") => Ok(true),
         Some("false") => Ok(false),
         Some(other) => Err(format!("expected true or false, found {other:?}")),

@@ -85,10 +85,7 @@ impl<'a> Source<'a> {
             }
             let (mut logical, after) = self.join(next, &mut scanned);
             next = after;
-            let wanted = heredoc_words(&logical.text, scanned.directives.escape);
-            for wanted in wanted {
-                next = self.heredoc(&mut logical, wanted, next)?;
-            }
+            next = self.heredocs(&mut logical, scanned.directives.escape, next)?;
             scanned.logical.push(logical);
         }
         Ok(scanned)
@@ -164,6 +161,25 @@ impl<'a> Source<'a> {
         (Logical { text, pieces, lines: (first + 1, last + 1), heredocs: Vec::new() }, next)
     }
 
+    /// Reads the here-documents of an instruction from line `next` on; returns the line after them.
+    pub(crate) fn heredocs(
+        &self,
+        logical: &mut Logical,
+        escape: char,
+        mut next: usize,
+    ) -> Result<usize, ParseError> {
+        for wanted in heredoc_words(&logical.text, escape) {
+            let is_spaced = wanted.is_spaced;
+            match self.heredoc(logical, wanted, next) {
+                Ok(after) => next = after,
+                // Without a terminator this is the shift operator, as in `$((1 << 3))`.
+                Err(_) if is_spaced => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(next)
+    }
+
     /// Reads a here-document that begins at line `next`; returns the line after it.
     fn heredoc(
         &self,
@@ -191,10 +207,7 @@ impl<'a> Source<'a> {
         }
         Err(ParseError::new(
             self.place(logical.lines.0, 1),
-            format!(
-                "unterminated heredoc: a line that is {:?} and nothing else is missing",
-                wanted.name
-            ),
+            format!("unterminated heredoc: expected a line that contains only {:?}", wanted.name),
         ))
     }
 }
@@ -206,9 +219,11 @@ fn is_comment(line: &str) -> bool {
 /// The line without the escape character at its end, and whether there was one.
 fn without_escape(line: &str, escape: char) -> (&str, bool) {
     let trimmed = line.trim_end_matches([' ', '\t', '\r']);
+    // Two escape characters stand for one, and do not continue the line.
+    let escapes = trimmed.chars().rev().take_while(|c| *c == escape).count();
     match trimmed.strip_suffix(escape) {
-        Some(body) => (body, true),
-        None => (line, false),
+        Some(body) if escapes % 2 == 1 => (body, true),
+        _ => (line, false),
     }
 }
 
@@ -218,6 +233,8 @@ struct Wanted {
     expand: bool,
     chomp: bool,
     descriptor: u32,
+    /// Whether a space follows the `<<`.
+    is_spaced: bool,
 }
 
 /// The here-documents that an instruction's words announce, in order. Only `RUN`, `COPY` and
@@ -240,7 +257,22 @@ fn heredoc_words(text: &str, escape: char) -> Vec<Wanted> {
     {
         return Vec::new();
     }
-    raw_words(rest, escape).iter().filter_map(|word| heredoc_word(word)).collect()
+    words_with_heredocs(rest, escape).iter().filter_map(|word| heredoc_word(word)).collect()
+}
+
+/// Splits like [`raw_words`], but keeps `<< NAME` together as one word.
+pub(crate) fn words_with_heredocs(text: &str, escape: char) -> Vec<String> {
+    let mut words: Vec<String> = Vec::new();
+    for word in raw_words(text, escape) {
+        let is_operator = |last: &str| {
+            matches!(last.trim_start_matches(|c: char| c.is_ascii_digit()), "<<" | "<<-")
+        };
+        match words.last_mut() {
+            Some(last) if is_operator(last) => last.extend([" ", &word]),
+            _ => words.push(word),
+        }
+    }
+    words
 }
 
 /// `3<<-"EOF"` as what it announces.
@@ -253,12 +285,13 @@ fn heredoc_word(word: &str) -> Option<Wanted> {
         Some(rest) => (true, rest),
         None => (false, rest),
     };
+    let (is_spaced, rest) = (rest.starts_with(' '), rest.trim_start());
     let name: String = rest.chars().filter(|c| !matches!(c, '"' | '\'' | '\\')).collect();
     if name.is_empty() {
         return None;
     }
     let descriptor = if descriptor.is_empty() { 0 } else { descriptor.parse().ok()? };
-    Some(Wanted { expand: name == rest, name, chomp, descriptor })
+    Some(Wanted { expand: name == rest, name, chomp, descriptor, is_spaced })
 }
 
 /// Words with their quotes, divided at blanks outside of quotes.

@@ -9,6 +9,12 @@ pub(crate) fn json_list(text: &str) -> Option<Vec<String>> {
     trimmed.starts_with('[').then(|| serde_json::from_str(trimmed).ok()).flatten()
 }
 
+/// Whether the text is a JSON array with something other than strings, as in `["sleep", 10]`.
+pub(crate) fn has_non_string(text: &str) -> bool {
+    let array = serde_json::from_str::<Vec<serde_json::Value>>(text);
+    array.is_ok_and(|values| !values.iter().all(serde_json::Value::is_string))
+}
+
 /// The exec form, else the shell form.
 pub(crate) fn command(text: &str) -> Command {
     match json_list(text) {

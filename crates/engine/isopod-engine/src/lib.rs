@@ -57,7 +57,7 @@ mod volume_mounts;
 mod volumes;
 
 pub use access::{CreateSocket, Permission, Scope, Socket};
-pub use builds::{BuildImage, BuildProgress, BuildStream, CacheBounds, Keychain};
+pub use builds::{BuildImage, BuildOptions, BuildProgress, BuildStream, CacheBounds, Keychain};
 pub use config::{Config, Proxies};
 pub use containers::ContainerWait;
 pub use data_root::check_data_root;

@@ -1,6 +1,8 @@
 //! The stages of a plan, several at once.
 
 use super::cache_image::{forget_mounts, import_mounts, told};
+use super::index::PlatformBuild;
+use super::layer_limit;
 use super::squash::squash;
 use super::stage::{Finished, Work};
 use super::state::State;
@@ -28,6 +30,7 @@ pub struct Builder {
     pub(super) images: Images,
     pub(super) cache: Arc<Cache>,
     pub(super) border: Arc<dyn Sandboxes>,
+    pub(super) is_classic: bool,
 }
 
 /// Directories of files to copy from.
@@ -75,7 +78,13 @@ impl Builder {
     /// A builder over a store, its cache and its border.
     #[must_use]
     pub fn new(images: Images, cache: Arc<Cache>, border: Arc<dyn Sandboxes>) -> Self {
-        Self { images, cache, border }
+        Self { images, cache, border, is_classic: false }
+    }
+
+    /// Makes a `COPY` whose patterns all match nothing an error, as in Docker's classic builder.
+    #[must_use]
+    pub fn classic(self, is_classic: bool) -> Self {
+        Self { is_classic, ..self }
     }
 
     /// Carries out a plan; blocks until it is done or given up.
@@ -88,11 +97,36 @@ impl Builder {
         teller: &Teller,
         cancel: &Cancel,
     ) -> Result<Outcome, BuildError> {
+        let transaction = self.images.begin("build")?;
+        let build = PlatformBuild {
+            plan: Arc::clone(plan),
+            request: request.clone(),
+            images: images.clone(),
+        };
+        let (state, entries) = self.run(&transaction, &build, contexts, teller, cancel)?;
+        let image = self.publish(&transaction, &state, request)?;
+        if !request.cache_names.is_empty() {
+            self.publish_cache(&transaction, plan, &entries, request)?;
+        }
+        Ok(Outcome { image })
+    }
+
+    /// Runs the stages. Returns the target, and the cache entries of all steps if those are to be
+    /// exported.
+    pub(super) fn run(
+        &self,
+        transaction: &Transaction,
+        build: &PlatformBuild,
+        contexts: &Contexts,
+        teller: &Teller,
+        cancel: &Cancel,
+    ) -> Result<(State, Vec<(String, CacheEntry)>), BuildError> {
+        let PlatformBuild { plan, request, images } = build;
+        layer_limit::check_plan(plan, self.images.limits().image_layers)?;
         teller(Event::Planned(Arc::clone(plan)));
         for warning in &plan.warnings {
             teller(Event::Warning(warning.clone()));
         }
-        let transaction = self.images.begin("build")?;
         let keep = |(wanted, image): (&Wanted, _)| Ok((wanted.clone(), transaction.keep(image)?));
         let images: BTreeMap<_, _> = images.iter().map(keep).collect::<Result<_, BuildError>>()?;
         let job = Job {
@@ -101,7 +135,7 @@ impl Builder {
             request,
             images: &images,
             contexts,
-            transaction: &transaction,
+            transaction,
             scratch: Scratch::new(&self.border.scratch()),
             cancel,
             teller,
@@ -122,19 +156,24 @@ impl Builder {
         if let Some(error) = job.lock().failed.take() {
             return Err(error);
         }
-        let mut state = job.result(plan.target)?;
-        if request.squash {
-            state = Arc::new(squash(&job, &state)?);
+        let built = job.result(plan.target)?;
+        let mut state = if request.squash { squash(&job, &built)? } else { State::clone(&built) };
+        if request.platform != request.build_platform {
+            state.set_platform(&request.platform);
         }
-        let image = self.publish(&transaction, &state, request)?;
-        if !request.cache_names.is_empty() {
-            let board = job.lock();
-            let keys = board.done.iter().flatten().flat_map(|state| &state.keys);
-            let entries = keys.filter_map(|(key, _)| Some((key.clone(), self.cache.step(key)?)));
-            let entries: Vec<_> = entries.collect();
-            self.publish_cache(&transaction, plan, &entries, request)?;
+        let board = job.lock();
+        let keys = board.done.iter().flatten().flat_map(|state| &state.keys);
+        let exported = keys.filter(|_| !request.cache_names.is_empty());
+        let entries = exported.filter_map(|(key, _)| Some((key.clone(), self.cache.step(key)?)));
+        Ok((state, entries.collect()))
+    }
+
+    /// Encodes the configuration of the resulting image.
+    pub(super) fn encode(&self, state: &State, request: &Request) -> Vec<u8> {
+        match &state.untouched {
+            Some(image) => image.config_bytes.clone(),
+            None => state.encode(request.inline_cache.then(|| self.inline(state))),
         }
-        Ok(Outcome { image })
     }
 
     fn publish(
@@ -148,8 +187,7 @@ impl Builder {
             let platform = &image.config.platform;
             return Ok(transaction.commit(&image.target, platform, &request.names)?);
         }
-        let inline = request.inline_cache.then(|| self.inline(state));
-        let config = state.encode(inline);
+        let config = self.encode(state, request);
         let platform = &state.config.platform;
         Ok(transaction.commit_image(&config, state.layers.clone(), platform, &request.names)?)
     }
@@ -317,11 +355,11 @@ pub fn clean(images: &Images, scratch: &Path) {
             && snapshot.key.starts_with(PREFIX)
             && let Err(error) = images.snapshots().remove(&snapshot.key)
         {
-            tracing::warn!(snapshot = %snapshot.key, error = %isopod_base::chain(&error), "orphan of a build stays");
+            tracing::warn!(snapshot = %snapshot.key, error = %isopod_base::chain(&error), "cannot remove a snapshot left by a build");
         }
     }
     if let Err(error) = forget_mounts(images) {
-        tracing::warn!(error = %isopod_base::chain(&error), "a layer of cache mounts stays");
+        tracing::warn!(error = %isopod_base::chain(&error), "cannot remove a layer of cache mounts");
     }
     let _ = std::fs::remove_dir_all(scratch);
 }

@@ -158,7 +158,7 @@ pub(super) fn import_mounts(
         }
         let copied =
             tree::enter(all.as_fd(), name.as_ref()).and_then(|from| copy(from.as_fd(), &path));
-        copied.map_err(BuildError::io("take over the cache mount", path))?;
+        copied.map_err(BuildError::io("import the cache mount", path))?;
     }
     Ok(())
 }

@@ -2,14 +2,14 @@
 
 use super::copying::Copier;
 use super::key::Key;
-use super::source::{Found, find};
+use super::source::{Found, find, has_wildcard};
 use super::stage::{Inputs, Work};
 use super::sum::Summing;
 use super::tree::{self, Make, make_dirs};
 use crate::border::Unpack;
 use crate::error::BuildError;
 use crate::git::Fetch;
-use crate::plan::{CopyStep, Input};
+use crate::plan::CopyStep;
 use isopod_base::{Algorithm, Digest, Hasher};
 use isopod_dockerfile::IgnoreList;
 use isopod_images::layer::decompress;
@@ -40,7 +40,7 @@ impl Drop for Files {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.path) {
             let path = self.path.display();
-            tracing::warn!(%path, %error, "a repository stays until the next start");
+            tracing::warn!(%path, %error, "cannot remove a cloned repository until the engine restarts");
         }
     }
 }
@@ -72,16 +72,20 @@ impl<'a> Prepared<'a> {
         prepared.fetch(work, key)?;
         prepared.fetch_repositories(work, key)?;
         let Some(root) = inputs.root.as_ref().map(AsFd::as_fd) else {
-            if !copy.sources.is_empty() {
-                return Err(failed(format!(
-                    "{} has no files",
-                    copy.from.as_ref().unwrap_or(&Input::Scratch)
-                )));
-            }
-            return Ok(prepared);
+            // An empty stage has only its root directory.
+            let is_missing = |source: &&String| {
+                !has_wildcard(source) && isopod_images::absolute("/", source) != "/"
+            };
+            return match copy.sources.iter().find(is_missing) {
+                Some(source) => Err(failed(format!("{source:?} not found: the source is empty"))),
+                None => Ok(prepared),
+            };
         };
         for pattern in &copy.sources {
             prepared.found.extend(find(root, pattern).map_err(&failed)?);
+        }
+        if work.job.builder.is_classic && !copy.sources.is_empty() && prepared.count() == 0 {
+            return Err(failed("no source files were specified".to_owned()));
         }
         // An image's or stage's files never change: their digest is found once.
         let memo = inputs.identity.as_ref().map(|identity| {
@@ -104,6 +108,30 @@ impl<'a> Prepared<'a> {
             work.cache().put_sum(&memo, &sum)?;
         }
         Ok(prepared)
+    }
+
+    /// Counts the files and directories to copy.
+    fn count(&self) -> usize {
+        self.found.len() + self.copy.inline.len() + self.fetched.len() + self.repositories.len()
+    }
+
+    /// Whether downloads are unpacked. Beside local sources, the default is meant for those alone.
+    fn unpacks_downloads(&self) -> bool {
+        self.copy.unpack && self.copy.sources.is_empty()
+    }
+
+    /// Whether files that are listed one by one would overwrite each other at the destination.
+    fn collides(&self, source: Option<BorrowedFd<'_>>, root: BorrowedFd<'_>) -> bool {
+        let copy = self.copy;
+        let is_directory = |root, path: &str| {
+            tree::stat(root, path).is_ok_and(|s| s.is_some_and(|s| tree::is_dir(&s)))
+        };
+        let first = source.zip(self.found.first());
+        copy.sources.len() + copy.inline.len() + copy.urls.len() > 1
+            && self.count() > 1
+            && !copy.into_directory
+            && !is_directory(root, &copy.destination)
+            && !first.is_some_and(|(source, found)| is_directory(source, &found.path))
     }
 
     fn fetch(&mut self, work: &Work<'_>, key: &mut Key) -> Result<(), BuildError> {
@@ -142,6 +170,9 @@ impl<'a> Prepared<'a> {
                 });
             }
             key.text(&digest.to_string()).text(&name).number(time as u64);
+            if self.unpacks_downloads() {
+                key.text("unpacked");
+            }
             self.fetched.push((name, file));
         }
         Ok(())
@@ -183,13 +214,26 @@ impl<'a> Prepared<'a> {
             None => None,
         };
         let owner = chown.or((!inputs.keeps_owners).then_some((0, 0)));
+        // A destination that is a symbolic link stands for its target, unless `--link` replaces it.
+        let destination = match copy.link {
+            true => copy.destination.clone(),
+            false => tree::resolve(root, &copy.destination)
+                .map_err(|error| failed(format!("{}: {error}", copy.destination)))?,
+        };
         let target = Target {
             root,
+            destination,
             copy,
             make: Make { owner: chown, replace_links: copy.link },
             copier: Copier { owner, mode: copy.chmod.as_deref(), exclude: &self.exclude },
         };
         let source = inputs.root.as_ref().map(AsFd::as_fd);
+        if self.collides(source, root) {
+            return Err(failed(format!(
+                "When using {} with more than one source file, the destination must be a directory and end with a /",
+                copy.keyword
+            )));
+        }
         for found in &self.found {
             let source = source.expect("something was found in it");
             target.add(source, found, work, chown).map_err(&failed)?;
@@ -200,7 +244,11 @@ impl<'a> Prepared<'a> {
         for (name, content) in &copy.inline {
             target.inline(name, content.as_bytes()).map_err(|error| failed(error.to_string()))?;
         }
+        let unpack = self.unpacks_downloads();
         for (name, file) in &mut self.fetched {
+            if unpack && target.unpacked(file.as_fd(), name, work, chown).map_err(&failed)? {
+                continue;
+            }
             file.rewind().map_err(|error| failed(error.to_string()))?;
             target.fetched(name, file).map_err(|error| failed(error.to_string()))?;
         }
@@ -211,6 +259,7 @@ impl<'a> Prepared<'a> {
 /// Where a copy goes to.
 struct Target<'a> {
     root: BorrowedFd<'a>,
+    destination: String,
     copy: &'a CopyStep,
     make: Make,
     copier: Copier<'a>,
@@ -251,7 +300,7 @@ impl Target<'_> {
         }
         let file = tree::open(source, &found.path, OFlags::RDONLY | OFlags::NONBLOCK)
             .map_err(|error| named(error.into()))?;
-        if self.copy.unpack && self.unpacked(&file, &found.path, work, chown)? {
+        if self.copy.unpack && self.unpacked(file.as_fd(), &found.path, work, chown)? {
             return Ok(());
         }
         let (directory, called) = self.place(found, name).map_err(named)?;
@@ -266,9 +315,9 @@ impl Target<'_> {
     ) -> std::io::Result<()> {
         let from = tree::open(source, &found.path, OFlags::RDONLY | OFlags::DIRECTORY)?;
         let path = if self.copy.parents {
-            format!("{}/{}", self.copy.destination, found.kept)
+            format!("{}/{}", self.destination, found.kept)
         } else {
-            self.copy.destination.clone()
+            self.destination.clone()
         };
         let (to, made) = make_dirs(self.root, &path, self.make)?;
         self.copier.contents(from.as_fd(), to.as_fd())?;
@@ -283,14 +332,14 @@ impl Target<'_> {
     fn place(&self, found: &Found, name: &str) -> std::io::Result<(OwnedFd, String)> {
         if self.copy.parents {
             let (above, name) = tree::split(&found.kept);
-            let path = format!("{}/{above}", self.copy.destination);
+            let path = format!("{}/{above}", self.destination);
             return Ok((make_dirs(self.root, &path, self.make)?.0, name.to_owned()));
         }
         self.named_place(name)
     }
 
     fn named_place(&self, name: &str) -> std::io::Result<(OwnedFd, String)> {
-        let destination = &self.copy.destination;
+        let destination = &self.destination;
         let is_directory = self.copy.into_directory
             || tree::stat(self.root, destination)?.is_some_and(|stat| tree::is_dir(&stat));
         if is_directory {
@@ -303,14 +352,14 @@ impl Target<'_> {
     /// Unpacks an archive; whether it was one.
     fn unpacked(
         &self,
-        file: &OwnedFd,
+        file: BorrowedFd<'_>,
         path: &str,
         work: &Work<'_>,
         chown: Option<(u32, u32)>,
     ) -> Result<bool, String> {
         let named = |error: std::io::Error| format!("{path}: {error}");
         let reopen = || {
-            let mut file = File::from(file.try_clone().map_err(named)?);
+            let mut file = File::from(file.try_clone_to_owned().map_err(named)?);
             file.rewind().map_err(named)?;
             Ok::<_, String>(file)
         };
@@ -326,10 +375,10 @@ impl Target<'_> {
             reopen()?;
             return Ok(false);
         }
-        make_dirs(self.root, &self.copy.destination, self.make).map_err(named)?;
+        make_dirs(self.root, &self.destination, self.make).map_err(named)?;
         let (_, mut input) = decompress(reopen()?).map_err(|error| format!("{path}: {error}"))?;
         work.border()
-            .unpack(self.root, &self.copy.destination, &mut input, Unpack { owner: chown })
+            .unpack(self.root, &self.destination, &mut input, Unpack { owner: chown })
             .map_err(|error| format!("{path}: {error}"))?;
         Ok(true)
     }
@@ -377,9 +426,10 @@ pub(super) fn workdir(
     user: &str,
 ) -> Result<(), BuildError> {
     let owner = if user.is_empty() { None } else { Some(work.border().owner(root, user)?) };
-    make_dirs(root, path, Make { owner, replace_links: false })
+    tree::resolve(root, path)
+        .and_then(|path| make_dirs(root, &path, Make { owner, replace_links: false }))
         .map(|_| ())
-        .map_err(BuildError::io("make the directory", path))
+        .map_err(BuildError::io("create directory", path))
 }
 
 struct Hashing<'a> {

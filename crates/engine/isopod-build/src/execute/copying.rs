@@ -65,12 +65,11 @@ impl Copier<'_> {
                 if excluded && !self.any_kept(inner.as_fd(), &format!("{below}/"), depth)? {
                     continue;
                 }
-                let (made, directory) = make_dir(to, &name).map_err(named)?;
+                let directory = make_dir(to, &name).map_err(named)?;
                 let below = format!("{below}/");
                 self.level(inner.as_fd(), directory.as_fd(), &below, depth + 1, copied)?;
-                if made {
-                    self.attributes(&directory, inner.as_fd(), &stat).map_err(named)?;
-                }
+                // Also where it existed: only the destination itself keeps its owner and mode.
+                self.attributes(&directory, inner.as_fd(), &stat).map_err(named)?;
             } else if stat.st_nlink > 1 && tree::kind(&stat) == FileType::RegularFile {
                 let id = (stat.st_dev, stat.st_ino);
                 clear(to, &name).map_err(named)?;
@@ -222,19 +221,18 @@ fn copy_xattrs(from: BorrowedFd<'_>, to: &OwnedFd) {
 }
 
 /// Makes a directory, unless it is there already.
-fn make_dir(parent: BorrowedFd<'_>, name: &OsStr) -> io::Result<(bool, OwnedFd)> {
+fn make_dir(parent: BorrowedFd<'_>, name: &OsStr) -> io::Result<OwnedFd> {
     let made = match mkdirat(parent, name, Mode::from_raw_mode(0o755)) {
         Ok(()) => true,
         Err(Errno::EXIST) => false,
         Err(error) => return Err(error.into()),
     };
     match enter(parent, name) {
-        // A link to a directory stays, and the files go where it leads.
         Err(error) if !made && is_link(parent, name) => {
             Err(io::Error::new(error.kind(), "cannot copy a directory over a symbolic link"))
         }
         Err(_) if !made => Err(io::Error::other("cannot copy a directory over a file")),
-        other => Ok((made, other?)),
+        other => other,
     }
 }
 

@@ -6,7 +6,9 @@ mod cache_image;
 mod copy;
 mod copying;
 mod dates;
+mod index;
 mod key;
+mod layer_limit;
 mod mode;
 mod mounts;
 mod run;
@@ -20,4 +22,5 @@ mod tree;
 mod views;
 
 pub use builder::{Builder, Contexts, Outcome, OutcomeImage, clean, import_cache};
+pub use index::PlatformBuild;
 pub(crate) use mode::check as check_mode;

@@ -12,8 +12,11 @@ pub(super) fn change(text: &str, mode: u32, directory: bool) -> Result<u32, Stri
             format!("invalid chmod parameter: {text:?}: expected octal digits up to 7777")
         });
     }
-    let invalid =
-        || format!("invalid chmod parameter: {text:?}: expected octal digits, or such as u+x,go=r");
+    let invalid = || {
+        format!(
+            "invalid chmod parameter: {text:?}: expected octal digits, or a symbolic mode such as u+x,go=r"
+        )
+    };
     let mut mode = mode;
     for clause in text.split(',') {
         let operator = clause.find(['+', '-', '=']).ok_or_else(invalid)?;

@@ -42,7 +42,7 @@ impl Drop for Mounts<'_> {
                 std::fs::remove_file(path)
             };
             if let Err(error) = removed {
-                tracing::warn!(path = %path.display(), %error, "stays until the next start");
+                tracing::warn!(path = %path.display(), %error, "cannot remove the directory until the engine restarts");
             }
         }
         self.caches.clear();
@@ -136,7 +136,7 @@ impl<'a> Mounts<'a> {
             (_, Some(directory)) if mount.read_only => clone_tree(&directory)?,
             // What is written to a context goes with the step.
             (_, Some(directory)) => self.overlay(&directory, work)?,
-            (Input::Stage(_) | Input::Image(_), None) => {
+            (Input::Stage(_) | Input::Image(_) | Input::Scratch, None) => {
                 let chain = work.input_chain(input)?;
                 let view = if mount.read_only {
                     View::readable(work.images(), chain.as_ref())?
@@ -237,14 +237,19 @@ impl<'a> Mounts<'a> {
             if mount.required {
                 return Err(failed(
                     mount,
-                    format!("secret {id}: not found: give it with --secret id={id}"),
+                    format!("secret {id}: not found: pass it with --secret id={id}"),
                 ));
             }
             return Ok(());
         };
         if let Some(variable) = &mount.env {
             let value = String::from_utf8(secret.clone()).map_err(|_| {
-                failed(mount, format!("secret {id} is no text, as a variable must be"))
+                failed(
+                    mount,
+                    format!(
+                        "secret {id} cannot be an environment variable: it is not valid UTF-8 text"
+                    ),
+                )
             })?;
             self.env.push(format!("{variable}={value}"));
         }
@@ -262,7 +267,7 @@ impl<'a> Mounts<'a> {
             if mount.required {
                 return Err(failed(
                     mount,
-                    format!("ssh agent {id}: not found: give it with --ssh {id}"),
+                    format!("ssh agent {id}: not found: pass it with --ssh {id}"),
                 ));
             }
             return Ok(());

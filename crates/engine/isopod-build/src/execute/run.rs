@@ -28,7 +28,7 @@ pub(super) fn carry_out(
     let mut prepared = mounts::prepare(run, work)?;
     let stubs = Stubs::look(view.root(), prepared.mounts.iter().map(|mount| mount.target.as_str()));
     let cwd_made = super::tree::make_dirs(view.root(), &run.cwd, super::tree::Make::default());
-    cwd_made.map_err(BuildError::io("make the working directory", &run.cwd))?;
+    cwd_made.map_err(BuildError::io("create the working directory", &run.cwd))?;
     let mut env = run.env.clone();
     env.extend(run.hidden_env.iter().cloned());
     env.append(&mut prepared.env);

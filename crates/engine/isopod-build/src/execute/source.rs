@@ -15,6 +15,11 @@ pub(super) struct Found {
 /// Most paths that one pattern may match.
 const MATCHES: usize = 100_000;
 
+/// Whether a source is a pattern, which may match nothing.
+pub(super) fn has_wildcard(source: &str) -> bool {
+    source.contains(['*', '?', '[', '\\'])
+}
+
 /// Finds what a pattern means; the error is for the user.
 pub(super) fn find(root: BorrowedFd<'_>, pattern: &str) -> Result<Vec<Found>, String> {
     // `a/./b`: with --parents, what stands before the dot is left out.
@@ -26,8 +31,7 @@ pub(super) fn find(root: BorrowedFd<'_>, pattern: &str) -> Result<Vec<Found>, St
         let kept: Vec<&str> = path.split('/').filter(|p| !p.is_empty()).skip(pivot_depth).collect();
         kept.join("/")
     };
-    let wild = parts.iter().any(|part| part.contains(['*', '?', '[', '\\']));
-    if !wild {
+    if !has_wildcard(&clean) {
         let path = parts.join("/");
         return match tree::stat(root, &path) {
             Ok(Some(_)) => Ok(vec![Found { kept: keep(&path), path }]),
@@ -40,9 +44,6 @@ pub(super) fn find(root: BorrowedFd<'_>, pattern: &str) -> Result<Vec<Found>, St
     }
     let mut paths = Vec::new();
     expand(root, String::new(), &parts, &mut paths)?;
-    if paths.is_empty() {
-        return Err("no source files were specified".to_owned());
-    }
     Ok(paths.into_iter().map(|path| Found { kept: keep(&path), path }).collect())
 }
 
@@ -64,7 +65,7 @@ fn expand(
     };
     if *part == "**" {
         expand(root, prefix.clone(), rest, found)?;
-    } else if !part.contains(['*', '?', '[', '\\']) {
+    } else if !has_wildcard(part) {
         let path = join(part);
         return match tree::stat(root, &path) {
             Ok(Some(_)) => expand(root, path, rest, found),

@@ -5,7 +5,7 @@ use super::copy::{self, Prepared};
 use super::key::Key;
 use super::state::State;
 use super::views::View;
-use super::{dates, run};
+use super::{dates, layer_limit, run};
 use crate::border::Sandboxes;
 use crate::cache::{Cache, CacheEntry};
 use crate::cancel::Cancel;
@@ -97,7 +97,7 @@ impl<'a> Work<'a> {
             Input::Image(wanted) => {
                 let image = self.job.images.get(wanted).ok_or_else(|| BuildError::Copy {
                     keyword: "COPY",
-                    reason: format!("image {} is not here", wanted.name),
+                    reason: format!("image {} not found", wanted.name),
                 })?;
                 self.job.unpack(image)?;
                 Ok(image.chain.clone())
@@ -305,12 +305,14 @@ impl<'a> Work<'a> {
             }
         };
         let entry = renewed(known, layer.clone(), created, step);
+        let layers = state.layers.len() + usize::from(layer.is_some());
         // A layer is held by its lease from now on: its entry must not be lost with the engine.
         if entry.uses == 0 && layer.is_some() {
             self.cache().put(&[(key.clone(), entry)])?;
         } else {
             entries.push((key.clone(), entry));
         }
+        layer_limit::check(layers, self.images().limits().image_layers, step)?;
         state.advance(step, created, layer);
         state.keys.push((key, state.layers.len()));
         Ok(())

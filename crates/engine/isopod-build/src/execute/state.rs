@@ -4,7 +4,7 @@ use crate::plan::{PlanStage, Step};
 use isopod_base::Digest;
 use isopod_base::times::Timestamp;
 use isopod_images::{Image, chain_ids};
-use isopod_oci::image::{Descriptor, History, ImageConfig};
+use isopod_oci::image::{Descriptor, History, ImageConfig, Platform};
 use serde_json::{Map, Value};
 
 /// A stage as far as it is done.
@@ -61,6 +61,18 @@ impl State {
     /// Name of the snapshot of all layers.
     pub(super) fn chain(&self) -> Option<Digest> {
         chain_ids(&self.diff_ids).pop()
+    }
+
+    /// Labels the result for `platform`, also where it stands on `FROM --platform=$BUILDPLATFORM`.
+    pub(super) fn set_platform(&mut self, platform: &Platform) {
+        let own = isopod_images::platform::normalize(self.config.platform.clone());
+        let is_same = (&own.os, &own.architecture) == (&platform.os, &platform.architecture)
+            && (platform.variant.is_none() || own.variant == platform.variant);
+        if !is_same {
+            self.config.platform = platform.clone();
+            self.unknown.remove("variant");
+            self.untouched = None;
+        }
     }
 
     /// Notes that a step is done.

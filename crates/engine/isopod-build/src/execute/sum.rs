@@ -28,7 +28,8 @@ impl Summing<'_> {
     ) -> io::Result<()> {
         key.number(found.len() as u64);
         for found in found {
-            let fd = tree::open(root, &found.path, OFlags::PATH)?;
+            let fd = tree::open(root, &found.path, OFlags::PATH)
+                .map_err(|errno| io::Error::other(format!("{}: {errno}", found.path)))?;
             let stat = rustix::fs::fstat(&fd)?;
             let name = found.path.rsplit('/').next().unwrap_or_default();
             key.text(&found.kept);

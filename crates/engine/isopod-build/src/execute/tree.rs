@@ -121,6 +121,33 @@ pub(super) fn make_dirs(
     Ok((here, made))
 }
 
+/// Resolves the symbolic links of a path within `root`, also those whose target does not exist.
+pub(super) fn resolve(root: BorrowedFd<'_>, path: &str) -> io::Result<String> {
+    /// The kernel's limit for one lookup.
+    const MAX_LINKS: usize = 40;
+    let mut pending: Vec<String> = path.rsplit('/').map(str::to_owned).collect();
+    let (mut resolved, mut links) = ("/".to_owned(), 0);
+    while let Some(part) = pending.pop() {
+        let next = isopod_images::absolute(&resolved, &part);
+        let link = open(root, &next, OFlags::PATH | OFlags::NOFOLLOW)
+            .and_then(|fd| rustix::fs::readlinkat(fd, "", Vec::new()));
+        let Ok(target) = link else {
+            resolved = next;
+            continue;
+        };
+        links += 1;
+        if links > MAX_LINKS {
+            return Err(Errno::LOOP.into());
+        }
+        let target = target.to_string_lossy();
+        if target.starts_with('/') {
+            "/".clone_into(&mut resolved);
+        }
+        pending.extend(target.rsplit('/').map(str::to_owned));
+    }
+    Ok(resolved)
+}
+
 /// The directory and the name of a path.
 pub(super) fn split(path: &str) -> (&str, &str) {
     path.trim_end_matches('/').rsplit_once('/').unwrap_or(("", path))

@@ -78,7 +78,7 @@ impl Drop for View {
         if !self.kept
             && let Err(error) = self.images.snapshots().remove(&self.key)
         {
-            tracing::warn!(snapshot = %self.key, error = %isopod_base::chain(&error), "stays until the next start");
+            tracing::warn!(snapshot = %self.key, error = %isopod_base::chain(&error), "cannot remove the snapshot until the engine restarts");
         }
     }
 }

@@ -19,7 +19,18 @@ pub(super) fn apply(
             context.author = Some(name.clone());
             name.clone()
         }
+        // BuildKit leaves the directory as it is.
+        Kind::Workdir(path) if context.word(instruction, path)?.is_empty() => {
+            context.config.working_dir = isopod_images::absolute(&context.config.working_dir, "");
+            context.config.working_dir.clone()
+        }
         kind => {
+            let mut names = Vec::new();
+            if let Kind::Env(pairs) = kind {
+                for pair in pairs {
+                    names.push(context.word(instruction, &pair.key)?);
+                }
+            }
             let env = context.config.env.clone();
             let scope = &context.scope;
             let lookup = |name: &str| scope.get(&env, name);
@@ -29,7 +40,10 @@ pub(super) fn apply(
                 lex: Lex::new(context.escape),
                 lookup: &lookup,
             };
-            configuration.apply(kind).map_err(|reason| context.error(instruction, reason))?
+            let shown =
+                configuration.apply(kind).map_err(|reason| context.error(instruction, reason))?;
+            names.iter().for_each(|name| context.scope.shadow(name));
+            shown
         }
     };
     // Docker's own builder has a blank before all but these.
@@ -44,20 +58,21 @@ fn arg(
 ) -> Result<String, PlanError> {
     let mut shown = Vec::new();
     for arg in args {
-        let default = match &arg.default {
-            Some(default) => Some(context.word(instruction, default)?),
-            None => None,
+        let given = context.arguments.given(&arg.name);
+        let default = match context.optional(instruction, arg.default.as_ref()) {
+            // A default that is not needed may fail, as `${NAME:?message}` does.
+            Err(_) if given.is_some() => arg.default.clone(),
+            default => default?,
         };
         shown.push(match &default {
             Some(default) => format!("{}={default}", arg.name),
             None => arg.name.clone(),
         });
-        let global = context.globals.get(&arg.name).cloned().flatten();
-        let value = match context.arguments.given(&arg.name) {
-            Some(given) => Some(given),
-            None => default.or(global),
-        };
-        context.scope.args.insert(arg.name.clone(), value);
+        let global = || context.globals.get(&arg.name).cloned();
+        let automatic = || context.arguments.of_platform(&arg.name);
+        if let Some(value) = given.or(default).or_else(global).or_else(automatic) {
+            context.scope.declare(&arg.name, value);
+        }
     }
     Ok(shown.join(" "))
 }

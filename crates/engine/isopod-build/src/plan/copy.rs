@@ -13,19 +13,17 @@ pub(super) fn plan(
     resolve: &mut dyn FnMut(&str, &Instruction) -> Result<Input, PlanError>,
 ) -> Result<CopyStep, PlanError> {
     let destination = context.word(instruction, &copy.destination)?;
-    if destination.is_empty() {
-        return Err(context.error(
-            instruction,
-            format!("{keyword} has an empty destination once its variables are expanded"),
-        ));
-    }
+    // A flag whose variables expand to nothing counts as absent.
+    let flag = |value: &Option<String>| {
+        let value = context.optional(instruction, value.as_ref())?;
+        Ok::<_, PlanError>(value.filter(|value| !value.is_empty()))
+    };
     let mut step = CopyStep {
         keyword,
         link: copy.link,
         parents: copy.parents,
-        chown: context.optional(instruction, copy.chown.as_ref())?,
-        chmod: context.optional(instruction, copy.chmod.as_ref())?,
-        unpack: keyword == "ADD" && copy.unpack != Some(false),
+        chown: flag(&copy.chown)?,
+        chmod: flag(&copy.chmod)?,
         keep_git_dir: copy.keep_git_dir,
         ..CopyStep::default()
     };
@@ -59,29 +57,18 @@ pub(super) fn plan(
     for pattern in &copy.exclude {
         step.exclude.push(context.word(instruction, pattern)?);
     }
-    if let Some(checksum) = context.optional(instruction, copy.checksum.as_ref())? {
-        if step.urls.len() != 1
-            || step.sources.len() + step.inline.len() + step.repositories.len() > 0
-        {
-            return Err(context.error(instruction, "checksum requires a single remote source"));
-        }
-        let digest = checksum.parse().map_err(|error| {
-            context.error(instruction, format!("--checksum {checksum:?}: {error}"))
-        })?;
-        step.checksum = Some(digest);
+    // Local archives are unpacked by default, downloads only on request.
+    step.unpack = copy.unpack.unwrap_or(keyword == "ADD" && !step.sources.is_empty());
+    if let Some(checksum) = flag(&copy.checksum)? {
+        pin(&mut step, &checksum).map_err(|reason| context.error(instruction, reason))?;
     }
     if let Some(mode) = &step.chmod {
         crate::execute::check_mode(mode).map_err(|reason| context.error(instruction, reason))?;
     }
-    let count = step.sources.len() + step.inline.len() + step.urls.len() + step.repositories.len();
-    let ends = destination.ends_with('/') || destination == "." || destination.ends_with("/.");
+    let ends = matches!(destination.as_str(), "" | ".")
+        || destination.ends_with('/')
+        || destination.ends_with("/.");
     step.into_directory = ends || copy.parents;
-    if count > 1 && !ends {
-        return Err(context.error(
-            instruction,
-            format!("When using {keyword} with more than one source file, the destination must be a directory and end with a /"),
-        ));
-    }
     step.destination = isopod_images::absolute(&context.config.working_dir, &destination);
     step.from = match &copy.from {
         Some(name) => {
@@ -92,6 +79,28 @@ pub(super) fn plan(
         None => Some(Input::Context(None)),
     };
     Ok(step)
+}
+
+/// Applies `--checksum`: the digest of a download, or the commit of a repository.
+fn pin(step: &mut CopyStep, checksum: &str) -> Result<(), String> {
+    let local = step.sources.len() + step.inline.len();
+    match (local, step.urls.as_slice(), step.repositories.as_mut_slice()) {
+        (0, [_], []) => {
+            let digest =
+                checksum.parse().map_err(|error| format!("--checksum {checksum:?}: {error}"))?;
+            step.checksum = Some(digest);
+        }
+        (0, [], [repository]) => {
+            if ![40, 64].contains(&checksum.len())
+                || !checksum.bytes().all(|b| b.is_ascii_hexdigit())
+            {
+                return Err(format!("--checksum {checksum:?}: expected a full Git commit hash"));
+            }
+            checksum.clone_into(&mut repository.reference);
+        }
+        _ => return Err("checksum requires a single remote source".to_owned()),
+    }
+    Ok(())
 }
 
 /// What the history and progress say of a copy.

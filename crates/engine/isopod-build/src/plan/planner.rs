@@ -1,12 +1,19 @@
 //! The planner: stages in order, names to inputs, `ONBUILD`, labels of the request.
 
 use super::scope::{Arguments, Scope, text};
+use super::select::NamedContext;
 use super::stage::{self, Context};
-use super::{Bases, Input, Op, Plan, PlanError, PlanStage, Planned, Step, Wanted, select};
+use super::{
+    Bases, CopyStep, Input, Op, Plan, PlanError, PlanStage, Planned, Step, Wanted, select,
+};
 use crate::request::Request;
 use isopod_dockerfile::{Dockerfile, Instruction, KeyValue, Kind, Lex, Stage, parse_instruction};
+use isopod_images::{get_env, set_env};
 use isopod_oci::image::{ImageConfig, Platform};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The `PATH` of a stage whose base sets none.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Makes a plan, or says which images must be known for it.
 pub fn plan(file: &Dockerfile, request: &Request, bases: &Bases) -> Result<Planned, PlanError> {
@@ -30,13 +37,11 @@ fn attempt(
     target: usize,
     roots: &mut BTreeSet<usize>,
 ) -> Result<Option<Planned>, PlanError> {
-    let target_name = file.stages[target].name.clone().unwrap_or_else(|| target.to_string());
-    let mut arguments = Arguments::new(request, &target_name);
+    let target_name = file.stages[target].name.as_deref().unwrap_or("default");
+    let mut arguments = Arguments::new(request, target_name);
     let globals = globals(file, &mut arguments)?;
     let lookup = |name: &str| from_lookup(&globals, &arguments, name);
-    let mut contexts = request.contexts.clone();
-    contexts.extend(request.replaced.keys().cloned());
-    let needed = select::needed(file, roots, &contexts, &lookup);
+    let needed = select::needed(file, roots, request, &lookup);
     let mut planner = Planner {
         file,
         request,
@@ -44,6 +49,7 @@ fn attempt(
         globals: &globals,
         missing: Missing::default(),
         numbers: BTreeMap::new(),
+        scopes: BTreeMap::new(),
         plan: Plan { stages: Vec::new(), steps: Vec::new(), target: 0, warnings: Vec::new() },
         arguments,
     };
@@ -63,14 +69,15 @@ fn attempt(
 /// Front ends in images cannot be run; docker's own language is ours.
 fn check_syntax(file: &Dockerfile) -> Result<(), PlanError> {
     let Some(syntax) = &file.syntax else { return Ok(()) };
-    let name = syntax.trim_start_matches("docker.io/");
-    let own = ["docker/dockerfile", "docker/dockerfile-upstream"];
-    let plain = name.split([':', '@']).next().unwrap_or_default();
-    if own.contains(&plain) {
+    // The image may come from any mirror.
+    let (repository, name) = syntax.rsplit_once('/').unwrap_or_default();
+    let name = name.split([':', '@']).next().unwrap_or_default();
+    let is_dockers = repository.rsplit('/').next() == Some("docker");
+    if is_dockers && matches!(name, "dockerfile" | "dockerfile-upstream") {
         return Ok(());
     }
     Err(PlanError::Request(format!(
-        "{}: syntax {syntax:?} is not supported: front ends are not run, only docker/dockerfile is understood",
+        "{}: syntax {syntax:?} is not supported: docker/dockerfile is the only frontend",
         file.name
     )))
 }
@@ -79,42 +86,42 @@ fn check_syntax(file: &Dockerfile) -> Result<(), PlanError> {
 fn globals(
     file: &Dockerfile,
     arguments: &mut Arguments<'_>,
-) -> Result<BTreeMap<String, Option<String>>, PlanError> {
-    let mut globals: BTreeMap<String, Option<String>> = BTreeMap::new();
+) -> Result<BTreeMap<String, String>, PlanError> {
+    let mut globals: BTreeMap<String, String> = BTreeMap::new();
     for (place, arg) in &file.args {
-        let default = match &arg.default {
-            Some(default) => {
+        let value = match (arguments.given(&arg.name), &arg.default) {
+            (Some(given), _) => given,
+            (None, Some(default)) => {
                 let lookup = |name: &str| from_lookup(&globals, arguments, name);
-                let value = Lex::new(file.escape)
-                    .word(default, &lookup)
-                    .map_err(|error| PlanError::at(place, error.to_string()))?;
-                Some(value)
+                let value = Lex::new(file.escape).word(default, &lookup);
+                value.map_err(|error| PlanError::at(place, error.to_string()))?
             }
-            None => None,
+            (None, None) => continue,
         };
-        let value = arguments.given(&arg.name).or(default);
         globals.insert(arg.name.clone(), value);
     }
     Ok(globals)
 }
 
 fn from_lookup(
-    globals: &BTreeMap<String, Option<String>>,
+    globals: &BTreeMap<String, String>,
     arguments: &Arguments<'_>,
     name: &str,
 ) -> Option<String> {
-    globals.get(name).cloned().flatten().or_else(|| arguments.of_platform(name))
+    globals.get(name).cloned().or_else(|| arguments.of_platform(name))
 }
 
 struct Planner<'a> {
     file: &'a Dockerfile,
     request: &'a Request,
     bases: &'a Bases,
-    globals: &'a BTreeMap<String, Option<String>>,
+    globals: &'a BTreeMap<String, String>,
     arguments: Arguments<'a>,
     missing: Missing,
     /// Stages of the plan by number in the file.
     numbers: BTreeMap<usize, usize>,
+    /// The arguments at the end of each stage of the plan.
+    scopes: BTreeMap<usize, Scope>,
     plan: Plan,
 }
 
@@ -145,6 +152,9 @@ impl Planner<'_> {
         let name = stage.name.clone().unwrap_or_else(|| number.to_string());
         let no_cache = self.request.no_cache || self.request.no_cache_stages.contains(&name);
         let mut config = begin.config.config.clone();
+        if get_env(&config.env, "PATH").is_none() {
+            set_env(&mut config.env, "PATH", DEFAULT_PATH);
+        }
         let triggers = std::mem::take(&mut config.on_build);
         self.plan.stages.push(PlanStage {
             name,
@@ -165,13 +175,18 @@ impl Planner<'_> {
             author: begin.config.author.clone(),
             no_cache,
         };
-        self.add(index, head, &[begin.base]);
+        self.add(index, head.clone(), std::slice::from_ref(&begin.base));
+        match begin.base {
+            Input::Stage(base) => _ = self.scopes.insert(index, self.scopes[&base].inherited()),
+            Input::Context(_) => self.add(index, copy_of_context(head, begin.base), &[]),
+            Input::Scratch | Input::Image(_) => {}
+        }
         let mut instructions = Vec::new();
         for trigger in triggers {
             let instruction = parse_instruction("ONBUILD", &trigger, '\\').map_err(|error| {
                 PlanError::at(
                     &stage.head.place,
-                    format!("the base image's trigger ONBUILD {trigger}: {}", error.message),
+                    format!("the base image's ONBUILD {trigger}: {}", error.message),
                 )
             })?;
             instructions.push(Instruction {
@@ -193,7 +208,7 @@ impl Planner<'_> {
         instructions: &[Instruction],
         no_cache: bool,
     ) -> Result<(), PlanError> {
-        let mut scope = Scope::default();
+        let mut scope = self.scopes.remove(&index).unwrap_or_default();
         let (mut config, mut author, mut cmd_set) = (config, author, false);
         for instruction in instructions {
             let mut inputs = Vec::new();
@@ -232,6 +247,7 @@ impl Planner<'_> {
             step.no_cache = no_cache;
             self.add(index, step, &inputs);
         }
+        self.scopes.insert(index, scope);
         Ok(())
     }
 
@@ -278,12 +294,18 @@ impl Planner<'_> {
             let config = ImageConfig { platform: platform.clone(), ..ImageConfig::default() };
             return Ok(Some(Begin { base: Input::Scratch, config, platform }));
         }
-        let replaced = self.request.replaced.contains_key(&name);
-        if self.request.contexts.contains(&name) {
+        let context = select::named_context(self.request, &name);
+        if let Some(NamedContext::Directory(name)) = context {
             let config = ImageConfig { platform: platform.clone(), ..ImageConfig::default() };
-            return Ok(Some(Begin { base: Input::Context(Some(name)), config, platform }));
+            return Ok(Some(Begin {
+                base: Input::Context(Some(name.to_owned())),
+                config,
+                platform,
+            }));
         }
-        if !replaced && let Some(other) = select::earlier(self.file, &name, number, false) {
+        if context.is_none()
+            && let Some(other) = select::earlier(self.file, &name, number, false)
+        {
             let Some(&index) = self.numbers.get(&other) else { return Ok(None) };
             let below = &self.plan.stages[index];
             let last = &self.plan.steps[*below.steps.last().expect("a stage has its FROM")];
@@ -293,7 +315,7 @@ impl Planner<'_> {
             let platform = below.platform.clone();
             return Ok(Some(Begin { base: Input::Stage(index), config, platform }));
         }
-        let name = self.request.replaced.get(&name).cloned().unwrap_or(name);
+        let name = if let Some(NamedContext::Image(image)) = context { image.into() } else { name };
         let wanted = Wanted { name, platform: text(&platform) };
         match self.bases.get(&wanted) {
             Some(base) => {
@@ -355,6 +377,20 @@ impl Planner<'_> {
     }
 }
 
+/// Returns the step that fills a stage whose base is a directory.
+fn copy_of_context(from: Step, context: Input) -> Step {
+    let text = format!("COPY --from={context} / /");
+    let copy = CopyStep {
+        keyword: "COPY",
+        from: Some(context),
+        sources: vec!["/".to_owned()],
+        destination: "/".to_owned(),
+        into_directory: true,
+        ..CopyStep::default()
+    };
+    Step { created_by: text.clone(), text, op: Op::Copy(Box::new(copy)), ..from }
+}
+
 /// Says what a name after `--from` means.
 struct Resolver<'a> {
     file: &'a Dockerfile,
@@ -373,12 +409,13 @@ impl Resolver<'_> {
     ) -> Result<Input, PlanError> {
         let at = |message: String| PlanError::at(&instruction.place, message);
         if name.is_empty() {
-            return Err(at("--from is empty once its variables are expanded".to_owned()));
+            return Err(at("--from expands to an empty string".to_owned()));
         }
-        if self.request.contexts.iter().any(|context| context == name) {
+        let context = select::named_context(self.request, name);
+        if let Some(NamedContext::Directory(name)) = context {
             return Ok(Input::Context(Some(name.to_owned())));
         }
-        if !self.request.replaced.contains_key(name) {
+        if context.is_none() {
             let limit = self.number.min(self.file.stages.len());
             if let Some(other) = select::earlier(self.file, name, limit, true) {
                 return Ok(match self.numbers.get(&other) {
@@ -392,7 +429,7 @@ impl Resolver<'_> {
             }
             if name.parse::<usize>().is_ok() {
                 return Err(at(format!(
-                    "invalid from flag value {name}: it refers to a stage that does not stand before this one"
+                    "invalid from flag value {name}: no earlier stage has that number"
                 )));
             }
             let own = self.file.stages.get(self.number).and_then(|stage| stage.name.as_deref());
@@ -400,20 +437,20 @@ impl Resolver<'_> {
             let lower = name.to_ascii_lowercase();
             if own == Some(&lower) {
                 return Err(at(format!(
-                    "invalid from flag value {name}: a stage cannot use its own files"
+                    "invalid from flag value {name}: a stage cannot refer to itself"
                 )));
             }
             if later.iter().any(|stage| stage.name.as_deref() == Some(&lower)) {
                 return Err(at(format!(
-                    "invalid from flag value {name}: the stage of that name stands after this one"
+                    "invalid from flag value {name}: that stage must be defined before this one"
                 )));
             }
             if name == "scratch" {
                 return Ok(Input::Scratch);
             }
         }
-        let name = self.request.replaced.get(name).cloned().unwrap_or_else(|| name.to_owned());
-        let wanted = Wanted { name, platform: text(&self.request.platform) };
+        let name = if let Some(NamedContext::Image(image)) = context { image } else { name };
+        let wanted = Wanted { name: name.to_owned(), platform: text(&self.request.platform) };
         if !self.bases.contains_key(&wanted) {
             missing.images.insert(wanted.clone());
         }

@@ -3,10 +3,7 @@
 use super::stage::Context;
 use super::{Input, Op, PlanError, RunStep, history};
 use isopod_dockerfile::{Command, Heredoc, Instruction, MountKind, Run, Security, parse_mount};
-use isopod_images::{absolute, in_shell, set_env, shell};
-
-/// What every container has in its path.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+use isopod_images::{absolute, in_shell, shell};
 
 pub(super) fn plan(
     context: &mut Context<'_>,
@@ -30,8 +27,12 @@ pub(super) fn plan(
             mount.target =
                 format!("/run/secrets/{}", base_name(mount.id.as_deref().unwrap_or_default()));
         }
-        if !mount.target.is_empty() {
+        if !mount.target.is_empty() || !matches!(mount.kind, MountKind::Secret | MountKind::Ssh) {
             mount.target = absolute(&context.config.working_dir, &mount.target);
+        }
+        if mount.target == "/" {
+            let message = "invalid mount target \"/\": set target=, or a WORKDIR to mount at";
+            return Err(context.error(instruction, message));
         }
         let from = match (&mount.from, mount.kind) {
             (Some(name), _) => Some(resolve(name, instruction)?),
@@ -40,12 +41,7 @@ pub(super) fn plan(
         };
         mounts.push((mount, from));
     }
-    let build_args = context.scope.for_run(&context.config.env);
-    let mut env = context.config.env.clone();
-    if !env.iter().any(|entry| entry.starts_with("PATH=")) {
-        set_env(&mut env, "PATH", PATH);
-    }
-    env.extend(build_args.iter().cloned());
+    let (env, build_args) = context.scope.for_run(&context.config.env);
     let cwd = match context.config.working_dir.as_str() {
         "" => "/".to_owned(),
         own => own.to_owned(),
@@ -75,7 +71,7 @@ fn command(
         return (in_shell(command, shell), None);
     };
     let alone = heredocs.len() == 1 && {
-        let word: String = text.chars().filter(|c| !matches!(c, '"' | '\'')).collect();
+        let word: String = text.chars().filter(|c| !matches!(c, '"' | '\'' | ' ')).collect();
         word == format!("<<{}", first.name) || word == format!("<<-{}", first.name)
     };
     if alone {
@@ -84,7 +80,7 @@ fn command(
             let path = format!("/dev/pipes/{}", first.name);
             return (vec![path], Some((first.name.clone(), first.content.clone())));
         }
-        return (in_shell(&Command::Shell(first.content.clone()), shell), None);
+        return ([shell, std::slice::from_ref(&first.content)].concat(), None);
     }
     let mut whole = text.clone();
     for heredoc in heredocs {

@@ -1,23 +1,13 @@
 //! Variables: build arguments, those of the platform, and the environment.
 
 use crate::request::Request;
-use isopod_images::get_env;
+use isopod_images::{get_env, set_env};
 use isopod_oci::image::Platform;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Build arguments that need no `ARG`, and are kept out of history and cache.
-const PREDEFINED: [&str; 10] = [
-    "HTTP_PROXY",
-    "http_proxy",
-    "HTTPS_PROXY",
-    "https_proxy",
-    "FTP_PROXY",
-    "ftp_proxy",
-    "NO_PROXY",
-    "no_proxy",
-    "ALL_PROXY",
-    "all_proxy",
-];
+/// Build arguments that need no `ARG`, and are kept out of history and cache. A value given in
+/// either case sets both.
+const PREDEFINED: [&str; 5] = ["http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy"];
 
 /// Arguments that say something to the builder and need no `ARG` to count as used.
 const OF_BUILDER: [&str; 3] =
@@ -44,17 +34,16 @@ impl<'a> Arguments<'a> {
             platform.insert(arch, side.architecture.clone());
             platform.insert(variant, side.variant.clone().unwrap_or_default());
         }
+        platform.extend(["TARGETOSVERSION", "BUILDOSVERSION"].map(|name| (name, String::new())));
         platform.insert("TARGETSTAGE", target.to_owned());
         Self { request, platform, used: BTreeSet::new() }
     }
 
-    /// The value that the request gives, or the platform's.
+    /// Returns the value that the request gives, and notes that it was used.
     pub(super) fn given(&mut self, name: &str) -> Option<String> {
-        if let Some(value) = self.request.build_args.get(name) {
-            self.used.insert(name.to_owned());
-            return value.clone();
-        }
-        self.platform.get(name).cloned()
+        let value = self.request.build_args.get(name)?;
+        self.used.insert(name.to_owned());
+        value.clone()
     }
 
     /// A variable of the platform, for `FROM`.
@@ -65,13 +54,19 @@ impl<'a> Arguments<'a> {
 
     /// `NAME=value` of predefined arguments that were given and not declared.
     pub(super) fn predefined(&self, declared: &Scope) -> Vec<String> {
-        self.request
-            .build_args
-            .iter()
-            .filter(|(name, _)| PREDEFINED.contains(&name.as_str()))
-            .filter(|(name, _)| !declared.args.contains_key(*name))
-            .filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)))
-            .collect()
+        let given = |name: &str| self.request.build_args.get(name)?.as_ref();
+        let mut env = Vec::new();
+        for lower in PREDEFINED {
+            let upper = lower.to_ascii_uppercase();
+            for (name, other) in [(upper.as_str(), lower), (lower, upper.as_str())] {
+                if let Some(value) = given(name).or_else(|| given(other))
+                    && !declared.args.contains_key(name)
+                {
+                    env.push(format!("{name}={value}"));
+                }
+            }
+        }
+        env
     }
 
     /// Whether commands may run without confinement.
@@ -85,7 +80,7 @@ impl<'a> Arguments<'a> {
             .build_args
             .keys()
             .filter(|name| !self.used.contains(*name) && !self.platform.contains_key(name.as_str()))
-            .filter(|name| !PREDEFINED.contains(&name.as_str()))
+            .filter(|name| !PREDEFINED.contains(&name.to_ascii_lowercase().as_str()))
             .filter(|name| !OF_BUILDER.contains(&name.as_str()))
             .cloned()
             .collect()
@@ -102,24 +97,49 @@ pub(super) fn text(platform: &Platform) -> String {
     text
 }
 
-/// The arguments declared so far in a stage.
+/// The arguments that have a value so far in a stage and the stages it is built on.
+///
+/// Of an `ARG` and an `ENV` with the same name, the later one wins while building. Only the `ENV`
+/// reaches the image.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Scope {
-    pub(super) args: BTreeMap<String, Option<String>>,
+    args: BTreeMap<String, String>,
+    /// Names whose `ARG` came after the last `ENV`.
+    overriding: BTreeSet<String>,
 }
 
 impl Scope {
-    /// A variable's value: the environment's stands before an argument's.
-    pub(super) fn get(&self, env: &[String], name: &str) -> Option<String> {
-        get_env(env, name).or_else(|| self.args.get(name).cloned().flatten())
+    /// Returns the scope that a stage built on this one starts with.
+    pub(super) fn inherited(&self) -> Self {
+        Self { args: self.args.clone(), overriding: BTreeSet::new() }
     }
 
-    /// `NAME=value` of arguments that the environment does not have, by name.
-    pub(super) fn for_run(&self, env: &[String]) -> Vec<String> {
-        self.args
-            .iter()
-            .filter(|(name, _)| get_env(env, name).is_none())
-            .filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)))
-            .collect()
+    /// Records an `ARG`.
+    pub(super) fn declare(&mut self, name: &str, value: String) {
+        self.args.insert(name.to_owned(), value);
+        self.overriding.insert(name.to_owned());
+    }
+
+    /// Records an `ENV`.
+    pub(super) fn shadow(&mut self, name: &str) {
+        self.overriding.remove(name);
+    }
+
+    /// Returns a variable's value.
+    pub(super) fn get(&self, env: &[String], name: &str) -> Option<String> {
+        let argument = self.args.get(name).cloned();
+        if self.overriding.contains(name) { argument } else { get_env(env, name).or(argument) }
+    }
+
+    /// Returns the environment of a `RUN`, and the `NAME=value` entries that arguments gave it.
+    pub(super) fn for_run(&self, env: &[String]) -> (Vec<String>, Vec<String>) {
+        let (mut whole, mut arguments) = (env.to_vec(), Vec::new());
+        for (name, value) in &self.args {
+            if self.overriding.contains(name) || get_env(env, name).is_none() {
+                set_env(&mut whole, name, value);
+                arguments.push(format!("{name}={value}"));
+            }
+        }
+        (whole, arguments)
     }
 }

@@ -1,8 +1,32 @@
 //! Which stages are needed, and what names after `FROM` and `--from` mean.
 
 use super::PlanError;
+use crate::request::Request;
 use isopod_dockerfile::{Dockerfile, Kind, Lex, Stage};
 use std::collections::BTreeSet;
+
+/// A context given with `--build-context`.
+pub(super) enum NamedContext<'a> {
+    /// A directory, by its name in the request.
+    Directory(&'a str),
+    /// An image, by its reference.
+    Image(&'a str),
+}
+
+/// Finds the context that replaces a stage or an image. `docker.io/library/x:latest` is `x`.
+pub(super) fn named_context<'a>(request: &'a Request, name: &str) -> Option<NamedContext<'a>> {
+    fn familiar(name: &str) -> &str {
+        let name = name.strip_prefix("docker.io/").unwrap_or(name);
+        let name = name.strip_prefix("library/").unwrap_or(name);
+        name.strip_suffix(":latest").unwrap_or(name)
+    }
+    let matches = |other: &str| familiar(other) == familiar(name);
+    let directory = request.contexts.iter().find(|other| matches(other));
+    directory.map(|name| NamedContext::Directory(name)).or_else(|| {
+        let (_, image) = request.replaced.iter().find(|(other, _)| matches(other))?;
+        Some(NamedContext::Image(image))
+    })
+}
 
 /// The number of the target stage.
 pub(super) fn target(file: &Dockerfile, wanted: Option<&str>) -> Result<usize, PlanError> {
@@ -32,11 +56,11 @@ pub(super) fn earlier(file: &Dockerfile, name: &str, limit: usize, numbers: bool
 }
 
 /// The stages that `roots` name, these among them, in the file's order. `lookup` expands the
-/// variables of `FROM`; `contexts` are names that stand before stages.
+/// variables of `FROM`. Named contexts take precedence over stages.
 pub(super) fn needed(
     file: &Dockerfile,
     roots: &BTreeSet<usize>,
-    contexts: &[String],
+    request: &Request,
     lookup: &dyn Fn(&str) -> Option<String>,
 ) -> BTreeSet<usize> {
     let mut needed = roots.clone();
@@ -44,7 +68,7 @@ pub(super) fn needed(
     while let Some(number) = pending.pop() {
         let stage = &file.stages[number];
         for name in names(file, stage, lookup) {
-            if contexts.contains(&name) {
+            if named_context(request, &name).is_some() {
                 continue;
             }
             let numbers = name != stage.from.image;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub(super) struct Context<'a> {
     pub(super) escape: char,
     pub(super) arguments: Arguments<'a>,
-    pub(super) globals: &'a BTreeMap<String, Option<String>>,
+    pub(super) globals: &'a BTreeMap<String, String>,
     pub(super) scope: Scope,
     pub(super) config: ExecutionConfig,
     pub(super) author: Option<String>,
@@ -40,7 +40,8 @@ impl Context<'_> {
         content: &str,
     ) -> Result<String, PlanError> {
         let lookup = |name: &str| self.scope.get(&self.config.env, name);
-        Lex::heredoc(self.escape)
+        // The escape directive does not apply to here-documents.
+        Lex::heredoc('\\')
             .word(content, &lookup)
             .map_err(|error| self.error(instruction, error.to_string()))
     }

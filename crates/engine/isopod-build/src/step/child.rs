@@ -22,7 +22,7 @@ pub fn main(args: Vec<OsString>) -> i32 {
     if args.len() != 1 {
         let _ = writeln!(
             io::stderr(),
-            "Usage: isopod build-step\nThe engine starts it for a RUN; there is no use for it by hand."
+            "Usage: isopod build-step\nInternal command: the engine starts one for each RUN instruction."
         );
         return 2;
     }
@@ -51,15 +51,22 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
     let _ = rustix::thread::set_name(c"isopod-step");
     // Processes that outlive a container without a PID namespace come to us.
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
-    let (order, mut fds) = receive(socket).map_err(say("receive the order"))?;
+    let (order, mut fds) = receive(socket).map_err(say("receive the step request"))?;
     let null = rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
         .map_err(|error| say("open /dev/null")(error.into()))?;
-    let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(say("take the output"))?;
-    let stderr = io::stderr().as_fd().try_clone_to_owned().map_err(say("take the output"))?;
+    let stdout = io::stdout()
+        .as_fd()
+        .try_clone_to_owned()
+        .map_err(say("duplicate the output descriptor"))?;
+    let stderr = io::stderr()
+        .as_fd()
+        .try_clone_to_owned()
+        .map_err(say("duplicate the output descriptor"))?;
     let root = fds.remove(0);
-    isopod_sys::clone::unshare(isopod_sys::clone::NEW_MOUNT).map_err(say("leave the mounts"))?;
+    isopod_sys::clone::unshare(isopod_sys::clone::NEW_MOUNT)
+        .map_err(say("unshare the mount namespace"))?;
     let private = MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM;
-    mount_change("/", private).map_err(|error| say("part with the host's mounts")(error.into()))?;
+    mount_change("/", private).map_err(|error| say("make mounts private")(error.into()))?;
     for (number, (fd, path)) in fds.iter().zip(&order.mounts).enumerate() {
         attach(fd, path, &order.bundle.join(place(number))).map_err(|error| {
             format!("mount {:?}: {error}", if path.is_empty() { "/" } else { path })

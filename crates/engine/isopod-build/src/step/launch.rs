@@ -58,9 +58,9 @@ pub fn launch(
     }
     let (ours, theirs) =
         socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
-            .map_err(|error| failed("make a socket for a build step")(error.into()))?;
-    let (stdout, stdout_end) = pipe().map_err(failed("make a pipe for a build step"))?;
-    let (stderr, stderr_end) = pipe().map_err(failed("make a pipe for a build step"))?;
+            .map_err(|error| failed("create a socket for a build step")(error.into()))?;
+    let (stdout, stdout_end) = pipe().map_err(failed("create a pipe for a build step"))?;
+    let (stderr, stderr_end) = pipe().map_err(failed("create a pipe for a build step"))?;
     let mut child = Command::new(launch.program)
         .arg0("isopod")
         .arg("build-step")
@@ -72,8 +72,9 @@ pub fn launch(
         .spawn()
         .map_err(failed("start a build step"))?;
     let outcome =
-        send(&ours, launch).map_err(failed("tell a build step what to do")).and_then(|()| {
-            relay(&ours, [&stdout, &stderr], cancel, output).map_err(failed("follow a build step"))
+        send(&ours, launch).map_err(failed("send the request to a build step")).and_then(|()| {
+            relay(&ours, [&stdout, &stderr], cancel, output)
+                .map_err(failed("read a build step's output"))
         });
     // Closing it makes the helper end, whatever it is at.
     drop(ours);

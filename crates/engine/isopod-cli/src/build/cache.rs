@@ -35,7 +35,7 @@ pub(super) fn parse(flag: &str, text: &str) -> Result<(Place, bool)> {
     }
     let place = match (kind, reference, directory) {
         ("inline", None, None) if all => {
-            bail!("--{flag} {text}: an image keeps its own steps only: mode=max needs another type")
+            bail!("--{flag} {text}: inline cache does not support mode=max")
         }
         ("inline", None, None) => Place::Inline,
         ("registry", Some(reference), None) => Place::Image(reference.to_owned()),

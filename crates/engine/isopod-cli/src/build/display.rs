@@ -107,7 +107,8 @@ impl Display {
         };
         let stages: std::collections::BTreeSet<&str> =
             steps.iter().map(|step| step.stage.as_str()).collect();
-        let many = stages.len() > 1;
+        // A multi-platform build has the platform in its stage names.
+        let many = stages.len() > 1 || stages.iter().any(|stage| stage.contains('/'));
         let mut counts = std::collections::BTreeMap::new();
         self.steps = steps
             .iter()

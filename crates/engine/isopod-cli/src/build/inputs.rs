@@ -137,7 +137,7 @@ impl Inputs {
         if is_archive(&head) {
             if !self.secrets.is_empty() || !self.contexts.is_empty() {
                 bail!(
-                    "secrets and further contexts need a directory as the context, not an archive on standard input"
+                    "--secret and --build-context need a directory as the context, not an archive on standard input"
                 );
             }
             self.dockerfile = file.map(str::to_owned);
@@ -196,7 +196,7 @@ fn secret(text: &str) -> Result<(String, Vec<u8>)> {
     let id =
         id.filter(|id| !id.is_empty()).ok_or_else(|| anyhow!("--secret {text}: id is missing"))?;
     if id.contains('/') || id == "." || id == ".." {
-        bail!("--secret {text}: the id {id:?} is no plain name");
+        bail!("--secret {text}: the id {id:?} is not a valid file name");
     }
     if kind == "env" && variable.is_none() {
         variable = source.take().or(Some(id));
@@ -231,7 +231,7 @@ fn agent(text: &str) -> Result<(String, PathBuf)> {
         .map_err(|error| open_error("open", &path.to_string_lossy(), &error))?;
     if !data.file_type().is_socket() {
         bail!(
-            "--ssh {text}: {} is not the socket of an agent (keys in files are not supported: add them to an agent)",
+            "--ssh {text}: {} is not an SSH agent socket (key files are not supported: add them with ssh-add)",
             path.display()
         );
     }

@@ -1,5 +1,6 @@
 //! `--output`: where the result goes besides the store.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -69,11 +70,19 @@ pub(super) fn parse(text: &str) -> Result<Output> {
     Ok(Output { kind, destination })
 }
 
-/// Writes the result.
+/// Returns the distinct platforms of `--platform` values.
+pub(super) fn platforms(values: &[String]) -> Vec<&str> {
+    let all = values.iter().flat_map(|list| list.split(',')).map(str::trim);
+    let distinct: BTreeSet<&str> = all.filter(|platform| !platform.is_empty()).collect();
+    distinct.into_iter().collect()
+}
+
+/// Writes the result. Several platforms get a directory each, such as `linux_arm64`.
 pub(super) async fn write(
     session: &Session,
     image: &str,
     names: &[String],
+    platforms: &[&str],
     output: &Output,
 ) -> Result<()> {
     let destination = Some(output.destination.as_str()).filter(|path| *path != "-");
@@ -88,20 +97,31 @@ pub(super) async fn write(
             let path = format!("/images/get{}", query(&wanted));
             save_to(session, "write the image", &path, destination).await.map(|_| ())
         }
-        Kind::Tar | Kind::Local => {
-            // The files are those of a container that never runs.
-            let request =
-                json!({ "Image": image, "Cmd": ["none"], "HostConfig": { "NetworkMode": "none" } });
-            let created: ContainerCreateResponse =
-                session.client.post("/containers/create", &request).await?;
-            let container = segment(&created.id);
-            let outcome = files(session, &container, output, destination).await;
-            let path = format!("/containers/{container}?force=1&v=1");
-            let removed = session.client.call(Method::DELETE, &path, Payload::Empty).await;
-            outcome?;
-            Ok(removed?)
+        Kind::Local if platforms.len() > 1 => {
+            for platform in platforms {
+                let destination = format!("{}/{}", output.destination, platform.replace('/', "_"));
+                export(session, image, platform, &Output { kind: Kind::Local, destination })
+                    .await?;
+            }
+            Ok(())
         }
+        Kind::Tar | Kind::Local => export(session, image, "", output).await,
     }
+}
+
+/// Exports an image's files through a container that never runs.
+async fn export(session: &Session, image: &str, platform: &str, output: &Output) -> Result<()> {
+    let request =
+        json!({ "Image": image, "Cmd": ["none"], "HostConfig": { "NetworkMode": "none" } });
+    let path = format!("/containers/create{}", query(&[("platform", platform)]));
+    let created: ContainerCreateResponse = session.client.post(&path, &request).await?;
+    let container = segment(&created.id);
+    let destination = Some(output.destination.as_str()).filter(|path| *path != "-");
+    let outcome = files(session, &container, output, destination).await;
+    let path = format!("/containers/{container}?force=1&v=1");
+    let removed = session.client.call(Method::DELETE, &path, Payload::Empty).await;
+    outcome?;
+    Ok(removed?)
 }
 
 async fn files(
@@ -116,7 +136,7 @@ async fn files(
     }
     let directory = Path::new(&output.destination);
     std::fs::create_dir_all(directory)
-        .with_context(|| format!("make the directory {}", directory.display()))?;
+        .with_context(|| format!("create directory {}", directory.display()))?;
     let response = session.client.stream(Method::GET, &path, &[], Payload::Empty).await?;
     let unpack = Unpack {
         directory: directory.to_path_buf(),

@@ -16,10 +16,10 @@ use crate::session::Session;
 use isopod_client::{Payload, filters, query};
 
 static FLAGS: &[Flag] = &[
-    boolean("all", 'a', "Accepted as docker has it: all of the cache is pruned"),
-    typed("filter", ' ', "filter", "Only what matches, such as until=24h"),
-    boolean("force", 'f', "Do not ask"),
-    typed("keep-storage", ' ', "bytes", "Keep the newest up to this size"),
+    boolean("all", 'a', "Ignored: all unused build cache is removed"),
+    typed("filter", ' ', "filter", "Filter cache entries, such as until=24h"),
+    boolean("force", 'f', "Do not prompt for confirmation"),
+    typed("keep-storage", ' ', "bytes", "Keep this much of the most recently used cache"),
 ];
 
 pub(super) static PRUNE: Command = Command {
@@ -27,7 +27,7 @@ pub(super) static PRUNE: Command = Command {
     usage: "[OPTIONS]",
     summary: "Remove the build cache",
     examples: &[
-        ("builder prune -f", "Remove all of it"),
+        ("builder prune -f", "Remove all build cache"),
         ("builder prune -f --keep-storage 1g", "Keep the newest gigabyte"),
     ],
     flags: &[FLAGS],

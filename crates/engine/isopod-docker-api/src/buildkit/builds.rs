@@ -1,6 +1,7 @@
 //! Builds under way. One is spoken of on several calls: the one that asks for it and waits for its
 //! outcome, the one that follows it, and those by which the client drives it.
 
+use super::linked::Target;
 use bytes::Bytes;
 use isopod_buildkit::proto::control::StatusResponse;
 use isopod_engine::ByteStream;
@@ -34,15 +35,17 @@ pub(super) struct Recipe {
 }
 
 /// What the client says the result of its build is.
-pub(super) type Returned = Result<Option<Recipe>, Status>;
+pub(super) type Returned = Result<Option<Arc<Target>>, Status>;
 
 /// A build.
 #[derive(Debug)]
 pub(super) struct Build {
+    /// The id of the client's session, or empty.
+    pub(super) session: String,
     updates: Mutex<Option<mpsc::Sender<StatusResponse>>>,
     follower: Mutex<Option<mpsc::Receiver<StatusResponse>>>,
     /// What the client asked for, by the name that the answer gave it.
-    results: Mutex<BTreeMap<String, Recipe>>,
+    results: Mutex<BTreeMap<String, Arc<Target>>>,
     returned: watch::Sender<Option<Returned>>,
     /// Where another request can send the context to, and where it comes out.
     upload: Mutex<Option<mpsc::Sender<io::Result<Bytes>>>>,
@@ -75,17 +78,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Builds {
     /// Begins a build.
-    pub(super) fn begin(&self, name: &str) -> Result<Running, Status> {
+    pub(super) fn begin(&self, name: &str, session: &str) -> Result<Running, Status> {
         let mut by_name = lock(&self.0.by_name);
         if by_name.len() >= BUILDS {
-            return Err(Status::resource_exhausted(format!("{BUILDS} builds are under way")));
+            return Err(Status::resource_exhausted(format!(
+                "too many concurrent builds: the limit is {BUILDS}"
+            )));
         }
         if by_name.contains_key(name) {
-            return Err(Status::already_exists(format!("there is a build {name:?}")));
+            return Err(Status::already_exists(format!("build {name:?} already exists")));
         }
         let (updates, follower) = mpsc::channel(UPDATES);
         let (upload, archive) = mpsc::channel(PIECES);
         let build = Arc::new(Build {
+            session: session.to_owned(),
             updates: Mutex::new(Some(updates)),
             follower: Mutex::new(Some(follower)),
             results: Mutex::default(),
@@ -121,7 +127,7 @@ impl Builds {
         };
         tokio::time::timeout(NEARBY, found)
             .await
-            .map_err(|_| Status::not_found(format!("there is no build {name:?}")))
+            .map_err(|_| Status::not_found(format!("build {name:?} not found")))
     }
 }
 
@@ -129,7 +135,9 @@ impl Build {
     /// What happens, for the first who asks.
     pub(super) fn follow(&self) -> Result<mpsc::Receiver<StatusResponse>, Status> {
         let follower = lock(&self.follower).take();
-        follower.ok_or_else(|| Status::already_exists("somebody follows this build already"))
+        follower.ok_or_else(|| {
+            Status::already_exists("another client is streaming this build's status")
+        })
     }
 
     /// Tells who follows. The build waits for a slow follower; as long as there is none, what is
@@ -145,25 +153,29 @@ impl Build {
     }
 
     /// Notes what the client wants to have built, and names it.
-    pub(super) fn ask(&self, recipe: Recipe) -> Result<String, Status> {
+    pub(super) fn ask(&self, target: Target) -> Result<String, Status> {
         let mut results = lock(&self.results);
         if results.len() >= RESULTS {
-            return Err(Status::resource_exhausted(format!("a build has up to {RESULTS} results")));
+            return Err(Status::resource_exhausted(format!(
+                "a build can have at most {RESULTS} results"
+            )));
         }
         let name = isopod_base::id::full();
-        results.insert(name.clone(), recipe);
+        results.insert(name.clone(), Arc::new(target));
         Ok(name)
+    }
+
+    /// Finds a result that the client asked for.
+    pub(super) fn result(&self, name: &str) -> Result<Arc<Target>, Status> {
+        let target = lock(&self.results).get(name).cloned();
+        target.ok_or_else(|| Status::not_found(format!("build result {name:?} not found")))
     }
 
     /// Notes what the client says the build's result is: one that it asked for, or nothing.
     pub(super) fn finish(&self, result: Result<&str, Status>) -> Result<(), Status> {
         let returned = match result {
             Ok("") => Ok(None),
-            Ok(name) => {
-                let recipe = lock(&self.results).get(name).cloned();
-                let missing = || Status::not_found(format!("this build has no result {name:?}"));
-                Ok(Some(recipe.ok_or_else(missing)?))
-            }
+            Ok(name) => Ok(Some(self.result(name)?)),
             Err(status) => Err(status),
         };
         self.returned.send_replace(Some(returned));
@@ -186,7 +198,7 @@ impl Build {
         };
         let came = tokio::time::timeout(NEARBY, coming).await.is_ok();
         let archive = lock(&self.archive).take().filter(|_| came);
-        archive.ok_or_else(|| Status::deadline_exceeded("the client does not send the context"))
+        archive.ok_or_else(|| Status::deadline_exceeded("timed out waiting for the build context"))
     }
 
     /// Waits until somebody wants the build to be given up.
@@ -213,6 +225,8 @@ impl std::ops::Deref for Running {
 impl Drop for Running {
     fn drop(&mut self) {
         lock(&self.build.updates).take();
+        lock(&self.build.results).clear();
+        self.build.returned.send_replace(None);
         // Who wants to follow a build that failed at once may come late.
         let (builds, name) = (self.builds.clone(), std::mem::take(&mut self.name));
         tokio::spawn(async move {

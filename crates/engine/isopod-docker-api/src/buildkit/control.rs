@@ -1,6 +1,7 @@
 //! What clients ask of the builder: builds, what happens in them, its cache.
 
 use super::builds::Recipe;
+use super::linked::Target;
 use super::outputs::Outputs;
 use super::report::time;
 use super::solve::Solve;
@@ -39,28 +40,36 @@ impl Control for Server {
         request: Request<SolveRequest>,
     ) -> Result<Response<SolveResponse>, Status> {
         let mut request = request.into_inner();
-        let build = self.0.buildkit.builds.begin(&request.r#ref)?;
-        let recipe = if request.frontend.is_empty() {
+        let build = self.0.buildkit.builds.begin(&request.r#ref, &request.session)?;
+        let target = if request.frontend.is_empty() {
             build.returned().await?
         } else {
             let attributes = std::mem::take(&mut request.attributes);
-            Some(Recipe { frontend: request.frontend, attributes })
+            let recipe = Recipe { frontend: request.frontend, attributes };
+            Some(Arc::new(Target::new(&self.0, recipe, &HashMap::new()).await?))
         };
         // A client that only wants to know what there is has nothing built.
-        let Some(recipe) = recipe else { return Ok(Response::new(SolveResponse::default())) };
+        let Some(target) = target else { return Ok(Response::new(SolveResponse::default())) };
         let mut exporters = request.exporters;
         if exporters.is_empty() && !request.exporter.is_empty() {
             let attributes = request.exporter_attributes;
             exporters.push(Exporter { kind: request.exporter, attributes });
         }
         let caches = request.cache.unwrap_or_default().exports;
+        if let Some(cache) = caches.iter().find(|cache| cache.kind != "inline") {
+            return Err(Status::unimplemented(format!(
+                "cache export type {:?} is not supported through buildx: use type=inline, or `isopod build --cache-to`",
+                cache.kind
+            )));
+        }
         let solve = Solve {
             api: &self.0,
             build: &build,
             session: &request.session,
-            inline_cache: caches.iter().any(|cache| cache.kind == "inline"),
+            inline_cache: !caches.is_empty(),
+            is_linked: false,
         };
-        let exporter_response = solve.run(&recipe, &Outputs::read(&exporters)?).await?;
+        let exporter_response = target.export(solve, &Outputs::read(&exporters)?).await?;
         Ok(Response::new(SolveResponse { exporter_response }))
     }
 
@@ -144,7 +153,10 @@ impl Control for Server {
 /// The engine as a builder.
 pub(super) fn worker(engine: &Engine) -> Worker {
     let host = isopod_images::platform::host();
-    let mut labels = HashMap::new();
+    // By this label buildx knows that the store holds indexes, and allows several platforms. It then
+    // also leaves pushing to the engine.
+    let snapshotter = "org.mobyproject.buildkit.worker.snapshotter";
+    let mut labels = HashMap::from([(snapshotter.to_owned(), "overlayfs".to_owned())]);
     // What `--add-host NAME:host-gateway` stands for, which the client looks up itself.
     if let Some(gateway) = engine.host_gateways().first() {
         let label = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";

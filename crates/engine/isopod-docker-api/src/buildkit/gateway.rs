@@ -1,23 +1,31 @@
 //! Builds that the client drives: it asks for results, and then says which one is the build's.
-//! Nothing is built before it has said so, since what is asked for is a recipe.
+//! Nothing is built before it has said so, unless another target needs it ([`super::linked`]).
 
 use super::builds::{Build, Recipe};
 use super::control::worker;
+use super::linked::{self, Target};
 use crate::api::Api;
 use isopod_buildkit::build_of;
 use isopod_buildkit::proto::gateway::llb_bridge_server::LlbBridge;
 use isopod_buildkit::proto::gateway::{
-    Capability, PingRequest, PongResponse, Ref, Result as Asked, ReturnRequest, ReturnResponse,
-    SolveRequest, SolveResponse,
+    Capability, EvaluateRequest, EvaluateResponse, PingRequest, PongResponse, Ref, Result as Asked,
+    ReturnRequest, ReturnResponse, SolveRequest, SolveResponse,
 };
 use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
 
 /// What clients may count on. Graphs of operations are not among it.
-const CAPABILITIES: &[&str] = &["solve.base", "return", "returnmap", "proto.refarray"];
+const CAPABILITIES: &[&str] = &[
+    "solve.base",
+    "return",
+    "returnmap",
+    "proto.refarray",
+    "reference.output",
+    "gateway.evaluate",
+];
 
-/// What they may count on beside that: bounds of `docker buildx prune`.
-const OTHERS: &[&str] = &["source.image", "gc.freespacefilter"];
+/// What they may count on beside that: bounds of `docker buildx prune`, several outputs.
+const OTHERS: &[&str] = &["source.image", "gc.freespacefilter", "exporter.multiple"];
 
 /// Answers the calls of one connection.
 #[derive(Clone)]
@@ -46,18 +54,30 @@ impl LlbBridge for Server {
         request: Request<SolveRequest>,
     ) -> Result<Response<SolveResponse>, Status> {
         let build = self.build(&request).await?;
+        let name = build_of(&request)?.to_owned();
         let SolveRequest { frontend, attributes, inputs, .. } = request.into_inner();
-        if frontend.is_empty() || !inputs.is_empty() {
+        if frontend.is_empty() {
             return Err(Status::unimplemented(
-                "graphs of operations are not supported: expected a Dockerfile",
+                "LLB definitions are not supported: expected a Dockerfile",
             ));
         }
         if let Some(wanted) = attributes.get("requestid") {
             return Err(Status::unimplemented(format!("unsupported request {wanted}")));
         }
-        let id = build.ask(Recipe { frontend, attributes })?;
-        let result = Asked { r#ref: Some(Ref { id }), ..Asked::default() };
+        let id =
+            build.ask(Target::new(&self.0, Recipe { frontend, attributes }, &inputs).await?)?;
+        let definition = Some(linked::definition(&name, &id));
+        let result = Asked { r#ref: Some(Ref { id, definition }), ..Asked::default() };
         Ok(Response::new(SolveResponse { result: Some(result) }))
+    }
+
+    /// Only checks the reference: a failure to build it is reported when the result is returned.
+    async fn evaluate(
+        &self,
+        request: Request<EvaluateRequest>,
+    ) -> Result<Response<EvaluateResponse>, Status> {
+        self.build(&request).await?.result(&request.get_ref().r#ref)?;
+        Ok(Response::new(EvaluateResponse {}))
     }
 
     async fn r#return(

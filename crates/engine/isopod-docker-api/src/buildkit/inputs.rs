@@ -50,13 +50,13 @@ impl Solve<'_> {
     ) -> Result<(Definition, BuildStream), Status> {
         if options.sends_dockerfile {
             return Err(Status::unimplemented(
-                "a Dockerfile of one's own for a context from elsewhere is not supported",
+                "a local Dockerfile cannot be used with a remote context",
             ));
         }
         let mut request = options.request;
         let file = Definition { name: options.filename, ..Definition::default() };
         file.name.clone_into(&mut request.dockerfile);
-        match self.api.engine.build_image(request, archive).await {
+        match self.api.engine.build_image_with(request, options.extra, archive).await {
             Ok(stream) => Ok((file, stream)),
             Err(error) => Err(Steps::default().fail(&error, &file).1),
         }
@@ -151,7 +151,8 @@ impl Solve<'_> {
             let archive = Archive(sender);
             archive.end(send(&archive, &file, trees, report).await).await;
         };
-        let (stream, ()) = tokio::join!(self.api.engine.build_image(request, body), sent);
+        let begun = self.api.engine.build_image_with(request, options.extra, body);
+        let (stream, ()) = tokio::join!(begun, sent);
         match stream {
             Ok(stream) => Ok((file, agents, stream)),
             Err(error) => Err(Steps::default().fail(&error, &file).1),
@@ -164,7 +165,7 @@ impl Solve<'_> {
             return Ok(None);
         }
         let offered = Agents::offer(session, &file.agents, self.api.engine.build_scratch()).await;
-        offered.map(Some).map_err(|error| Status::internal(format!("lend ssh agents: {error}")))
+        offered.map(Some).map_err(|error| Status::internal(format!("forward SSH agents: {error}")))
     }
 }
 

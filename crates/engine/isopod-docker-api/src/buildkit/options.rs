@@ -6,7 +6,7 @@ use crate::error::{ApiError, ApiResult};
 use crate::routes::build::special_arguments;
 use crate::version::ApiVersion;
 use isopod_docker_types as wire;
-use isopod_engine::{BuildImage, ByteStream, NetworkMode};
+use isopod_engine::{BuildImage, BuildOptions, ByteStream, NetworkMode};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -16,6 +16,8 @@ use std::str::FromStr;
 pub(super) struct Options {
     /// What the engine is asked for; its files and passwords are not in it yet.
     pub(super) request: BuildImage,
+    /// The platforms.
+    pub(super) extra: BuildOptions,
     /// The context, if it is on its way already. The Dockerfile is in it.
     pub(super) archive: Option<ByteStream>,
     /// The Dockerfile's path.
@@ -48,7 +50,7 @@ impl Options {
             || recipe.frontend == "gateway.v0" && source.starts_with("docker/dockerfile");
         if !ours {
             return Err(ApiError::not_implemented(format!(
-                "the front end {} {source} is not supported: expected docker/dockerfile",
+                "the frontend {} {source} is not supported: expected docker/dockerfile",
                 recipe.frontend
             )));
         }
@@ -91,7 +93,7 @@ impl Options {
                     self.contexts.insert(name, directory.to_owned());
                 } else {
                     return Err(ApiError::not_implemented(format!(
-                        "the context {name}={value} is not supported: expected a directory or docker-image://"
+                        "the context {name}={value} is not supported: expected a directory, docker-image:// or a bake target"
                     )));
                 }
             }
@@ -114,10 +116,7 @@ impl Options {
             "target" => request.build.target = Some(value.to_owned()),
             "no-cache" if value.is_empty() => request.build.no_cache = true,
             "no-cache" => request.build.no_cache_stages = list(value),
-            "platform" => {
-                request.build.platform = isopod_images::platform::parse(value)
-                    .map_err(|error| ApiError::bad_request(error.to_string()))?;
-            }
+            "platform" => self.extra.add_platforms(value)?,
             "image-resolve-mode" => request.pull = value == "pull",
             "add-hosts" => request.host.extra_hosts = list(value),
             "force-network-mode" => request.host.network_mode = network(value)?,
@@ -153,7 +152,7 @@ fn list(value: &str) -> Vec<String> {
 
 fn number<T: FromStr>(key: &str, value: &str) -> ApiResult<T> {
     value.parse().map_err(|_| {
-        ApiError::bad_request(format!("invalid {key}: {value:?}: expected a whole number"))
+        ApiError::bad_request(format!("invalid {key}: {value:?}: expected an integer"))
     })
 }
 
@@ -223,8 +222,8 @@ mod tests {
     #[test]
     fn mistakes_are_told() {
         for (attribute, said) in [
-            (("shm-size", "much"), "invalid shm-size: \"much\": expected a whole number"),
-            (("context:a", "target:b"), "the context a=target:b is not supported"),
+            (("shm-size", "much"), "invalid shm-size: \"much\": expected an integer"),
+            (("context:a", "oci-layout://b"), "the context a=oci-layout://b is not supported"),
             (("force-network-mode", "x"), "invalid network mode \"x\""),
             (("cache-imports", "x"), "cache-imports: "),
         ] {

@@ -4,7 +4,11 @@ use super::report::Report;
 use super::solve::Solve;
 use isopod_buildkit::proto::control::Exporter;
 use isopod_buildkit::{File, FileKind, Session, SessionError};
+use isopod_engine::Engine;
+use isopod_oci::image::Platform;
 use isopod_tar::{Entry, Kind};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -15,6 +19,8 @@ pub(super) struct Outputs {
     pub(super) stored: bool,
     /// The names that it gets there.
     pub(super) names: Vec<String>,
+    /// Whether those names are pushed.
+    pub(super) is_pushed: bool,
     /// What the client gets, by the place among its outputs.
     pub(super) sent: Vec<(usize, Form)>,
 }
@@ -26,24 +32,38 @@ pub(super) enum Form {
     Archive,
     /// One by one, into a directory.
     Directory,
+    /// As an image archive, which is both Docker's format and an OCI layout.
+    Image,
 }
 
 impl Outputs {
     pub(super) fn read(exporters: &[Exporter]) -> Result<Self, Status> {
         let mut outputs = Self::default();
         for (place, exporter) in exporters.iter().enumerate() {
+            let list = exporter.attributes.get("name").map_or("", String::as_str);
+            outputs
+                .names
+                .extend(list.split(',').filter(|name| !name.is_empty()).map(str::to_owned));
+            let switch = |name: &str| {
+                let value = exporter.attributes.get(name)?.to_ascii_lowercase();
+                Some(matches!(value.as_str(), "" | "1" | "t" | "true"))
+            };
             match exporter.kind.as_str() {
                 "moby" | "image" => {
                     outputs.stored = true;
-                    let list = exporter.attributes.get("name").map_or("", String::as_str);
-                    let names = list.split(',').filter(|name| !name.is_empty());
-                    outputs.names.extend(names.map(str::to_owned));
+                    outputs.is_pushed |= switch("push") == Some(true);
                 }
+                "oci" | "docker" if switch("tar") == Some(false) => {
+                    return Err(Status::unimplemented(
+                        "tar=false is not supported: export an archive",
+                    ));
+                }
+                "oci" | "docker" => outputs.sent.push((place, Form::Image)),
                 "tar" => outputs.sent.push((place, Form::Archive)),
                 "local" => outputs.sent.push((place, Form::Directory)),
                 kind => {
                     return Err(Status::unimplemented(format!(
-                        "the output {kind:?} is not supported: expected image, local or tar"
+                        "the output {kind:?} is not supported: expected image, docker, oci, local or tar"
                     )));
                 }
             }
@@ -57,62 +77,130 @@ impl Solve<'_> {
     pub(super) async fn hand_over(
         &self,
         image: &str,
+        names: &[String],
+        platforms: &[Platform],
         outputs: &Outputs,
         session: Option<&Session>,
     ) -> Result<(), Status> {
-        for (place, form) in &outputs.sent {
+        let report = Report(self.build);
+        let mut outcome = Ok(());
+        for &(place, form) in &outputs.sent {
             let session = session.ok_or_else(no_session)?;
-            self.send(image, *place, *form, session).await?;
+            let (step, what) = match form {
+                Form::Archive => ("exporting to client tarball", "sending tarball"),
+                Form::Directory => ("exporting to client directory", "copying files"),
+                Form::Image => ("exporting to image archive", "sending tarball"),
+            };
+            let step = report.begin(step).await;
+            let sent = match form {
+                Form::Archive => self.send_archive(image, platforms, place, session).await,
+                Form::Directory => self.send_directory(image, platforms, place, session).await,
+                Form::Image => self.send_image(image, names, place, session).await,
+            };
+            if let Ok(bytes) = &sent {
+                report.count(&step, what, *bytes, true).await;
+            }
+            report.end(step, sent.as_ref().err().map(Status::message)).await;
+            outcome = outcome.and(sent.map(drop));
         }
-        if !outputs.stored {
-            self.forget(image).await;
+        if !outputs.stored && !self.is_linked {
+            forget(&self.api.engine, image).await;
         }
-        Ok(())
+        outcome
     }
 
-    async fn send(
+    async fn send_archive(
         &self,
         image: &str,
+        platforms: &[Platform],
         place: usize,
-        form: Form,
         session: &Session,
-    ) -> Result<(), Status> {
-        let failed = |error: isopod_engine::Error| Status::unknown(error.full_message());
-        let files = self.api.engine.image_files(image).await.map_err(failed)?;
-        let report = Report(self.build);
-        let (step, what) = match form {
-            Form::Archive => ("exporting to client tarball", "sending tarball"),
-            Form::Directory => ("exporting to client directory", "copying files"),
-        };
-        let step = report.begin(step).await;
-        let sent = match form {
-            Form::Archive => {
-                session.send_archive(place, ReceiverStream::new(files.archive())).await
-            }
-            Form::Directory => {
-                let list = files.list().await.map_err(failed)?;
-                let list = list.into_iter().filter_map(file).collect();
-                let read = |file: &File| ReceiverStream::new(files.read(&file.path));
-                session.send_files(place, list, read).await
-            }
-        };
-        if let Ok(bytes) = &sent {
-            report.count(&step, what, *bytes, true).await;
+    ) -> Result<u64, Status> {
+        if platforms.len() > 1 {
+            return Err(Status::unimplemented(
+                "the tar output holds one platform: use type=local or type=oci",
+            ));
         }
-        let failure = sent.as_ref().err().map(ToString::to_string);
-        report.end(step, failure.as_deref()).await;
-        sent.map(drop).map_err(|error: SessionError| Status::unknown(error.to_string()))
+        let files = self.api.engine.image_files(image).await.map_err(failed)?;
+        session.send_archive(place, ReceiverStream::new(files.archive())).await.map_err(interrupted)
     }
 
-    /// Removes an image that was only made to be sent, unless others have a use for it.
-    async fn forget(&self, image: &str) {
+    async fn send_image(
+        &self,
+        image: &str,
+        names: &[String],
+        place: usize,
+        session: &Session,
+    ) -> Result<u64, Status> {
+        let saved = if names.is_empty() { vec![image.to_owned()] } else { names.to_vec() };
+        let archive = self.api.engine.save_images(saved, None).await.map_err(failed)?;
+        session.send_archive(place, ReceiverStream::new(archive)).await.map_err(interrupted)
+    }
+
+    /// Sends the files. Several platforms get a directory each, such as `linux_arm64`.
+    async fn send_directory(
+        &self,
+        image: &str,
+        platforms: &[Platform],
+        place: usize,
+        session: &Session,
+    ) -> Result<u64, Status> {
         let engine = &self.api.engine;
-        let named =
-            engine.image(image, None).await.is_ok_and(|it| !it.summary.repo_tags.is_empty());
-        if !named && let Err(error) = engine.remove_image(image, false, true).await {
-            tracing::debug!(image, error = %error.full_message(), "a build's image stays");
+        let mut trees = BTreeMap::new();
+        if platforms.len() > 1 {
+            for platform in platforms {
+                let name = isopod_images::platform::format(platform).replace('/', "_");
+                let files = engine.image_files_for(image, Some(platform.clone())).await;
+                trees.insert(name, files.map_err(failed)?);
+            }
+        } else {
+            trees.insert(String::new(), engine.image_files(image).await.map_err(failed)?);
+        }
+        let mut list = Vec::new();
+        for (directory, files) in &trees {
+            let entries = files.list().await.map_err(failed)?;
+            list.extend(below(directory, entries).into_iter().filter_map(file));
+        }
+        let read = |file: &File| {
+            let whole = ("", file.path.as_str());
+            let (directory, path) =
+                file.path.split_once('/').filter(|_| trees.len() > 1).unwrap_or(whole);
+            ReceiverStream::new(trees[directory].read(path))
+        };
+        session.send_files(place, list, read).await.map_err(interrupted)
+    }
+}
+
+/// Moves entries into a directory, unless its name is empty.
+fn below(directory: &str, mut entries: Vec<Entry>) -> Vec<Entry> {
+    if directory.is_empty() {
+        return entries;
+    }
+    let prefixed = |path: &[u8]| [directory.as_bytes(), b"/", path].concat();
+    for entry in &mut entries {
+        entry.path = prefixed(&entry.path);
+        if entry.kind == Kind::HardLink {
+            entry.link = prefixed(&entry.link);
         }
     }
+    entries.insert(0, Entry::plain(directory.as_bytes(), Kind::Directory, 0o755));
+    entries
+}
+
+/// Removes an image that was only built to be sent or built on, unless it has a name.
+pub(super) async fn forget(engine: &Arc<Engine>, image: &str) {
+    let named = engine.image(image, None).await.is_ok_and(|it| !it.summary.repo_tags.is_empty());
+    if !named && let Err(error) = engine.remove_image(image, false, true).await {
+        tracing::debug!(image, error = %error.full_message(), "cannot remove an intermediate image");
+    }
+}
+
+fn failed(error: isopod_engine::Error) -> Status {
+    Status::unknown(error.full_message())
+}
+
+fn interrupted(error: SessionError) -> Status {
+    Status::unknown(error.to_string())
 }
 
 pub(super) fn no_session() -> Status {
@@ -156,12 +244,13 @@ mod tests {
         let expected = Outputs {
             stored: true,
             names: vec!["a".into(), "b:1".into()],
+            is_pushed: false,
             sent: vec![(0, Form::Directory)],
         };
         assert_eq!(outputs.expect("they are fine"), expected);
         assert_eq!(Outputs::read(&[]).expect("only the cache is wanted"), Outputs::default());
-        let error = Outputs::read(&[exporter("oci", "")]).expect_err("not by this engine");
-        assert!(error.message().contains("\"oci\""), "{error:?}");
+        let error = Outputs::read(&[exporter("zip", "")]).expect_err("not by this engine");
+        assert!(error.message().contains("\"zip\""), "{error:?}");
     }
 
     #[test]

@@ -90,6 +90,7 @@ impl Steps {
 
     /// Tells all steps, so that the client can count them.
     fn planned(&mut self, plan: Arc<Plan>) -> StatusResponse {
+        self.vertexes.clear();
         let counts = |step: &usize| !matches!(plan.steps[*step].op, Op::Config);
         for stage in &plan.stages {
             let steps: Vec<usize> = stage.steps.iter().copied().filter(counts).collect();

@@ -17,7 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use isopod_buildkit::proto::control::{Exporter, StatusResponse};
 use isopod_docker_types::JsonMessage;
-use isopod_engine::BuildImage;
+use isopod_engine::{BuildImage, BuildOptions};
 use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
@@ -40,7 +40,11 @@ struct BuildOutput {
 }
 
 /// `POST /build?version=2`
-pub(crate) async fn build(call: Call, mut request: BuildImage) -> ApiResult<Reply> {
+pub(crate) async fn build(
+    call: Call,
+    mut request: BuildImage,
+    extra: BuildOptions,
+) -> ApiResult<Reply> {
     if call.scope().is_some() {
         return Err(ApiError::forbidden("BuildKit is not permitted on a limited socket"));
     }
@@ -51,10 +55,10 @@ pub(crate) async fn build(call: Call, mut request: BuildImage) -> ApiResult<Repl
     let outputs = outputs(&call, &request)?;
     let (api, quiet) = (call.api.clone(), call.query.switch("q"));
     let session = call.query.text("session").unwrap_or_default();
-    let build = api.buildkit.builds.begin(&name).map_err(refused)?;
+    let build = api.buildkit.builds.begin(&name, &session).map_err(refused)?;
     let source = std::mem::take(&mut request.remote);
     let dockerfile = std::mem::take(&mut request.dockerfile);
-    let mut options = Options::of(request);
+    let mut options = Options { extra, ..Options::of(request) };
     if !matches!(dockerfile.as_str(), "" | ".") {
         options.filename = dockerfile;
     }
@@ -127,7 +131,7 @@ async fn solve(
     options: Options,
     outputs: &Outputs,
 ) -> Result<Response, Status> {
-    let solve = Solve { api, build: &build, session, inline_cache: false };
+    let solve = Solve { api, build: &build, session, inline_cache: false, is_linked: false };
     tokio::select! {
         solved = solve.carry_out(options, outputs) => solved,
         () = build.cancelled() => Err(Status::cancelled("the build was cancelled")),

@@ -26,6 +26,8 @@ pub(super) struct Solve<'a> {
     pub(super) session: &'a str,
     /// Whether the image tells which steps made its layers.
     pub(super) inline_cache: bool,
+    /// Whether other targets use the image, so that it must outlive this build.
+    pub(super) is_linked: bool,
 }
 
 impl Solve<'_> {
@@ -49,14 +51,22 @@ impl Solve<'_> {
             id => Some(self.session(id).await?),
         };
         options.request.keychain = session.clone().map(keychain);
+        let platforms = options.extra.platforms.clone();
         let (file, agents, mut stream) = self.begin(options, session.as_ref()).await?;
         let (image, names) = self.follow(&mut stream, &file, outputs).await?;
         drop(agents);
-        self.hand_over(&image, outputs, session.as_ref()).await?;
+        self.hand_over(&image, &names, &platforms, outputs, session.as_ref()).await?;
         let mut response = Response::new();
         if outputs.stored {
-            response.insert(IMAGE.into(), image.clone());
-            response.insert("containerimage.config.digest".into(), image);
+            let digest = match outputs.is_pushed {
+                true => self.push(&names, session.as_ref()).await?,
+                false => image.clone(),
+            };
+            response.insert(IMAGE.into(), digest);
+            // An index has no configuration.
+            if platforms.len() <= 1 {
+                response.insert("containerimage.config.digest".into(), image);
+            }
             response.insert("image.name".into(), names.join(","));
         }
         Ok(response)
@@ -102,7 +112,7 @@ impl Solve<'_> {
 }
 
 /// Asks the client for passwords.
-fn keychain(session: Session) -> Keychain {
+pub(super) fn keychain(session: Session) -> Keychain {
     Keychain::new(move |registry| {
         let session = session.clone();
         async move {
@@ -110,7 +120,7 @@ fn keychain(session: Session) -> Keychain {
             let (username, secret) = match session.credentials(host).await {
                 Ok(credentials) => credentials?,
                 Err(error) => {
-                    tracing::warn!(registry, %error, "the client tells no credentials");
+                    tracing::warn!(registry, %error, "cannot get credentials from the client");
                     return None;
                 }
             };

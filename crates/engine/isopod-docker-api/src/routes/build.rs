@@ -28,6 +28,7 @@ trait Narrator: Send {
 /// `POST /build`.
 pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
     let mut request = request::read(&call)?;
+    let mut options = request::options(&call)?;
     call.concerns(&request.tags.join(","));
     let buildkit = match call.query.get("version") {
         None | Some("" | "1") => false,
@@ -41,10 +42,11 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
         return Err(refusal.into());
     }
     if buildkit {
-        return buildkit::build(call, request).await;
+        return buildkit::build(call, request, options).await;
     }
     let query = &call.query;
     request.build.step_ids = !query.switch("q");
+    options.is_classic = !query.switch("events");
     let narrator: Box<dyn Narrator> = if query.switch("events") {
         Box::new(events::Events)
     } else {
@@ -52,7 +54,7 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
         Box::new(text::Text::new(query.switch("q"), removes))
     };
     let api = call.api.clone();
-    let stream = api.engine.build_image(request, call.stream_body()).await?;
+    let stream = api.engine.build_image_with(request, options, call.stream_body()).await?;
     Reply::stream("application/json", |output| narrate(stream, narrator, output))
 }
 

@@ -6,6 +6,7 @@
 //! ```text
 //! === name
 //! only: isopod because …         (not run against dockerd)
+//! classic: why not BuildKit      (only for the classic protocol)
 //! args: --build-arg V=1          (for `docker build`; @ is the context's directory)
 //! again: yes                     (built twice; expectations are of the second time)
 //! --- path [mode]                (a file of the context; a link if it begins with `-> `)
@@ -22,11 +23,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
 
-const CASES: [(&str, &str); 5] = [
+const CASES: [(&str, &str); 6] = [
     ("files", include_str!("builds/files.case")),
     ("config", include_str!("builds/config.case")),
     ("stages", include_str!("builds/stages.case")),
     ("run", include_str!("builds/run.case")),
+    ("buildkit", include_str!("builds/buildkit.case")),
     ("errors", include_str!("builds/errors.case")),
 ];
 
@@ -34,6 +36,7 @@ const CASES: [(&str, &str); 5] = [
 struct Case {
     name: String,
     only_isopod: bool,
+    only_classic: bool,
     args: Vec<String>,
     again: bool,
     files: Vec<(String, u32, String)>,
@@ -81,6 +84,7 @@ fn parse(text: &str) -> Vec<Case> {
 fn option(case: &mut Case, line: &str) {
     match line.split_once(": ") {
         Some(("only", _)) => case.only_isopod = true,
+        Some(("classic", _)) => case.only_classic = true,
         Some(("args", args)) => case.args = args.split_whitespace().map(str::to_owned).collect(),
         Some(("again", _)) => case.again = true,
         _ => assert!(line.is_empty(), "{}: unknown option {line}", case.name),
@@ -193,7 +197,11 @@ fn run_by(daemon: &Daemon, group: &str, protocol: Protocol<'_>) {
     let cases = parse(text);
     assert!(!cases.is_empty());
     let mut failures = Vec::new();
-    for case in cases.iter().filter(|case| !(case.only_isopod && daemon.is_peer())) {
+    let is_left_out = |case: &Case| {
+        (case.only_isopod && daemon.is_peer())
+            || (case.only_classic && !matches!(protocol, Protocol::Old))
+    };
+    for case in cases.iter().filter(|case| !is_left_out(case)) {
         if let Err(reason) = check(daemon, case, protocol) {
             failures.push(format!("=== {}\n{reason}", case.name));
         }
@@ -219,6 +227,35 @@ fn cases_of_stages() {
 #[test]
 fn cases_of_commands() {
     run_cases("run");
+}
+
+/// `isopod build` follows BuildKit where the classic builder fails, and both name the layer limit.
+#[test]
+fn own_client_follows_buildkit() {
+    let Some(daemon) = Daemon::start() else { return };
+    let program = isopod_testkit::isopod();
+    let build = |text: &str| {
+        fs::write(daemon.scratch().join("Dockerfile"), text).expect("writable");
+        let mut command = daemon.command_of(program.to_str().expect("text"), &["build", "-q"]);
+        outcome(command.arg(daemon.scratch()).output().expect("isopod runs"))
+    };
+    let built = build("FROM bb\nCOPY extra-*.pem /certs/\nRUN test ! -e /certs\n");
+    assert_eq!(built.code, 0, "{}", built.stderr);
+    let copies: String = (0..1000).map(|n| format!("COPY Dockerfile /{n}\n")).collect();
+    let refused = build(&format!("FROM bb\n{copies}")).stderr;
+    assert!(
+        refused.contains("Dockerfile:501: max depth exceeded") && refused.contains("500 layers"),
+        "{refused}"
+    );
+}
+
+#[test]
+fn cases_of_buildkits_language() {
+    let Some(daemon) = Daemon::start() else { return };
+    // dockerd's classic builder has the old language.
+    if !daemon.is_peer() {
+        run_by(&daemon, "buildkit", Protocol::Old);
+    }
 }
 
 #[test]

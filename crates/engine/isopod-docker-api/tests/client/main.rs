@@ -17,6 +17,7 @@ mod images;
 mod inspect;
 mod logs;
 mod networks;
+mod platforms;
 mod python;
 mod run;
 mod rust;

@@ -129,3 +129,15 @@ fn windows_line_ends_and_marks() {
         Dockerfile::parse("Dockerfile", "\u{feff}FROM a\r\nRUN a \\\r\n  b\r\n").expect("valid");
     assert_eq!(file.stages[0].instructions[0].text, "RUN a   b");
 }
+
+#[test]
+fn likely_mistakes_are_warnings() {
+    for (text, line, warning) in [
+        ("FROM a AS x\nFROM b AS X\n", 2, "Duplicate stage name \"x\""),
+        ("FROM a\n\nCMD [\"sleep\", 1]\n", 3, "not a string"),
+    ] {
+        let file = Dockerfile::parse("Dockerfile", text).expect(text);
+        let [found] = file.warnings.as_slice() else { panic!("{text}: {:?}", file.warnings) };
+        assert!(found.place.line == line && found.message.contains(warning), "{found:?}");
+    }
+}

@@ -41,7 +41,7 @@ impl Engine {
                 images.insert(wanted, image);
             }
         }
-        Err(Error::invalid("the base images' triggers lead to ever more images"))
+        Err(Error::invalid("too many levels of base images named by ONBUILD triggers"))
     }
 
     async fn base(
@@ -50,6 +50,15 @@ impl Engine {
         wanted: &Wanted,
         sender: &mpsc::Sender<Result<BuildProgress>>,
     ) -> Result<Image> {
+        if wanted.name.starts_with("sha256:") {
+            // An image id, as of a linked bake target: it cannot be pulled, and has the platforms
+            // that it has.
+            let (store, id) = (Images::clone(self.images_store()), wanted.name.clone());
+            return match self.base_here(wanted).await {
+                Err(_) => blocking(move || find_image(&store, &id, None)).await,
+                found => found,
+            };
+        }
         if !request.pull {
             match self.base_here(wanted).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -111,14 +120,14 @@ impl Engine {
                 let cache = Arc::clone(&self.builds.cache);
                 let images = Images::clone(self.images_store());
                 blocking(move || {
-                    isopod_build::import_cache(&cache, &images, &image).map_err(|error| {
-                        Error::internal("take over the build cache").because(error)
-                    })
+                    isopod_build::import_cache(&cache, &images, &image)
+                        .map_err(|error| Error::internal("import the build cache").because(error))
                 })
                 .await
             };
             if let Err(error) = outcome.await {
-                let text = format!("[Warning] no cache from {name}: {}", error.full_message());
+                let text =
+                    format!("[Warning] cannot import cache from {name}: {}", error.full_message());
                 let event = isopod_build::Event::Warning(text);
                 let _ = sender.send(Ok(BuildProgress::Event(event))).await;
             }

@@ -32,7 +32,7 @@ struct Directory(PathBuf);
 impl Drop for Directory {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a build's context stays until the next start");
+            tracing::warn!(path = %self.0.display(), %error, "cannot remove a build context until the engine restarts");
         }
     }
 }
@@ -251,7 +251,14 @@ fn text_of(file: std::fs::File, shown: &str) -> Result<String> {
     if bytes.len() as u64 > FILE_BYTES {
         return Err(Error::invalid(format_args!("{shown} is larger than {FILE_BYTES} bytes")));
     }
-    String::from_utf8(bytes).map_err(|_| Error::invalid(format_args!("{shown} is not UTF-8 text")))
+    // A comment in another encoding does no harm.
+    let is_readable = |line: &[u8]| {
+        std::str::from_utf8(line).is_ok() || line.trim_ascii_start().starts_with(b"#")
+    };
+    match bytes.split(|byte| *byte == b'\n').position(|line| !is_readable(line)) {
+        Some(index) => Err(Error::invalid(format_args!("{shown}:{}: invalid UTF-8", index + 1))),
+        None => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+    }
 }
 
 /// Removes what `.dockerignore` leaves out; clients do not all heed it.
@@ -265,9 +272,7 @@ fn leave_out(main: &Path, dockerfile: &str) -> Result<()> {
     if list.is_empty() {
         return Ok(());
     }
-    remove_excluded(main, "", &list)
-        .map(|_| ())
-        .map_err(Error::io("leave out what .dockerignore names"))
+    remove_excluded(main, "", &list).map(|_| ()).map_err(Error::io("apply .dockerignore"))
 }
 
 /// Returns whether anything is left.

@@ -20,7 +20,8 @@ impl Keychain {
         Self(Arc::new(move |registry| Box::pin(ask(registry))))
     }
 
-    pub(super) async fn ask(&self, registry: String) -> Option<RegistryAuth> {
+    /// Asks for the credentials of a registry, by its domain.
+    pub async fn ask(&self, registry: String) -> Option<RegistryAuth> {
         (self.0)(registry).await
     }
 }

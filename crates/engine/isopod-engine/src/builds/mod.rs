@@ -3,6 +3,7 @@
 mod bases;
 mod cache;
 mod context;
+mod emulation;
 mod keychain;
 mod sandbox;
 
@@ -13,8 +14,11 @@ use crate::engine::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::images::canonical_name;
 use crate::{ByteStream, Engine, HostConfig, Progress, RegistryAuth};
-use isopod_build::{BuildError, Builder, Cache, Cancel, Event, PlanError, Request, Teller};
-use isopod_images::Images;
+use isopod_build::{
+    BuildError, Builder, Cache, Cancel, Event, PlanError, PlatformBuild, Request, Teller,
+};
+use isopod_images::{Images, platform};
+use isopod_oci::image::Platform;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,6 +56,32 @@ pub struct BuildImage {
     pub filtered: bool,
 }
 
+/// Further options of a build.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BuildOptions {
+    /// Platforms to build for, in place of the request's. Several give an image index.
+    pub platforms: Vec<Platform>,
+    /// Whether the client expects the errors of Docker's classic builder.
+    pub is_classic: bool,
+}
+
+impl BuildOptions {
+    /// Adds the platforms of a comma-separated list, each once.
+    pub fn add_platforms(&mut self, list: &str) -> Result<()> {
+        for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
+            let platform = match text {
+                "local" => platform::host(),
+                text => platform::parse(text).map_err(Error::invalid)?,
+            };
+            if !self.platforms.contains(&platform) {
+                self.platforms.push(platform);
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Something that happens during a build.
 #[derive(Debug)]
 pub enum BuildProgress {
@@ -61,7 +91,7 @@ pub enum BuildProgress {
     Pull(Progress),
     /// A command ended with this exit code; the error follows.
     ExitCode(i32),
-    /// The image: its id, and its names in docker's short form.
+    /// The image: its id or the digest of its index, and its names in docker's short form.
     Built(String, Vec<String>),
 }
 
@@ -117,9 +147,23 @@ impl Engine {
     /// wrong later is in the stream.
     pub async fn build_image(
         self: &Arc<Self>,
-        mut request: BuildImage,
+        request: BuildImage,
         context: ByteStream,
     ) -> Result<BuildStream> {
+        self.build_image_with(request, BuildOptions::default(), context).await
+    }
+
+    /// Like [`Self::build_image`], with further options.
+    pub async fn build_image_with(
+        self: &Arc<Self>,
+        mut request: BuildImage,
+        mut options: BuildOptions,
+        context: ByteStream,
+    ) -> Result<BuildStream> {
+        match options.platforms.first() {
+            Some(first) => request.build.platform = first.clone(),
+            None => options.platforms.push(request.build.platform.clone()),
+        }
         let mut shown = Vec::new();
         for tag in &request.tags {
             let (canonical, familiar) = canonical_name(tag)?;
@@ -142,7 +186,8 @@ impl Engine {
         let prepared = Arc::new(prepared);
         tokio::spawn(async move {
             let context = Arc::clone(&prepared);
-            let outcome = engine.work(request, context, sender.clone(), cancel, shown).await;
+            let outcome =
+                engine.work(request, options, context, sender.clone(), cancel, shown).await;
             if let Err(error) = outcome {
                 let _ = sender.send(Err(error)).await;
             }
@@ -154,7 +199,7 @@ impl Engine {
             })
             .await;
             if let Err(error) = flushed {
-                tracing::warn!(error = %error.full_message(), "the use of the build cache is not noted");
+                tracing::warn!(error = %error.full_message(), "cannot record build cache usage");
             }
         });
         Ok(stream)
@@ -163,13 +208,29 @@ impl Engine {
     async fn work(
         self: Arc<Self>,
         mut request: BuildImage,
+        options: BuildOptions,
         prepared: Arc<context::Prepared>,
         sender: mpsc::Sender<Result<BuildProgress>>,
         cancel: Cancel,
         shown: Vec<String>,
     ) -> Result<()> {
-        let (plan, images) = self.resolve_bases(&mut request, &prepared, &sender, &cancel).await?;
         self.import_caches(&request, &sender).await;
+        let is_index = options.platforms.len() > 1;
+        let mut builds = Vec::new();
+        for platform in options.platforms {
+            request.build.platform = platform;
+            let (mut plan, images) =
+                self.resolve_bases(&mut request, &prepared, &sender, &cancel).await?;
+            plan.warnings.extend(emulation::warning(&plan));
+            if is_index {
+                prefix_stages(&mut plan, &request.build.platform);
+            }
+            builds.push(PlatformBuild {
+                plan: Arc::new(plan),
+                request: request.build.clone(),
+                images,
+            });
+        }
         let border = sandbox::Border {
             engine: Arc::clone(&self),
             host: request.host.clone(),
@@ -179,7 +240,8 @@ impl Engine {
             Images::clone(self.images_store()),
             Arc::clone(&self.builds.cache),
             Arc::new(border),
-        );
+        )
+        .classic(options.is_classic);
         let teller: Teller = {
             let sender = sender.clone();
             Arc::new(move |event| {
@@ -189,14 +251,13 @@ impl Engine {
         };
         let codes = sender.clone();
         let outcome = blocking(move || {
-            let outcome = builder.build(
-                &Arc::new(plan),
-                &request.build,
-                &images,
-                &prepared.contexts,
-                &teller,
-                &cancel,
-            );
+            let contexts = &prepared.contexts;
+            let outcome = match builds.as_slice() {
+                [one] => {
+                    builder.build(&one.plan, &one.request, &one.images, contexts, &teller, &cancel)
+                }
+                several => builder.build_index(several, contexts, &teller, &cancel),
+            };
             if let Err(BuildError::Command { code, .. }) = &outcome {
                 let _ = codes.blocking_send(Ok(BuildProgress::ExitCode(*code)));
             }
@@ -209,8 +270,18 @@ impl Engine {
             self.tell_tagged(&id, name, &outcome.image);
         }
         self.budget_turn.notify_one();
+        // The id names one platform's image, which may also exist outside of the index.
+        let id = if is_index { outcome.image.target.digest.to_string() } else { id };
         let _ = sender.send(Ok(BuildProgress::Built(id, shown))).await;
         Ok(())
+    }
+}
+
+/// Puts the platform in front of the stage names that progress displays show.
+fn prefix_stages(plan: &mut isopod_build::Plan, target: &Platform) {
+    for stage in &mut plan.stages {
+        let unnamed = if stage.name.parse::<usize>().is_ok() { "stage-" } else { "" };
+        stage.name = format!("{} {unnamed}{}", platform::format(target), stage.name);
     }
 }
 

@@ -110,6 +110,8 @@ impl Border {
             created: Some(Timestamp::now()),
             image_id: String::new(),
             config: ContainerConfig {
+                // Fixed, as in BuildKit, so that programs that record it build reproducibly.
+                hostname: "buildkitsandbox".to_owned(),
                 user: sandbox.user.clone(),
                 env: sandbox.env.clone(),
                 cmd: Some(sandbox.args.clone()),
@@ -233,7 +235,7 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         for path in [self.engine.data_dir(&self.id), self.bundle.clone()] {
             if let Err(error) = std::fs::remove_dir_all(&path) {
-                tracing::warn!(path = %path.display(), %error, "stays until the next start");
+                tracing::warn!(path = %path.display(), %error, "cannot remove the directory until the engine restarts");
             }
         }
     }

@@ -5,13 +5,14 @@
 //! what is pushed is what is here, so its digest is known, a second push finds the layers in the
 //! registry, and the disk holds one form only. Snapshots stay, since they are named by content.
 
+use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use flate2::write::GzEncoder;
 use isopod_base::Digest;
-use isopod_oci::image::{Descriptor, Platform, media_type};
+use isopod_oci::image::{Descriptor, Index, Platform, media_type};
 use serde_json::Value;
 
 use super::commit::{Sink, encode};
@@ -19,31 +20,89 @@ use super::{CollectPolicy, Image, Images, Transaction};
 use crate::error::ImageError;
 
 impl Images {
-    /// The image of a name, with all its layers compressed. Indexes and artifacts stay as they
-    /// are: others made them, and may have signed them.
+    /// Annotation of an index that was built here and whose layers may still be compressed.
+    pub const LOCAL_INDEX: &str = "isopod.index.uncompressed";
+
+    /// The image of a name, with all its layers compressed. Artifacts and indexes from elsewhere
+    /// stay as they are: others made them, and may have signed them.
     pub fn compress(&self, name: &str, platform: Option<&Platform>) -> Result<Image, ImageError> {
         // Two at once would do the same work, and one remove what the other reads.
         let _one = self.inner.compress.lock().unwrap_or_else(PoisonError::into_inner);
         let image = self.resolve(name, platform)?;
-        let plain: Vec<usize> = (0..image.layers.len())
-            .filter(|&index| compressed(&image.layers[index].media_type).is_some())
-            .collect();
-        let ours = image.artifact_type.is_none() && image.target.digest == image.manifest.digest;
-        if !ours || plain.is_empty() || image.diff_ids.len() != image.layers.len() {
+        if image.target.digest != image.manifest.digest {
+            return self.compress_index(name, platform, image);
+        }
+        let has_plain = image.layers.iter().any(|layer| compressed(&layer.media_type).is_some());
+        if image.artifact_type.is_some() || !has_plain || image.diff_ids.len() != image.layers.len()
+        {
             return Ok(image);
         }
         let transaction = self.begin("compress")?;
+        let target = self.compress_manifest(&transaction, &image, &mut HashMap::new())?;
+        self.replace_with(transaction, &image, &target)
+    }
+
+    /// Compresses every platform of an index that has the [`Self::LOCAL_INDEX`] annotation.
+    fn compress_index(
+        &self,
+        name: &str,
+        platform: Option<&Platform>,
+        image: Image,
+    ) -> Result<Image, ImageError> {
+        let bytes = self.content().read(&image.target.digest, self.limits().document_bytes)?;
+        let Ok(mut index) = Index::parse(&bytes) else { return Ok(image) };
+        if index.annotations.remove(Self::LOCAL_INDEX).is_none() {
+            return Ok(image);
+        }
+        let transaction = self.begin("compress")?;
+        let mut known = HashMap::new();
+        for manifest in &mut index.manifests {
+            let one = self.resolve(&image.target.digest.to_string(), manifest.platform.as_ref())?;
+            *manifest = self.compress_manifest(&transaction, &one, &mut known)?;
+        }
+        let bytes = encode(&index);
+        let (digest, size) = (Digest::sha256(&bytes), bytes.len() as u64);
+        let target = Descriptor { digest, size, ..image.target.clone() };
+        transaction.put(&target, &bytes)?;
+        self.replace_with(transaction, &image, &target)?;
+        self.resolve(name, platform)
+    }
+
+    /// Adds the image's manifest with compressed layers to the transaction. `known` maps the plain
+    /// layers that were compressed before to their results.
+    fn compress_manifest(
+        &self,
+        transaction: &Transaction,
+        image: &Image,
+        known: &mut HashMap<Digest, Descriptor>,
+    ) -> Result<Descriptor, ImageError> {
         for descriptor in image.layers.iter().chain([&image.manifest]) {
             transaction.has_blob(&descriptor.digest);
         }
-        let mut layers = image.layers.clone();
-        for (index, layer) in self.compress_layers(&transaction, &image, &plain)? {
-            layers[index] = layer;
+        let is_due = |layer: &Descriptor| {
+            compressed(&layer.media_type).is_some() && !known.contains_key(&layer.digest)
+        };
+        let count = image.layers.len().min(image.diff_ids.len());
+        let plain: Vec<usize> = (0..count).filter(|&index| is_due(&image.layers[index])).collect();
+        for (index, layer) in self.compress_layers(transaction, image, &plain)? {
+            known.insert(image.layers[index].digest.clone(), layer);
         }
-        let (target, bytes) = self.manifest_with(&image, &layers)?;
-        transaction.put(&target, &bytes)?;
+        let layers = image.layers.iter().map(|layer| known.get(&layer.digest).unwrap_or(layer));
+        let layers: Vec<_> = layers.cloned().collect();
+        let (manifest, bytes) = self.manifest_with(image, &layers)?;
+        transaction.put(&manifest, &bytes)?;
+        Ok(manifest)
+    }
+
+    /// Publishes `target` in the place of the image's own, and removes the plain layers.
+    fn replace_with(
+        &self,
+        transaction: Transaction,
+        image: &Image,
+        target: &Descriptor,
+    ) -> Result<Image, ImageError> {
         transaction.replaces(&image.target.digest);
-        let new = transaction.commit(&target, &image.config.platform, &[])?;
+        let new = transaction.commit(target, &image.config.platform, &[])?;
         drop(transaction);
         self.collect(&CollectPolicy::default())?;
         Ok(new)
@@ -118,7 +177,7 @@ impl Images {
         manifest["layers"] = serde_json::to_value(layers).map_err(damaged)?;
         let bytes = encode(&manifest);
         let digest = Digest::sha256(&bytes);
-        let target = Descriptor { digest, size: bytes.len() as u64, ..image.target.clone() };
+        let target = Descriptor { digest, size: bytes.len() as u64, ..image.manifest.clone() };
         Ok((target, bytes))
     }
 }

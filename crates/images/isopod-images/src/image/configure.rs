@@ -220,7 +220,8 @@ fn exposed_ports(text: &str) -> Result<Vec<String>, String> {
         format!("invalid containerPort: {text}: expected a port or range, with /tcp, /udp or /sctp")
     };
     let (range, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = protocol.to_ascii_lowercase();
+    let protocol =
+        if protocol.is_empty() { "tcp".to_owned() } else { protocol.to_ascii_lowercase() };
     if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {
         return Err(invalid());
     }
@@ -234,10 +235,10 @@ fn exposed_ports(text: &str) -> Result<Vec<String>, String> {
 }
 
 fn check_signal(text: &str) -> Result<(), String> {
-    const NAMES: [&str; 31] = [
+    const NAMES: [&str; 34] = [
         "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
         "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
-        "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
+        "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS", "IOT", "CLD", "POLL",
     ];
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);

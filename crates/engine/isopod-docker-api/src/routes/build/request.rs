@@ -38,6 +38,15 @@ pub(super) fn read(call: &Call) -> ApiResult<BuildImage> {
     Ok(request)
 }
 
+/// Reads the platforms: `platform` may be repeated, or list several with commas.
+pub(super) fn options(call: &Call) -> ApiResult<domain::BuildOptions> {
+    let mut options = domain::BuildOptions::default();
+    for list in call.query.all("platform") {
+        options.add_platforms(&list)?;
+    }
+    Ok(options)
+}
+
 fn builder(call: &Call) -> ApiResult<isopod_build::Request> {
     let query = &call.query;
     let mut request = isopod_build::Request {
@@ -53,10 +62,6 @@ fn builder(call: &Call) -> ApiResult<isopod_build::Request> {
         inline_cache: query.switch("inlinecache"),
         ..isopod_build::Request::default()
     };
-    if let Some(platform) = query.text("platform") {
-        request.platform = isopod_images::platform::parse(&platform)
-            .map_err(|error| ApiError::bad_request(error.to_string()))?;
-    }
     special_arguments(&mut request)?;
     Ok(request)
 }
@@ -71,7 +76,7 @@ pub(crate) fn special_arguments(request: &mut isopod_build::Request) -> ApiResul
         let seconds: Option<i64> = epoch.parse().ok().filter(|seconds| *seconds >= 0);
         request.epoch = Some(seconds.ok_or_else(|| {
             ApiError::bad_request(format!(
-                "invalid SOURCE_DATE_EPOCH: {epoch:?}: expected seconds since 1970"
+                "invalid SOURCE_DATE_EPOCH: {epoch:?}: expected a Unix timestamp"
             ))
         })?);
     }

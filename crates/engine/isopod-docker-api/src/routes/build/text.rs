@@ -55,7 +55,8 @@ impl Text {
     fn event(&mut self, event: Event) -> Vec<JsonMessage> {
         match event {
             Event::Planned(plan) => {
-                self.plan = Some(plan);
+                // Each platform has a plan of its own.
+                (self.plan, self.turn) = (Some(plan), 0);
                 Vec::new()
             }
             Event::Warning(text) => vec![say(format!("{text}\n"))],
