@@ -11,27 +11,33 @@ use std::sync::OnceLock;
 use crate::{Context, Error};
 
 /// The kernel's link to the running binary.
-pub const PROC_SELF_EXE: &str = "/proc/self/exe";
+const PROC_SELF_EXE: &str = "/proc/self/exe";
 
 /// Returns a path that executes this binary, also where `/proc` is not mounted.
 #[must_use]
-pub fn own_executable() -> &'static Path {
-    let link = Path::new(PROC_SELF_EXE);
-    if link.exists() { link } else { invocation_path() }
+pub fn own_executable() -> PathBuf {
+    let link = PathBuf::from(PROC_SELF_EXE);
+    if link.exists() {
+        return link;
+    }
+    let installed = || {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let directories = std::env::split_paths(&path).chain([PathBuf::from("/bin")]);
+        let mut files = directories.flat_map(|at| [at.join("isobox"), at.join("busybox")]);
+        files.find(|file| file.is_absolute() && file.is_file())
+    };
+    invocation_path().map(Path::to_owned).or_else(installed).unwrap_or(link)
 }
 
-/// Returns the absolute path by which this binary was started. The first call must come before
-/// the process changes its directory.
-pub fn invocation_path() -> &'static Path {
-    static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| {
-        // Under `#!`, AT_EXECFN is the script and argv[0] its interpreter. After a search of
-        // `PATH`, only AT_EXECFN has the directory.
-        let argv0 = std::env::args_os().next().filter(|name| name.as_bytes().contains(&b'/'));
-        let executed = || OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()).to_owned();
-        let path = PathBuf::from(argv0.unwrap_or_else(executed));
-        std::path::absolute(&path).unwrap_or(path)
-    })
+/// Returns `argv[0]` as an absolute path, unless it is a bare name. The first call must come
+/// before the process changes its directory.
+pub fn invocation_path() -> Option<&'static Path> {
+    static PATH: OnceLock<Option<PathBuf>> = OnceLock::new();
+    let resolve = || {
+        let argv0 = std::env::args_os().next().filter(|name| name.as_bytes().contains(&b'/'))?;
+        std::path::absolute(argv0).ok()
+    };
+    PATH.get_or_init(resolve).as_deref()
 }
 
 /// A command with the context's streams, environment and directory. Its name is looked up on

@@ -17,6 +17,8 @@ const THREAD_BYTES: usize = 3 << 19;
 thread_local! {
     /// The lowest address that recursion may reach; 0 until it is computed.
     static FLOOR: Cell<usize> = const { Cell::new(0) };
+    /// The stack pointer at the first check, which comes before any deep recursion.
+    static START: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Returns whether so little stack is left that recursion must stop.
@@ -38,16 +40,29 @@ pub fn limit_changed() {
 
 #[cold]
 fn floor(here: usize) -> usize {
-    // The kernel puts AT_EXECFN at the very top of the main stack, above the arguments and the
-    // environment, which count against the limit too.
-    let top = rustix::param::linux_execfn().as_ptr().addr();
-    if top.checked_sub(here).is_none_or(|used| used >= MAX_BYTES) {
-        return here.saturating_sub(THREAD_BYTES);
+    if START.get() == 0 {
+        START.set(here);
+    }
+    if rustix::thread::gettid() != rustix::process::getpid() {
+        return START.get().saturating_sub(THREAD_BYTES);
     }
     let limit = getrlimit(Resource::Stack).current.and_then(|limit| usize::try_from(limit).ok());
     let limit = limit.map_or(MAX_BYTES, |limit| limit.min(MAX_BYTES));
     let reserve = (limit / 4).max(MIN_RESERVE_BYTES.min(limit / 2));
-    top - (limit - reserve)
+    START.get().saturating_sub((limit - reserve).saturating_sub(startup_bytes()))
+}
+
+/// Estimates the stack in use before the first check, mostly arguments and environment.
+///
+/// The auxiliary vector would tell exactly, but before Linux 6.4 rustix panics on reading it
+/// without `/proc`, as in an initramfs.
+fn startup_bytes() -> usize {
+    const FRAMES_BYTES: usize = 16 << 10;
+    // A pointer, a NUL and perhaps an equals sign.
+    const OVERHEAD_BYTES: usize = size_of::<usize>() + 2;
+    let arguments = std::env::args_os().map(|argument| argument.len());
+    let variables = std::env::vars_os().map(|(name, value)| name.len() + value.len());
+    FRAMES_BYTES + arguments.chain(variables).map(|length| length + OVERHEAD_BYTES).sum::<usize>()
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ impl Found {
 
 /// Returns a path that executes this binary.
 pub(crate) fn own_executable() -> Rc<CString> {
-    let path = isobox_applet::program::own_executable().as_os_str();
+    let path = isobox_applet::program::own_executable().into_os_string();
     Rc::new(CString::new(path.as_bytes()).unwrap_or_default())
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn main(registry: Registry, mut words: impl Iterator<Item = OsString>
 
 /// Names the process after the applet where the kernel would call it `exe`.
 fn name_process(applet: &Applet) {
-    if rustix::param::linux_execfn().to_bytes() == program::PROC_SELF_EXE.as_bytes()
+    if rustix::thread::name().is_ok_and(|name| name.as_bytes() == b"exe")
         && let Ok(name) = CString::new(applet.name)
     {
         // Only `ps` and `pidof` would notice a failure.

@@ -20,7 +20,7 @@ $ truncate -s 1M i; /sbin/mke2fs -q -F i; e2label i 12345678901234567 2>/dev/nul
 
 $ truncate -s 1M i; e2label i
 ? 1
-! e2label: i: no ext2, ext3 or ext4
+! e2label: i: not an ext2, ext3 or ext4 file system
 ~ busybox: not in this build
 
 $ e2label 2>/dev/null

@@ -9,7 +9,7 @@ $ reboot --none 2>/dev/null
 # at once, without asking anybody: nobody but root may
 % machine setpriv
 $ /usr/bin/setpriv --reuid 1000 --clear-groups reboot -f 2>&1 | head -n 1
-reboot: can't stop 'the system': Operation not permitted
+reboot: can't halt 'the system': Operation not permitted
 ~ busybox: other words
 ~ gnu: another form or status
 

@@ -40,6 +40,6 @@ $ setuidgid root no-such-program 2>/dev/null
 # who is not root cannot become another
 % machine setpriv
 $ /usr/bin/setpriv --reuid 1000 --clear-groups setuidgid nobody id 2>&1 | head -n 1
-setuidgid: can't become 'that user': Operation not permitted
+setuidgid: can't set 'user and group IDs': Operation not permitted
 ~ busybox: not in this build
 ~ gnu: not there

@@ -7,7 +7,7 @@ HTTP/1.0 200 ok
 
 # a stranger
 $ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=localhost -keyout k -out c -addext subjectAltName=DNS:localhost 2>/dev/null; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=other -keyout k2 -out c2 2>/dev/null; unshare -rnpf sh -c 'ip link set lo up; openssl s_server -quiet -accept 127.0.0.1:443 -key k -cert c -www >/dev/null 2>&1 & until grep -q :01BB /proc/net/tcp*; do sleep .01; done; printf "GET / HTTP/1.0\r\n\r\n" | SSL_CERT_FILE=c2 ssl_client localhost 2>&1'
-ssl_client: no secure connection with localhost: the certificate is not signed by a trusted CA
+ssl_client: TLS handshake with localhost failed: the certificate is not signed by a trusted CA
 ? 1
 % openssl
 ~ busybox: verifies nothing
