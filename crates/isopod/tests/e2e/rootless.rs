@@ -67,6 +67,8 @@ fn docker_works_with_a_user_s_engine() {
         assert_eq!(docker(&["exec", "-u", "1:1", "one", "id", "-u"]), "1");
         assert_eq!(docker(&["logs", "one"]), "out");
         assert!(docker(&["info"]).contains("rootless"));
+        // Without a cgroup it cannot be paused, which must not prevent a commit.
+        assert!(docker(&["commit", "one"]).starts_with("sha256:"));
         docker(&["rm", "-f", "one"]);
     });
 }

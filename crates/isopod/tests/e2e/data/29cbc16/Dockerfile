@@ -1,0 +1,2 @@
+FROM base:1
+RUN ["/tool", "write", "/built", "by a build step"]
