@@ -53,7 +53,7 @@ pub(super) fn obtain() -> Result<Kernel> {
 }
 
 /// `$XDG_CACHE_HOME/isopod-testkit/kernels`, or the same under `~/.cache`.
-fn cache_dir() -> Result<PathBuf> {
+pub(super) fn cache_dir() -> Result<PathBuf> {
     let base = match std::env::var_os("XDG_CACHE_HOME") {
         Some(dir) if !dir.is_empty() => PathBuf::from(dir),
         _ => PathBuf::from(std::env::var_os("HOME").context("HOME is not set")?).join(".cache"),

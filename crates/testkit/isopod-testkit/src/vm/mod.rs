@@ -14,6 +14,7 @@
 
 mod console;
 mod cpio;
+mod debian;
 mod init;
 mod kernel;
 mod modules;
@@ -27,6 +28,7 @@ use serde_json::json;
 
 use console::Ending;
 pub use console::{CommandResult, Report};
+pub use debian::Debian;
 pub use init::{init, is_init};
 
 use crate::{ProcessGuard, peer};

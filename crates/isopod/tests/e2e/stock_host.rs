@@ -1,0 +1,228 @@
+//! The package on a stock Debian in a virtual machine: systemd, shared mounts, cgroup v2, AppArmor,
+//! a distribution's kernel and a firewall.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use isopod_testkit::vm::Debian;
+use isopod_testkit::{Limited, skip, temp_dir};
+
+/// An account that runs the project, and the port that it publishes.
+#[derive(Clone, Copy)]
+struct Account {
+    user: &'static str,
+    port: u16,
+}
+
+const ROOT: Account = Account { user: "root", port: 8080 };
+const ANN: Account = Account { user: "ann", port: 8081 };
+
+#[test]
+fn debian_12_runs_a_project_across_reboots_as_root_and_rootless_with_ufw() -> Result<()> {
+    let Some(host) = Host::install("bookworm", &["ufw"])? else { return Ok(()) };
+    host.bring_up(ROOT)?;
+    host.check_confinement()?;
+    host.check_mounts()?;
+    host.reboot(&[ROOT])?;
+    assert_eq!(host.get(ROOT, "signals").as_deref(), Some("USR1"));
+
+    // Rootless ports are ordinary sockets of the host, so ufw has to allow them.
+    host.run(ROOT, "ufw allow 22,8081/tcp; ufw --force enable; loginctl enable-linger ann")?;
+    host.bring_up(ANN)?;
+    host.check_upgrade(&[ROOT, ANN])?;
+    host.reboot(&[ROOT, ANN])?;
+    assert_eq!(host.get(ROOT, "signals").as_deref(), Some("USR1\nUSR1"));
+    assert_eq!(host.get(ANN, "signals").as_deref(), Some("USR1"));
+    assert_eq!(host.run(ROOT, "iptables -S FORWARD | head -n 1")?, "-P FORWARD DROP");
+    host.check_neighbours(ROOT)?;
+    host.check_neighbours(ANN)?;
+    host.check_start_without_units()
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn debian_13_runs_a_project_beside_docker_and_firewalld() -> Result<()> {
+        let packages = ["firewalld", "docker.io", "docker-cli"];
+        let Some(host) = Host::install("trixie", &packages)? else { return Ok(()) };
+        let docker = Account { user: "root", port: 8082 };
+        host.run(
+            ROOT,
+            "firewall-cmd --add-port 8081/tcp; firewall-cmd --permanent --add-port 8081/tcp
+             loginctl enable-linger ann
+             docker import /srv/base.tar base
+             docker run -d --init --restart always -p 8082:80 base /bin/httpd -f -h /etc",
+        )?;
+        host.bring_up(ROOT)?;
+        host.bring_up(ANN)?;
+        host.check_confinement()?;
+        host.reboot(&[ROOT, ANN])?;
+        for account in [ROOT, ANN] {
+            assert_eq!(host.get(account, "signals").as_deref(), Some("USR1"));
+            host.check_neighbours(account)?;
+        }
+        host.0.wait_for("Docker's published port", || host.get(docker, "hostname").is_some())
+    }
+}
+
+/// A machine with the package installed and the project in `/srv/shop`.
+struct Host(Debian);
+
+impl Host {
+    fn install(suite: &str, packages: &[&str]) -> Result<Option<Self>> {
+        if let Some(reason) = Debian::missing_prerequisite() {
+            skip(&format!("the package on Debian {suite}"), &reason);
+            return Ok(None);
+        }
+        let files = temp_dir("files")?;
+        package(files.path())?;
+        let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/stock_host");
+        succeed(Command::new("cp").arg("-r").arg(project).arg(files.path().join("shop")))?;
+        let host = Self(Debian::boot(suite, packages, &[8080, 8081, 8082], files.path())?);
+        host.run(
+            ROOT,
+            "dpkg --install /srv/isopod_*.deb
+             systemctl is-active isopod.socket isopod.service
+             ls /usr/share/man/man1/isopod.1.gz /usr/share/bash-completion/completions/isopod
+             isobox true
+             mkdir -p /srv/base/bin /srv/base/tmp
+             cp /bin/busybox /srv/base/bin
+             chroot /srv/base /bin/busybox --install -s /bin
+             tar -C /srv/base -cf /srv/base.tar .
+             chmod -R a+rX /srv",
+        )?;
+        Ok(Some(host))
+    }
+
+    fn run(&self, account: Account, script: &str) -> Result<String> {
+        self.0.run(account.user, script)
+    }
+
+    /// Fetches a file of the volume from outside the machine, by the published port.
+    fn get(&self, account: Account, file: &str) -> Option<String> {
+        let mut curl = self.0.network().command("curl");
+        curl.args(["--fail", "--silent", "--noproxy", "*", "--max-time", "20"]);
+        curl.arg(format!("http://127.0.0.1:{}/{file}", account.port));
+        let output = Limited::seconds(60).output(&mut curl).ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    /// Brings the project up, and stores the user's name in its volume.
+    fn bring_up(&self, account: Account) -> Result<()> {
+        let Account { user, port } = account;
+        let script = format!(
+            "isopod import /srv/base.tar base >&2
+             PORT={port} isopod up -d /srv/shop >&2
+             isopod exec shop-web-1 sh -c 'echo {user} >/data/owner; cat /sys/fs/cgroup/memory.max'
+             isopod info -f '{{{{.Driver}}}}'
+             basename \"$(cat /proc/$(isopod info -f '{{{{.EnginePid}}}}')/cgroup)\""
+        );
+        assert_eq!(self.run(account, &script)?, "67108864\noverlay\nisopod.service");
+        let report = self.run(account, "isopod doctor")?;
+        assert!(report.lines().all(|line| line.starts_with("ok ")), "{report}");
+        self.0.wait_for("the project", || self.get(account, "owner").as_deref() == Some(user))
+    }
+
+    /// Reboots, and waits without logging in until each project serves its data again.
+    fn reboot(&self, accounts: &[Account]) -> Result<()> {
+        let script = "cat /proc/sys/kernel/random/boot_id
+                      systemd-run --quiet --on-active=2 --timer-property=AccuracySec=1 systemctl reboot";
+        let old_boot = self.run(ROOT, script)?;
+        for &account in accounts {
+            let is_back = || self.get(account, "boot").is_some_and(|boot| boot != old_boot);
+            self.0.wait_for(&format!("{}'s project after a reboot", account.user), is_back)?;
+            assert_eq!(self.get(account, "owner").as_deref(), Some(account.user));
+        }
+        Ok(())
+    }
+
+    /// The sidecar is back in the network namespace of `web`, and the bridge carries traffic.
+    fn check_neighbours(&self, account: Account) -> Result<()> {
+        let script = "until isopod exec shop-sidecar-1 true; do sleep 1; done
+             isopod exec shop-sidecar-1 wget -qO- http://127.0.0.1/owner
+             isopod run --rm --network shop_default base timeout 120 wget -qO- http://web/owner";
+        assert_eq!(self.run(account, script)?, [account.user; 2].join("\n"));
+        Ok(())
+    }
+
+    /// Containers run in the default AppArmor profile, which profiles of the host do not replace.
+    fn check_confinement(&self) -> Result<()> {
+        let script = "echo 'profile of-the-host /bin/busybox { /bin/busybox mr, }' >/tmp/profile
+             apparmor_parser --replace /tmp/profile
+             isopod exec shop-web-1 cat /proc/1/attr/current /proc/self/attr/current
+             apparmor_parser --remove /tmp/profile
+             isopod inspect -f '{{.AppArmorProfile}}' shop-web-1
+             run='isopod run --rm --network none'
+             $run --cap-add SYS_ADMIN base mount -t tmpfs none /tmp || echo denied
+             $run --cap-add SYS_ADMIN --security-opt apparmor=unconfined base mount -t tmpfs none /tmp
+             $run --privileged base cat /proc/self/attr/current";
+        let expected = "isopod-default (enforce)\nisopod-default (enforce)\nisopod-default\ndenied\nunconfined";
+        assert_eq!(self.run(ROOT, script)?, expected);
+        Ok(())
+    }
+
+    /// A container's mounts reach the host only through a bind that asks for it.
+    fn check_mounts(&self) -> Result<()> {
+        let script = "mkdir -p /srv/private/in /srv/shared/in
+             before=$(wc -l </proc/self/mountinfo)
+             isopod run --rm --network none --privileged -v /srv/private:/p -v /srv/shared:/s:rshared \
+                 base sh -c 'for path in /p/in /s/in /tmp; do mount -t tmpfs inner $path; done'
+             findmnt --noheadings --output TARGET --source inner
+             umount /srv/shared/in
+             test $before = $(wc -l </proc/self/mountinfo)";
+        assert_eq!(self.run(ROOT, script)?, "/srv/shared/in");
+        Ok(())
+    }
+
+    /// Installing the package again replaces the engines and touches no container.
+    fn check_upgrade(&self, accounts: &[Account]) -> Result<()> {
+        let script = "isopod info -f '{{.EnginePid}}'
+                      isopod inspect -f '{{.State.Status}} {{.State.Pid}}' shop-web-1 shop-sidecar-1";
+        let states = || -> Result<Vec<_>> {
+            accounts.iter().map(|&account| self.run(account, script)).collect()
+        };
+        let before = states()?;
+        self.run(ROOT, "dpkg --install /srv/isopod_*.deb")?;
+        for ((before, after), &account) in before.iter().zip(states()?).zip(accounts) {
+            let [before, after] =
+                [before, &after].map(|text| text.split_once('\n').expect("lines"));
+            assert_ne!(before.0, after.0, "the engine of {} was restarted", account.user);
+            assert_eq!(before.1, after.1, "the containers of {} were not", account.user);
+            assert_eq!(self.get(account, "owner").as_deref(), Some(account.user));
+        }
+        Ok(())
+    }
+
+    /// Without the units, as after `cargo install`, the engine leaves the login session's cgroup.
+    fn check_start_without_units(&self) -> Result<()> {
+        let script = "isopod system shutdown
+             ln /usr/bin/isopod /usr/local/bin
+             dpkg --remove isopod >&2
+             hash -r
+             isopod exec shop-web-1 cat /data/owner
+             cat /proc/$(isopod info -f '{{.EnginePid}}')/cgroup";
+        let output = self.run(ROOT, script)?;
+        assert!(output.contains("root\n0::/system.slice/isopod-engine-"), "{output}");
+        Ok(())
+    }
+}
+
+/// Packages the binaries under test into `directory`.
+fn package(directory: &Path) -> Result<()> {
+    let binaries = temp_dir("binaries")?;
+    for (name, path) in [("isopod", super::isopod()), ("isobox", isopod_testkit::isobox())] {
+        std::os::unix::fs::symlink(path.canonicalize()?, binaries.path().join(name))?;
+    }
+    let mut script =
+        Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/package"));
+    script.args(["--fast", "--format", "deb", "--binaries"]).args([binaries.path(), directory]);
+    succeed(&mut script)
+}
+
+fn succeed(command: &mut Command) -> Result<()> {
+    let output = Limited::seconds(600).output(command)?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}

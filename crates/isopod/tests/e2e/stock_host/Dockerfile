@@ -1,0 +1,4 @@
+FROM base
+COPY serve /serve
+RUN chmod 755 /serve
+CMD ["/serve"]

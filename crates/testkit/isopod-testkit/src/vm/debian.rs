@@ -1,0 +1,150 @@
+//! A stock Debian system with systemd in a virtual machine, driven over SSH.
+//!
+//! The disk image is built once with `mmdebstrap` and cached; a machine's writes go to a
+//! temporary overlay that lasts across its reboots. The machine has no route to any network: only
+//! its SSH port and the ports asked for are forwarded, into a network namespace of its own.
+
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+
+use super::{KERNEL_ARGUMENTS, kernel};
+use crate::{Limited, NetworkSandbox, ProcessGuard, TempDir, is_root, peer, temp_dir};
+
+const BUILD_SCRIPT: &str = include_str!("debian.sh");
+
+/// Limits in seconds, sized for software emulation on a busy machine.
+const BUILD_LIMIT: u64 = 1800;
+const BOOT_LIMIT: u64 = 900;
+const SCRIPT_LIMIT: u64 = 900;
+
+const SSH_OPTIONS: [&str; 7] = [
+    "-Fnone",
+    "-oBatchMode=yes",
+    "-oStrictHostKeyChecking=no",
+    "-oUserKnownHostsFile=/dev/null",
+    "-oLogLevel=ERROR",
+    "-oConnectTimeout=60",
+    // The default key exchange takes seconds under emulation.
+    "-oKexAlgorithms=curve25519-sha256",
+];
+
+/// A running machine with the accounts `root` and `ann`. It is switched off when dropped.
+#[derive(Debug)]
+pub struct Debian {
+    _qemu: ProcessGuard,
+    network: NetworkSandbox,
+    image: PathBuf,
+    scratch: TempDir,
+}
+
+impl Debian {
+    /// Returns the first prerequisite that this machine lacks.
+    #[must_use]
+    pub fn missing_prerequisite() -> Option<String> {
+        let programs = ["qemu-system-x86_64", "mmdebstrap", "mke2fs", "ssh", "curl"];
+        let missing = programs.into_iter().find(|name| peer(name).is_none());
+        missing.or((!is_root()).then_some("root")).map(|what| format!("needs {what}"))
+    }
+
+    /// Boots `suite` with the extra `packages`, forwards the TCP `ports`, and waits for SSH. A copy
+    /// of the directory `files` is at `/srv`, on a disk: SSH is too slow for large files.
+    pub fn boot(suite: &str, packages: &[&str], ports: &[u16], files: &Path) -> Result<Self> {
+        let image = cached_image(suite, packages)?;
+        let (network, scratch) = (NetworkSandbox::new()?, temp_dir("debian")?);
+        let forward = |port| format!(",hostfwd=tcp:127.0.0.1:{port}-10.0.2.15:{port}");
+        let forwards: String = [22].iter().chain(ports).map(forward).collect();
+        let files_disk = scratch.path().join("files.img");
+        let mut mke2fs = Command::new(peer("mke2fs").context("mke2fs is not installed")?);
+        mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(files).arg(&files_disk).arg("2G");
+        succeed(&mut mke2fs, BUILD_LIMIT)?;
+        let drive = |disk: &Path| format!("file={},format=raw,snapshot=on", disk.display());
+        let mut command = network.command("qemu-system-x86_64");
+        command
+            .args(["-M", "q35", "-accel", "tcg", "-cpu", "qemu64", "-m", "1536"])
+            .args(["-nodefaults", "-no-user-config", "-display", "none", "-serial"])
+            .arg(format!("file:{}", scratch.path().join("console").display()))
+            .arg("-kernel")
+            .arg(image.join("vmlinuz"))
+            .arg("-append")
+            .arg(format!("{KERNEL_ARGUMENTS} root=/dev/nvme0n1 rw mitigations=off"))
+            .args(["-drive", &format!("{},if=none,id=root", drive(&image.join("root.img")))])
+            .args(["-drive", &format!("{},if=virtio", drive(&files_disk))])
+            .args(["-device", "nvme,drive=root,serial=root", "-device", "virtio-rng-pci"])
+            .args(["-netdev", &format!("user,id=net,restrict=on{forwards}")])
+            .args(["-device", "virtio-net-pci,netdev=net,romfile="])
+            .stdin(Stdio::null());
+        let machine = Self { _qemu: ProcessGuard::spawn(&mut command)?, network, image, scratch };
+        machine.wait_for("SSH", || machine.run("root", "true").is_ok())?;
+        // Without lingering, every login would start root's user manager again.
+        let prepare = "echo '/dev/vda /srv ext4 defaults' >>/etc/fstab; mount /srv
+                       loginctl enable-linger root";
+        machine.run("root", prepare)?;
+        Ok(machine)
+    }
+
+    /// Logs in as `user`, runs a shell script with `set -ex`, and returns its trimmed output.
+    pub fn run(&self, user: &str, script: &str) -> Result<String> {
+        let mut ssh = self.network.command("ssh");
+        ssh.args(SSH_OPTIONS).arg("-i").arg(self.image.join("key"));
+        ssh.arg(format!("{user}@127.0.0.1")).arg(format!("set -ex\n{script}"));
+        succeed(&mut ssh, SCRIPT_LIMIT)
+    }
+
+    /// Returns the namespace in which the forwarded ports listen on 127.0.0.1.
+    #[must_use]
+    pub fn network(&self) -> &NetworkSandbox {
+        &self.network
+    }
+
+    /// Polls `condition` for as long as a boot may take. The error shows the console.
+    pub fn wait_for(&self, what: &str, mut condition: impl FnMut() -> bool) -> Result<()> {
+        let poll = || {
+            let holds = condition();
+            if !holds {
+                std::thread::sleep(Duration::from_secs(1));
+            }
+            holds
+        };
+        Limited::seconds(BOOT_LIMIT).until(what, poll).with_context(|| {
+            let console = fs::read(self.scratch.path().join("console")).unwrap_or_default();
+            format!("the console shows:\n{}", String::from_utf8_lossy(&console))
+        })
+    }
+}
+
+/// Returns the directory with the image, which is built if it is not in the cache.
+fn cached_image(suite: &str, packages: &[&str]) -> Result<PathBuf> {
+    let cache = kernel::cache_dir()?.with_file_name("debian");
+    let mut hasher = DefaultHasher::new();
+    (BUILD_SCRIPT, packages).hash(&mut hasher);
+    let image = cache.join(format!("{suite}-{:016x}", hasher.finish()));
+    fs::create_dir_all(&cache).with_context(|| format!("cannot make {}", cache.display()))?;
+    let lock = File::create(image.with_extension("lock"))?;
+    lock.lock()?;
+    if image.exists() {
+        return Ok(image);
+    }
+    let work = tempfile::Builder::new().prefix("build-").tempdir_in(&cache)?;
+    // The namespace keeps the bootstrap's mounts from outliving it.
+    let mut build = Command::new("unshare");
+    build.args(["--mount", "sh", "-c", BUILD_SCRIPT, "debian.sh"]);
+    build.arg(work.path()).arg(suite).args(packages);
+    succeed(&mut build, BUILD_LIMIT).with_context(|| format!("cannot build Debian {suite}"))?;
+    fs::rename(work.keep(), &image)?;
+    Ok(image)
+}
+
+fn succeed(command: &mut Command, limit_s: u64) -> Result<String> {
+    let output = Limited::seconds(limit_s).output(command)?;
+    let [stdout, stderr] =
+        [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    if !output.status.success() {
+        bail!("{}\n{stdout}\n{stderr}", output.status);
+    }
+    Ok(stdout.trim().to_owned())
+}
