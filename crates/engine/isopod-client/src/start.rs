@@ -51,6 +51,7 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
         .mode(0o600)
         .open(&log_path)
         .map_err(io_error("open the engine's log", &log_path))?;
+    let log_start = log.seek(SeekFrom::End(0)).unwrap_or(0);
     let mut child = spawn(socket, &log).map_err(io_error("start the engine for", socket))?;
     let mut pause = Duration::from_millis(1);
     loop {
@@ -63,13 +64,17 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
         }
         let ended = child.try_wait().map_err(io_error("look after the engine of", socket))?;
         if let Some(status) = ended {
-            return Err(StartError::Ended { status, tail: tail(&mut log), log: log_path });
+            return Err(StartError::Ended {
+                status,
+                tail: tail(&mut log, log_start),
+                log: log_path,
+            });
         }
         if Instant::now() > deadline {
             return Err(StartError::Silent {
                 pid: child.id(),
                 seconds: START_MAX.as_secs(),
-                tail: tail(&mut log),
+                tail: tail(&mut log, log_start),
                 log: log_path,
             });
         }
@@ -119,10 +124,11 @@ fn spawn(socket: &Path, log: &File) -> io::Result<Child> {
     command.spawn()
 }
 
-fn tail(log: &mut File) -> String {
+/// Returns the end of the log, without the lines of earlier engines before `start`.
+fn tail(log: &mut File, start: u64) -> String {
     let mut text = vec![];
     let end = log.seek(SeekFrom::End(0)).unwrap_or(0);
-    let _ = log.seek(SeekFrom::Start(end.saturating_sub(LOG_TAIL)));
+    let _ = log.seek(SeekFrom::Start(end.saturating_sub(LOG_TAIL).max(start)));
     let _ = log.take(LOG_TAIL).read_to_end(&mut text);
     String::from_utf8_lossy(&text).trim_end().to_owned()
 }
