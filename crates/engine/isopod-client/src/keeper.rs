@@ -43,7 +43,7 @@ pub fn keeper_main(arguments: Vec<OsString>) -> i32 {
     match keep(&socket) {
         Ok(code) => code,
         Err(error) => {
-            say(&format!("keep the engine at {}: {error}", socket.display()));
+            say(&format!("run the engine at {}: {error}", socket.display()));
             1
         }
     }
@@ -76,10 +76,12 @@ fn keep(socket: &Path) -> io::Result<i32> {
         }
         attempts += 1;
         if attempts > ATTEMPTS {
-            say(&format!("signal {signal} ended the engine {ATTEMPTS} times in a row: giving up"));
+            say(&format!(
+                "the engine was killed {ATTEMPTS} times in a row, last by signal {signal}: giving up"
+            ));
             return Ok(128 + signal);
         }
-        say(&format!("signal {signal} ended the engine: starting it anew"));
+        say(&format!("the engine was killed by signal {signal}: restarting it"));
         std::thread::sleep(pause);
         pause = (pause * 2).min(PAUSES.1);
 

@@ -43,9 +43,9 @@ fn join(pid: i32, kinds: u64) -> bool {
 fn forbidden(cause: impl std::error::Error + Send + Sync + 'static) -> Error {
     let message = match subordinate::restriction_remedy() {
         Some(remedy) => {
-            format!("only root can make user namespaces here: as root, run '{remedy}'")
+            format!("user namespaces are restricted to root: as root, run '{remedy}'")
         }
-        None => "it needs a user namespace, and for that newuidmap and newgidmap (Debian: apt install uidmap)".to_owned(),
+        None => "cannot create a user namespace; this needs newuidmap and newgidmap (Debian: apt install uidmap)".to_owned(),
     };
     Error::new(ErrorKind::Forbidden, message).because(cause)
 }
