@@ -1,0 +1,117 @@
+//! The entries of `metadata.managedFields`.
+
+use serde_json::{Value, json};
+
+use crate::field_set::FieldSet;
+
+/// The most entries of operation `Update` that an object keeps. Older ones are merged.
+const UPDATERS_MAX: usize = 10;
+const MERGED_UPDATERS: &str = "ancient-changes";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Operation {
+    Apply,
+    Update,
+}
+
+/// One manager and its fields.
+#[derive(Debug, Clone)]
+pub(crate) struct Entry {
+    pub(crate) operation: Operation,
+    pub(crate) time: Option<String>,
+    pub(crate) manager: String,
+    pub(crate) api_version: String,
+    pub(crate) subresource: String,
+    pub(crate) fields: FieldSet,
+}
+
+impl Entry {
+    /// An applier is the same manager in every API version, an updater is not.
+    pub(crate) fn is_same_manager(&self, other: &Self) -> bool {
+        (self.operation, &self.manager, &self.subresource)
+            == (other.operation, &other.manager, &other.subresource)
+            && (self.operation == Operation::Apply || self.api_version == other.api_version)
+    }
+
+    /// Names the manager as conflict messages do.
+    pub(crate) fn describe(&self) -> String {
+        let mut text = json!(self.manager).to_string();
+        if !self.subresource.is_empty() {
+            text += &format!(" with subresource {}", json!(self.subresource));
+        }
+        if self.operation == Operation::Update {
+            text += &format!(" using {}", self.api_version);
+        }
+        text
+    }
+
+    fn from_json(entry: &Value) -> Option<Self> {
+        let text = |name: &str| entry[name].as_str().map(str::to_owned);
+        let operation = match entry["operation"].as_str()? {
+            "Apply" => Operation::Apply,
+            "Update" => Operation::Update,
+            _ => return None,
+        };
+        let fields = entry.get("fieldsV1").map_or(Some(FieldSet::default()), FieldSet::from_json);
+        Some(Self {
+            operation,
+            time: text("time"),
+            manager: text("manager").unwrap_or_default(),
+            api_version: text("apiVersion")?,
+            subresource: text("subresource").unwrap_or_default(),
+            fields: fields.filter(|_| entry["fieldsType"] == "FieldsV1")?,
+        })
+    }
+
+    fn to_json(&self) -> Value {
+        let operation = if self.operation == Operation::Apply { "Apply" } else { "Update" };
+        let texts = [
+            ("manager", self.manager.as_str()),
+            ("operation", operation),
+            ("apiVersion", &self.api_version),
+            ("time", self.time.as_deref().unwrap_or_default()),
+            ("fieldsType", "FieldsV1"),
+            ("subresource", &self.subresource),
+        ];
+        let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
+        texts
+            .map(|(name, text)| (name, text.into()))
+            .chain([("fieldsV1", self.fields.to_json())])
+            .collect()
+    }
+}
+
+/// Returns an object's entries, or `None` if one is malformed.
+pub(crate) fn read(object: &Value) -> Option<Vec<Entry>> {
+    let entries = object["metadata"]["managedFields"].as_array();
+    entries.into_iter().flatten().map(Entry::from_json).collect()
+}
+
+/// Stores the entries that still own something, in Kubernetes' order.
+pub(crate) fn write(object: &mut Value, mut entries: Vec<Entry>) {
+    let order = |a: &Entry, b: &Entry| {
+        (a.operation, &a.time, &a.manager, &a.api_version, &a.subresource).cmp(&(
+            b.operation,
+            &b.time,
+            &b.manager,
+            &b.api_version,
+            &b.subresource,
+        ))
+    };
+    entries.retain(|entry| !entry.fields.is_empty());
+    entries.sort_by(order);
+    let first_updater = entries.partition_point(|entry| entry.operation == Operation::Apply);
+    while entries.len() - first_updater > UPDATERS_MAX {
+        let oldest = entries.remove(first_updater);
+        let next = &mut entries[first_updater];
+        next.fields.extend(&oldest.fields);
+        next.manager = MERGED_UPDATERS.to_owned();
+        next.subresource.clear();
+    }
+    let Some(Value::Object(metadata)) = object.get_mut("metadata") else { return };
+    if entries.is_empty() {
+        metadata.remove("managedFields");
+    } else {
+        metadata.insert("managedFields".into(), entries.iter().map(Entry::to_json).collect());
+    }
+}
