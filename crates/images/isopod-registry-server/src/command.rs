@@ -45,9 +45,9 @@ const FLAGS: &[Flag] = &[
 static COMMAND: Command<(), Result<Given>> = Command {
     names: &["registry"],
     summary: "Run an OCI image registry (distribution specification 1.1)",
-    details: "By default the registry shares the engine's image store, so a push from that engine \
-              copies nothing. The engine is started if none is running, and the registry stops \
-              with this command.",
+    details: "By default the registry shares the engine's image store, so a push from that\n\
+              engine copies nothing. The engine is started if none is running, and the\n\
+              registry stops with this command.",
     examples: &[
         ("registry --listen 127.0.0.1:5000", "Serve the local machine"),
         (

@@ -24,7 +24,7 @@ statuses! {
     NOT_LEADER = FailedPrecondition "not leader";
     WRONG_DOWNGRADE_VERSION = InvalidArgument "wrong downgrade target version format";
     INVALID_DOWNGRADE_TARGET = InvalidArgument "invalid downgrade target version";
-    INTERNAL_MISMATCH = Internal "the answer is not one to this request";
+    INTERNAL_MISMATCH = Internal "internal error: the response does not match the request";
     NO_INFLIGHT_DOWNGRADE = FailedPrecondition "no inflight downgrade job";
 }
 

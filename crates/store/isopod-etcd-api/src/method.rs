@@ -86,9 +86,12 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn new(api: Arc<Api>, peer: &Peer, headers: &HeaderMap) -> Self {
-        let token = headers.get("token").or_else(|| headers.get("authorization"));
+        // The gateway's clients spell metadata with a prefix.
+        let first = |names: &[&str]| names.iter().find_map(|name| headers.get(*name));
+        let token = first(&["token", "authorization", "grpc-metadata-token"]);
         let token = token.and_then(|value| value.to_str().ok());
-        let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+        let requires_leader =
+            first(&["hasleader", "grpc-metadata-hasleader"]).is_some_and(|value| value == "true");
         Self {
             api,
             token: token.map(|token| token.strip_prefix("Bearer ").unwrap_or(token).to_owned()),

@@ -270,7 +270,7 @@ fn operations(api: &Api, text: &mut Text) {
         ("etcd_mvcc_range_total", "Range requests served by this member.", served("Range")),
         ("etcd_mvcc_txn_total", "Transactions served by this member.", served("Txn")),
         ("etcd_mvcc_put_total", "Puts applied by this member.", counts.puts),
-        ("etcd_mvcc_delete_total", "Deletions applied by this member.", counts.deletes),
+        ("etcd_mvcc_delete_total", "Delete operations applied by this member.", counts.deletes),
         ("etcd_debugging_lease_granted_total", "Leases granted.", counts.leases_granted),
         ("etcd_debugging_lease_revoked_total", "Leases revoked or expired.", counts.leases_revoked),
     ] {

@@ -16,8 +16,7 @@ pub(crate) async fn listen(settings: &Settings) -> Result<Vec<(TcpListener, bool
     for url in &settings.listen_peer_urls {
         match bind(url).await {
             Ok(bound) => listeners.extend(bound.into_iter().map(|it| (it, url.is_secure()))),
-            // A member alone needs nobody to reach it, and nobody asked for this address.
-            Err(error) if !settings.is_given("listen-peer-urls") && is_alone(settings) => {
+            Err(error) if is_optional(settings, url) => {
                 tracing::warn!(address = %url, error = format!("{error:#}"), "not listening for peers");
             }
             Err(error) => return Err(error),
@@ -26,8 +25,11 @@ pub(crate) async fn listen(settings: &Settings) -> Result<Vec<(TcpListener, bool
     Ok(listeners)
 }
 
-fn is_alone(settings: &Settings) -> bool {
-    settings.new_cluster && settings.initial_cluster.len() == 1
+/// A single member needs no peer listener. It goes without the default one, and without a Unix
+/// socket, which test harnesses name only to avoid a port.
+fn is_optional(settings: &Settings, url: &Url) -> bool {
+    let is_alone = settings.new_cluster && settings.initial_cluster.len() == 1;
+    is_alone && (url.is_unix() || !settings.is_given("listen-peer-urls"))
 }
 
 async fn bind(url: &Url) -> Result<Vec<TcpListener>> {

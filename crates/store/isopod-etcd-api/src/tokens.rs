@@ -75,10 +75,7 @@ impl Tokens {
                     let parsed = isopod_base::units::parse_duration(value);
                     life = parsed.map_err(|error| error.to_string())?;
                 }
-                _ => {
-                    let expected = "pub-key, priv-key, sign-method or ttl";
-                    return Err(format!("jwt has no option {name:?}: expected {expected}"));
-                }
+                _ => tracing::warn!(option = name, "ignoring an unknown option of --auth-token"),
             }
         }
         let key = Key::new(method, private.as_deref(), public.as_deref())?;
@@ -102,6 +99,17 @@ impl Tokens {
             }
             Self::Jwt(tokens) => Issued::Signed(tokens.issue(user, auth)?),
         })
+    }
+
+    /// Invalidates every simple token, on every member.
+    pub(crate) async fn revoke_all(&self, store: &Store) {
+        let Self::Simple(tokens) = self else { return };
+        tokens.learn(simple::REVOKE_ALL);
+        if store.membership().members.len() > 1
+            && let Err(error) = store.announce(simple::REVOKE_ALL.into()).await
+        {
+            tracing::warn!(%error, "other members keep their tokens until those expire");
+        }
     }
 
     /// Returns the log index that a member must have applied to know a token.

@@ -19,7 +19,7 @@ pub(crate) async fn run(api: Arc<Api>, mut stop: watch::Receiver<bool>) {
             Trust::Corrupt(_) | Trust::Witness { lacks_entries: true } => tracing::error!("{now}"),
             Trust::Unproven | Trust::Witness { .. } => tracing::info!("{now}"),
             Trust::Sound if before != now => {
-                tracing::info!("this member's data is that of the other members");
+                tracing::info!("corruption check passed");
             }
             Trust::Sound => {}
         }

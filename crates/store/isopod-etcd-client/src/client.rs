@@ -126,7 +126,7 @@ impl Client {
 
 fn header(token: &str) -> Result<HeaderValue, Status> {
     HeaderValue::try_from(token)
-        .map_err(|_| Status::invalid_argument("the token cannot stand in a header"))
+        .map_err(|_| Status::invalid_argument("the token is not a valid header value"))
 }
 
 fn is_stale_token(status: &Status) -> bool {

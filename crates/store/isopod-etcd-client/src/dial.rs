@@ -139,7 +139,7 @@ fn secured(
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let name = ServerName::try_from(host.to_owned()).map_err(|_| Error::Endpoint {
         endpoint: endpoint.to_owned(),
-        reason: format!("{host:?} is not a name that a certificate can have"),
+        reason: format!("{host:?} is not a valid TLS server name"),
     })?;
     Ok((TlsConnector::from(Arc::new(settings(options)?)), name))
 }

@@ -20,7 +20,7 @@ pub enum Error {
         reason: String,
     },
     /// Certificates or keys cannot be used.
-    #[error("certificates of the client")]
+    #[error("client TLS settings")]
     Tls(#[from] TlsError),
     /// The server's answer, or that there was none.
     #[error("{}", .0.message())]

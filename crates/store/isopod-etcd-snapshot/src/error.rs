@@ -42,6 +42,6 @@ pub enum SnapshotError {
         key: String,
     },
     /// The versions of keys are no history.
-    #[error("the keys of the snapshot are not a history")]
+    #[error("the snapshot's key history is inconsistent")]
     History(#[from] ImportError),
 }

@@ -34,7 +34,7 @@ pub(crate) async fn run(inner: Arc<Inner>, listener: TcpListener, secure: bool) 
         let socket = match accepted {
             Ok((socket, _)) => socket,
             Err(error) => {
-                tracing::warn!(error = %error, "failed to accept a member");
+                tracing::warn!(error = %error, "failed to accept a peer connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
@@ -46,7 +46,7 @@ pub(crate) async fn run(inner: Arc<Inner>, listener: TcpListener, secure: bool) 
                 served = serve(&inner, &speakers, socket, secure) => {
                     if let Err(error) = served {
                         let error = isopod_base::chain(&error).to_string();
-                        tracing::debug!(error, "a member's connection ended");
+                        tracing::debug!(error, "a peer connection ended");
                     }
                 }
                 () = inner.closed() => {}
@@ -132,6 +132,6 @@ async fn listen(inner: Arc<Inner>, stream: Stream, store: Store, from: u64) {
     };
     if let Err(error) = ended {
         let error = isopod_base::chain(&error).to_string();
-        tracing::info!(peer = format!("{from:x}"), error, "lost the connection of a member");
+        tracing::info!(peer = format!("{from:x}"), error, "lost a peer connection");
     }
 }

@@ -12,7 +12,7 @@ pub struct Address {
 
 /// A text that is no member's address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no address of a member: expected http://HOST:PORT or https://HOST:PORT")]
+#[error("{0:?} is not a peer URL: expected http://HOST:PORT or https://HOST:PORT")]
 pub struct NotAnAddress(String);
 
 impl Address {

@@ -24,7 +24,7 @@ pub async fn find_cluster(addresses: &[Address], tls: &PeerTls) -> Result<Member
             Ok(membership) => return Ok(membership),
             Err(error) => {
                 let reason = isopod_base::chain(&error).to_string();
-                tracing::warn!(%address, error = reason, "a member does not tell of the cluster");
+                tracing::warn!(%address, error = reason, "cannot fetch the member list from a peer");
                 source = Some(error);
             }
         }

@@ -66,7 +66,7 @@ impl std::fmt::Display for Refusal {
             Self::OtherCluster => "cluster ID mismatch",
             Self::OtherMember => "another member serves at this address",
             Self::Removed => "the member has been permanently removed from the cluster",
-            Self::Busy => "the member cannot take the state now",
+            Self::Busy => "the member cannot receive a snapshot now",
             Self::Starting => "the member is starting",
         })
     }

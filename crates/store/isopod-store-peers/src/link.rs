@@ -95,7 +95,7 @@ async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
         // Once, not with every attempt.
         if std::mem::replace(&mut was_reached, false) {
             let error = isopod_base::chain(&error).to_string();
-            tracing::warn!(peer = format!("{id:x}"), error, "a member cannot be reached");
+            tracing::warn!(peer = format!("{id:x}"), error, "a peer is unreachable");
         }
         store.unreachable(id);
         drop(store);

@@ -25,11 +25,16 @@ const FIRST_PAUSE: Duration = Duration::from_millis(200);
 /// Sends a state, and says how it went.
 pub(crate) async fn send(inner: Arc<Inner>, to: u64, state: Outgoing) {
     let index = state.index();
-    tracing::info!(peer = format!("{to:x}"), index, "sending the whole state to a member");
+    tracing::info!(peer = format!("{to:x}"), index, "sending a snapshot to a peer");
     let outcome = send_all(&inner, to, &state).await;
     if let Err(error) = &outcome {
         let error = isopod_base::chain(error).to_string();
-        tracing::warn!(peer = format!("{to:x}"), index, error, "a member did not take the state");
+        tracing::warn!(
+            peer = format!("{to:x}"),
+            index,
+            error,
+            "a peer did not accept the snapshot"
+        );
     }
     let Some(store) = inner.store() else { return };
     let told = tokio::task::spawn_blocking(move || store.snapshot_sent(to, outcome.is_ok()));
@@ -116,7 +121,7 @@ async fn receive_blocks(mut stream: Stream, incoming: Incoming) -> Result<(), Pe
         Ok(Ok(true)) => None,
         Ok(Err(error)) => {
             let error = isopod_base::chain(&error).to_string();
-            tracing::warn!(error, "the state that a member sent cannot be taken");
+            tracing::warn!(error, "cannot apply the snapshot that a peer sent");
             Some(Refusal::Busy)
         }
         _ => Some(Refusal::Busy),

@@ -38,7 +38,7 @@ pub enum CheckpointError {
     },
     /// A block does not read back.
     #[error(
-        "{} is damaged at byte {offset}: {reason}; restore this member from a snapshot or let it join anew",
+        "{} is damaged at byte {offset}: {reason}; restore this member from a snapshot or add it to the cluster again",
         path.display()
     )]
     Damaged {
@@ -256,7 +256,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<(Metadata, State), CheckpointErr
     let metadata_at = blocks.at;
     let metadata = blocks.next()?.and_then(|bytes| Metadata::decode(&bytes));
     let metadata =
-        metadata.ok_or_else(|| blocks.damaged(metadata_at, "not a checkpoint's head"))?;
+        metadata.ok_or_else(|| blocks.damaged(metadata_at, "invalid checkpoint header"))?;
     let state_error = |source| CheckpointError::State { path: path.to_path_buf(), source };
     // The next chunks are read while the state takes one.
     let (sender, chunks) = sync_channel(CHUNKS_AHEAD);

@@ -2,15 +2,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use isopod_mvcc::{EventKind, Outcome, Response};
+use isopod_mvcc::{OperationResponse, Outcome, Response};
 
 /// A member's counts at one moment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
-    /// Keys that were put, in transactions too.
+    /// Put operations, in transactions too.
     pub puts: u64,
-    /// Keys that were deleted, by transactions and ended leases too.
+    /// Delete operations, in transactions too; an ended lease counts one for each of its keys.
     pub deletes: u64,
     /// Leases that were granted.
     pub leases_granted: u64,
@@ -31,13 +31,28 @@ pub(crate) struct Counters {
 
 impl Counters {
     pub(crate) fn applied(&self, outcome: &Outcome) {
-        for event in outcome.events.iter().flat_map(|batch| &batch.events) {
-            increment(if event.kind == EventKind::Put { &self.puts } else { &self.deletes });
-        }
-        match outcome.result {
+        match &outcome.result {
+            Ok(Response::Put(_)) => increment(&self.puts),
+            Ok(Response::Delete(_)) => increment(&self.deletes),
+            Ok(Response::Txn(txn)) => self.operations(&txn.responses),
             Ok(Response::LeaseGrant(_)) => increment(&self.leases_granted),
-            Ok(Response::LeaseRevoke) => increment(&self.leases_revoked),
+            Ok(Response::LeaseRevoke) => {
+                increment(&self.leases_revoked);
+                let keys = outcome.events.as_ref().map_or(0, |batch| batch.events.len());
+                self.deletes.fetch_add(keys as u64, Ordering::Relaxed);
+            }
             _ => {}
+        }
+    }
+
+    fn operations(&self, responses: &[OperationResponse]) {
+        for response in responses {
+            match response {
+                OperationResponse::Put(_) => increment(&self.puts),
+                OperationResponse::Delete(_) => increment(&self.deletes),
+                OperationResponse::Txn(txn) => self.operations(&txn.responses),
+                OperationResponse::Range(_) => {}
+            }
         }
     }
 

@@ -135,7 +135,7 @@ impl Incoming {
 
     fn first(&self, block: &[u8]) -> Result<Begun, CheckpointError> {
         let (term, mut metadata) = head(block)
-            .ok_or_else(|| checkpoint::damaged(&self.path, "not the head of a state"))?;
+            .ok_or_else(|| checkpoint::damaged(&self.path, "invalid snapshot header"))?;
         let shared = self.turn.as_ref().map(|turn| &turn.0);
         metadata.member_id = shared.map_or(0, |shared| shared.member_id);
         metadata.witness = shared.is_some_and(|shared| shared.trust.is_witness());

@@ -42,26 +42,24 @@ pub struct Difference {
 impl fmt::Display for Trust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Sound => f.write_str("this member's data is not known to differ"),
-            Self::Unproven => f.write_str(
-                "this member does not serve before its data was compared with the other members'",
-            ),
+            Self::Sound => f.write_str("no corruption was detected"),
+            Self::Unproven => {
+                f.write_str("this member is waiting for its initial corruption check")
+            }
             Self::Corrupt(Difference { revision, agreed_revision }) => {
-                write!(
-                    f,
-                    "this member's data differs from that of most others at revision {revision}"
-                )?;
+                write!(f, "this member's data differs from the quorum's at revision {revision}")?;
                 if *agreed_revision > 0 {
                     write!(f, ", and did not at revision {agreed_revision}")?;
                 }
-                f.write_str(": it is not served, and being replaced by theirs")
+                f.write_str(": it is not served, and is being restored from the leader")
             }
             Self::Witness { lacks_entries: false } => {
                 f.write_str("this member is a witness: it votes and logs, and holds no data")
             }
             Self::Witness { lacks_entries: true } => f.write_str(
-                "this witness had to drop entries that a member lacks which was away for too long: \
-                 until that member has caught up, the cluster does not go on without the others",
+                "this witness dropped log entries that a lagging member needs: until that \
+                 member catches up, the cluster cannot tolerate the loss of another data \
+                 member",
             ),
         }
     }

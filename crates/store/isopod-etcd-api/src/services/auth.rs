@@ -21,6 +21,7 @@ pub(crate) async fn disable(
 ) -> Result<AuthDisableResponse, Status> {
     call.require_admin()?;
     let done = call.propose(Request::Auth(AuthCommand::Disable)).await?;
+    call.api.tokens.revoke_all(&call.api.store).await;
     Ok(AuthDisableResponse { header: Some(call.header(done.revision)) })
 }
 

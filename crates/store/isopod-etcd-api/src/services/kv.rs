@@ -53,7 +53,7 @@ pub(super) async fn read_range(
     if is_brief {
         return read();
     }
-    let cut_short = |_| Status::new(Code::Internal, "reading the range was cut short");
+    let cut_short = |_| Status::new(Code::Internal, "the range read was interrupted");
     tokio::task::spawn_blocking(read).await.map_err(cut_short)?
 }
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use super::compaction::Mode;
 use super::url::Url;
-use super::{Certificates, Settings, SettingsError};
+use super::{Certificates, Settings, SettingsError, duration};
 
 type Checked = Result<(), SettingsError>;
 
@@ -42,8 +43,22 @@ impl Settings {
                  \"discovery\", \"discovery-endpoints\" or \"discovery-srv\"",
             )?;
         }
-        if self.initial_cluster.is_empty() {
+        // Like etcd, takes the default's own spelling for the default, whatever the member's name.
+        let default = [("default".to_owned(), vec![Url::localhost(2380)])];
+        if self.initial_cluster.is_empty()
+            || (self.initial_cluster == default && self.name != "default")
+        {
             self.initial_cluster = vec![(self.name.clone(), self.advertise_peer_urls.clone())];
+        }
+        if self.compaction_mode == Mode::Revision
+            && duration::parse(&self.compaction_retention).is_ok_and(|it| !it.is_zero())
+        {
+            // etcd takes its nanoseconds for revisions, and so never compacts.
+            let retention = std::mem::take(&mut self.compaction_retention);
+            self.moot.push(format!(
+                "--auto-compaction-retention {retention} is not a number of revisions: \
+                 auto-compaction is off"
+            ));
         }
         self.auto_compaction()?;
         self.warn_of_plain_urls();
@@ -103,7 +118,8 @@ impl Settings {
                 "--peer-client-cert-file and --peer-client-key-file must be given together",
             );
         }
-        if peers.auto && peers.certificate.is_none() && peers.authorities.is_some() {
+        let uses_tls = self.listen_peer_urls.iter().any(Url::is_secure);
+        if uses_tls && peers.certificate.is_none() && peers.authorities.is_some() {
             return refuse(
                 "--peer-auto-tls cannot verify peers by --peer-trusted-ca-file: give \
                  --peer-cert-file and --peer-key-file",

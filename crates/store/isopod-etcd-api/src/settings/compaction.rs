@@ -35,7 +35,7 @@ pub(crate) enum AutoCompaction {
 impl AutoCompaction {
     /// 0 is never. A bare number of a period is in hours.
     pub(super) fn parse(mode: Mode, retention: &str) -> Result<Option<Self>, String> {
-        let number = retention.parse::<u32>().ok();
+        let number = if retention.is_empty() { Some(0) } else { retention.parse::<u32>().ok() };
         match (mode, number) {
             (_, Some(0)) => Ok(None),
             (Mode::Revision, Some(number)) => Ok(Some(Self::Revisions(number.into()))),
@@ -61,6 +61,7 @@ mod tests {
         let hours =
             |hours: u64| Ok(Some(AutoCompaction::Periodic(Duration::from_secs(hours * 3600))));
         assert_eq!(periodic("0"), Ok(None));
+        assert_eq!(periodic(""), Ok(None));
         assert_eq!(periodic("2"), hours(2));
         assert_eq!(periodic("72h"), hours(72));
         assert!(periodic("x").is_err());

@@ -23,6 +23,12 @@ pub(crate) fn read(
     let mut config_file = None;
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
+        if argument == "--" {
+            match arguments.next() {
+                Some(word) => return Err(SettingsError::NotAFlag(word)),
+                None => break,
+            }
+        }
         let Some((name, value)) = split(&argument) else {
             // Commands of etcd's beside the server.
             return Err(match argument.as_str() {
@@ -334,6 +340,19 @@ mod tests {
         {
             assert_eq!(settings(&[flag], &[]).unwrap().moot.len(), 1, "{flag}");
         }
+    }
+
+    #[test]
+    fn forms_that_etcd_accepts() {
+        for (text, number) in [("0", 0), ("1_000", 1000), ("0x10", 16), ("010", 8)] {
+            assert_eq!(settings(&["--max-txn-ops", text, "--"], &[]).unwrap().max_txn_ops, number);
+        }
+        let renamed =
+            settings(&["--name=a", "--initial-cluster=default=http://localhost:2380"], &[]);
+        assert_eq!(renamed.unwrap().initial_cluster[0].0, "a");
+        let flags = ["--auto-compaction-mode=revision", "--auto-compaction-retention=30m"];
+        let given = settings(&flags, &[]).unwrap();
+        assert_eq!((given.auto_compaction().unwrap(), given.moot.len()), (None, 1));
     }
 
     #[test]

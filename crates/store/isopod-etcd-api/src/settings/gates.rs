@@ -5,7 +5,7 @@ use super::Settings;
 use super::values::switch;
 
 /// Gates that change nothing, and why.
-const MOOT: [(&str, &str); 9] = [
+const MOOT: [(&str, &str); 10] = [
     ("AllAlpha", "only InitialCorruptCheck is implemented; name it"),
     ("AllBeta", "only InitialCorruptCheck is implemented; name it"),
     ("FastLeaseKeepAlive", "keep-alives never wait for the log"),
@@ -13,6 +13,7 @@ const MOOT: [(&str, &str); 9] = [
     ("CompactHashCheck", super::options::COMPARISON),
     ("LeaseCheckpoint", super::options::LEASES),
     ("LeaseCheckpointPersist", super::options::LEASES),
+    ("SetMemberLocalAddr", "the kernel chooses the source address"),
     ("StopGRPCServiceOnDefrag", super::options::DEFRAGMENTED),
     ("TxnModeWriteWithSharedBuffer", super::options::BBOLT),
 ];
@@ -28,12 +29,7 @@ pub(super) fn set(settings: &mut Settings, text: &str) -> Result<(), String> {
             settings.compare_first = on;
         } else if let Some((_, reason)) = MOOT.iter().find(|(moot, _)| *moot == name) {
             settings.moot.push(format!("the feature gate {name} has no effect: {reason}"));
-        } else if name == "SetMemberLocalAddr" && on {
-            return Err(
-                "SetMemberLocalAddr is not supported: the kernel chooses the source address"
-                    .to_owned(),
-            );
-        } else if name != "SetMemberLocalAddr" {
+        } else {
             return Err(format!("unrecognized feature gate: {name}"));
         }
     }

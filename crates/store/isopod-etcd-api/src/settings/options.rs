@@ -177,7 +177,7 @@ pub(super) const OPTIONS: &[Opt] = options! {
     "log-rotation-config-json": Set(logging::rotation), "Limits of rotation, such as {\"maxsize\": 100, \"maxbackups\": 5}";
     "logger": Set(|_, v| one_of(v, &["zap", "capnslog"])), "";
     "debug": Switch(|s, on| if on { s.logging.level = LevelFilter::DEBUG }), "";
-    "metrics": Set(|_, v| one_of(v, &["basic", "extensive"])), "";
+    "metrics": Set(|_, _| Ok(())), "";
     "proxy": Set(|_, v| one_of(v, &["off"]).map_err(|_| format!("expected off: {V2}"))), "";
     "experimental-initial-corrupt-check": Switch(|s, on| s.compare_first = on), "";
 

@@ -22,8 +22,16 @@ pub(super) fn switch(value: &str) -> Result<bool, String> {
     }
 }
 
-pub(super) fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
-    text.parse().map_err(|_| "expected a number".to_owned())
+/// Reads an integer as Go's flags do: with underscores, and in the base that its prefix names.
+pub(super) fn number<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
+    let digits = text.replace('_', "").to_ascii_lowercase();
+    let bases = [("0x", 16), ("0o", 8), ("0b", 2), ("0", 8)];
+    let prefixed = bases.into_iter().find_map(|(prefix, base)| {
+        Some((digits.strip_prefix(prefix).filter(|rest| !rest.is_empty())?, base))
+    });
+    let (digits, base) = prefixed.unwrap_or((&digits, 10));
+    let number = i128::from_str_radix(digits, base).ok().and_then(|it| N::try_from(it).ok());
+    number.ok_or_else(|| "expected a number".to_owned())
 }
 
 pub(super) fn millis(text: &str) -> Result<Duration, String> {

@@ -1,9 +1,11 @@
 //! Keys that tokens are signed and checked with (RFC 7518), from PEM files.
 
+use p521::ecdsa::signature::{Signer, Verifier};
+use p521::pkcs8::DecodePrivateKey;
 use ring::rand::SystemRandom;
 use ring::signature::{
-    self, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair, RsaEncoding, RsaKeyPair, UnparsedPublicKey,
-    VerificationAlgorithm,
+    self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaEncoding, RsaKeyPair,
+    UnparsedPublicKey, VerificationAlgorithm,
 };
 use ring::{hmac, rsa};
 use rustls::pki_types::pem::{PemObject, SectionKind};
@@ -27,6 +29,8 @@ enum Material {
 enum Private {
     Rsa(RsaKeyPair),
     Ecdsa(EcdsaKeyPair),
+    P521(p521::SecretKey),
+    Ed25519(Ed25519KeyPair),
 }
 
 struct Method {
@@ -38,11 +42,14 @@ enum Kind {
     Hmac(&'static hmac::Algorithm),
     Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
     Ecdsa(&'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm),
+    /// `ring` lacks this curve.
+    P521,
+    Ed25519,
 }
 
 macro_rules! methods {
-    ($($name:literal: $kind:ident($($part:expr),*);)*) => {
-        &[$(Method { name: $name, kind: Kind::$kind($(&$part),*) }),*]
+    ($($name:literal: $kind:ident$(($($part:expr),*))?;)*) => {
+        &[$(Method { name: $name, kind: Kind::$kind$(($(&$part),*))? }),*]
     };
 }
 
@@ -58,6 +65,8 @@ static METHODS: &[Method] = methods! {
     "PS512": Rsa(signature::RSA_PSS_SHA512, signature::RSA_PSS_2048_8192_SHA512);
     "ES256": Ecdsa(signature::ECDSA_P256_SHA256_FIXED_SIGNING, signature::ECDSA_P256_SHA256_FIXED);
     "ES384": Ecdsa(signature::ECDSA_P384_SHA384_FIXED_SIGNING, signature::ECDSA_P384_SHA384_FIXED);
+    "ES512": P521;
+    "EdDSA": Ed25519;
 };
 
 impl Key {
@@ -84,6 +93,8 @@ impl Key {
                 let public = match (&private, public) {
                     (Some(Private::Rsa(pair)), _) => pair.public().as_ref().to_vec(),
                     (Some(Private::Ecdsa(pair)), _) => pair.public_key().as_ref().to_vec(),
+                    (Some(Private::P521(key)), _) => key.public_key().to_sec1_bytes().into(),
+                    (Some(Private::Ed25519(pair)), _) => pair.public_key().as_ref().to_vec(),
                     (None, Some(pem)) => public_key(pem).ok_or("pub-key holds no public key")?,
                     (None, None) => return Err("pub-key or priv-key must be given".to_owned()),
                 };
@@ -110,6 +121,14 @@ impl Key {
             (Material::Pair { private: Some(Private::Ecdsa(pair)), .. }, _) => {
                 Some(pair.sign(&random, message).ok()?.as_ref().to_vec())
             }
+            (Material::Pair { private: Some(Private::P521(key)), .. }, _) => {
+                let signature: p521::ecdsa::Signature =
+                    p521::ecdsa::SigningKey::from(key).try_sign(message).ok()?;
+                Some(signature.to_bytes().to_vec())
+            }
+            (Material::Pair { private: Some(Private::Ed25519(pair)), .. }, _) => {
+                Some(pair.sign(message).as_ref().to_vec())
+            }
             _ => None,
         }
     }
@@ -121,6 +140,12 @@ impl Key {
                 Material::Pair { public, .. },
                 Kind::Rsa(_, algorithm) | Kind::Ecdsa(_, algorithm),
             ) => (public, *algorithm),
+            (Material::Pair { public, .. }, Kind::Ed25519) => (public, &signature::ED25519 as _),
+            (Material::Pair { public, .. }, Kind::P521) => {
+                let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(public);
+                let signature = p521::ecdsa::Signature::from_slice(signature);
+                return key.and_then(|key| key.verify(message, &signature?)).is_ok();
+            }
             (Material::Pair { .. }, Kind::Hmac(_)) => return false,
         };
         UnparsedPublicKey::new(algorithm, public).verify(message, signature).is_ok()
@@ -157,6 +182,16 @@ fn private_key(kind: &Kind, pem: &[u8]) -> Result<Private, String> {
                 )
                 .map(Private::Ecdsa)
                 .map_err(rejected)
+            }
+            (Kind::P521, SectionKind::PrivateKey | SectionKind::EcPrivateKey) => {
+                let key = p521::SecretKey::from_pkcs8_der(&der).ok();
+                let key = key.or_else(|| p521::SecretKey::from_sec1_der(&der).ok());
+                key.map(Private::P521).ok_or_else(|| "priv-key is not a P-521 key".to_owned())
+            }
+            (Kind::Ed25519, SectionKind::PrivateKey) => {
+                Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der)
+                    .map(Private::Ed25519)
+                    .map_err(rejected)
             }
             // Parameters of the curve may stand before the key.
             _ => continue,
@@ -207,7 +242,7 @@ mod tests {
     use super::*;
 
     /// The forms in which openssl writes keys: files and how they are made.
-    const FORMS: [(&str, &str); 10] = [
+    const FORMS: [(&str, &str); 15] = [
         ("rsa", "genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048"),
         ("rsa-old", "rsa -traditional -in rsa"),
         ("rsa-public", "pkey -pubout -in rsa"),
@@ -218,6 +253,11 @@ mod tests {
         ("p384-old", "ecparam -name secp384r1 -genkey"),
         ("p384", "pkey -in p384-old"),
         ("p384-public", "pkey -pubout -in p384"),
+        ("p521-old", "ecparam -name secp521r1 -genkey"),
+        ("p521", "pkey -in p521-old"),
+        ("p521-public", "pkey -pubout -in p521"),
+        ("ed25519", "genpkey -algorithm ed25519"),
+        ("ed25519-public", "pkey -pubout -in ed25519"),
     ];
 
     #[test]
@@ -242,6 +282,9 @@ mod tests {
             ("ES256", "p256-old", "p256-public"),
             ("ES384", "p384", "p384-public"),
             ("ES384", "p384-old", "p384-public"),
+            ("ES512", "p521", "p521-public"),
+            ("ES512", "p521-old", "p521-public"),
+            ("EdDSA", "ed25519", "ed25519-public"),
         ] {
             let signer = Key::new(method, Some(&read(private)), None).unwrap();
             let checker = Key::new(method, None, Some(&read(public))).unwrap();

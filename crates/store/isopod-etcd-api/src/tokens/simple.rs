@@ -21,6 +21,9 @@ const MAX_TOKENS: usize = 100_000;
 /// The difference between members' clocks that shortens no token's life.
 const CLOCK_SKEW: Duration = Duration::from_secs(120);
 
+/// The announcement that invalidates every token.
+pub(crate) const REVOKE_ALL: &[u8] = b"revoke";
+
 type Hash = [u8; 32];
 
 /// The tokens that this member knows, by the hash of their word.
@@ -59,6 +62,9 @@ impl SimpleTokens {
 
     /// Remembers an announced token, unless it is an old one from a log that is being replayed.
     pub(crate) fn learn(&self, announcement: &[u8]) -> Option<()> {
+        if announcement == REVOKE_ALL {
+            self.lock().clear();
+        }
         let (word, rest) = announcement.split_first_chunk()?;
         let (password, rest) = rest.split_first_chunk()?;
         let (issued, user) = rest.split_first_chunk()?;

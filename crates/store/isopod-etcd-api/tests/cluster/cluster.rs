@@ -170,7 +170,7 @@ fn run(network: &NetworkSandbox, commands: &str) -> Result<()> {
     Ok(())
 }
 
-fn address(url: &str) -> Result<Address> {
+pub(crate) fn address(url: &str) -> Result<Address> {
     Ok(match url.strip_prefix("unix://") {
         Some(path) => Address::Unix(path.into()),
         None => Address::Tcp(url.trim_start_matches("http://").parse()?),

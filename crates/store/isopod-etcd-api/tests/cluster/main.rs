@@ -5,6 +5,7 @@
 
 mod apart;
 mod cluster;
+mod set_ups;
 mod time_travel;
 
 use std::collections::BTreeSet;

@@ -85,7 +85,7 @@ fn what_is_compacted_is_read_compared_and_undone() {
     check(one, &["get", "app/b"], "app/b\nonly\n");
     refused(one, &["undo", "4"], "keys of revision 4 were written since");
     refused(one, &["get", "a", "--at-time=2001-01-01T00:00:00Z"], "history goes back to 20");
-    refused(one, &["get", "a", "--at-time=2999-01-01T00:00:00Z"], "is still to come");
+    refused(one, &["get", "a", "--at-time=2999-01-01T00:00:00Z"], "is in the future");
     refused(one, &["get", "a", "--at-time=soon"], "expected RFC 3339");
     refused(one, &["get", "a", "--at-time=-1s", "--rev=3"], "choose one");
 
@@ -131,7 +131,7 @@ fn etcd_has_no_times() {
     for value in ["1", "2"] {
         check(one, &["put", "a", value], "OK\n");
     }
-    refused(one, &["get", "a", "--at-time=-1s"], "isopod store does, etcd does not");
+    refused(one, &["get", "a", "--at-time=-1s"], "only isopod store does");
     check(one, &["undo", "3"], "undid revision 3 by revision 4\n");
     check(one, &["compaction", "3"], "compacted revision 3\n");
     refused(one, &["get", "a", "--rev=2"], "required revision has been compacted");

@@ -115,15 +115,14 @@ pub(crate) async fn undo(context: &Context) -> Result<(), Failure> {
     let now = RangeRequest { key: "undo".into(), count_only: true, ..RangeRequest::default() };
     let now = context.call(|| client.range(now.clone())).await?;
     if now.header.is_none_or(|header| header.revision < wanted) {
-        return Err(Failure::new(ERROR, "that revision is still to come"));
+        return Err(Failure::new(ERROR, "that is a future revision"));
     }
     let changes = changes(context, &client, wanted).await?;
     let mut txn = TxnRequest::default();
     let of_it = |event: &&Event| event.kv.as_ref().is_some_and(|kv| kv.mod_revision == wanted);
     for event in changes.iter().filter(of_it) {
-        let (guard, request) = reverse(event).ok_or_else(|| {
-            Failure::new(ERROR, "what was there before that revision is compacted")
-        })?;
+        let (guard, request) = reverse(event)
+            .ok_or_else(|| Failure::new(ERROR, "the previous revision has been compacted"))?;
         txn.compare.push(guard);
         txn.success.push(RequestOp { request: Some(request) });
     }

@@ -50,7 +50,7 @@ pub(super) async fn revision_at(
     };
     let found = context.call(find).await?;
     found.map(|found| found.revision).ok_or_else(|| {
-        Failure::new(ERROR, "the server does not know times: isopod store does, etcd does not")
+        Failure::new(ERROR, "the server does not support reads by time: only isopod store does")
     })
 }
 
@@ -68,7 +68,7 @@ fn seconds(text: &str, now: Timestamp) -> Result<i64, Failure> {
         None => Timestamp::parse(text).map_err(|_| invalid())?,
     };
     if time > now {
-        return Err(Failure::arguments(format!("{text} is still to come")));
+        return Err(Failure::arguments(format!("{text} is in the future")));
     }
     Ok(time.seconds())
 }
@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(at("-0s"), Ok(now.seconds()));
         assert_eq!(
             at("2026-05-01T12:00:01Z").unwrap_err(),
-            "2026-05-01T12:00:01Z is still to come"
+            "2026-05-01T12:00:01Z is in the future"
         );
         for wrong in ["", "5m", "-", "-5", "--5m", "yesterday", "2026-05-01", "-5d"] {
             let error = at(wrong).unwrap_err();

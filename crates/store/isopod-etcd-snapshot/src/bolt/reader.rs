@@ -17,7 +17,7 @@ const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1024..=65536;
 #[derive(Debug, thiserror::Error)]
 pub enum BoltError {
     /// Neither of the first two pages is whole.
-    #[error("not a bbolt database: neither of its two head pages is whole")]
+    #[error("not a bbolt database: both meta pages are invalid")]
     NoMeta,
     /// A page does not hold what the tree says.
     #[error("page {page} is damaged: {reason}")]
@@ -149,7 +149,7 @@ impl<'a> Database<'a> {
     ) -> Result<(), E> {
         let damaged = |reason| E::from(BoltError::Page { page: id, reason });
         if depth == 0 || *left == 0 {
-            return Err(damaged("the tree of pages has no end"));
+            return Err(damaged("the page tree is too deep or has a cycle"));
         }
         *left -= 1;
         let page = self.page(id)?;
@@ -185,7 +185,7 @@ impl<'a> Database<'a> {
         let mut page = vec![0; unit];
         read(&mut page, id)?;
         if page[..8] != id.to_le_bytes() {
-            return Err(damaged("it says that it is another"));
+            return Err(damaged("its page ID does not match"));
         }
         let overflow = u64::from(u32::from_le_bytes(page[12..16].try_into().expect("four bytes")));
         if overflow >= self.meta.pages - id {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 pub enum LogError {
     /// What was once durable does not read back.
     #[error(
-        "{} is damaged at byte {offset}: {reason}; restore this member from a snapshot or let it join anew",
+        "{} is damaged at byte {offset}: {reason}; restore this member from a snapshot or add it to the cluster again",
         path.display()
     )]
     Damaged {
@@ -47,7 +47,7 @@ pub enum LogError {
     },
     /// A write or a sync failed halfway: what is on the disk is unknown, and stays so until the
     /// log is opened again. The log takes nothing more until then.
-    #[error("{action} {}: what it holds is unknown until it is opened again", path.display())]
+    #[error("{action} {}: its content is unknown until it is reopened", path.display())]
     Unknown {
         /// What was being done.
         action: &'static str,
@@ -61,7 +61,7 @@ pub enum LogError {
     #[error("checkpoint of another member")]
     Checkpoint(#[source] Box<crate::checkpoint::CheckpointError>),
     /// An earlier append left the log unknown.
-    #[error("the log {} takes nothing more after a failed write", path.display())]
+    #[error("the log {} refuses appends after a failed write", path.display())]
     Broken {
         /// The segment.
         path: PathBuf,

@@ -6,6 +6,7 @@ mod cluster;
 mod durability;
 mod faulty_disk;
 mod log;
+mod log_dir;
 mod random;
 mod single;
 mod watch;
