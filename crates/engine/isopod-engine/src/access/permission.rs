@@ -200,7 +200,7 @@ mod tests {
     fn mistakes_are_named() {
         for (text, part) in [
             ("containers", "expected KIND:VERB"),
-            ("pods:list", "no permissions on \"pods\""),
+            ("pods:list", "unknown kind \"pods\""),
             (
                 "containers:list,fly",
                 "unknown verb \"fly\" for containers, expected one of list, read",

@@ -56,6 +56,8 @@ impl Engine {
                     "container is marked for removal and cannot be started",
                 ));
             }
+            // The user stopped it while this restart waited for the lock.
+            Status::Exited if !by_user => return Ok(()),
             Status::Restarting if by_user => self.forget_restart(container),
             Status::Restarting | Status::Created | Status::Exited => {}
         }

@@ -72,10 +72,17 @@ impl Engine {
         if !container.status().is_alive() {
             return Err(cannot_kill(name, &Error::not_running(&container.id)));
         }
-        if stops {
+        let sent = if stops {
             self.note_stop(&container).await?;
-        }
-        self.send_signal(&container, number).await.map_err(|error| cannot_kill(name, &error))?;
+            // It may have exited by itself since the check above.
+            if self.cancel_restart(&container).await? {
+                return Ok(());
+            }
+            self.send_last_signal(&container, number).await
+        } else {
+            self.send_signal(&container, number).await
+        };
+        sent.map_err(|error| cannot_kill(name, &error))?;
         // A paused process handles its signals when it runs again.
         if stops && number != Signal::KILL.as_raw() {
             let _operation = container.operation.lock().await;
