@@ -268,7 +268,7 @@ fn a_killed_engine_comes_back_by_itself() {
     let log = || std::fs::read_to_string(machine.path("s-engine.log")).unwrap_or_default();
     Limited::seconds(30)
         .until("a new engine listens", || {
-            log().contains("signal 9 ended the engine: starting it anew")
+            log().contains("the engine was killed by signal 9: restarting it")
                 && UnixStream::connect(machine.path("s.sock")).is_ok()
         })
         .unwrap_or_else(|error| panic!("{error}: {}", log()));
