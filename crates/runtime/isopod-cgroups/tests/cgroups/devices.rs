@@ -33,6 +33,7 @@ fn defaults_and_own_rules() {
         [
             "b *:* m",
             "c *:* m",
+            "c 10:200 rwm",
             "c 10:229 rw",
             "c 136:* rwm",
             "c 1:3 rwm",
