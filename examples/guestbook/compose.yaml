@@ -49,7 +49,7 @@ services:
 
 networks:
   outside:
-  # What only the front end and its servers need to reach.
+  # Reachable only by the front end and its servers.
   inside:
     internal: true
 

@@ -77,10 +77,19 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
     for service in project.services.values() {
         found.extend(limitations(&service.node, SERVICE, &format!("services.{}", service.name)));
     }
-    for (field, node, support) in found {
-        if let Support::Warn(reason) = support {
-            context.warn(&node.place, format!("{field} is ignored: {reason}"));
+    // A field such as `selinux` may be on dozens of mounts, and gets one warning.
+    let mut groups: Vec<(&str, &Node, &str, usize)> = Vec::new();
+    let last = |field: &str| field.rsplit('.').next().map(str::to_owned);
+    for (field, node, support) in &found {
+        let Support::Warn(reason) = support else { continue };
+        match groups.iter_mut().find(|(first, ..)| last(first) == last(field)) {
+            Some((.., more)) => *more += 1,
+            None => groups.push((field, node, reason, 0)),
         }
+    }
+    for (field, node, reason, more) in groups {
+        let others = if more == 0 { String::new() } else { format!(" (and {more} more like it)") };
+        context.warn(&node.place, format!("{field} is ignored: {reason}{others}"));
     }
     for section in ["networks", "volumes"] {
         let all = project.services.values().chain(project.disabled.values());

@@ -53,7 +53,7 @@ impl Project {
     }
 }
 
-/// Spells out the defaults that docker compose prints.
+/// Applies the defaults and normal forms that docker compose prints.
 ///
 /// They are not part of the model, because they would change the hash of existing containers.
 fn explicit(service: &Service) -> Node {
@@ -67,7 +67,17 @@ fn explicit(service: &Service) -> Node {
         let source = secret.get("source").and_then(Node::as_str).unwrap_or_default();
         secret.set_default("target", Kind::Text(format!("/run/secrets/{source}")));
     });
-    for field in ["stop_grace_period", "healthcheck.*"] {
+    node.visit("volumes.*.target", &mut |target| {
+        if let Kind::Text(path) = &mut target.kind {
+            *path = crate::short::clean(path);
+        }
+    });
+    node.visit("labels.*", &mut |label| {
+        if label.kind == Kind::Null {
+            label.kind = text("");
+        }
+    });
+    for field in ["stop_grace_period", "healthcheck.*", "deploy.restart_policy.*"] {
         node.visit(field, &mut |value| {
             if let Some(duration) = value.as_str().and_then(parse_duration) {
                 value.kind = Kind::Text(go_duration(duration));

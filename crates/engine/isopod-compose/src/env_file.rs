@@ -21,7 +21,8 @@ pub(crate) fn parse(
     values: &mut Environment,
     context: &mut Context,
 ) -> Result<()> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
+    let text = text.trim_start_matches('\u{feff}').replace(line_end, "\n");
     let mut place = Place { file: path.display().to_string().into(), line: 1 };
     let mut rest = text.as_str();
     loop {
@@ -163,6 +164,7 @@ mod tests {
             ("A: yaml style", "A=yaml style"),
             ("A='it\\'s' # c\nB=$(x) $", "A=it's|B=$(x) $"),
             ("export\tA: 'x\ny' B='c:\\\\'", "A=x\ny|B=c:\\\\"),
+            ("# c\rA=1\rB=2\r", "A=1|B=2"),
             ("A=#1\nB= # 2", "A=#1|B=# 2"),
         ] {
             assert_eq!(read(text), Ok(expected.to_owned()), "{text}");

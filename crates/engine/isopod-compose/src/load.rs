@@ -10,7 +10,7 @@ use std::rc::Rc;
 use crate::context::Context;
 use crate::env_file::{self, Environment};
 use crate::error::{ComposeError, Result, Warning};
-use crate::merge::{merge, plain};
+use crate::merge::{merge, plain, restore_tags};
 use crate::node::{Kind, Node};
 use crate::paths::{self, join_path};
 use crate::project::Project;
@@ -322,8 +322,8 @@ impl<'a> Loader<'a> {
         let mut resolved = Vec::new();
         for (name, service) in own.iter().filter(|(_, service)| service.get("extends").is_some()) {
             let origin = Origin { services, path, directory };
-            let node =
-                Node { tag: service.tag, ..self.extended(name, service, origin, &mut state)? };
+            let mut node = self.extended(name, service, origin, &mut state)?;
+            restore_tags(&mut node, service);
             resolved.push((name.clone(), node));
         }
         if let Some(services) = document.get_mut("services") {

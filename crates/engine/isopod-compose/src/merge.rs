@@ -32,6 +32,18 @@ pub(crate) fn merge(base: Node, over: Node, shape: Shape) -> Node {
     }
 }
 
+/// Puts the tags of `original` back on the result of merging it, for a further merge.
+pub(crate) fn restore_tags(merged: &mut Node, original: &Node) {
+    merged.tag = original.tag;
+    for (name, value) in original.entries() {
+        match merged.get_mut(name) {
+            Some(field) => restore_tags(field, value),
+            None if value.tag == Tag::Reset => merged.set(name, value.clone()),
+            None => {}
+        }
+    }
+}
+
 /// Merges `logging`. The options of one driver mean nothing to another.
 pub(crate) fn logging(base: Node, over: Node) -> Node {
     match (base.get("driver"), over.get("driver")) {

@@ -250,7 +250,7 @@ impl Service {
         self.namespace_owners().chain(self.volume_owners()).collect()
     }
 
-    fn namespace_owners(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn namespace_owners(&self) -> impl Iterator<Item = &str> {
         ["network_mode", "ipc", "pid"]
             .into_iter()
             .filter_map(|field| self.text(field)?.strip_prefix("service:"))

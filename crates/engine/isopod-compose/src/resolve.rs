@@ -90,11 +90,6 @@ fn with_defaults(mut node: Node) -> Node {
         dependency.set_default("condition", Kind::Text("service_started".to_owned()));
         dependency.set_default("required", Kind::Bool(true));
     });
-    node.visit("volumes.*.target", &mut |target| {
-        if let Kind::Text(path) = &mut target.kind {
-            *path = crate::short::clean(path);
-        }
-    });
     node.visit("dns", &mut |servers| {
         if let Kind::List(servers) = &mut servers.kind {
             servers.retain(|server| server.as_str() != Some(""));

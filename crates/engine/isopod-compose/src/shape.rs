@@ -281,21 +281,15 @@ fn convert(
             let Kind::List(names) = &node.kind else {
                 return named(node, *inner, field, place, context);
             };
-            let mut entries = BTreeMap::new();
-            for name in names {
-                let Some(text) = scalar(name) else { return wrong(name, "a name") };
+            let mut entries = Vec::new();
+            for name in unique(names.iter().cloned(), whole_value) {
+                let Some(text) = scalar(&name) else { return wrong(&name, "a name") };
                 let fields = implied
                     .iter()
                     .map(|(key, value)| ((*key).to_owned(), Node::text(*value, &name.place)));
-                entries.insert(text, Node::new(Kind::Map(fields.collect()), &name.place));
+                entries.push((text, Node::new(Kind::Map(fields.collect()), &name.place)));
             }
-            named(
-                Node::new(Kind::Map(entries.into_iter().collect()), place),
-                *inner,
-                field,
-                place,
-                context,
-            )
+            named(Node::new(Kind::Map(entries), place), *inner, field, place, context)
         }
         Shape::Object(fields) => object(node, fields, field, place, context),
         Shape::Items(items) => {

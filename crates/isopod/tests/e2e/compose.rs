@@ -191,3 +191,59 @@ fn commands_around_the_life_of_containers() {
     assert!(words.contains("failing hook exited with status 3: no such luck"), "{words}");
     machine.ok(&program, &["down", "-v", "--profile", "failing"], &here);
 }
+
+/// The functions that the scripts of `compose/lifecycle.txt` use.
+const PRELUDE: &str = r#"
+set -e
+isopod() { "$PROGRAM" "$@"; }
+c() { isopod compose "$@" 2>>"$LOG"; }
+up() { c up -d "$@" >/dev/null; }
+file() {
+    echo 'x-box: &box {image: demo, pull_policy: never, init: true, command: sleep 300}' >compose.yaml
+    echo "$1" >>compose.yaml
+}
+states() { isopod ps -a --format '{{.Names}}:{{.State}}' | sort | xargs -r; }
+mounts() {
+    isopod inspect -f '{{range .Mounts}}{{if eq .Type "volume"}}{{.Name}}:{{.Destination}} {{end}}{{end}}' "$1" |
+        sed -E 's/[0-9a-f]{64}/anonymous/g' | xargs
+}
+LOG=$PWD/log
+"#;
+
+const CLEAN_UP: &str = r#"
+"$PROGRAM" ps -aq | xargs -r "$PROGRAM" rm -fv
+"$PROGRAM" volume ls -q | xargs -r "$PROGRAM" volume rm
+"$PROGRAM" network prune -f
+"#;
+
+#[test]
+fn lifecycle() {
+    let Some(machine) = Machine::new() else {
+        return skip("lifecycle", "needs root and busybox");
+    };
+    let bash = |script: &str, directory: &Path| {
+        let mut command = machine.command(Path::new("bash"), &["-c", script], directory);
+        Limited::seconds(180)
+            .output(command.env("PROGRAM", super::isopod()))
+            .expect("the script ends")
+    };
+    let mut failures = Vec::new();
+    for (index, case) in include_str!("compose/lifecycle.txt").split("\n== ").enumerate().skip(1) {
+        let (name, rest) = case.split_once('\n').expect("a name");
+        let (script, expected) = rest.split_once("\n--\n").expect("a script and its output");
+        let directory = machine.path(&format!("{index}/shop"));
+        std::fs::create_dir_all(&directory).expect("a directory");
+        let output = bash(&format!("{PRELUDE}{script}"), &directory);
+        let found = String::from_utf8_lossy(&output.stdout);
+        if found != expected || !output.status.success() {
+            let log = std::fs::read_to_string(directory.join("log")).unwrap_or_default();
+            let errors = String::from_utf8_lossy(&output.stderr);
+            failures.push(format!(
+                "== {name}: {}\n{found}-- expected:\n{expected}-- log:\n{log}{errors}",
+                output.status
+            ));
+        }
+        bash(CLEAN_UP, &directory);
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}

@@ -85,7 +85,7 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let kept = outputs.is_empty() || outputs.iter().any(|output| output.kind == Kind::Image);
     if tags.is_empty() && !kept {
         output::forget(&session, &built.id).await?;
-    } else if mode == Mode::Quiet {
+    } else if mode == Mode::Quiet && !flags.on("no-image-id") {
         writeln!(stdout(), "{}", built.id).context("write to standard output")?;
     }
     Ok(0)

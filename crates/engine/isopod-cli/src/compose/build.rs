@@ -133,6 +133,7 @@ impl<'a> Images<'a> {
         line.add_sources(self.project, service)?;
         line.add_settings(self.project, service);
         line.add("platform", (!platforms.is_empty()).then(|| platforms.join(",")));
+        line.add("no-image-id", [true]);
         line.add("push", push.then_some(true));
         line.words.extend(self.options.iter().cloned());
         line.words.push(service.text("build.context").unwrap_or(".").to_owned());

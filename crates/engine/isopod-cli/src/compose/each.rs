@@ -88,10 +88,18 @@ each!(
     volumes
 );
 
+/// Flags that only compose passes to the engine's commands.
+static INTERNAL_FLAGS: &[Flag] =
+    &[boolean("no-image-id", ' ', "Do not print the ID of a quiet build")];
+
 /// Runs one of the engine's own commands.
 pub(super) async fn run(session: &Rc<Session>, name: &str, words: Vec<String>) -> Result<i32> {
     let command = commands::find(name).with_context(|| format!("no such command: {name}"))?;
-    match args::parse(command.flags, &words, !command.operand_ends_flags) {
+    match args::parse(
+        &[command.flags, &[INTERNAL_FLAGS]].concat(),
+        &words,
+        !command.operand_ends_flags,
+    ) {
         Ok(parsed) => (command.run)(session.clone(), parsed).await,
         Err(args::Problem::Wrong(reason)) => bail!("{reason}"),
         Err(args::Problem::Help) => bail!("unexpected --help"),

@@ -244,11 +244,10 @@ async fn follow(
 ) -> Result<Option<i32>> {
     let containers = session.client.containers();
     loop {
-        let nanos = since.nanos();
         let options = LogOptions {
             follow: true,
             timestamps,
-            since: format!("{}.{:09}", nanos / 1_000_000_000, nanos % 1_000_000_000),
+            since: logs::unix_time(since),
             ..LogOptions::default()
         };
         // Some log drivers cannot be read back.

@@ -100,7 +100,7 @@ pub(super) static DOWN: Command = Command {
     names: &["compose down", "down"],
     usage: "[OPTIONS] [DIR] [SERVICE...]",
     summary: "Stop and remove a project's containers and networks",
-    details: "With services named, removes only those and the services that depend on them.",
+    details: "With services named, removes only their containers, and the networks that no other service uses.",
     examples: &[
         ("down", "Remove the project's containers and networks"),
         ("down -v --rmi local", "Also remove its volumes and built images"),

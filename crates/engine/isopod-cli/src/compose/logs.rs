@@ -1,9 +1,12 @@
 //! `compose logs`, and the prefixed log lines that `up` prints too.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
+use isopod_base::times::Timestamp;
 use isopod_client::api::{LogOptions, OutputStream};
 use isopod_compose_executor::{Labeled, containers};
 use isopod_docker_types::ContainerSummary;
@@ -19,6 +22,8 @@ use crate::system::timestamp_query;
 
 /// Longest line that is held back until it is whole.
 const LINE_MAX: usize = 64 << 10;
+/// The interval at which `--follow` looks for containers that have started.
+const NEW_CONTAINER_POLL: Duration = Duration::from_secs(1);
 
 static FLAGS: &[Flag] = &[
     boolean("follow", 'f', "Follow the log output"),
@@ -54,36 +59,78 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         until: timestamp_query(flags.get("until"), "until")?,
         tail: flags.get("tail").unwrap_or("all").to_owned(),
     };
-    let mut all = containers(&session.client, &project.name).await?;
-    all.retain(|container| is_selected(&project, &services, container));
-    if let Some(index) = flags.int("index").filter(|index| *index > 0) {
-        all.retain(|container| i64::from(container.number()) == index);
-    }
+    let index = flags.int("index").filter(|index| *index > 0);
+    let select = async || {
+        let mut all = containers(&session.client, &project.name).await?;
+        all.retain(|container| {
+            is_selected(&project, &services, container)
+                && index.is_none_or(|index| i64::from(container.number()) == index)
+        });
+        anyhow::Ok(all)
+    };
+    let all = select().await?;
     let width = all.iter().map(|container| short_name(container).len()).max().unwrap_or(0);
-    let mut tasks = JoinSet::new();
-    for container in all {
-        let (session, options, prefix) =
-            (session.clone(), options.clone(), prefix(&container, width, &flags));
-        let work = async move {
+    let show = |container: ContainerSummary, options: LogOptions| {
+        let (session, prefix) = (session.clone(), prefix(&container, width, &flags));
+        async move {
             match print(&session, &container.id, &options, &prefix).await {
                 // The log driver cannot be read back.
                 Err(error) if answered(&error, 501) => {
                     warn(format!("{}: {error}", container.name()))
                 }
-                result => result?,
+                Err(error) if answered(&error, 404) => {}
+                result => return result.map(|()| Some(container.id)),
             }
-            anyhow::Ok(())
-        };
-        if flags.on("follow") {
-            tasks.spawn_local(work);
-        } else {
-            work.await?;
+            Ok(None)
+        }
+    };
+    if !options.follow {
+        for container in all {
+            show(container, options.clone()).await?;
+        }
+        return Ok(0);
+    }
+
+    // The time at which each container's log ended, or `None` while it is being followed.
+    let mut ends: BTreeMap<String, Option<Timestamp>> =
+        all.iter().map(|container| (container.id.clone(), None)).collect();
+    let mut tasks = JoinSet::new();
+    for container in all {
+        tasks.spawn_local(show(container, options.clone()));
+    }
+    while !tasks.is_empty() {
+        if let Ok(Some(ended)) = tokio::time::timeout(NEW_CONTAINER_POLL, tasks.join_next()).await {
+            ends.extend(ended.context("follow a log")??.map(|id| (id, Some(Timestamp::now()))));
+        }
+        if !options.until.is_empty() {
+            continue;
+        }
+        if tasks.is_empty() {
+            // A container that is restarted or recreated is back by then.
+            tokio::time::sleep(NEW_CONTAINER_POLL).await;
+        }
+        for container in select()
+            .await?
+            .into_iter()
+            .filter(|container| matches!(container.state.as_str(), "running" | "restarting"))
+        {
+            let since = match ends.insert(container.id.clone(), None) {
+                Some(None) => continue,
+                Some(Some(end)) => unix_time(end),
+                None => String::new(),
+            };
+            tasks.spawn_local(show(
+                container,
+                LogOptions { since, tail: String::new(), ..options.clone() },
+            ));
         }
     }
-    while let Some(ended) = tasks.join_next().await {
-        ended.context("follow a log")??;
-    }
     Ok(0)
+}
+
+/// Formats a time for [`LogOptions::since`].
+pub(super) fn unix_time(time: Timestamp) -> String {
+    format!("{}.{:09}", time.seconds(), time.nanos() % 1_000_000_000)
 }
 
 /// Returns `web-1`, or the container's own name if it has a custom one.

@@ -44,7 +44,6 @@ static COLUMNS: Columns = Columns {
         ("Project", "PROJECT"),
         ("RunningFor", "CREATED"),
         ("Service", "SERVICE"),
-        ("Size", "SIZE"),
         ("State", "STATE"),
         ("Status", "STATUS"),
     ],
@@ -125,13 +124,15 @@ fn document(container: &ContainerSummary, truncate: bool) -> Value {
         ("Name", Value::text(container.name())),
         ("Project", Value::text(container.label(labels::PROJECT))),
         ("Service", Value::text(container.service())),
+        ("Command", Value::text(&container.command)),
         ("Created", Value::Int(container.created)),
         ("Health", Value::text(health)),
         ("ExitCode", Value::Int(inner.parse().unwrap_or(0))),
         ("Publishers", Value::List(publishers.collect())),
     ]);
     if let Value::Map(mut common) = container_row(container, truncate) {
-        common.retain(|(name, _)| fields.iter().all(|(own, _)| own != name));
+        // Sizes are not requested from the engine.
+        common.retain(|(name, _)| name != "Size" && fields.iter().all(|(own, _)| own != name));
         fields.append(&mut common);
     }
     Value::Map(fields)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::up::{Outcome, Planner};
 use super::{Observed, ObservedContainer, Plan, Step, UpOptions, ordered};
 use crate::node::Node;
-use crate::project::{Dependency, Project, Service};
+use crate::project::{Project, Service};
 
 /// Plans starting the stopped containers of the named services and their dependencies.
 #[must_use]
@@ -22,7 +22,8 @@ pub fn start(project: &Project, observed: &Observed, named: &[String], wait: boo
 /// Plans restarting the named services, and those that depend on them with `restart: true`.
 #[must_use]
 pub fn restart(project: &Project, observed: &Observed, named: &[String], no_deps: bool) -> Plan {
-    let services = with_dependents(project, named, |dependency| dependency.restart && !no_deps);
+    let services =
+        if no_deps { ordered(project, named, true) } else { with_restarting(project, named) };
     let options = UpOptions::default();
     forwards(Planner::new(project, observed, &options), observed, &services, |container| {
         Some(Step::Restart(container.name.clone()))
@@ -43,7 +44,7 @@ pub fn down(project: &Project, observed: &Observed, volumes: bool, orphans: bool
     down_services(project, observed, &[], volumes, orphans)
 }
 
-/// Plans taking down the named services and their dependents, or all if none is named.
+/// Plans taking down the named services, or all if none is named.
 #[must_use]
 pub fn down_services(
     project: &Project,
@@ -54,7 +55,7 @@ pub fn down_services(
 ) -> Plan {
     let remove =
         |container: &ObservedContainer| Step::Remove { name: container.name.clone(), why: "" };
-    let services = with_dependents(project, named, |_| true);
+    let services = ordered(project, named, true);
     let mut plan = backwards(observed, &services, |container| Some(remove(container)));
     for container in observed.orphans(project).filter(|_| orphans) {
         plan.add(remove(container), []);
@@ -91,19 +92,15 @@ pub fn down_services(
     plan
 }
 
-/// Returns, in start order, the named services and those that reach them by followed dependencies.
-fn with_dependents<'a>(
-    project: &'a Project,
-    named: &[String],
-    follow: impl Fn(&Dependency) -> bool,
-) -> Vec<&'a Service> {
+/// Returns, in start order, the named services and those that restart with them.
+fn with_restarting<'a>(project: &'a Project, named: &[String]) -> Vec<&'a Service> {
     let mut names: BTreeSet<&str> = BTreeSet::new();
     let mut services = ordered(project, &[], false);
     services.retain(|service| {
         let dependent = service
             .dependencies()
             .iter()
-            .any(|dependency| follow(dependency) && names.contains(dependency.service.as_str()));
+            .any(|dependency| dependency.restart && names.contains(dependency.service.as_str()));
         (named.is_empty() || named.contains(&service.name) || dependent)
             && names.insert(&service.name)
     });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Drift, Observed, ObservedContainer, Plan, Step, UpOptions};
-use super::{config_hash, container_name, ordered};
+use super::{config_hash, container_name, ordered, service_of};
 use crate::check::check_runnable;
 use crate::error::{ComposeError, Result};
 use crate::node::Node;
@@ -50,6 +50,7 @@ pub fn reconcile(
         if is_selected {
             after.extend(planner.wait_for_dependencies(service));
         }
+        after.extend(service.shared_with().into_iter().flat_map(|owner| planner.starts_of(owner)));
         if is_selected && !(options.prepare && options.services.contains(&service.name)) {
             let outcome = planner.containers(service, drift, &after);
             planner.done.insert(&service.name, outcome);
@@ -152,12 +153,20 @@ impl<'a> Planner<'a> {
     /// Stops the containers on a network, or removes the containers that mount a volume.
     fn release(&mut self, resource: Resource, section: &str, key: &str) -> Vec<usize> {
         let mut steps = Vec::new();
+        let all = self.project.services.values().chain(self.project.disabled.values());
+        let users: BTreeSet<&str> = all
+            .filter(|service| service.uses(section, key))
+            .map(|service| service.name.as_str())
+            .collect();
         for container in &self.observed.containers {
-            if !self
+            // A container in another one's network namespace loses its interfaces when that one stops.
+            let owner = self
                 .project
                 .service(&container.service)
-                .is_some_and(|service| service.uses(section, key))
-            {
+                .and_then(|service| service.text("network_mode")?.strip_prefix("service:"));
+            let shares =
+                resource == Resource::Network && owner.is_some_and(|owner| users.contains(owner));
+            if !shares && !users.contains(container.service.as_str()) {
                 continue;
             }
             if resource == Resource::Volume {
@@ -247,6 +256,14 @@ impl<'a> Planner<'a> {
         self.plan
     }
 
+    /// Returns the steps so far that start containers of a service, and so give it new namespaces.
+    fn starts_of(&self, service: &str) -> Vec<usize> {
+        let is_own =
+            |name: &str| service_of(self.project, name).is_some_and(|owner| owner.name == service);
+        let steps = self.plan.steps.iter().enumerate();
+        steps.filter(|(_, (step, _))| matches!(step, Step::Start(name) | Step::Restart(name) if is_own(name))).map(|(index, _)| index).collect()
+    }
+
     fn is_renewed(&self, service: &str) -> bool {
         self.done.get(service).is_some_and(|outcome| outcome.renewed)
     }
@@ -298,7 +315,8 @@ impl<'a> Planner<'a> {
         let restart = service
             .dependencies()
             .iter()
-            .any(|dependency| dependency.restart && self.is_renewed(&dependency.service));
+            .any(|dependency| dependency.restart && self.is_renewed(&dependency.service))
+            || service.namespace_owners().any(|owner| !self.starts_of(owner).is_empty());
         let is_job = self.project.is_job(&service.name);
         let mut outcome = Outcome::default();
         for container in &existing {

@@ -332,15 +332,17 @@ services:
     command: nginx -g 'daemon off;'
     environment: [A=1, B]
     ports: ['8080:80', {target: 53, protocol: udp}]
-    volumes: ['data:/data', '/srv:/srv:ro']
+    volumes: ['data:/data', '/srv:/srv/:ro']
+    networks: [front, back]
     healthcheck: {test: 'true', interval: 90s}
     secrets: [token]
+networks: {front: {}, back: {}}
 volumes: {data: {}}
 secrets: {token: {file: /token}}",
     );
     let (project, _) = load(&case.files, &case.load_options()).expect("a valid project");
     assert_eq!(
         config_hash(&project, &project.services["web"]),
-        "14d4c8a0af40d46a1ed67bf5947c109a146d8a0c46be7b77d5530293de28e14a"
+        "e97e4b3f05a4332abb4f92024977183ae1c74e257a9ee564631588365888d7f3"
     );
 }
