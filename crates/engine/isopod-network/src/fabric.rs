@@ -232,6 +232,9 @@ impl Fabric {
             if legacy::families().next().is_some() {
                 // These rules are polled, and may have changed a moment ago.
                 self.update_host_firewall();
+            } else {
+                // The bridge's first container may still be exempting it.
+                drop(self.host_firewall.lock());
             }
             return Ok(link);
         }

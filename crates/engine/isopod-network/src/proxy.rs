@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::forward;
 use crate::ports::{Ports, Protocol, Publication};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::mpsc;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -40,13 +40,15 @@ impl Drop for Listener {
 impl Proxy {
     /// Serves those of `published` that have an IPv6 address on the host which NAT does not cover.
     pub(crate) fn serve(&mut self, published: &[Publication], ports: &Ports) -> Result<()> {
+        let wildcards = published.iter().filter(|port| port.host == Ipv4Addr::UNSPECIFIED);
+        let ipv4: BTreeMap<_, _> = wildcards.map(|port| (key(port), port)).collect();
         for port in published.iter().filter(|port| needs_proxy(port)) {
             if self.listeners.contains_key(port) {
                 continue;
             }
             let Some(socket) = ports.socket(port)? else { continue };
             forward::listen(&socket, port)?;
-            let (protocol, targets) = (port.protocol, targets(port, published));
+            let (protocol, targets) = (port.protocol, targets(port, ipv4.get(&key(port)).copied()));
             let (running, ended) = mpsc::channel();
             let task = self.runtime()?.spawn(async move {
                 let _running = running;
@@ -91,14 +93,12 @@ fn needs_proxy(port: &Publication) -> bool {
 
 /// Returns the addresses to try. A server in a dual-stack container often listens on IPv4 only,
 /// and a client of `localhost` does not fall back to 127.0.0.1 once the proxy has accepted it.
-fn targets(port: &Publication, published: &[Publication]) -> Vec<SocketAddr> {
-    let key = |port: &Publication| (port.protocol, port.host_port, port.container_port);
-    let ipv4 = published.iter().find(|other| {
-        port.container.is_ipv6()
-            && other.host.is_ipv4()
-            && other.host.is_unspecified()
-            && key(other) == key(port)
-    });
+fn targets(port: &Publication, ipv4: Option<&Publication>) -> Vec<SocketAddr> {
     let address = |port: &Publication| SocketAddr::new(port.container, port.container_port);
-    ipv4.into_iter().chain([port]).map(address).collect()
+    ipv4.filter(|_| port.container.is_ipv6()).into_iter().chain([port]).map(address).collect()
+}
+
+/// Identifies the IPv4 and IPv6 halves of one binding.
+fn key(port: &Publication) -> (Protocol, u16, u16) {
+    (port.protocol, port.host_port, port.container_port)
 }

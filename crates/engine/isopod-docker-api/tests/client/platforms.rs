@@ -4,6 +4,7 @@ use crate::daemon::{Daemon, Outcome, outcome};
 use isopod_testkit::NetworkSandbox;
 use serde_json::Value;
 use std::fs;
+use std::process::Stdio;
 
 const PLATFORMS: &str = "linux/arm/v7,linux/amd64,linux/arm64";
 
@@ -75,7 +76,7 @@ fn an_index_is_pushed_whole_and_compressed() {
         return;
     };
     let mut registry = network.command(isopod());
-    registry.args(["registry", "--listen", "127.0.0.1:5000", "--data-root"]);
+    registry.args(["registry", "--listen", "127.0.0.1:5000", "--data-root"]).stderr(Stdio::null());
     let mut registry = registry.arg(daemon.path("registry")).spawn().expect("the registry starts");
     let get = |path: &str| {
         let mut curl = network.command("curl");
