@@ -1,0 +1,70 @@
+//! The columns that `kubectl get` shows.
+
+use serde_json::Value;
+
+use crate::Resource;
+
+/// A column of a Table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Column {
+    /// The header: `Name`.
+    pub name: &'static str,
+    /// The OpenAPI type of its cells: `string`, `integer`, `boolean`, `date`.
+    pub cell_type: &'static str,
+    /// The OpenAPI format: `name` for the object's name, else empty.
+    pub format: &'static str,
+    /// 0, or 1 for a column that only `-o wide` shows.
+    pub priority: i32,
+}
+
+impl Resource {
+    /// Returns the columns of its Table.
+    pub fn columns(&self) -> Vec<Column> {
+        vec![
+            Column { name: "Name", cell_type: "string", format: "name", priority: 0 },
+            Column { name: "Age", cell_type: "string", format: "", priority: 0 },
+        ]
+    }
+
+    /// Returns an object's row, with one cell for each of [`Self::columns`].
+    pub fn cells(&self, object: &Value, now_seconds: i64) -> Vec<Value> {
+        let metadata = &object["metadata"];
+        vec![metadata["name"].clone(), age(&metadata["creationTimestamp"], now_seconds).into()]
+    }
+}
+
+/// A unit of time: its seconds and its letter.
+type Unit = (i64, char);
+
+/// Returns the time since a timestamp as kubectl shows it: `45s`, `3m20s`, `5d`.
+pub fn age(timestamp: &Value, now_seconds: i64) -> String {
+    const MINUTE: i64 = 60;
+    const HOUR: i64 = 60 * MINUTE;
+    const DAY: i64 = 24 * HOUR;
+    const YEAR: i64 = 365 * DAY;
+    // Below each limit: the unit, and the smaller unit that is shown too.
+    const STEPS: [(i64, Unit, Option<Unit>); 9] = [
+        (2 * MINUTE, (1, 's'), None),
+        (10 * MINUTE, (MINUTE, 'm'), Some((1, 's'))),
+        (3 * HOUR, (MINUTE, 'm'), None),
+        (8 * HOUR, (HOUR, 'h'), Some((MINUTE, 'm'))),
+        (2 * DAY, (HOUR, 'h'), None),
+        (8 * DAY, (DAY, 'd'), Some((HOUR, 'h'))),
+        (2 * YEAR, (DAY, 'd'), None),
+        (8 * YEAR, (YEAR, 'y'), Some((DAY, 'd'))),
+        (i64::MAX, (YEAR, 'y'), None),
+    ];
+    let Some((then, _)) = timestamp.as_str().and_then(isopod_kube_schema::parse_time) else {
+        return "<unknown>".to_owned();
+    };
+    let seconds = match now_seconds - then {
+        ..-1 => return "<invalid>".to_owned(),
+        seconds => seconds.max(0),
+    };
+    let (_, (unit, letter), smaller) =
+        STEPS[STEPS.partition_point(|(limit, ..)| *limit <= seconds)];
+    let rest = smaller.map(|(small, letter)| (seconds % unit / small, letter));
+    let rest =
+        rest.filter(|(count, _)| *count > 0).map(|(count, letter)| format!("{count}{letter}"));
+    format!("{}{letter}{}", seconds / unit, rest.unwrap_or_default())
+}

@@ -1,0 +1,122 @@
+//! Conversion between the served and the stored version of events and autoscalers.
+
+use serde_json::{Value, json};
+
+use crate::Resource;
+
+/// The fields of `events.k8s.io/v1` and their names in the core group.
+const EVENT_FIELDS: [(&str, &str); 7] = [
+    ("regarding", "involvedObject"),
+    ("note", "message"),
+    ("reportingController", "reportingComponent"),
+    ("deprecatedSource", "source"),
+    ("deprecatedFirstTimestamp", "firstTimestamp"),
+    ("deprecatedLastTimestamp", "lastTimestamp"),
+    ("deprecatedCount", "count"),
+];
+
+/// The parts of an `autoscaling/v2` object that `v1` has no field for. They travel in
+/// annotations, so that a `v1` client's update loses nothing. Kubernetes uses other annotations,
+/// whose content is in older forms of these types.
+const V2_ONLY: [(&str, &str); 4] = [
+    ("spec", "metrics"),
+    ("spec", "behavior"),
+    ("status", "currentMetrics"),
+    ("status", "conditions"),
+];
+
+impl Resource {
+    /// Converts a normalized object of this resource to the form of [`Self::storage`].
+    pub fn to_storage(&self, object: &mut Value) {
+        match self.api_version {
+            "events.k8s.io/v1" => {
+                EVENT_FIELDS.iter().for_each(|(own, stored)| rename(object, own, stored))
+            }
+            "autoscaling/v1" => autoscaler_to_v2(object),
+            _ => return,
+        }
+        object["apiVersion"] = self.storage().api_version.into();
+        self.storage().renormalize(object);
+    }
+
+    /// Converts a stored object to this resource's version.
+    pub fn from_storage(&self, object: &mut Value) {
+        match self.api_version {
+            "events.k8s.io/v1" => {
+                EVENT_FIELDS.iter().for_each(|(own, stored)| rename(object, stored, own))
+            }
+            "autoscaling/v1" => autoscaler_to_v1(object),
+            _ => return,
+        }
+        object["apiVersion"] = self.api_version.into();
+        self.renormalize(object);
+    }
+}
+
+fn remove(object: &mut Value, name: &str) -> Value {
+    object.as_object_mut().and_then(|object| object.remove(name)).unwrap_or_default()
+}
+
+fn rename(object: &mut Value, from: &str, to: &str) {
+    object[to] = remove(object, from);
+}
+
+fn annotation(field: &str) -> String {
+    format!("autoscaling.isopod.io/{field}")
+}
+
+fn is_cpu_utilization(metric: &Value, side: &str) -> bool {
+    metric["resource"]["name"] == "cpu" && !metric["resource"][side]["averageUtilization"].is_null()
+}
+
+/// The CPU metric of each half of an autoscaler: the half, its list, the metric's member, and the
+/// field of `v1`.
+const CPU_FIELDS: [(&str, &str, &str, &str); 2] = [
+    ("spec", "metrics", "target", "targetCPUUtilizationPercentage"),
+    ("status", "currentMetrics", "current", "currentCPUUtilizationPercentage"),
+];
+
+fn autoscaler_to_v1(object: &mut Value) {
+    for (half, list, side, field) in CPU_FIELDS {
+        let Value::Array(metrics) = &mut object[half][list] else { continue };
+        if let Some(index) = metrics.iter().position(|metric| is_cpu_utilization(metric, side)) {
+            object[half][field] =
+                metrics.remove(index)["resource"][side]["averageUtilization"].take();
+        }
+    }
+    for (half, field) in V2_ONLY {
+        let value = remove(&mut object[half], field);
+        if !value.is_null() && value != json!([]) {
+            object["metadata"]["annotations"][annotation(field)] = value.to_string().into();
+        }
+    }
+}
+
+fn autoscaler_to_v2(object: &mut Value) {
+    let message =
+        Resource::of_kind("autoscaling/v2", "HorizontalPodAutoscaler").map(Resource::message);
+    for (half, field) in V2_ONLY {
+        let text = remove(&mut object["metadata"]["annotations"], &annotation(field));
+        let value: Value =
+            text.as_str().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        // A client may have edited the annotation, so it is taken only if it fits the schema.
+        let mut part = json!({half: {field: value}});
+        if message.is_some_and(|message| isopod_kube_schema::normalize(message, &mut part).is_ok())
+        {
+            object[half][field] = part[half][field].take();
+        }
+    }
+    for (half, list, side, field) in CPU_FIELDS {
+        let percent = remove(&mut object[half], field);
+        let mut metrics = object[half][list].as_array().cloned().unwrap_or_default();
+        if !percent.is_null() {
+            let mut metric = json!({"type": "Resource", "resource": {"name": "cpu", side: {"averageUtilization": percent}}});
+            if half == "spec" {
+                metric["resource"][side]["type"] = "Utilization".into();
+            }
+            metrics.push(metric);
+        }
+        object[half][list] = metrics.into();
+    }
+    crate::defaults::autoscaler(&mut object["spec"]);
+}

@@ -1,0 +1,196 @@
+//! Defaults that depend on other fields. Each runs after its type's constants, and before the
+//! defaults of the types inside it.
+
+use base64::Engine;
+use isopod_kube_schema::Message;
+use serde_json::{Map, Value, json};
+
+use super::fill;
+
+pub(super) fn apply(message: &Message, object: &mut Value) {
+    match (message.package, message.name) {
+        ("core.v1", "Pod") => pod(&mut object["spec"]),
+        ("core.v1", "PodSpec") => {
+            // `serviceAccount` is the deprecated name of the same field.
+            fill(object, "serviceAccountName", object["serviceAccount"].clone());
+            object["serviceAccount"] = object["serviceAccountName"].clone();
+        }
+        ("core.v1", "Container" | "EphemeralContainer") => {
+            fill(
+                object,
+                "imagePullPolicy",
+                pull_policy(object["image"].as_str().unwrap_or_default()),
+            );
+        }
+        ("core.v1", "Volume") if object.as_object().is_some_and(|volume| volume.len() == 1) => {
+            object["emptyDir"] = json!({});
+        }
+        ("core.v1", "Secret") => secret(object),
+        ("core.v1", "ServiceSpec") => service(object),
+        ("core.v1", "Namespace") if !object["metadata"]["name"].is_null() => {
+            object["metadata"]["labels"]["kubernetes.io/metadata.name"] =
+                object["metadata"]["name"].clone();
+        }
+        ("core.v1", "NodeStatus") => fill(object, "allocatable", object["capacity"].clone()),
+        ("core.v1", "LimitRangeItem") if object["type"] == "Container" => {
+            for (to, from) in
+                [("default", "max"), ("defaultRequest", "default"), ("defaultRequest", "min")]
+            {
+                fill_entries(object, to, from);
+            }
+        }
+        ("core.v1", "ReplicationController") => {
+            let labels = object["spec"]["template"]["metadata"]["labels"].clone();
+            fill(&mut object["spec"], "selector", labels.clone());
+            fill(&mut object["metadata"], "labels", labels);
+        }
+        ("apps.v1", "DeploymentStrategy" | "DaemonSetUpdateStrategy")
+            if object["type"] == "RollingUpdate" =>
+        {
+            fill(object, "rollingUpdate", Map::new());
+        }
+        ("apps.v1", "StatefulSetUpdateStrategy") if object["type"].is_null() => {
+            object["type"] = "RollingUpdate".into();
+            fill(object, "rollingUpdate", Map::new());
+        }
+        ("batch.v1", "Job") => job(object),
+        ("autoscaling.v2", "HorizontalPodAutoscalerSpec") => autoscaler(object),
+        ("networking.v1", "NetworkPolicySpec") => {
+            let has_egress = !object["egress"].is_null();
+            fill(
+                object,
+                "policyTypes",
+                if has_egress { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) },
+            );
+        }
+        ("rbac.v1", "Subject") if object["kind"] == "User" || object["kind"] == "Group" => {
+            fill(object, "apiGroup", "rbac.authorization.k8s.io");
+        }
+        ("apiextensions.v1", "CustomResourceDefinition") => {
+            let names = &mut object["spec"]["names"];
+            if let Some(kind) =
+                names["kind"].as_str().filter(|kind| !kind.is_empty()).map(str::to_owned)
+            {
+                fill(names, "singular", kind.to_lowercase());
+                fill(names, "listKind", kind + "List");
+            }
+        }
+        ("resource.v1", "ExactDeviceRequest" | "DeviceSubRequest")
+            if object["allocationMode"] == "ExactCount" =>
+        {
+            fill(object, "count", 1);
+        }
+        _ => {}
+    }
+}
+
+fn items<'a>(object: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+    object.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Copies the entries of the map `from` that the map `to` lacks.
+fn fill_entries(object: &mut Value, to: &str, from: &str) {
+    for (name, value) in object[from].as_object().cloned().into_iter().flatten() {
+        fill(&mut object[to], &name, value);
+    }
+}
+
+/// These apply to pods only, not to templates.
+fn pod(spec: &mut Value) {
+    fill(spec, "enableServiceLinks", true);
+    let uses_host_network = spec["hostNetwork"] == true;
+    for list in ["containers", "initContainers"] {
+        for container in items(spec, list) {
+            fill_entries(&mut container["resources"], "requests", "limits");
+            for port in items(container, "ports").filter(|_| uses_host_network) {
+                fill(port, "hostPort", port["containerPort"].clone());
+            }
+        }
+    }
+}
+
+fn pull_policy(image: &str) -> &'static str {
+    let (name, has_digest) = image.split_once('@').map_or((image, false), |(name, _)| (name, true));
+    let last = name.rsplit('/').next().unwrap_or_default();
+    // A name that is no valid reference has no tag at all.
+    let is_valid = !last.is_empty() && !last.contains(|c: char| c.is_ascii_uppercase() || c == ' ');
+    match last.split_once(':') {
+        Some((_, "latest")) if is_valid => "Always",
+        None if is_valid && !has_digest => "Always",
+        _ => "IfNotPresent",
+    }
+}
+
+/// `stringData` is write-only: it overrides `data` and is not stored.
+fn secret(secret: &mut Value) {
+    let Value::Object(strings) = secret["stringData"].take() else { return };
+    for (key, text) in strings {
+        let encoded =
+            base64::engine::general_purpose::STANDARD.encode(text.as_str().unwrap_or_default());
+        secret["data"][key] = encoded.into();
+    }
+}
+
+fn service(spec: &mut Value) {
+    match spec["sessionAffinity"].as_str() {
+        Some("None") => spec["sessionAffinityConfig"] = Value::Null,
+        Some("ClientIP") => {
+            fill(&mut spec["sessionAffinityConfig"]["clientIP"], "timeoutSeconds", 10_800)
+        }
+        _ => {}
+    }
+    for port in
+        items(spec, "ports").filter(|port| port["targetPort"] == 0 || port["targetPort"] == "")
+    {
+        port["targetPort"] = port["port"].clone();
+    }
+    let is = |kind: &str| spec["type"] == kind;
+    let (is_balanced, has_address) = (is("LoadBalancer"), !is("ExternalName"));
+    if is_balanced || is("NodePort") || (is("ClusterIP") && !spec["externalIPs"].is_null()) {
+        fill(spec, "externalTrafficPolicy", "Cluster");
+    }
+    if has_address {
+        fill(spec, "internalTrafficPolicy", "Cluster");
+    }
+    if is_balanced {
+        fill(spec, "allocateLoadBalancerNodePorts", true);
+    }
+}
+
+/// These apply to jobs only, not to a CronJob's template.
+fn job(job: &mut Value) {
+    let labels = job["spec"]["template"]["metadata"]["labels"].clone();
+    fill(&mut job["metadata"], "labels", labels);
+    let spec = &mut job["spec"];
+    if spec["parallelism"].is_null() {
+        fill(spec, "completions", 1);
+        fill(spec, "parallelism", 1);
+    }
+    fill(spec, "backoffLimit", if spec["backoffLimitPerIndex"].is_null() { 6 } else { i32::MAX });
+    fill(spec, "completionMode", "NonIndexed");
+    fill(spec, "suspend", false);
+    fill(spec, "manualSelector", false);
+    let policy = if spec["podFailurePolicy"].is_null() { "TerminatingOrFailed" } else { "Failed" };
+    fill(spec, "podReplacementPolicy", policy);
+}
+
+/// Fills in the spec of an `autoscaling/v2` autoscaler.
+pub(crate) fn autoscaler(spec: &mut Value) {
+    if spec["metrics"].as_array().is_none_or(Vec::is_empty) {
+        let target = json!({"type": "Utilization", "averageUtilization": 80});
+        spec["metrics"] =
+            json!([{"type": "Resource", "resource": {"name": "cpu", "target": target}}]);
+    }
+    if spec["behavior"].is_null() {
+        return;
+    }
+    let policy =
+        |kind: &str, value: i32| json!({"type": kind, "value": value, "periodSeconds": 15});
+    let up = &mut spec["behavior"]["scaleUp"];
+    fill(up, "stabilizationWindowSeconds", 0);
+    fill(up, "selectPolicy", "Max");
+    fill(up, "policies", vec![policy("Pods", 4), policy("Percent", 100)]);
+    let down = &mut spec["behavior"]["scaleDown"];
+    fill(down, "selectPolicy", "Max");
+    fill(down, "policies", vec![policy("Percent", 100)]);
+}

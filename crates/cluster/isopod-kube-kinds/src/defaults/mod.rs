@@ -1,0 +1,81 @@
+//! Defaulting. Defaults belong to types, so a container gets the same ones in every kind.
+
+mod computed;
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use isopod_kube_schema::{Message, Quantity, Shape, Type};
+use serde_json::Value;
+
+pub(crate) use computed::autoscaler;
+
+use crate::Resource;
+
+/// Constant defaults by package and type, beside those that the schema declares.
+static CONSTANTS: LazyLock<HashMap<(&str, &str), Value>> = LazyLock::new(|| {
+    let lines = include_str!("constants.txt").lines().filter(|line| !line.starts_with('#'));
+    let entry = |line: &'static str| {
+        let (name, defaults) = line.split_once(' ')?;
+        Some((name.rsplit_once('.')?, serde_json::from_str(defaults).ok()?))
+    };
+    lines.map(|line| entry(line).expect("constants.txt is well-formed")).collect()
+});
+
+impl Resource {
+    /// Fills in the defaults of a normalized object. The result is normalized too.
+    pub fn set_defaults(&self, object: &mut Value) {
+        set_defaults(self.message(), object);
+    }
+}
+
+/// Fills in the defaults of a normalized object of any built-in kind, such as a TokenRequest.
+pub fn set_defaults(message: &'static Message, object: &mut Value) {
+    walk(message, object);
+    let result = isopod_kube_schema::normalize(message, object);
+    debug_assert_eq!(result, Ok(Vec::new()), "a default broke the schema of {}", message.name);
+}
+
+fn walk(message: &'static Message, object: &mut Value) {
+    if !object.is_object() {
+        return;
+    }
+    let constants = CONSTANTS.get(&(message.package, message.name)).and_then(Value::as_object);
+    let declared = message.fields.iter().filter_map(|f| Some((f.name, f.default.as_ref()?)));
+    for (name, value) in
+        constants.into_iter().flatten().map(|(n, v)| (n.as_str(), v)).chain(declared)
+    {
+        // Go cannot tell an empty string from none, unless the field is a pointer.
+        let is_plain = message.field(name).is_some_and(|field| field.shape == Shape::Plain);
+        if object[name].is_null() || (is_plain && (object[name] == "" || object[name] == 0)) {
+            object[name] = value.clone();
+        }
+    }
+    computed::apply(message, object);
+    for field in &message.fields {
+        match (field.element, object.get_mut(field.name)) {
+            (Type::Message(id), Some(Value::Array(items))) => {
+                items.iter_mut().for_each(|item| walk(id.get(), item));
+            }
+            (Type::Message(id), Some(value)) if field.shape != Shape::Map => walk(id.get(), value),
+            (Type::Quantity, Some(Value::Object(resources))) if message.package == "core.v1" => {
+                resources.values_mut().for_each(round_to_millis);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn round_to_millis(value: &mut Value) {
+    let quantity = value.as_str().and_then(|text| text.parse::<Quantity>().ok());
+    if let Some(quantity) = quantity.filter(|quantity| quantity.round_up_to_millis() != *quantity) {
+        *value = quantity.round_up_to_millis().to_string().into();
+    }
+}
+
+/// Sets a member that is absent.
+pub(crate) fn fill(object: &mut Value, name: &str, value: impl Into<Value>) {
+    if object[name].is_null() {
+        object[name] = value.into();
+    }
+}

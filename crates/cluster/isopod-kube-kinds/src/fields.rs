@@ -1,0 +1,67 @@
+//! The fields that a field selector may name.
+
+use serde_json::Value;
+
+use crate::Resource;
+
+/// For each kind: the selector's field, then `=` and its path if that differs, then `:` and its
+/// value when it is absent, if that is not empty.
+const SELECTABLE: &[(&str, &str)] = &[
+    (
+        "Pod",
+        "spec.nodeName spec.restartPolicy spec.schedulerName spec.serviceAccountName \
+         spec.hostNetwork:false status.phase status.podIP status.nominatedNodeName",
+    ),
+    (
+        "Event",
+        "involvedObject.kind involvedObject.namespace involvedObject.name involvedObject.uid \
+         involvedObject.apiVersion involvedObject.resourceVersion involvedObject.fieldPath reason \
+         reportingComponent source=source.component type",
+    ),
+    ("Node", "spec.unschedulable:false"),
+    ("Namespace", "status.phase"),
+    ("Secret", "type"),
+    ("Service", "spec.clusterIP spec.type"),
+    ("ReplicationController", "status.replicas:0"),
+    ("ReplicaSet", "status.replicas:0"),
+    ("Job", "status.successful=status.succeeded:0"),
+    ("CertificateSigningRequest", "spec.signerName"),
+    ("ResourceSlice", "spec.nodeName spec.driver"),
+];
+
+impl Resource {
+    fn selectable(&self) -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+        let own = SELECTABLE.iter().find(|(kind, _)| *kind == self.kind).map_or("", |(_, own)| own);
+        ["metadata.name", "metadata.namespace"].into_iter().chain(own.split_whitespace()).map(
+            |entry| {
+                let (entry, absent) = entry.split_once(':').unwrap_or((entry, ""));
+                let (name, path) = entry.split_once('=').unwrap_or((entry, entry));
+                (name, path, absent)
+            },
+        )
+    }
+
+    /// Returns the selectable fields of an object in its stored form, with their values.
+    pub fn selectable_fields(&self, stored: &Value) -> Vec<(&'static str, String)> {
+        let value = |(name, path, absent): (&'static str, &str, &str)| match path
+            .split('.')
+            .fold(stored, |value, key| &value[key])
+        {
+            Value::Null => (name, absent.to_owned()),
+            Value::String(text) => (name, text.clone()),
+            other => (name, other.to_string()),
+        };
+        self.selectable().map(value).collect()
+    }
+
+    /// Returns the name that [`Self::selectable_fields`] has for a selector's field, or `None` if
+    /// this resource does not support the field.
+    pub fn selectable_name(&self, field: &str) -> Option<&'static str> {
+        let field = match (self.group, field) {
+            ("events.k8s.io", "reportingController") => "reportingComponent".to_owned(),
+            ("events.k8s.io", _) => field.replace("regarding.", "involvedObject."),
+            _ => field.to_owned(),
+        };
+        self.selectable().map(|(name, ..)| name).find(|name| *name == field)
+    }
+}

@@ -1,0 +1,32 @@
+//! The built-in Kubernetes resources: their table, defaults, validation, selectors and columns.
+//!
+//! Everything here is a pure function on normalized JSON objects. A write normalizes the
+//! object, then calls `set_defaults`, `prepare_create` or `prepare_update`, and `validate`.
+//!
+//! ```
+//! use isopod_kube_kinds::Resource;
+//!
+//! let deployments = Resource::find("apps", "v1", "deployments").expect("built in");
+//! assert_eq!(deployments.short_names, ["deploy"]);
+//! assert_eq!(deployments.subresource("scale").map(|scale| scale.kind), Some("Scale"));
+//! ```
+
+mod columns;
+mod convert;
+mod defaults;
+mod fields;
+mod metadata;
+pub mod names;
+mod resource;
+mod scale;
+mod selector;
+mod strategy;
+mod validation;
+
+pub use columns::{Column, age};
+pub use defaults::set_defaults;
+pub use metadata::{NameCheck, validate_annotations, validate_labels, validate_metadata};
+pub use resource::{Resource, Subresource};
+pub use scale::scale_of;
+pub use selector::{FieldSelector, FieldTerm, LabelSelector, SelectorError};
+pub use strategy::qos_class;

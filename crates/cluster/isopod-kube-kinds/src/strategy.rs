@@ -1,0 +1,222 @@
+//! The changes that the server makes to an object on create, update and delete.
+
+use serde_json::{Value, json};
+
+use crate::Resource;
+
+/// Kinds whose `metadata.generation` counts the changes outside `metadata` and `status`.
+const GENERATIONS: &str = "Pod PodTemplate ReplicationController Deployment ReplicaSet StatefulSet \
+    DaemonSet Job CronJob Ingress IngressClass NetworkPolicy PodDisruptionBudget EndpointSlice \
+    CustomResourceDefinition MutatingWebhookConfiguration ValidatingWebhookConfiguration \
+    ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding FlowSchema \
+    PriorityLevelConfiguration PriorityClass DeviceClass ResourceSlice";
+
+/// Metadata that a write to a subresource leaves as it is.
+const KEPT_METADATA: [&str; 2] = ["ownerReferences", "deletionTimestamp"];
+
+impl Resource {
+    fn has_status(&self) -> bool {
+        self.subresource("status").is_some()
+    }
+
+    fn has_generation(&self) -> bool {
+        GENERATIONS.split_whitespace().any(|kind| kind == self.kind)
+    }
+
+    /// Prepares a new, defaulted object: resets its status and sets its generation. `now` is the
+    /// request's time in RFC 3339. The server has set `name`, `uid` and `creationTimestamp`.
+    pub fn prepare_create(&self, object: &mut Value, now: &str) {
+        // A kubelet registers its node together with the status.
+        if self.has_status() && self.kind != "Node" {
+            object["status"] = match self.kind {
+                "Pod" => initial_pod_status(&object["spec"], now),
+                "Namespace" => json!({"phase": "Active"}),
+                "PersistentVolumeClaim" => json!({"phase": "Pending"}),
+                "PersistentVolume" => json!({"phase": "Pending", "lastPhaseTransitionTime": now}),
+                _ => json!({}),
+            };
+        }
+        if self.has_generation() {
+            object["metadata"]["generation"] = 1.into();
+        }
+        match self.kind {
+            "Namespace" => add_kubernetes_finalizer(&mut object["spec"]["finalizers"]),
+            "Job" => generate_job_selector(object),
+            _ => {}
+        }
+        self.renormalize(object);
+    }
+
+    /// Prepares a defaulted update of `old` through a subresource, or through the object itself if
+    /// that is empty: restores what this request may not change, and advances the generation.
+    pub fn prepare_update(&self, subresource: &str, new: &mut Value, old: &Value) {
+        match subresource {
+            "" | "scale" => {
+                if self.has_status() {
+                    new["status"] = old["status"].clone();
+                }
+                if self.kind == "Namespace" || self.kind == "CertificateSigningRequest" {
+                    new["spec"] = old["spec"].clone();
+                }
+            }
+            "finalize" => new["status"] = old["status"].clone(),
+            "ephemeralcontainers" => {
+                let containers = new["spec"]["ephemeralContainers"].take();
+                restore_all_but_managed_fields(new, old);
+                new["spec"]["ephemeralContainers"] = containers;
+            }
+            "resize" => resize(new, old),
+            _ => {
+                if self.kind == "CertificateSigningRequest" && subresource == "approval" {
+                    new["status"]["certificate"] = old["status"]["certificate"].clone();
+                }
+                new["spec"] = old["spec"].clone();
+                let labels = (self.kind == "Deployment").then_some("labels");
+                for name in KEPT_METADATA.into_iter().chain(labels) {
+                    new["metadata"][name] = old["metadata"][name].clone();
+                }
+            }
+        }
+        new["metadata"]["generation"] = old["metadata"]["generation"].clone();
+        self.renormalize(new);
+        if self.has_generation() && self.changes_generation(new, old) {
+            let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
+            new["metadata"]["generation"] = generation.saturating_add(1).into();
+        }
+    }
+
+    fn changes_generation(&self, new: &Value, old: &Value) -> bool {
+        let differs = |name: &str| new[name] != old[name];
+        let metadata_differs = |name: &str| new["metadata"][name] != old["metadata"][name];
+        let fields = self.message().fields.iter().map(|field| field.name);
+        fields.filter(|name| !["metadata", "status"].contains(name)).any(differs)
+            // A Deployment's annotations are copied to its ReplicaSets.
+            || (self.kind == "Deployment" && metadata_differs("annotations"))
+            || (self.kind == "EndpointSlice" && metadata_differs("labels"))
+    }
+
+    /// Returns the paths whose changes [`Self::prepare_update`] discards, for field ownership.
+    pub fn reset_fields(&self, subresource: &str) -> &'static [&'static str] {
+        match subresource {
+            "status" | "approval" if self.kind == "Deployment" => &["spec", "metadata.labels"],
+            "status" | "approval" => &["spec"],
+            _ if self.has_status() => &["status"],
+            _ => &[],
+        }
+    }
+
+    /// Returns the seconds for which a deleted object stays, or `None` if it has no graceful
+    /// deletion. `requested` is the request's `gracePeriodSeconds`.
+    pub fn grace_period(&self, object: &Value, requested: Option<i64>) -> Option<i64> {
+        let has_ended = matches!(object["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
+        let seconds = requested.or(object["spec"]["terminationGracePeriodSeconds"].as_i64());
+        (self.kind == "Pod").then(|| match seconds.unwrap_or(0) {
+            _ if has_ended || object["spec"]["nodeName"].is_null() => 0,
+            ..0 => 1,
+            seconds => seconds,
+        })
+    }
+
+    /// Restores the normal form after an edit of a normalized object.
+    pub(crate) fn renormalize(&self, object: &mut Value) {
+        let result = isopod_kube_schema::normalize(self.message(), object);
+        debug_assert_eq!(result, Ok(Vec::new()), "an edit of a {} broke its schema", self.kind);
+    }
+}
+
+fn restore_all_but_managed_fields(new: &mut Value, old: &Value) {
+    let mut metadata = std::mem::replace(new, old.clone())["metadata"].take();
+    for name in ["managedFields", "resourceVersion"] {
+        new["metadata"][name] = metadata[name].take();
+    }
+}
+
+/// Keeps only the changes to the containers' resources. A changed list of containers stays as it
+/// is, so that validation refuses it.
+fn resize(new: &mut Value, old: &Value) {
+    const LISTS: [&str; 2] = ["containers", "initContainers"];
+    let names = |pod: &Value, list: &str| -> Vec<Value> {
+        pod["spec"][list].as_array().into_iter().flatten().map(|c| c["name"].clone()).collect()
+    };
+    if LISTS.iter().any(|list| names(new, list) != names(old, list)) {
+        return;
+    }
+    let requested = new["spec"].take();
+    restore_all_but_managed_fields(new, old);
+    for list in LISTS {
+        for (index, container) in new["spec"][list].as_array_mut().into_iter().flatten().enumerate()
+        {
+            for name in ["resources", "resizePolicy"] {
+                container[name] = requested[list][index][name].clone();
+            }
+        }
+    }
+}
+
+fn initial_pod_status(spec: &Value, now: &str) -> Value {
+    let mut status = json!({"phase": "Pending", "qosClass": qos_class(spec)});
+    if !spec["schedulingGates"].is_null() {
+        status["conditions"] = json!([{
+            "type": "PodScheduled", "status": "False", "reason": "SchedulingGated",
+            "message": "Scheduling is blocked due to non-empty scheduling gates",
+            "lastTransitionTime": now,
+        }]);
+    }
+    status
+}
+
+/// Returns the QoS class of a defaulted pod spec.
+pub fn qos_class(spec: &Value) -> &'static str {
+    let containers = ["containers", "initContainers"].map(|list| spec[list].as_array());
+    let resources: Vec<&Value> = match spec.get("resources") {
+        Some(own) if *own != json!({}) => vec![own],
+        _ => containers.into_iter().flatten().flatten().map(|c| &c["resources"]).collect(),
+    };
+    let amount = |value: &Value| {
+        let quantity: isopod_kube_schema::Quantity = value.as_str()?.parse().ok()?;
+        Some(quantity).filter(|quantity| quantity.nanos() > 0)
+    };
+    let pairs: Vec<_> = (resources.iter())
+        .flat_map(|own| {
+            ["cpu", "memory"]
+                .map(|name| (amount(&own["requests"][name]), amount(&own["limits"][name])))
+        })
+        .collect();
+    if pairs.iter().all(|pair| *pair == (None, None)) {
+        "BestEffort"
+    } else if pairs.iter().all(|(request, limit)| limit.is_some() && request == limit) {
+        "Guaranteed"
+    } else {
+        "Burstable"
+    }
+}
+
+fn add_kubernetes_finalizer(finalizers: &mut Value) {
+    let mut all = finalizers.as_array().cloned().unwrap_or_default();
+    if !all.contains(&json!("kubernetes")) {
+        all.push(json!("kubernetes"));
+    }
+    *finalizers = all.into();
+}
+
+/// Labels a job's pods with its name and uid, and selects them by the uid.
+fn generate_job_selector(job: &mut Value) {
+    const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
+    if job["spec"]["manualSelector"] == true {
+        return;
+    }
+    let (name, uid) = (job["metadata"]["name"].clone(), job["metadata"]["uid"].clone());
+    let labels = &mut job["spec"]["template"]["metadata"]["labels"];
+    let generated = [
+        ("job-name", &name),
+        ("batch.kubernetes.io/job-name", &name),
+        ("controller-uid", &uid),
+        (UID_LABEL, &uid),
+    ];
+    for (key, value) in generated {
+        crate::defaults::fill(labels, key, value.clone());
+    }
+    let labels = labels.clone();
+    crate::defaults::fill(&mut job["spec"]["selector"]["matchLabels"], UID_LABEL, uid);
+    crate::defaults::fill(&mut job["metadata"], "labels", labels);
+}
