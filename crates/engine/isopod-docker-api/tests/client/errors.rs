@@ -18,7 +18,7 @@ fn requests_that_are_wrong() {
         (vec!["create", "--cap-add", "NONSENSE", "bb"], "NONSENSE"),
         (vec!["create", "--pid", "nonsense", "bb"], "PID mode"),
         (vec!["create", "--ipc", "nonsense", "bb"], "IPC mode"),
-        (vec!["create", "--network", "ghost", "bb"], ""),
+        (vec!["run", "--rm", "--network", "ghost", "bb", "true"], "ghost"),
         (vec!["create", "--stop-signal", "NONSENSE", "bb"], "NONSENSE"),
         (vec!["create", "--log-driver", "nonsense", "bb"], "nonsense"),
         (

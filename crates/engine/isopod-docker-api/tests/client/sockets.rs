@@ -156,7 +156,7 @@ fn what_lacks_the_labels_does_not_exist() {
     team.fails(&["network", "connect", "theirs", "ours"], "theirs");
     team.fails(&["network", "rm", "theirs"], "theirs");
     team.fails(&["volume", "rm", "theirs"], "o such volume");
-    team.fails(&["create", "-l", "team=b", "bb"], "the label team is \"a\"");
+    team.fails(&["create", "-l", "team=b", "bb"], "the label team must be \"a\"");
     team.fails(&["rmi", "bb"], "images:remove is not permitted");
     assert_eq!(team.ok(&["container", "prune", "-f"]), "Total reclaimed space: 0B");
     team.ok(&["rm", "-f", "ours"]);
@@ -311,13 +311,13 @@ fn mistakes_are_told() {
     for (arguments, words) in [
         (&["none"][..], "has no permissions"),
         (&["a", "--allow", "containers:fly"], "unknown verb \"fly\" for containers"),
-        (&["a", "--allow", "pods:list"], "no permissions on \"pods\""),
+        (&["a", "--allow", "pods:list"], "unknown kind \"pods\""),
         (&["../a", "--allow", "containers:list"], "invalid name of a socket"),
         (&["a", "--label", "a b=c", list[0], list[1]], "invalid label"),
         (&["a", "--path", "relative", list[0], list[1]], "expected an absolute path"),
         (&["a", "--path", taken, list[0], list[1]], "is no socket"),
         (&["a", "--user", "ghost-user", list[0], list[1]], "user ghost-user not found"),
-        (&["one", list[0], list[1]], "the socket one exists already"),
+        (&["one", list[0], list[1]], "socket one already exists"),
     ] {
         let refused = isopod(&daemon, &[&["socket", "create"], arguments].concat());
         assert_eq!(refused.code, 1, "{arguments:?}: {refused:?}");
