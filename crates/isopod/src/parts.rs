@@ -24,6 +24,24 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "store")]
     Part::new("kv-admin", "Work on a store's files, as etcdutl does", isopod_etcd_cli::admin_main)
         .links(&["etcdutl"]),
+    #[cfg(feature = "infra")]
+    Part::new("infra", "Plan and apply infrastructure, as terraform does", isopod_infra_cli::main)
+        .links(&["terraform", "tofu"]),
+    #[cfg(feature = "packages")]
+    Part::new("apk", "Manage Alpine packages, as apk does", isopod_apk_cli::main).links(&["apk"]),
+    #[cfg(feature = "packages")]
+    Part::new(
+        "package",
+        "Build packages, repositories and the base image",
+        isopod_package_build::package_main,
+    ),
+    #[cfg(feature = "packages")]
+    Part::new(
+        "image build",
+        "Build an image from packages, given an apko YAML file",
+        isopod_package_build::image_main,
+    )
+    .when(isopod_package_build::names_image_file),
     #[cfg(feature = "toolbox")]
     Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
     #[cfg(feature = "engine")]

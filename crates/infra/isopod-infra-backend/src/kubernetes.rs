@@ -1,0 +1,272 @@
+//! The `kubernetes` backend: the state is a Secret and its lock is a Lease.
+
+use std::io::{Read, Write};
+use std::path::Path;
+
+use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
+use serde_json::{Value as Json, json};
+
+use crate::settings::{Answer, Http, Settings};
+use crate::{Backend, Failure, LockInfo, MAX_STATE_BYTES};
+
+const LOCK_ANNOTATION: &str = "app.terraform.io/lock-info";
+const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+struct Kubernetes {
+    http: Http,
+    headers: Vec<(String, String)>,
+    secrets: String,
+    leases: String,
+    suffix: String,
+    labels: Json,
+}
+
+#[derive(Default)]
+struct Access {
+    host: Option<String>,
+    token: Option<String>,
+    authority: Option<String>,
+    certificate: Option<String>,
+    key: Option<String>,
+    insecure: bool,
+}
+
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+    let (suffix, namespace) = (
+        settings.required("secret_suffix", &[])?,
+        settings.text("namespace", &["KUBE_NAMESPACE"]).unwrap_or("default".into()),
+    );
+    let (paths, context) =
+        (settings.take("config_paths"), settings.text("config_context", &["KUBE_CTX"]));
+    let path = settings
+        .text("config_path", &["KUBE_CONFIG_PATH"])
+        .or_else(|| paths.children().find_map(|path| path.as_str().map(str::to_owned)));
+    let base = match path {
+        _ if settings.flag("in_cluster_config", &["KUBE_IN_CLUSTER_CONFIG"]) => in_cluster()?,
+        Some(path) => kubeconfig(
+            Path::new(&path.replacen('~', &std::env::var("HOME").unwrap_or_default(), 1)),
+            context.as_deref(),
+        )?,
+        None => Access::default(),
+    };
+    let identity = settings
+        .text("client_certificate", &["KUBE_CLIENT_CERT_DATA"])
+        .or(base.certificate)
+        .zip(settings.text("client_key", &["KUBE_CLIENT_KEY_DATA"]).or(base.key));
+    let http = Http::new(
+        settings.text("cluster_ca_certificate", &["KUBE_CLUSTER_CA_CERT_DATA"]).or(base.authority),
+        identity,
+        settings.flag("insecure", &["KUBE_INSECURE"]) || base.insecure,
+    )?;
+    let mut headers = vec![("content-type".into(), "application/json".into())];
+    headers.extend(
+        settings
+            .text("token", &["KUBE_TOKEN"])
+            .or(base.token)
+            .map(|token| ("authorization".into(), format!("Bearer {}", token.trim()))),
+    );
+    let host = settings
+        .text("host", &["KUBE_HOST"])
+        .or(base.host)
+        .ok_or("one of host, config_path and in_cluster_config is required")?;
+    let host = format!(
+        "{}{}",
+        if host.contains("://") { "" } else { "https://" },
+        host.trim_end_matches('/')
+    );
+    let labels =
+        serde_json::from_str(&isopod_infra_values::json::encode(&settings.take("labels")))?;
+    settings.take("load_config_file");
+    settings.done();
+    let (secrets, leases) = (
+        format!("{host}/api/v1/namespaces/{namespace}/secrets"),
+        format!("{host}/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"),
+    );
+    Ok(Box::new(Kubernetes { http, headers, secrets, leases, suffix, labels }))
+}
+
+fn in_cluster() -> Result<Access, Failure> {
+    let read = |name| std::fs::read_to_string(Path::new(SERVICE_ACCOUNT).join(name));
+    let host = format!(
+        "{}:{}",
+        std::env::var("KUBERNETES_SERVICE_HOST")?,
+        std::env::var("KUBERNETES_SERVICE_PORT")?
+    );
+    Ok(Access {
+        host: Some(host),
+        token: Some(read("token")?),
+        authority: Some(read("ca.crt")?),
+        ..Access::default()
+    })
+}
+
+fn kubeconfig(path: &Path, context: Option<&str>) -> Result<Access, Failure> {
+    let text =
+        std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let config: Json =
+        isopod_yaml::parse_one(&text, &isopod_yaml::Options::kubernetes())?.decode()?;
+    let named = |kind: &str, name: Option<&str>| {
+        config[format!("{kind}s")]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|entry| entry["name"].as_str() == name)
+            .map(|entry| &entry[kind])
+    };
+    let context = named("context", context.or(config["current-context"].as_str()))
+        .ok_or("the kubeconfig does not have this context")?;
+    let (cluster, user) = (
+        named("cluster", context["cluster"].as_str()).unwrap_or(&Json::Null),
+        named("user", context["user"].as_str()).unwrap_or(&Json::Null),
+    );
+    if !user["exec"].is_null() {
+        return Err(
+            "credential plugins (exec) in a kubeconfig are not supported; set token instead".into(),
+        );
+    }
+    let pem = |entry: &Json, name: &str| match entry[format!("{name}-data")].as_str() {
+        Some(data) => String::from_utf8(BASE64.decode(data).ok()?).ok(),
+        None => std::fs::read_to_string(path.with_file_name("").join(entry[name].as_str()?)).ok(),
+    };
+    Ok(Access {
+        host: cluster["server"].as_str().map(Into::into),
+        token: user["token"].as_str().map(Into::into),
+        insecure: cluster["insecure-skip-tls-verify"] == true,
+        authority: pem(cluster, "certificate-authority"),
+        certificate: pem(user, "client-certificate"),
+        key: pem(user, "client-key"),
+    })
+}
+
+impl Kubernetes {
+    fn name(&self, workspace: &str) -> String {
+        format!("tfstate-{workspace}-{}", self.suffix)
+    }
+
+    fn fetch(&self, collection: &str, name: &str) -> Result<Option<Json>, Failure> {
+        Ok(self
+            .http
+            .send("GET", &format!("{collection}/{name}"), &self.headers, &[])?
+            .optional()?
+            .map(|body| serde_json::from_slice(&body))
+            .transpose()?)
+    }
+
+    /// Creates an object, or updates one that was fetched, unless it has changed since.
+    fn store(
+        &self,
+        collection: &str,
+        name: &str,
+        workspace: &str,
+        mut object: Json,
+    ) -> Result<Answer, Failure> {
+        let exists = !object["metadata"]["resourceVersion"].is_null();
+        if !exists {
+            let mut labels = self.labels.clone();
+            for (key, value) in [
+                ("tfstate", "true"),
+                ("tfstateSecretSuffix", &self.suffix),
+                ("tfstateWorkspace", workspace),
+                ("app.kubernetes.io/managed-by", "terraform"),
+            ] {
+                labels[key] = value.into();
+            }
+            (object["metadata"]["name"], object["metadata"]["labels"]) = (name.into(), labels);
+        }
+        let (method, url) = if exists {
+            ("PUT", format!("{collection}/{name}"))
+        } else {
+            ("POST", collection.to_owned())
+        };
+        self.http.send(method, &url, &self.headers, object.to_string().as_bytes())
+    }
+}
+
+fn holder(lease: &Json) -> Option<LockInfo> {
+    let id = lease["spec"]["holderIdentity"].as_str()?.into();
+    Some(LockInfo {
+        id,
+        ..LockInfo::parse(
+            lease["metadata"]["annotations"][LOCK_ANNOTATION]
+                .as_str()
+                .unwrap_or_default()
+                .as_bytes(),
+        )
+    })
+}
+
+impl Backend for Kubernetes {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+        let secret = self.fetch(&self.secrets, &self.name(workspace))?.unwrap_or_default();
+        let Some(data) = secret["data"]["tfstate"].as_str() else { return Ok(None) };
+        let mut bytes = Vec::new();
+        flate2::read::GzDecoder::new(&BASE64.decode(data)?[..])
+            .take(MAX_STATE_BYTES as u64)
+            .read_to_end(&mut bytes)?;
+        Ok(Some(bytes))
+    }
+
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+        encoder.write_all(bytes)?;
+        let mut secret = self.fetch(&self.secrets, &self.name(workspace))?.unwrap_or_else(|| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"annotations": {"encoding": "gzip"}}}));
+        secret["data"]["tfstate"] = BASE64.encode(encoder.finish()?).into();
+        self.store(&self.secrets, &self.name(workspace), workspace, secret)?.success().map(drop)
+    }
+
+    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+        let urls = [
+            format!("{}/{}", self.secrets, self.name(workspace)),
+            format!("{}/lock-{}", self.leases, self.name(workspace)),
+        ];
+        urls.iter().try_for_each(|url| {
+            self.http.send("DELETE", url, &self.headers, &[])?.optional().map(drop)
+        })
+    }
+
+    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+        let url = format!(
+            "{}?labelSelector=tfstate%3Dtrue%2CtfstateSecretSuffix%3D{}",
+            self.secrets, self.suffix
+        );
+        let list: Json =
+            serde_json::from_slice(&self.http.send("GET", &url, &self.headers, &[])?.success()?)?;
+        Ok(list["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|secret| {
+                secret["metadata"]["labels"]["tfstateWorkspace"].as_str().map(Into::into)
+            })
+            .collect())
+    }
+
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+        let name = format!("lock-{}", self.name(workspace));
+        let mut lease = self
+            .fetch(&self.leases, &name)?
+            .unwrap_or_else(|| json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}));
+        if let Some(holder) = holder(&lease) {
+            return Ok(Some(holder));
+        }
+        (lease["spec"]["holderIdentity"], lease["metadata"]["annotations"][LOCK_ANNOTATION]) =
+            (json!(info.id), info.to_json().into());
+        let answer = self.store(&self.leases, &name, workspace, lease)?;
+        if answer.status == 409 {
+            Ok(Some(LockInfo::default()))
+        } else {
+            answer.success().map(|_| None)
+        }
+    }
+
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+        let name = format!("lock-{}", self.name(workspace));
+        let Some(mut lease) = self.fetch(&self.leases, &name)? else { return Ok(()) };
+        info.check_holder(&holder(&lease).ok_or("the state is not locked")?)?;
+        lease["spec"]["holderIdentity"] = Json::Null;
+        lease["metadata"]["annotations"]
+            .as_object_mut()
+            .and_then(|annotations| annotations.remove(LOCK_ANNOTATION));
+        self.store(&self.leases, &name, workspace, lease)?.success().map(drop)
+    }
+}

@@ -1,0 +1,129 @@
+//! State storage: backends, locks, the apply journal and encryption.
+//!
+//! A [`Backend`] keeps bytes and locks for each workspace. A [`Store`] adds all that is common:
+//! encryption, serials, history, and recovery from the journal of an interrupted apply.
+//!
+//! ```no_run
+//! use isopod_infra_backend::{Encryption, Store, open};
+//!
+//! let backend = open("local", &isopod_infra_values::Value::NULL)?;
+//! let mut store = Store::new(backend, "default", ".terraform".as_ref(), Encryption::default());
+//! let (state, warnings) = store.load()?;
+//! # Ok::<(), isopod_infra_language::Diagnostic>(())
+//! ```
+
+mod encryption;
+mod etcd;
+mod http;
+mod journal;
+mod kubernetes;
+mod local;
+mod s3;
+mod settings;
+mod store;
+
+use std::path::PathBuf;
+
+use isopod_infra_language::{Diagnostic, Result};
+use isopod_infra_values::Value;
+use serde::{Deserialize, Serialize};
+
+pub use encryption::Encryption;
+pub use journal::ApplyJournal;
+pub use store::Store;
+
+/// The workspace that always exists.
+pub const DEFAULT_WORKSPACE: &str = "default";
+const MAX_STATE_BYTES: usize = 1 << 30;
+
+/// The reason for which a backend failed.
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// A place that keeps the state of each workspace.
+pub trait Backend: Send + Sync {
+    /// Returns the stored bytes, if there are any.
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure>;
+
+    /// Replaces the stored bytes atomically.
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure>;
+
+    /// Removes a workspace.
+    fn delete(&self, workspace: &str) -> Result<(), Failure>;
+
+    /// Lists the workspaces; the default one may be left out.
+    fn workspaces(&self) -> Result<Vec<String>, Failure>;
+
+    /// Takes the lock. Returns its holder if somebody else has it.
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure>;
+
+    /// Releases the lock if it has the identifier of `info`.
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure>;
+
+    /// Returns the state file, if it is on this machine.
+    fn local_path(&self, _workspace: &str) -> Option<PathBuf> {
+        None
+    }
+}
+
+/// The holder of a lock, in the form that OpenTofu stores.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[allow(missing_docs, reason = "the fields are those of OpenTofu's lock record")]
+pub struct LockInfo {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub operation: String,
+    pub info: String,
+    pub who: String,
+    pub version: String,
+    pub created: String,
+    pub path: String,
+}
+
+impl LockInfo {
+    fn parse(bytes: &[u8]) -> Self {
+        serde_json::from_slice(bytes).unwrap_or_default()
+    }
+
+    fn to_json(&self) -> String {
+        serde_json::json!(self).to_string()
+    }
+
+    fn check_holder(&self, holder: &Self) -> Result<(), Failure> {
+        if holder.id == self.id {
+            Ok(())
+        } else {
+            Err(format!(
+                "the lock ID \"{}\" does not match the existing lock ID \"{}\"",
+                self.id, holder.id
+            )
+            .into())
+        }
+    }
+}
+
+/// Opens a backend by its type, with the arguments of its block as an object.
+pub fn open(kind: &str, config: &Value) -> Result<Box<dyn Backend>> {
+    let mut settings = settings::Settings::new(config);
+    let backend = match kind {
+        "local" => local::open(&mut settings),
+        "http" => http::open(&mut settings),
+        "s3" => s3::open(&mut settings),
+        "kubernetes" => kubernetes::open(&mut settings),
+        "etcdv3" => etcd::open(&mut settings),
+        _ => {
+            return Err(Diagnostic::error(
+                "Unsupported backend type",
+                format!(
+                    "isopod does not support the \"{kind}\" backend. It supports local, http, s3, kubernetes and etcdv3."
+                ),
+            ));
+        }
+    };
+    settings.finish().and(backend).map_err(|why| {
+        Diagnostic::error(
+            "Invalid backend configuration",
+            format!("Cannot use the \"{kind}\" backend: {why}."),
+        )
+    })
+}

@@ -1,0 +1,147 @@
+//! The `local` backend. It takes the same `fcntl` lock on the state file as OpenTofu.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::io::Errno;
+
+use crate::settings::Settings;
+use crate::{Backend, DEFAULT_WORKSPACE, Failure, LockInfo};
+
+/// Closing any descriptor of a file drops its `fcntl` locks, so the locked one serves all reads.
+struct Local {
+    path: PathBuf,
+    workspace_directory: PathBuf,
+    locked: Mutex<Option<(PathBuf, File)>>,
+}
+
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+    let path = settings.text("path", &[]).unwrap_or_else(|| "terraform.tfstate".into()).into();
+    let workspace_directory =
+        settings.text("workspace_dir", &[]).unwrap_or_else(|| "terraform.tfstate.d".into()).into();
+    settings.done();
+    Ok(Box::new(Local { path, workspace_directory, locked: Mutex::default() }))
+}
+
+/// Returns the path of a hidden file beside `path`.
+pub(crate) fn beside(path: &Path, suffix: &str) -> PathBuf {
+    path.with_file_name(format!(
+        ".{}.{suffix}",
+        path.file_name().unwrap_or_default().to_string_lossy()
+    ))
+}
+
+pub(crate) fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+impl Local {
+    fn file(&self, workspace: &str) -> PathBuf {
+        let path = if workspace == DEFAULT_WORKSPACE {
+            self.path.clone()
+        } else {
+            self.workspace_directory.join(workspace).join("terraform.tfstate")
+        };
+        // Writing replaces the file, which must not cut a symbolic link.
+        if path.is_symlink() { path.canonicalize().unwrap_or(path) } else { path }
+    }
+
+    fn locked(&self) -> MutexGuard<'_, Option<(PathBuf, File)>> {
+        self.locked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Backend for Local {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+        let (path, mut bytes) = (self.file(workspace), Vec::new());
+        let read = match self.locked().as_mut().filter(|(locked, _)| *locked == path) {
+            Some((_, file)) => file.rewind().and_then(|()| file.read_to_end(&mut bytes)),
+            None => File::open(&path).and_then(|mut file| file.read_to_end(&mut bytes)),
+        };
+        match read {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(format!("{}: {error}", path.display()).into())
+            }
+            _ => Ok(Some(bytes).filter(|bytes| !bytes.is_empty())),
+        }
+    }
+
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+        let path = self.file(workspace);
+        fs::create_dir_all(directory_of(&path))?;
+        let mut new =
+            tempfile::Builder::new().prefix(".tfstate-").tempfile_in(directory_of(&path))?;
+        if let Ok(old) = fs::metadata(&path) {
+            new.as_file().set_permissions(old.permissions())?;
+        }
+        new.write_all(bytes)?;
+        new.as_file().sync_all()?;
+        // The new file is locked before it takes the name, so the name is never without a lock.
+        fcntl_lock(new.as_file(), FlockOperation::NonBlockingLockExclusive).ok();
+        let file = new.persist(&path)?;
+        if let Some((_, held)) = self.locked().as_mut().filter(|(locked, _)| *locked == path) {
+            *held = file;
+        }
+        Ok(File::open(directory_of(&path))?.sync_all()?)
+    }
+
+    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+        Ok(fs::remove_dir_all(self.workspace_directory.join(workspace))?)
+    }
+
+    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+        let entries = fs::read_dir(&self.workspace_directory).into_iter().flatten().flatten();
+        Ok(entries
+            .filter(|entry| entry.path().is_dir())
+            .map(|entry| entry.file_name().to_string_lossy().into_owned())
+            .collect())
+    }
+
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+        let path = self.file(workspace);
+        fs::create_dir_all(directory_of(&path))?;
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(&path)?;
+        let taken = match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Err(Errno::AGAIN | Errno::ACCESS) => false,
+            // The holder may have replaced the file since it was opened.
+            other => {
+                other?;
+                fs::metadata(&path).ok().map(|named| named.ino()) == Some(file.metadata()?.ino())
+            }
+        };
+        if !taken {
+            return Ok(Some(LockInfo::parse(
+                &fs::read(beside(&path, "lock.info")).unwrap_or_default(),
+            )));
+        }
+        fs::write(
+            beside(&path, "lock.info"),
+            LockInfo { path: path.display().to_string(), ..info.clone() }.to_json(),
+        )?;
+        *self.locked() = Some((path, file));
+        Ok(None)
+    }
+
+    fn unlock(&self, _: &str, _: &LockInfo) -> Result<(), Failure> {
+        let (path, file) = self.locked().take().ok_or("a local state cannot be unlocked by another process; the lock ends with the process that holds it")?;
+        fs::remove_file(beside(&path, "lock.info")).ok();
+        if file.metadata()?.len() == 0 {
+            fs::remove_file(&path).ok();
+        }
+        Ok(())
+    }
+
+    fn local_path(&self, workspace: &str) -> Option<PathBuf> {
+        Some(self.file(workspace))
+    }
+}

@@ -1,0 +1,455 @@
+//! The table of commands and their flags.
+
+use isopod_command::{Command, Flag, Group, Operands, boolean, list, switch_on, text};
+
+use crate::{Outcome, Session, console, fail, init, run, show, state, test, tools, workspace};
+
+type Entry = Command<Session, Outcome>;
+
+const OUTPUT: &[Flag] = &[
+    boolean("no-color", ' ', "Print without colours"),
+    boolean("compact-warnings", ' ', "Print only the summaries of warnings"),
+    switch_on("input", ' ', "Ask for missing variables and for confirmation"),
+    list("var", ' ', "Set a variable of the root module").named("NAME=VALUE"),
+    list("var-file", ' ', "Read variables from a file").named("FILE"),
+];
+const JSON: &[Flag] = &[boolean("json", ' ', "Print JSON")];
+const LOCK: &[Flag] = &[
+    switch_on("lock", ' ', "Lock the state"),
+    text("lock-timeout", ' ', "Wait this long for the lock").named("DURATION"),
+];
+const STATE: &[Flag] = &[text("state", ' ', "Use this local state file").named("FILE")];
+const PLANNING: &[Flag] = &[
+    boolean("destroy", ' ', "Plan to destroy all objects"),
+    boolean("refresh-only", ' ', "Plan only to update the state from the real objects"),
+    switch_on("refresh", ' ', "Read each object before planning"),
+    list("replace", ' ', "Replace this resource instance").named("ADDRESS"),
+    list("target", ' ', "Plan only this module or resource and its dependencies").named("ADDRESS"),
+    list("exclude", ' ', "Leave out this module or resource and its dependents").named("ADDRESS"),
+    text("parallelism", ' ', "Run this many operations at once").named("N").default("10"),
+    boolean("concise", ' ', "Do not print progress"),
+];
+const APPROVE: &[Flag] = &[boolean("auto-approve", ' ', "Do not ask for confirmation")];
+const DRY_RUN: &[Flag] = &[boolean("dry-run", ' ', "Only print what would be done")];
+const INIT: &[Flag] = &[
+    switch_on("backend", ' ', "Set up the backend"),
+    list("backend-config", ' ', "Set a backend argument, or read several from a file")
+        .named("NAME=VALUE|FILE"),
+    boolean("reconfigure", ' ', "Switch to a changed backend without copying the state"),
+    boolean("migrate-state", ' ', "Copy the state to a changed backend"),
+    boolean("force-copy", ' ', "Like -migrate-state, without asking"),
+    switch_on("get", ' ', "Download modules"),
+    boolean("upgrade", ' ', "Select the newest allowed providers and modules"),
+    list("plugin-dir", ' ', "Install providers only from this directory").named("DIRECTORY"),
+    text("lockfile", ' ', "With \"readonly\", fail instead of changing the lock file")
+        .named("MODE"),
+];
+const FMT: &[Flag] = &[
+    switch_on("list", ' ', "List the files whose formatting differs"),
+    switch_on("write", ' ', "Rewrite the files"),
+    boolean("diff", ' ', "Print the differences"),
+    boolean("check", ' ', "Change nothing, and exit with 3 if formatting differs"),
+    boolean("recursive", ' ', "Include subdirectories"),
+];
+const TEST: &[Flag] = &[
+    list("filter", ' ', "Run only this test file").named("FILE"),
+    text("test-directory", ' ', "Look for test files here too").default("tests"),
+    boolean("verbose", ' ', "Print the plan or state of each run"),
+];
+
+const fn command(
+    names: &'static [&'static str],
+    usage: &'static str,
+    summary: &'static str,
+    operands: Operands,
+    flags: &'static [&'static [Flag]],
+    run: fn(Session, isopod_command::Parsed) -> Outcome,
+) -> Entry {
+    Command { names, usage, summary, operands, flags, run, ..Command::DEFAULT }
+}
+
+pub(crate) const GROUPS: &[Group] = &[
+    Group { name: "state", summary: "Inspect and change the state" },
+    Group { name: "workspace", summary: "Manage workspaces" },
+    Group { name: "metadata", summary: "Describe the language" },
+];
+
+pub(crate) const EXAMPLES: &[(&str, &str)] = &[
+    ("init", "Install providers and modules"),
+    ("plan -out=change.plan", "Show the changes and save them"),
+    ("apply change.plan", "Make the saved changes"),
+    ("-chdir=staging destroy", "Destroy what another directory manages"),
+];
+
+pub(crate) static ALL: &[Entry] = &[
+    Command {
+        examples: &[
+            ("init -backend-config=bucket=prod", "Complete a partial backend block"),
+            ("init -upgrade", "Move to newer providers"),
+        ],
+        ..command(
+            &["init"],
+            "[OPTIONS]",
+            "Install modules and providers, and set up the backend",
+            Operands::None,
+            &[INIT, LOCK, OUTPUT, JSON],
+            |s, _| init::init(s),
+        )
+    },
+    command(
+        &["validate"],
+        "[OPTIONS]",
+        "Check the configuration",
+        Operands::None,
+        &[OUTPUT, JSON, &[boolean("no-tests", ' ', "Do not read test files (they never are)")]],
+        |s, _| tools::validate(s),
+    ),
+    Command {
+        examples: &[
+            ("plan -var size=3 -out=change.plan", "Save a plan"),
+            ("plan -detailed-exitcode", "Exit with 2 if there are changes"),
+        ],
+        ..command(
+            &["plan"],
+            "[OPTIONS]",
+            "Show the changes that the configuration calls for",
+            Operands::None,
+            &[
+                PLANNING,
+                &[
+                    text("out", ' ', "Save the plan to this file").named("FILE"),
+                    boolean("detailed-exitcode", ' ', "Exit with 2 if there are changes"),
+                ],
+                STATE,
+                LOCK,
+                OUTPUT,
+                JSON,
+            ],
+            |s, _| run::plan(s),
+        )
+    },
+    Command {
+        examples: &[
+            ("apply -replace=aws_instance.web", "Replace one instance"),
+            ("apply change.plan", "Apply a saved plan"),
+        ],
+        ..command(
+            &["apply"],
+            "[OPTIONS] [PLAN]",
+            "Create, update and destroy objects to match the configuration",
+            Operands::AtMost(1),
+            &[APPROVE, PLANNING, STATE, LOCK, OUTPUT, JSON],
+            |s, _| run::apply(s, false),
+        )
+    },
+    command(
+        &["destroy"],
+        "[OPTIONS]",
+        "Destroy all objects in the state",
+        Operands::None,
+        &[APPROVE, PLANNING, STATE, LOCK, OUTPUT, JSON],
+        |s, _| run::apply(s, true),
+    ),
+    command(
+        &["refresh"],
+        "[OPTIONS]",
+        "Update the state from the real objects",
+        Operands::None,
+        &[PLANNING, STATE, LOCK, OUTPUT, JSON],
+        |s, _| run::refresh(s),
+    ),
+    command(
+        &["import"],
+        "[OPTIONS] ADDRESS ID",
+        "Bring an existing object into the state",
+        Operands::Exactly(2),
+        &[STATE, LOCK, OUTPUT],
+        |s, _| run::import(s),
+    ),
+    command(
+        &["show"],
+        "[OPTIONS] [FILE]",
+        "Print the state or a saved plan",
+        Operands::AtMost(1),
+        &[JSON, OUTPUT, &[text("plan", ' ', "Print this saved plan").named("FILE")]],
+        |s, _| show::show(s),
+    ),
+    command(
+        &["output"],
+        "[OPTIONS] [NAME]",
+        "Print output values",
+        Operands::AtMost(1),
+        &[
+            JSON,
+            &[
+                boolean("raw", ' ', "Print a string without quotes"),
+                boolean("show-sensitive", ' ', "Print sensitive values too"),
+            ],
+            STATE,
+            OUTPUT,
+        ],
+        |s, _| show::output(s),
+    ),
+    command(
+        &["console"],
+        "[OPTIONS]",
+        "Evaluate expressions read from standard input",
+        Operands::None,
+        &[STATE, LOCK, OUTPUT],
+        |s, _| console::console(s),
+    ),
+    command(
+        &["fmt"],
+        "[OPTIONS] [PATH...]",
+        "Rewrite files in the canonical layout",
+        Operands::AtLeast(0),
+        &[FMT, OUTPUT],
+        |s, _| tools::format(&s),
+    ),
+    command(
+        &["get"],
+        "[OPTIONS]",
+        "Install modules",
+        Operands::None,
+        &[&[boolean("update", ' ', "Download installed modules again")], OUTPUT],
+        |s, _| init::get(s),
+    ),
+    Command {
+        examples: &[("graph -type=plan -format=svg > plan.svg", "Draw the planned changes")],
+        ..command(
+            &["graph"],
+            "[OPTIONS]",
+            "Print the dependencies between resources",
+            Operands::None,
+            &[
+                &[
+                    text("type", ' ', "plan, plan-destroy, plan-refresh-only or apply")
+                        .default("plan"),
+                    text("plan", ' ', "Draw this saved plan").named("FILE"),
+                    text("format", ' ', "dot, or svg for a picture of the changes").default("dot"),
+                ],
+                OUTPUT,
+            ],
+            |s, _| show::graph(s),
+        )
+    },
+    command(
+        &["providers"],
+        "[OPTIONS]",
+        "List the providers that each module needs",
+        Operands::None,
+        &[OUTPUT],
+        |s, _| tools::providers(s),
+    ),
+    command(
+        &["providers schema"],
+        "-json",
+        "Print the schemas of the providers",
+        Operands::None,
+        &[JSON, OUTPUT],
+        |s, _| tools::schemas(s),
+    ),
+    command(
+        &["metadata functions"],
+        "-json",
+        "List the built-in functions",
+        Operands::None,
+        &[JSON, OUTPUT],
+        |s, _| tools::functions(&s),
+    ),
+    command(
+        &["taint"],
+        "[OPTIONS] ADDRESS",
+        "Mark an instance for replacement",
+        Operands::Exactly(1),
+        &[
+            &[boolean("allow-missing", ' ', "Succeed if there is no such instance")],
+            STATE,
+            LOCK,
+            OUTPUT,
+        ],
+        |s, _| state::taint(s, true),
+    ),
+    command(
+        &["untaint"],
+        "[OPTIONS] ADDRESS",
+        "Remove the mark that taint set",
+        Operands::Exactly(1),
+        &[
+            &[boolean("allow-missing", ' ', "Succeed if there is no such instance")],
+            STATE,
+            LOCK,
+            OUTPUT,
+        ],
+        |s, _| state::taint(s, false),
+    ),
+    command(
+        &["test"],
+        "[OPTIONS]",
+        "Run the tests in *.tftest.hcl",
+        Operands::None,
+        &[TEST, OUTPUT],
+        |s, _| test::test(s),
+    ),
+    command(
+        &["force-unlock"],
+        "[OPTIONS] LOCK_ID",
+        "Release the lock of a run that died",
+        Operands::Exactly(1),
+        &[&[boolean("force", ' ', "Do not ask for confirmation")], OUTPUT],
+        |s, _| state::force_unlock(s),
+    ),
+    command(
+        &["version"],
+        "[OPTIONS]",
+        "Print the version",
+        Operands::None,
+        &[JSON, OUTPUT],
+        |s, _| tools::version(&s),
+    ),
+    command(
+        &["state list", "state ls"],
+        "[OPTIONS] [ADDRESS...]",
+        "List resource instances",
+        Operands::AtLeast(0),
+        &[&[text("id", ' ', "List only instances with this id")], STATE, OUTPUT],
+        |s, _| state::list(s),
+    ),
+    command(
+        &["state show"],
+        "[OPTIONS] ADDRESS",
+        "Print one resource instance",
+        Operands::Exactly(1),
+        &[STATE, OUTPUT],
+        |s, _| state::show(s),
+    ),
+    command(
+        &["state mv", "state move"],
+        "[OPTIONS] SOURCE DESTINATION",
+        "Give objects another address",
+        Operands::Exactly(2),
+        &[
+            DRY_RUN,
+            STATE,
+            &[text("state-out", ' ', "Move the objects into this local state file").named("FILE")],
+            LOCK,
+            OUTPUT,
+        ],
+        |s, _| state::rename(s),
+    ),
+    command(
+        &["state rm", "state remove"],
+        "[OPTIONS] ADDRESS...",
+        "Forget objects without destroying them",
+        Operands::AtLeast(1),
+        &[DRY_RUN, STATE, LOCK, OUTPUT],
+        |s, _| state::remove(s),
+    ),
+    command(&["state pull"], "", "Print the state file", Operands::None, &[OUTPUT], |s, _| {
+        state::pull(s)
+    }),
+    command(
+        &["state push"],
+        "[OPTIONS] FILE",
+        "Replace the state by a file",
+        Operands::Exactly(1),
+        &[&[boolean("force", ' ', "Accept another lineage or an older serial")], LOCK, OUTPUT],
+        |s, _| state::push(s),
+    ),
+    command(
+        &["state replace-provider"],
+        "[OPTIONS] FROM TO",
+        "Change the provider of stored objects",
+        Operands::Exactly(2),
+        &[APPROVE, STATE, LOCK, OUTPUT],
+        |s, _| state::replace_provider(s),
+    ),
+    command(
+        &["state history"],
+        "[OPTIONS]",
+        "List the earlier versions of the state",
+        Operands::None,
+        &[JSON, OUTPUT],
+        |s, _| state::history(s),
+    ),
+    command(
+        &["state diff"],
+        "[OPTIONS] SERIAL [SERIAL]",
+        "Compare a version of the state with the current or another one",
+        Operands::Between(1, 2),
+        &[OUTPUT],
+        |s, _| state::diff(s),
+    ),
+    command(
+        &["state restore"],
+        "[OPTIONS] SERIAL",
+        "Make an earlier version the current state",
+        Operands::Exactly(1),
+        &[APPROVE, LOCK, OUTPUT],
+        |s, _| state::restore(s),
+    ),
+    command(&["workspace list"], "", "List the workspaces", Operands::None, &[OUTPUT], |s, _| {
+        workspace::list(s)
+    }),
+    command(
+        &["workspace show"],
+        "",
+        "Print the current workspace",
+        Operands::None,
+        &[OUTPUT],
+        |s, _| {
+            s.ui.line(&s.workspace);
+            Ok(0)
+        },
+    ),
+    command(
+        &["workspace new"],
+        "NAME",
+        "Create a workspace and select it",
+        Operands::Exactly(1),
+        &[LOCK, OUTPUT],
+        |s, _| workspace::select(s, true),
+    ),
+    command(
+        &["workspace select"],
+        "[OPTIONS] NAME",
+        "Select a workspace",
+        Operands::Exactly(1),
+        &[&[boolean("or-create", ' ', "Create the workspace if it does not exist")], OUTPUT],
+        |s, _| workspace::select(s, false),
+    ),
+    command(
+        &["workspace delete"],
+        "[OPTIONS] NAME",
+        "Delete a workspace",
+        Operands::Exactly(1),
+        &[&[boolean("force", ' ', "Delete it even if it tracks objects")], LOCK, OUTPUT],
+        |s, _| workspace::delete(s),
+    ),
+    command(
+        &["login", "logout"],
+        "[HOST]",
+        "Not supported: set TF_TOKEN_<host> instead",
+        Operands::AtMost(1),
+        &[],
+        |_, _| {
+            fail(
+                "Unsupported command",
+                "isopod does not support login and logout. Put the token in TF_TOKEN_<host> or in a credentials block of the CLI configuration.",
+            )
+        },
+    ),
+    command(
+        &["providers lock", "providers mirror"],
+        "",
+        "Not supported",
+        Operands::AtLeast(0),
+        &[&[list("platform", ' ', "Not supported")]],
+        |_, _| {
+            fail(
+                "Unsupported command",
+                "isopod does not support providers lock and providers mirror. init records the checksums that a registry signs, which cover all platforms.",
+            )
+        },
+    ),
+];

@@ -1,0 +1,226 @@
+//! A saved plan: a header line, then gzipped JSON with the plan and the configuration's files.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+use isopod_infra_backend::Encryption;
+use isopod_infra_config::{Config, Loader, Module, ModuleRequest};
+use isopod_infra_install::LockFile;
+use isopod_infra_language::{Diagnostic, Result, Source};
+use isopod_infra_model::{Plan, State};
+use serde::{Deserialize, Serialize};
+
+use crate::{Outcome, Session, fail};
+
+const HEADER: &[u8] = b"isopod infra plan 1\n";
+const MAX_BYTES: u64 = 4 << 30;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PlanFile {
+    pub plan: Plan,
+    workspace: String,
+    /// The lineage and serial of the state that the plan was made from.
+    base: (String, u64),
+    providers: BTreeMap<String, String>,
+    /// The directory of each module, by the names of the calls that lead to it.
+    modules: BTreeMap<String, String>,
+    /// The names and texts of the files in each directory.
+    files: BTreeMap<String, Vec<(String, String)>>,
+}
+
+fn versions(lock: &LockFile) -> BTreeMap<String, String> {
+    lock.providers
+        .iter()
+        .map(|(source, locked)| (source.to_string(), locked.version.to_string()))
+        .collect()
+}
+
+impl PlanFile {
+    pub(crate) fn new(
+        mut plan: Plan,
+        config: &Config,
+        state: &State,
+        workspace: &str,
+        lock: &LockFile,
+    ) -> Self {
+        plan.options.variables.retain(|name, _| {
+            config.module.variables.get(name).is_some_and(|variable| !variable.ephemeral)
+        });
+        let all = config.descendants();
+        let modules = all
+            .iter()
+            .map(|config| {
+                (
+                    config.path.0.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join("."),
+                    config.module.directory.clone(),
+                )
+            })
+            .collect();
+        let files = all
+            .iter()
+            .map(|config| {
+                (
+                    config.module.directory.clone(),
+                    config
+                        .module
+                        .sources
+                        .iter()
+                        .map(|source| (source.name.clone(), source.text.clone()))
+                        .collect(),
+                )
+            })
+            .collect();
+        Self {
+            plan,
+            workspace: workspace.into(),
+            base: (state.lineage.clone(), state.serial),
+            providers: versions(lock),
+            modules,
+            files,
+        }
+    }
+
+    pub(crate) fn write(&self, path: &str, encryption: &Encryption) -> Result<()> {
+        let failed = |error: std::io::Error| {
+            Diagnostic::error("Failed to write plan file", format!("{path}: {error}."))
+        };
+        let mut encoder =
+            flate2::write::GzEncoder::new(HEADER.to_vec(), flate2::Compression::fast());
+        let bytes = serde_json::to_vec(self)
+            .map_err(Into::into)
+            .and_then(|json| encoder.write_all(&json))
+            .and_then(|()| encoder.finish())
+            .map_err(failed)?;
+        let bytes = encryption.seal(bytes, serde_json::Value::Null)?;
+        let mut options = std::fs::File::options();
+        std::os::unix::fs::OpenOptionsExt::mode(
+            options.write(true).create(true).truncate(true),
+            0o600,
+        )
+        .open(path)
+        .and_then(|mut file| file.write_all(&bytes))
+        .map_err(failed)
+    }
+
+    /// Reads a saved plan. Returns `None` for a file of another kind.
+    pub(crate) fn read(path: &str, session: &mut Session) -> Outcome<Option<Self>> {
+        let failed = |why: &dyn std::fmt::Display| {
+            Diagnostic::error(
+                format!("Failed to load \"{path}\" as a plan file"),
+                format!("{why}."),
+            )
+        };
+        let mut bytes = std::fs::read(path).map_err(|error| failed(&error))?;
+        if bytes.starts_with(b"PK") {
+            return Err(failed(&"It was saved by OpenTofu or Terraform, whose plan files are private to them. Plan again").into());
+        }
+        session.collect_inputs()?;
+        if !bytes.starts_with(HEADER) {
+            let root = session.root()?;
+            bytes = session
+                .encryption(&root, "plan")?
+                .open(bytes)
+                .map(|(plain, _)| plain)
+                .unwrap_or_default();
+        }
+        let Some(compressed) = bytes.strip_prefix(HEADER) else { return Ok(None) };
+        let mut json = Vec::new();
+        flate2::read::GzDecoder::new(compressed)
+            .take(MAX_BYTES)
+            .read_to_end(&mut json)
+            .map_err(|error| failed(&error))?;
+        Ok(Some(serde_json::from_slice(&json).map_err(|error| failed(&error))?))
+    }
+
+    /// Loads the configuration as it was, and makes the plan's variables those of the session.
+    pub(crate) fn config(&self, session: &mut Session) -> Outcome<Config> {
+        let root = Module::parse(".", &Loader::read(self, ".")?)?;
+        for variable in root.variables.values().filter(|variable| !variable.ephemeral) {
+            let Some(planned) =
+                self.plan.options.variables.get(&variable.name).or(variable.default.as_ref())
+            else {
+                continue;
+            };
+            let on_command_line = session
+                .flags
+                .list("var")
+                .iter()
+                .any(|given| given.split('=').next() == Some(&variable.name));
+            let typed = |value: &_| {
+                isopod_infra_values::convert(
+                    value,
+                    variable.ty.as_ref().unwrap_or(&isopod_infra_values::Type::Dynamic),
+                )
+                .ok()
+            };
+            if on_command_line
+                && session.inputs.value(variable)?.and_then(|given| typed(&given)) != typed(planned)
+            {
+                return fail(
+                    "Mismatch between input and plan variable value",
+                    format!(
+                        "The saved plan has another value for the variable \"{}\". Only ephemeral variables can be set when it is applied.",
+                        variable.name
+                    ),
+                );
+            }
+            session.inputs.set(variable.name.clone(), planned.clone());
+        }
+        session.load(root, self)
+    }
+
+    pub(crate) fn check_current(
+        &self,
+        state: &State,
+        workspace: &str,
+        lock: &LockFile,
+    ) -> Outcome<()> {
+        if self.plan.errored {
+            return fail(
+                "Cannot apply incomplete plan",
+                "An error occurred while this plan was made, so it cannot be applied.",
+            );
+        }
+        if self.workspace != workspace {
+            return fail(
+                "Saved plan is for another workspace",
+                format!("The plan was made in the workspace \"{}\".", self.workspace),
+            );
+        }
+        if self.providers != versions(lock) {
+            return fail(
+                "Inconsistent dependency lock file",
+                "The plan was made with other provider versions than the lock file now selects. Plan again.",
+            );
+        }
+        if self.base != (state.lineage.clone(), state.serial) {
+            return fail(
+                "Saved plan is stale",
+                "The given plan file can no longer be applied because the state was changed by another operation after the plan was created.",
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Loader for PlanFile {
+    fn locate(&self, request: &ModuleRequest<'_>) -> Result<String> {
+        self.modules.get(&request.key).cloned().ok_or_else(|| {
+            Diagnostic::error(
+                "Invalid plan file",
+                format!("The plan lacks the module {}.", request.key),
+            )
+        })
+    }
+
+    fn read(&self, directory: &str) -> Result<Vec<Arc<Source>>> {
+        Ok(self
+            .files
+            .get(directory)
+            .into_iter()
+            .flatten()
+            .map(|(name, text)| Source::new(name, text))
+            .collect())
+    }
+}

@@ -1,0 +1,118 @@
+//! Starts the providers that `init` installed, and the built-in ones.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use isopod_infra_backend::Encryption;
+use isopod_infra_builtin::{IsopodProvider, TerraformProvider};
+use isopod_infra_config::{Config, Constraints};
+use isopod_infra_install::{CliConfig, LockFile, find_executable};
+use isopod_infra_language::{Diagnostic, Result};
+use isopod_infra_model::{Provider, ProviderSource, Providers};
+use isopod_infra_plugin::Plugin;
+
+pub(crate) struct Installed {
+    data_directory: PathBuf,
+    settings: CliConfig,
+    pub lock: LockFile,
+    required: BTreeMap<ProviderSource, Constraints>,
+    terraform: Arc<dyn Provider>,
+    isopod: Arc<dyn Provider>,
+    plugins: Mutex<HashMap<ProviderSource, Arc<OnceLock<Result<Shared>>>>>,
+}
+
+/// The first process of a plugin. It serves schemas, and also the first configuration.
+#[derive(Clone)]
+struct Shared {
+    executable: PathBuf,
+    plugin: Arc<Plugin>,
+    taken: Arc<AtomicBool>,
+}
+
+impl Installed {
+    pub(crate) fn new(
+        data_directory: &Path,
+        config: &Config,
+        remote_state_encryption: Result<Encryption>,
+    ) -> Result<Self> {
+        Ok(Self {
+            data_directory: data_directory.into(),
+            settings: CliConfig::load()?,
+            lock: LockFile::read()?,
+            required: config.providers()?,
+            plugins: Mutex::default(),
+            // A passphrase that is not at hand matters only to those who read a remote state.
+            terraform: Arc::new(TerraformProvider::new(
+                remote_state_encryption.unwrap_or_default(),
+            )),
+            isopod: Arc::new(IsopodProvider::default()),
+        })
+    }
+
+    fn shared(&self, source: &ProviderSource) -> Result<Shared> {
+        let cell = self
+            .plugins
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(source.clone())
+            .or_default()
+            .clone();
+        cell.get_or_init(|| {
+            let locked = self.lock.providers.get(source);
+            if let Some((locked, wanted)) = locked.zip(self.required.get(source)).filter(|(locked, wanted)| !wanted.to_string().is_empty() && !wanted.allow(&locked.version)) {
+                return Err(Diagnostic::error("Inconsistent dependency lock file", format!("The locked version {} of {source} does not match the constraint \"{wanted}\". To select another version, run:\n  isopod infra init -upgrade", locked.version)));
+            }
+            let executable = find_executable(&self.data_directory, &self.settings, source, locked)?;
+            Ok(Shared { plugin: Arc::new(Plugin::start(&executable, None)?), executable, taken: Arc::default() })
+        }).clone()
+    }
+
+    /// Starts the given providers side by side, and fails once for each that cannot start.
+    pub(crate) fn preload<'a>(
+        &'a self,
+        more: impl Iterator<Item = &'a ProviderSource>,
+    ) -> crate::Outcome<()> {
+        let sources: std::collections::BTreeSet<_> =
+            self.required.keys().chain(more).filter(|source| !source.is_builtin()).collect();
+        let errors: Vec<_> = std::thread::scope(|scope| {
+            let threads: Vec<_> = sources
+                .into_iter()
+                .map(|source| scope.spawn(|| self.shared(source).err()))
+                .collect();
+            threads.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
+        });
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
+    }
+}
+
+impl Providers for Installed {
+    fn unconfigured(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>> {
+        match source.parts()[2] {
+            _ if !source.is_builtin() => Ok(self.shared(source)?.plugin),
+            "terraform" => Ok(self.terraform.clone()),
+            "isopod" => Ok(self.isopod.clone()),
+            name => Err(Diagnostic::error(
+                "Invalid built-in provider",
+                format!("There is no built-in provider \"{name}\"."),
+            )),
+        }
+    }
+
+    fn start(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>> {
+        if source.is_builtin() {
+            return if source.parts()[2] == "isopod" {
+                Ok(Arc::new(IsopodProvider::default()))
+            } else {
+                self.unconfigured(source)
+            };
+        }
+        let shared = self.shared(source)?;
+        Ok(if shared.taken.swap(true, Ordering::Relaxed) {
+            Arc::new(Plugin::start(&shared.executable, Some(&shared.plugin))?)
+        } else {
+            shared.plugin
+        })
+    }
+}

@@ -1,0 +1,397 @@
+//! `plan`, `apply`, `destroy`, `refresh` and `import`.
+
+use isopod_infra_backend::Store;
+use isopod_infra_config::Config;
+use isopod_infra_language::Diagnostic;
+use isopod_infra_model::{
+    Action, Address, Change, LANGUAGE_VERSION, Mode, Plan, PlanMode, PlanOptions, State,
+};
+use isopod_infra_render::{Counts, outputs_json, plan_text};
+use serde_json::json;
+
+use crate::plan_file::PlanFile;
+use crate::providers::Installed;
+use crate::ui::resource_json;
+use crate::{Outcome, Session, fail, show};
+
+/// Each round must apply something, so this only stops configurations that never settle.
+const MAX_ROUNDS: usize = 100;
+
+/// A locked state with all that is needed to plan against it.
+pub(crate) struct Run {
+    pub session: Session,
+    pub config: Config,
+    pub providers: Installed,
+    store: Store,
+    state: State,
+}
+
+impl Run {
+    pub(crate) fn open(session: Session, config: Config, operation: &str) -> Outcome<Self> {
+        if session.ui.json {
+            session.ui.message(
+                "version",
+                &format!("OpenTofu {LANGUAGE_VERSION}"),
+                json!({"tofu": LANGUAGE_VERSION, "terraform": LANGUAGE_VERSION, "ui": "1.2"}),
+            );
+        }
+        let (providers, mut store) = (session.providers(&config)?, session.store(&config.module)?);
+        let state = session.lock_and_load(&mut store, operation)?;
+        providers.preload(state.objects.values().map(|object| &object.provider.source))?;
+        Ok(Self { session, config, providers, store, state })
+    }
+
+    /// Reads the options of the command line and validates the configuration.
+    pub(crate) fn prepare(&mut self, mode: Option<PlanMode>) -> Outcome<PlanOptions> {
+        let flags = &self.session.flags;
+        let mode = match (mode, flags.on("destroy"), flags.on("refresh-only")) {
+            (None, false, false) => PlanMode::Normal,
+            (None | Some(PlanMode::Destroy), _, false) => PlanMode::Destroy,
+            (None | Some(PlanMode::RefreshOnly), false, _) if !flags.off("refresh") => {
+                PlanMode::RefreshOnly
+            }
+            (Some(PlanMode::Normal), ..) => PlanMode::Normal,
+            _ => {
+                return fail(
+                    "Incompatible plan mode options",
+                    "-refresh-only cannot be combined with -destroy or -refresh=false.",
+                );
+            }
+        };
+        if self.config.module.sources.is_empty() && mode == PlanMode::Normal {
+            return fail(
+                "No configuration files",
+                "Planning requires configuration to be present, because without it everything would be destroyed. To destroy everything, use the -destroy option.",
+            );
+        }
+        let targets = |name| {
+            flags.list(name).iter().map(|text| text.parse()).collect::<Result<Vec<_>, Diagnostic>>()
+        };
+        let (targets, excludes, replace) = (
+            targets("target")?,
+            targets("exclude")?,
+            flags
+                .list("replace")
+                .iter()
+                .map(|text| text.parse())
+                .collect::<Result<Vec<Address>, _>>()?,
+        );
+        if !targets.is_empty() && !excludes.is_empty() {
+            return fail(
+                "Invalid combination of arguments",
+                "-target and -exclude cannot be used together.",
+            );
+        }
+        if !replace.is_empty() && mode != PlanMode::Normal {
+            return fail(
+                "Unsupported plan mode",
+                "-replace is allowed only in the normal planning mode.",
+            );
+        }
+        let (skip_refresh, variables) = (
+            flags.off("refresh"),
+            self.session.inputs.resolve(&self.config.module, &self.session.ui)?,
+        );
+        // The plan repeats the warnings of validation, with the addresses of instances.
+        let errors = self
+            .session
+            .with_engine(&self.config, &self.providers, |engine| engine.validate())?
+            .into_iter()
+            .filter(|diagnostic| !diagnostic.is_warning);
+        self.session.ui.check(errors.collect())?;
+        Ok(PlanOptions {
+            mode,
+            skip_refresh,
+            targets,
+            excludes,
+            replace,
+            variables,
+            timestamp: isopod_base::times::Timestamp::now().rfc3339(),
+        })
+    }
+
+    pub(crate) fn plan(&self, options: PlanOptions) -> Outcome<(Plan, Vec<Diagnostic>)> {
+        self.session
+            .with_engine(&self.config, &self.providers, |engine| engine.plan(&self.state, options))
+    }
+
+    fn plan_and_show(&self, options: PlanOptions) -> Outcome<Plan> {
+        let (plan, mut diagnostics) = self.plan(options)?;
+        let ui = &self.session.ui;
+        if !plan.options.targets.is_empty() || !plan.options.excludes.is_empty() {
+            diagnostics.push(Diagnostic::warning("Resource targeting is in effect", "With -target or -exclude, the plan may not hold all the changes that the configuration calls for."));
+        }
+        if !ui.json {
+            ui.changes(&plan_text(&plan, &self.providers, ui.width));
+        } else if !plan.errored {
+            plan.drift.iter().for_each(|change| self.announce("resource_drift", change));
+            plan.changes
+                .iter()
+                .filter(|change| change.is_visible())
+                .for_each(|change| self.announce("planned_change", change));
+            self.summarize(Counts::of(&plan), "plan", &Counts::of(&plan).plan_summary());
+            let outputs: serde_json::Value = plan.outputs.iter().map(|(name, change)| (&**name, json!({"sensitive": change.after.is_sensitive(), "action": action_name(change.action)}))).collect();
+            if !plan.outputs.is_empty() {
+                ui.message(
+                    "outputs",
+                    &format!("Outputs: {}", plan.outputs.len()),
+                    json!({"outputs": outputs}),
+                );
+            }
+        }
+        ui.check(diagnostics).map(|()| plan)
+    }
+
+    fn announce(&self, kind: &str, change: &Change) {
+        let action = match (change.action, &change.import_id) {
+            (Action::NoOp, None) => "move",
+            (Action::NoOp, Some(_)) => "import",
+            (action, _) => action_name(action),
+        };
+        let mut details = json!({"resource": resource_json(&change.id.address), "action": action});
+        if let Some(previous) = &change.previous_address {
+            details["previous_resource"] = resource_json(previous);
+        }
+        if let Some(reason) = json!(change.reason).as_str() {
+            details["reason"] = reason
+                .trim_start_matches("replace_because_")
+                .replace("replace_by_request", "requested")
+                .replace("replace_by_triggers", "replace_triggered_by")
+                .into();
+        }
+        self.session.ui.message(
+            kind,
+            &format!(
+                "{}: {} {action}",
+                change.id,
+                if kind == "planned_change" { "Plan to" } else { "Drift detected:" }
+            ),
+            json!({"change": details}),
+        );
+    }
+
+    fn summarize(
+        &self,
+        Counts { import, add, change, remove, forget }: Counts,
+        operation: &str,
+        text: &str,
+    ) {
+        self.session.ui.message("change_summary", text, json!({"changes": {"add": add, "change": change, "import": import, "remove": remove, "forget": forget, "operation": operation}}));
+    }
+
+    fn execute(&mut self, plan: Plan) -> Outcome<()> {
+        let (session, prior) = (&self.session, plan.prior_state.clone());
+        let (state, diagnostics) =
+            session.with_engine(&self.config, &self.providers, |engine| {
+                self.store
+                    .journaled(&prior, |journal| engine.apply(plan, Some(journal), &mut |_, _| {}))
+            })??;
+        self.state = state;
+        session.ui.check(diagnostics)
+    }
+
+    fn approve(&self, plan: &Plan) -> Outcome<bool> {
+        let question = match plan.options.mode {
+            PlanMode::Normal => "Do you want to perform these actions?",
+            PlanMode::Destroy => {
+                "Do you really want to destroy all resources?\n  There is no undo."
+            }
+            PlanMode::RefreshOnly => {
+                "Would you like to update the state to reflect these detected changes?"
+            }
+        };
+        Ok(self.session.flags.on("auto-approve")
+            || !plan.has_changes()
+            || self.session.ui.confirm(question)?)
+    }
+
+    fn finish(mut self, counts: Counts, destroy: bool) -> Outcome {
+        let text = if destroy {
+            format!("\nDestroy complete! Resources: {} destroyed.", counts.remove)
+        } else {
+            format!(
+                "\nApply complete! Resources: {}.",
+                counts.describe(["imported", "added", "changed", "destroyed", "forgotten"])
+            )
+        };
+        self.summarize(counts, if destroy { "destroy" } else { "apply" }, &text);
+        self.show_outputs();
+        Ok(self.store.unlock().map(|()| 0)?)
+    }
+
+    fn show_outputs(&self) {
+        let (ui, mut outputs) = (&self.session.ui, outputs_json(&self.state));
+        outputs
+            .as_object_mut()
+            .into_iter()
+            .flat_map(|outputs| outputs.values_mut())
+            .filter(|output| output["sensitive"] == true)
+            .for_each(|output| drop(output.as_object_mut().map(|fields| fields.remove("value"))));
+        if ui.json {
+            ui.message(
+                "outputs",
+                &format!("Outputs: {}", self.state.outputs.len()),
+                json!({"outputs": outputs}),
+            );
+        } else if !self.state.outputs.is_empty() {
+            ui.changes(&format!("\nOutputs:\n\n{}", show::outputs_text(&self.state, false)));
+        }
+    }
+}
+
+fn action_name(action: Action) -> &'static str {
+    match action {
+        Action::NoOp => "noop",
+        Action::Create => "create",
+        Action::Read => "read",
+        Action::Update => "update",
+        Action::DeleteThenCreate | Action::CreateThenDelete => "replace",
+        Action::Delete => "delete",
+        Action::Forget => "remove",
+    }
+}
+
+pub(crate) fn plan(mut session: Session) -> Outcome {
+    let config = session.config()?;
+    let mut run = Run::open(session, config, "OperationTypePlan")?;
+    let options = run.prepare(None)?;
+    let plan = run.plan_and_show(options)?;
+    let (session, has_changes) = (&run.session, plan.has_changes() || !plan.deferred.is_empty());
+    if let Some(path) = session.flags.get("out").filter(|path| !path.is_empty()) {
+        PlanFile::new(plan, &run.config, &run.state, &session.workspace, &run.providers.lock)
+            .write(path, &session.encryption(&run.config.module, "plan")?)?;
+        if has_changes && !session.ui.json {
+            session.ui.line(&format!("\n{}\n\nSaved the plan to: {path}\n\nTo perform exactly these actions, run the following command to apply:\n    {} apply \"{path}\"", "─".repeat(session.ui.width - 1), session.program));
+        }
+    }
+    run.store.unlock()?;
+    Ok(if has_changes && session.flags.on("detailed-exitcode") { 2 } else { 0 })
+}
+
+pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
+    if let Some(path) = session.flags.operands.first().cloned() {
+        return apply_saved(session, &path);
+    }
+    if session.ui.json && !session.flags.on("auto-approve") {
+        return fail(
+            "Plan file or auto-approve required",
+            "With -json, nobody can be asked for approval. Give a saved plan or -auto-approve.",
+        );
+    }
+    let config = session.config()?;
+    let mut run = Run::open(session, config, "OperationTypeApply")?;
+    let (mut options, mut total) =
+        (run.prepare(destroy.then_some(PlanMode::Destroy))?, Counts::default());
+    for round in 1..=MAX_ROUNDS {
+        let plan = run.plan_and_show(options.clone())?;
+        let (deferred, counts) = (plan.deferred.first().cloned(), Counts::of(&plan));
+        if let Some(target) = deferred.as_ref().filter(|_| {
+            round == MAX_ROUNDS || (round > 1 && !plan.changes.iter().any(Change::is_visible))
+        }) {
+            return fail(
+                "Instances are never known",
+                format!(
+                    "The count, for_each or enabled that {target} depends on is still unknown after all other changes were applied. It cannot depend on functions such as timestamp() or uuid()."
+                ),
+            );
+        }
+        if !run.approve(&plan)? {
+            run.session.ui.line(if destroy { "Destroy cancelled." } else { "Apply cancelled." });
+            return Ok(1);
+        }
+        options
+            .replace
+            .retain(|address| !plan.changes.iter().any(|change| change.id.address == *address));
+        run.execute(plan)?;
+        total = Counts {
+            import: total.import + counts.import,
+            add: total.add + counts.add,
+            change: total.change + counts.change,
+            remove: total.remove + counts.remove,
+            forget: total.forget + counts.forget,
+        };
+        if deferred.is_none() {
+            break;
+        }
+        run.session.ui.line(&format!("\nRound {}: planning the deferred resources...", round + 1));
+    }
+    run.finish(total, destroy)
+}
+
+fn apply_saved(mut session: Session, path: &str) -> Outcome {
+    if ["target", "exclude", "replace"].iter().any(|name| session.flags.given(name)) {
+        return fail(
+            "Planning options with a saved plan",
+            "-target, -exclude and -replace belong to the plan command that saves the plan.",
+        );
+    }
+    let Some(mut saved) = PlanFile::read(path, &mut session)? else {
+        return fail(
+            format!("Failed to load \"{path}\" as a plan file"),
+            "The file is not a plan that isopod saved, or it is encrypted with another key.",
+        );
+    };
+    let config = saved.config(&mut session)?;
+    saved.plan.options.variables = session.inputs.resolve(&config.module, &session.ui)?;
+    let mut run = Run::open(session, config, "OperationTypeApply")?;
+    saved.check_current(&run.state, &run.session.workspace, &run.providers.lock)?;
+    let (counts, deferred) = (Counts::of(&saved.plan), saved.plan.deferred.len());
+    run.execute(saved.plan)?;
+    if deferred > 0 {
+        run.session.ui.diagnostic(&Diagnostic::warning("Deferred resources remain", format!("{deferred} resource blocks were not part of the saved plan. Plan and apply again to create them.")));
+    }
+    run.finish(counts, false)
+}
+
+pub(crate) fn refresh(mut session: Session) -> Outcome {
+    let config = session.config()?;
+    let mut run = Run::open(session, config, "OperationTypeRefresh")?;
+    let options = run.prepare(Some(PlanMode::RefreshOnly))?;
+    let (plan, diagnostics) = run.plan(options)?;
+    run.session.ui.check(diagnostics)?;
+    run.execute(plan)?;
+    run.show_outputs();
+    Ok(0)
+}
+
+pub(crate) fn import(mut session: Session) -> Outcome {
+    let (address, id): (Address, _) =
+        (session.flags.operands[0].parse()?, session.flags.operands[1].clone());
+    let config = session.config()?;
+    if address.resource.mode != Mode::Managed
+        || !config
+            .descendant(&address.module)
+            .is_some_and(|config| config.module.resources.contains_key(&address.resource))
+    {
+        return fail(
+            format!("resource address \"{address}\" does not exist in the configuration"),
+            "Before importing this resource, add its resource block.",
+        );
+    }
+    let mut run = Run::open(session, config, "OperationTypeImport")?;
+    let object_id = address.clone().into();
+    if run.state.objects.contains_key(&object_id) {
+        return fail(
+            "Resource already managed by OpenTofu",
+            format!("To import to {address}, first remove the existing object from the state."),
+        );
+    }
+    let options = run.prepare(Some(PlanMode::RefreshOnly))?;
+    let (plan, diagnostics) = run.session.with_engine(&run.config, &run.providers, |engine| {
+        engine.import(&run.state, options, &address, &id)
+    })?;
+    run.session.ui.check(diagnostics)?;
+    let Some(object) = plan.prior_state.objects.get(&object_id) else {
+        return fail(
+            "Cannot import",
+            format!(
+                "The instances of {} are not known yet. Apply what its count or for_each depends on first.",
+                address.without_keys()
+            ),
+        );
+    };
+    run.state.set(object_id, Some(object.clone()));
+    run.store.save(&mut run.state)?;
+    run.session.ui.line("\nImport successful!\n\nThe resources that were imported are shown above. These resources are now in\nyour state and will henceforth be managed with it.\n");
+    Ok(0)
+}

@@ -1,0 +1,174 @@
+//! `show`, `output` and `graph`.
+
+use isopod_infra_config::Config;
+use isopod_infra_language::Diagnostic;
+use isopod_infra_model::{PlanMode, State};
+use isopod_infra_render as render;
+use isopod_infra_values::{Type, convert, json};
+
+use crate::plan_file::PlanFile;
+use crate::run::Run;
+use crate::ui::to_stdout;
+use crate::{Outcome, Session, fail};
+
+pub(crate) fn show(mut session: Session) -> Outcome {
+    let path = session
+        .flags
+        .operands
+        .first()
+        .cloned()
+        .or_else(|| session.flags.get("plan").filter(|path| !path.is_empty()).map(Into::into));
+    if let Some(path) = &path
+        && let Some(saved) = PlanFile::read(path, &mut session)?
+    {
+        let config = saved.config(&mut session)?;
+        let providers = session.providers(&config)?;
+        providers.preload(saved.plan.changes.iter().map(|change| &change.provider.source))?;
+        if session.ui.json {
+            to_stdout(&format!("{}\n", render::plan_json(&saved.plan, &config, &providers)));
+        } else {
+            session.ui.changes(&render::plan_text(&saved.plan, &providers, session.ui.width));
+        }
+        return Ok(0);
+    }
+    let root = session.root()?;
+    let state = match &path {
+        Some(path) => session.file_store(path, &root)?.load()?.0,
+        None => session.read_state(&root)?,
+    };
+    let providers = session.providers(&Config::default())?;
+    providers.preload(state.objects.values().map(|object| &object.provider.source))?;
+    to_stdout(&if session.ui.json {
+        format!("{}\n", render::state_json(&state, &providers))
+    } else if state.serial == 0 && state.objects.is_empty() {
+        "No state.\n".into()
+    } else {
+        render::state_text(&state, &providers)
+    });
+    Ok(0)
+}
+
+pub(crate) fn outputs_text(state: &State, show_sensitive: bool) -> String {
+    state
+        .outputs
+        .iter()
+        .map(|(name, output)| {
+            format!(
+                "{name} = {}\n",
+                if output.sensitive && !show_sensitive {
+                    "<sensitive>".into()
+                } else {
+                    render::format_value(&output.value)
+                }
+            )
+        })
+        .collect()
+}
+
+pub(crate) fn output(mut session: Session) -> Outcome {
+    let root = session.root()?;
+    let (state, flags) = (session.read_state(&root)?, &session.flags);
+    let text = match (flags.operands.first(), flags.on("json"), flags.on("raw")) {
+        (_, true, true) | (None, _, true) => {
+            return fail(
+                "Invalid output format",
+                "-raw needs the name of an output, and cannot be combined with -json.",
+            );
+        }
+        (None, true, _) => {
+            let entries = state.outputs.iter().map(|(name, output)| {
+                format!(
+                    "{}:{{\"sensitive\":{},\"type\":{},\"value\":{}}}",
+                    serde_json::json!(name),
+                    output.sensitive,
+                    output.value.ty().to_json(),
+                    json::encode(&output.value)
+                )
+            });
+            json::indent(&format!("{{{}}}", entries.collect::<Vec<_>>().join(","))) + "\n"
+        }
+        (None, ..) if state.outputs.is_empty() => {
+            session.ui.diagnostic(&Diagnostic::warning(
+                "No outputs found",
+                "The state has no outputs. Define an output block and apply.",
+            ));
+            String::new()
+        }
+        (None, ..) => outputs_text(&state, flags.on("show-sensitive")),
+        (Some(name), as_json, raw) => {
+            let Some(output) = state.outputs.get(name.as_str()) else {
+                return fail(
+                    format!("Output \"{name}\" not found"),
+                    "The output could not be found in the state. If you have just added it to the configuration, apply first.",
+                );
+            };
+            match convert(&output.value, &Type::String).ok().as_ref().and_then(|text| text.as_str())
+            {
+                Some(text) if raw => text.into(),
+                None if raw => {
+                    return fail(
+                        "Unsupported value for raw output",
+                        format!(
+                            "The -raw option only supports strings, numbers, and boolean values, but output value \"{name}\" is {}.",
+                            output.value.ty().describe()
+                        ),
+                    );
+                }
+                _ => {
+                    (if as_json {
+                        json::encode(&output.value)
+                    } else {
+                        render::format_value(&output.value)
+                    }) + "\n"
+                }
+            }
+        }
+    };
+    to_stdout(&text);
+    Ok(0)
+}
+
+pub(crate) fn graph(mut session: Session) -> Outcome {
+    let mode = match session.flags.text("type").as_str() {
+        "" | "plan" | "apply" => PlanMode::Normal,
+        "plan-destroy" => PlanMode::Destroy,
+        "plan-refresh-only" => PlanMode::RefreshOnly,
+        _ => {
+            return fail(
+                "Unsupported graph type",
+                "The -type must be plan, plan-destroy, plan-refresh-only or apply.",
+            );
+        }
+    };
+    let saved = match session.flags.text("plan").as_str() {
+        "" => None,
+        path => Some(PlanFile::read(path, &mut session)?.ok_or_else(|| {
+            Diagnostic::error(
+                "Invalid plan file",
+                format!("{path} is not a plan that isopod saved."),
+            )
+        })?),
+    };
+    let config = match &saved {
+        Some(saved) => saved.config(&mut session)?,
+        None => session.config()?,
+    };
+    let dependencies = session
+        .with_engine(&config, &session.providers(&config)?, |engine| engine.dependencies())??;
+    session.ui.quiet = true;
+    to_stdout(&match (session.flags.text("format").as_str(), saved) {
+        ("" | "dot", _) => render::dot(&dependencies),
+        ("svg", Some(saved)) => render::svg(&dependencies, &saved.plan),
+        ("svg", None) => {
+            let mut run = Run::open(session, config, "OperationTypePlan")?;
+            let options = run.prepare(Some(mode))?;
+            let (plan, diagnostics) = run.plan(options)?;
+            if plan.errored {
+                return Err(diagnostics);
+            }
+            render::svg(&dependencies, &plan)
+        }
+        _ => return fail("Unsupported graph format", "The -format must be dot or svg."),
+    });
+    Ok(0)
+}

@@ -1,0 +1,501 @@
+//! `test`: runs the `run` blocks of test files against a state that exists only in memory.
+
+use std::collections::{BTreeMap, HashMap};
+
+use isopod_infra_config::{
+    Condition, Config, Module, ProviderBlock, conditions, join_path, read_directory,
+};
+use isopod_infra_functions::Functions;
+use isopod_infra_install::InstalledModules;
+use isopod_infra_language::{
+    Bindings, Block, Body, CallError, Constants, Diagnostic, Expr, Result, Scope, Traversal,
+    describe_references, evaluate, evaluate_as, parse_file,
+};
+use isopod_infra_model::{
+    CheckResult, CheckStatus, Diagnostics, Mode, PlanMode, PlanOptions, ProviderSource, Providers,
+    State,
+};
+use isopod_infra_values::{Attributes, Name, Type, Value};
+
+use crate::mocks::{Defaults, Mocked};
+use crate::variables::{Inputs, read_source};
+use crate::{Outcome, Session};
+
+const FILE_BLOCKS: [(&str, usize); 4] =
+    [("run", 1), ("variables", 0), ("provider", 1), ("mock_provider", 1)];
+const RUN_BLOCKS: [(&str, usize); 4] =
+    [("assert", 0), ("variables", 0), ("module", 0), ("plan_options", 0)];
+
+struct RunBlock {
+    name: Name,
+    apply: bool,
+    variables: Vec<Block>,
+    module: Option<String>,
+    options: PlanOptions,
+    assertions: Vec<Condition>,
+    expected_failures: Vec<Traversal>,
+}
+
+struct TestFile {
+    variables: Vec<Block>,
+    providers: Vec<ProviderBlock>,
+    mocks: Vec<(Name, Defaults)>,
+    runs: Vec<RunBlock>,
+}
+
+/// The state of one module under test, and the last inputs, with which it is destroyed.
+struct Deployment {
+    module: Option<String>,
+    config: Config,
+    variables: BTreeMap<Name, Value>,
+    state: State,
+}
+
+struct Runner<'a> {
+    session: &'a Session,
+    config: &'a Config,
+    providers: &'a dyn Providers,
+    file: &'a TestFile,
+    deployments: Vec<Deployment>,
+    outputs: Attributes,
+}
+
+/// The scope of a test file's `variables`, to which `var` and `run` are added.
+struct FunctionsOnly;
+
+impl Scope for FunctionsOnly {
+    fn resolve(&self, traversal: &Traversal) -> Result<(Value, usize)> {
+        Constants.resolve(traversal)
+    }
+
+    fn call(&self, name: &str, arguments: Vec<Value>) -> Result<Value, CallError> {
+        Functions::default().call(name, arguments)
+    }
+}
+
+fn test_directory(session: &Session) -> String {
+    session.flags.get("test-directory").filter(|name| !name.is_empty()).unwrap_or("tests").into()
+}
+
+fn test_files(session: &Session) -> Vec<String> {
+    let list = |directory: String| {
+        std::fs::read_dir(&directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(move |entry| join_path(&directory, &entry.file_name().to_string_lossy()))
+    };
+    let is_test = |path: &String| {
+        [".tftest.hcl", ".tofutest.hcl", ".tftest.json", ".tofutest.json"]
+            .iter()
+            .any(|suffix| path.ends_with(suffix))
+    };
+    let files: std::collections::BTreeSet<String> =
+        [".".into(), test_directory(session)].into_iter().flat_map(list).filter(is_test).collect();
+    files
+        .iter()
+        .filter(|path| {
+            !path.contains(".tftest.") || !files.contains(&path.replace(".tftest.", ".tofutest."))
+        })
+        .cloned()
+        .collect()
+}
+
+/// Lists the providers that the helper modules of tests need, so that `init` installs them.
+pub(crate) fn helper_providers(session: &Session) -> Vec<ProviderSource> {
+    let runs = test_files(session)
+        .into_iter()
+        .filter_map(|path| TestFile::read(&path).ok())
+        .flat_map(|file| file.runs);
+    runs.filter_map(|run| helper_config(session, &run.module?).ok()?.providers().ok())
+        .flat_map(BTreeMap::into_keys)
+        .collect()
+}
+
+fn helper_config(session: &Session, directory: &str) -> Outcome<Config> {
+    session.load(
+        Module::parse(directory, &read_directory(directory)?)?,
+        &InstalledModules::read(&session.data_directory),
+    )
+}
+
+pub(crate) fn test(mut session: Session) -> Outcome {
+    let config = session.config()?;
+    let directory = test_directory(&session);
+    session.inputs.add_automatic_files(&directory)?;
+    session.ui.quiet = true;
+    crate::handle_interrupts();
+    let (installed, filter, mut totals) =
+        (session.providers(&config)?, session.flags.list("filter"), HashMap::<&str, usize>::new());
+    for path in test_files(&session).into_iter().filter(|path| {
+        filter.is_empty() || filter.iter().any(|wanted| join_path(".", wanted) == *path)
+    }) {
+        let file = TestFile::read(&path)?;
+        let mocks = file
+            .mocks
+            .iter()
+            .map(|(name, defaults)| Ok((config.module.provider_source(name)?, defaults.clone())))
+            .collect::<Result<_>>()?;
+        let providers = Mocked { real: &installed, mocks };
+        let mut runner = Runner {
+            session: &session,
+            config: &config,
+            providers: &providers,
+            file: &file,
+            deployments: Vec::new(),
+            outputs: Attributes::new(),
+        };
+        let (mut results, mut broken) = (Vec::new(), false);
+        for run in &file.runs {
+            let outcome = (!broken).then(|| runner.run(run));
+            broken |= matches!(outcome, Some(Err(_)));
+            let status = match &outcome {
+                None => "skip",
+                Some(Ok(failures)) if failures.is_empty() => "pass",
+                _ => "fail",
+            };
+            *totals.entry(status).or_default() += 1;
+            results.push((
+                run,
+                status,
+                outcome.map(|outcome| outcome.unwrap_or_else(|errors| errors)).unwrap_or_default(),
+            ));
+        }
+        session.ui.line(&format!(
+            "{path}... {}",
+            if results.iter().any(|(_, status, _)| *status == "fail") { "fail" } else { "pass" }
+        ));
+        for (run, status, diagnostics) in results {
+            session.ui.line(&format!("  run \"{}\"... {status}", run.name));
+            diagnostics.iter().for_each(|diagnostic| session.ui.diagnostic(diagnostic));
+        }
+        runner.clean_up()?;
+    }
+    let [passed, failed, skipped] =
+        ["pass", "fail", "skip"].map(|status| totals.get(status).copied().unwrap_or(0));
+    let skipped = if skipped > 0 { format!(", {skipped} skipped") } else { String::new() };
+    session.ui.line(&format!(
+        "\n{}! {passed} passed, {failed} failed{skipped}.",
+        if failed == 0 { "Success" } else { "Failure" }
+    ));
+    Ok(i32::from(failed > 0))
+}
+
+impl TestFile {
+    fn read(path: &str) -> Result<Self> {
+        let mut body = parse_file(&read_source(path)?)?.with_blocks(&FILE_BLOCKS)?;
+        let file = Self {
+            variables: body.take_blocks("variables"),
+            providers: body
+                .take_blocks("provider")
+                .into_iter()
+                .map(ProviderBlock::decode)
+                .collect::<Result<_>>()?,
+            mocks: body
+                .take_blocks("mock_provider")
+                .into_iter()
+                .map(mock)
+                .collect::<Result<_>>()?,
+            runs: body
+                .take_blocks("run")
+                .into_iter()
+                .map(RunBlock::decode)
+                .collect::<Result<_>>()?,
+        };
+        finish(&body).map(|()| file)
+    }
+}
+
+fn finish(body: &Body) -> Result<()> {
+    match body.blocks.iter().find(|block| block.kind.starts_with("override_")) {
+        Some(block) => Err(block.span.error("Unsupported test feature", format!("isopod does not support {} blocks. Use mock_provider with mock_resource or mock_data.", block.kind))),
+        None => body.finish(),
+    }
+}
+
+fn mock(block: Block) -> Result<(Name, Defaults)> {
+    let (mut body, mut defaults) =
+        (block.body.with_blocks(&[("mock_resource", 1), ("mock_data", 1)])?, Defaults::new());
+    for (kind, mode) in [("mock_resource", Mode::Managed), ("mock_data", Mode::Data)] {
+        for mocked in body.take_blocks(kind) {
+            defaults.insert(
+                (mode, mocked.labels[0].clone()),
+                mocked
+                    .body
+                    .get("defaults")
+                    .map_or(Ok(Value::NULL), |expr| evaluate(expr, &FunctionsOnly))?,
+            );
+        }
+    }
+    finish(&body).map(|()| (block.labels[0].clone(), defaults))
+}
+
+impl RunBlock {
+    fn decode(block: Block) -> Result<Self> {
+        let (mut body, mut options) =
+            (block.body.with_blocks(&RUN_BLOCKS)?, PlanOptions::default());
+        let choice = |expr: Option<Expr>, usual: &str, other: &str| {
+            expr.map_or(Ok(false), |expr| {
+                expr.as_keyword()
+                    .filter(|word| **word == *usual || **word == *other)
+                    .map(|word| *word == *other)
+                    .ok_or_else(|| {
+                        expr.span
+                            .error("Invalid keyword", format!("This must be {usual} or {other}."))
+                    })
+            })
+        };
+        let references = |expr: Option<Expr>| {
+            expr.map_or(Ok(Vec::new()), |expr| {
+                expr.as_list()
+                    .map(|items| items.iter().filter_map(Expr::as_traversal).collect::<Vec<_>>())
+            })
+        };
+        for Block { mut body, .. } in body.take_blocks("plan_options") {
+            if choice(body.take("mode"), "normal", "refresh-only")? {
+                options.mode = PlanMode::RefreshOnly;
+            }
+            options.skip_refresh =
+                body.take("refresh").map(|expr| evaluate(&expr, &Constants)).transpose()?
+                    == Some(false.into());
+            options.targets = references(body.take("target"))?
+                .iter()
+                .map(isopod_infra_model::Target::from_traversal)
+                .collect::<Result<_>>()?;
+            options.replace = references(body.take("replace"))?
+                .iter()
+                .map(|traversal| traversal.prefix(usize::MAX).parse())
+                .collect::<Result<_>>()?;
+            body.finish()?;
+        }
+        let module = body
+            .take_blocks("module")
+            .pop()
+            .map(|module| {
+                let source = module
+                    .body
+                    .get("source")
+                    .map_or(Ok(Value::NULL), |expr| evaluate(expr, &Constants))?;
+                source
+                    .as_str()
+                    .filter(|source| source.starts_with('.'))
+                    .map(|source| join_path(".", source))
+                    .ok_or_else(|| {
+                        module.span.error(
+                            "Unsupported test feature",
+                            "isopod supports only a relative path as the source of a run's module.",
+                        )
+                    })
+            })
+            .transpose()?;
+        let run = Self {
+            name: block.labels[0].clone(),
+            apply: !choice(body.take("command"), "apply", "plan")?,
+            variables: body.take_blocks("variables"),
+            module: module.filter(|directory| directory != "."),
+            options,
+            assertions: conditions(&mut body, "assert")?,
+            expected_failures: references(body.take("expect_failures"))?,
+        };
+        finish(&body).map(|()| run)
+    }
+}
+
+impl Runner<'_> {
+    fn inputs(&self, run: &RunBlock) -> Result<Inputs> {
+        let mut inputs = self.session.inputs.clone();
+        for block in self.file.variables.iter().chain(&run.variables) {
+            let names = [
+                ("var", Value::object(inputs.untyped())),
+                ("run", Value::object(self.outputs.clone())),
+            ];
+            for attribute in &block.body.attributes {
+                inputs.set(
+                    attribute.name.clone(),
+                    evaluate(&attribute.expr, &Bindings(&FunctionsOnly, &names))?,
+                );
+            }
+        }
+        Ok(inputs)
+    }
+
+    /// Returns the failed assertions, or the errors that end the file.
+    fn run(&mut self, run: &RunBlock) -> Outcome<Diagnostics> {
+        let mut config = run.module.as_ref().map_or_else(
+            || Ok(self.config.clone()),
+            |directory| helper_config(self.session, directory),
+        )?;
+        config.module.providers.retain(|block| {
+            !self
+                .file
+                .providers
+                .iter()
+                .any(|other| (&other.name, &other.alias) == (&block.name, &block.alias))
+        });
+        config.module.providers.extend(self.file.providers.iter().cloned());
+        let (inputs, mut options) = (
+            self.inputs(run)?,
+            PlanOptions {
+                timestamp: isopod_base::times::Timestamp::now().rfc3339(),
+                ..run.options.clone()
+            },
+        );
+        for variable in config.module.variables.values() {
+            options
+                .variables
+                .extend(inputs.value(variable)?.map(|value| (variable.name.clone(), value)));
+        }
+        let mut state = self
+            .deployments
+            .iter()
+            .find(|known| known.module == run.module)
+            .map(|known| known.state.clone())
+            .unwrap_or_default();
+        let (variables, mut failures, mut outputs) =
+            (options.variables.clone(), Vec::new(), Value::NULL);
+        let mut assert = |scope: &dyn Scope, values: &BTreeMap<Name, Value>| {
+            outputs = Value::object(values.clone());
+            let declared =
+                |name: &Name| parse_reference(name).and_then(|expr| evaluate(&expr, scope).ok());
+            let all = inputs.untyped().into_iter().chain(
+                config
+                    .module
+                    .variables
+                    .keys()
+                    .filter_map(|name| Some((name.clone(), declared(name)?))),
+            );
+            let names = [
+                ("output", outputs.clone()),
+                ("run", Value::object(self.outputs.clone())),
+                ("var", Value::object(all)),
+            ];
+            failures = run
+                .assertions
+                .iter()
+                .filter_map(|assertion| check(assertion, &Bindings(scope, &names)).err())
+                .collect();
+        };
+        let (checks, diagnostics) =
+            self.session.with_engine(&config, self.providers, |engine| {
+                let (plan, diagnostics) = if run.apply {
+                    engine.plan(&state, options)
+                } else {
+                    engine.plan_and_inspect(&state, options, None, &mut assert)
+                };
+                if self.session.flags.on("verbose") {
+                    self.session.ui.changes(&isopod_infra_render::plan_text(
+                        &plan,
+                        self.providers,
+                        self.session.ui.width,
+                    ));
+                }
+                if plan.errored || !run.apply {
+                    return (plan.checks, diagnostics);
+                }
+                let (applied, diagnostics) = engine.apply(plan, None, &mut assert);
+                state = applied;
+                (state.checks.clone(), diagnostics)
+            })?;
+        self.outputs.insert(run.name.clone(), outputs);
+        if run.apply && !state.objects.is_empty() {
+            self.deployments.retain(|known| known.module != run.module);
+            self.deployments.push(Deployment {
+                module: run.module.clone(),
+                config,
+                variables,
+                state,
+            });
+        }
+        let unexpected = unexpected_errors(run, &checks, diagnostics);
+        if unexpected.is_empty() { Ok(failures) } else { Err(unexpected) }
+    }
+
+    /// Destroys what the runs created, the latest first. What remains is saved for its owner to remove.
+    fn clean_up(self) -> Outcome<()> {
+        crate::INTERRUPTED.store(false, std::sync::atomic::Ordering::Relaxed);
+        let mut errors = Vec::new();
+        for (index, Deployment { config, variables, state, .. }) in
+            self.deployments.into_iter().enumerate().rev()
+        {
+            let (left, diagnostics) =
+                self.session.with_engine(&config, self.providers, |engine| {
+                    match engine.plan(
+                        &state,
+                        PlanOptions {
+                            mode: PlanMode::Destroy,
+                            variables,
+                            ..PlanOptions::default()
+                        },
+                    ) {
+                        (plan, diagnostics) if plan.errored => (state, diagnostics),
+                        (plan, _) => engine.apply(plan, None, &mut |_, _| {}),
+                    }
+                })?;
+            if left.objects.is_empty() {
+                continue;
+            }
+            let path = format!("errored_test_{index}.tfstate");
+            self.session.file_store(&path, &self.config.module)?.save(&mut left.clone())?;
+            errors.extend(diagnostics.into_iter().chain([Diagnostic::error(
+                "Test objects remain",
+                format!(
+                    "{} objects could not be destroyed. Their state is in {path}.",
+                    left.objects.len()
+                ),
+            )]));
+        }
+        self.session.ui.check(errors)
+    }
+}
+
+fn parse_reference(variable: &str) -> Option<Expr> {
+    isopod_infra_language::parse_expression(&isopod_infra_language::Source::new(
+        "<test>",
+        format!("var.{variable}"),
+    ))
+    .ok()
+}
+
+fn check(assertion: &Condition, scope: &dyn Scope) -> Result<()> {
+    let condition = &assertion.condition;
+    let error = match evaluate_as(condition, &Type::Bool, "Invalid condition result", scope)?.as_bool() {
+        Some(true) => return Ok(()),
+        Some(false) => condition.span.error("Test assertion failed", match evaluate_as(&assertion.error_message, &Type::String, "Invalid error message", scope)? { Value::String(text) => text.to_string(), _ => "The error message is sensitive or not known.".into() }),
+        None => condition.span.error("Unknown condition run", "The condition depends on values that are known only after apply. Use command = apply for this run."),
+    };
+    Err(error.with_values(describe_references(condition, scope)))
+}
+
+/// Drops the failures that `expect_failures` names, and adds an error for each that did not happen.
+fn unexpected_errors(
+    run: &RunBlock,
+    checks: &[CheckResult],
+    mut diagnostics: Diagnostics,
+) -> Diagnostics {
+    diagnostics.retain(|diagnostic| {
+        !diagnostic.is_warning || diagnostic.summary == "Check block assertion failed"
+    });
+    for expected in &run.expected_failures {
+        let address = expected.prefix(usize::MAX);
+        let objects =
+            checks.iter().filter(|check| check.status == CheckStatus::Fail).flat_map(|check| {
+                check.objects.iter().flatten().filter(|object| {
+                    check.config_addr == address || object["object_addr"] == *address
+                })
+            });
+        let messages: Vec<&str> = objects
+            .flat_map(|object| object["failure_messages"].as_array().into_iter().flatten())
+            .filter_map(|message| message.as_str())
+            .collect();
+        diagnostics.retain(|diagnostic| !messages.contains(&diagnostic.detail.as_str()));
+        if messages.is_empty() {
+            diagnostics.push(expected.span.error(
+                "Missing expected failure",
+                format!(
+                    "The checkable object, {address}, was expected to report an error but did not."
+                ),
+            ));
+        }
+    }
+    diagnostics
+}

@@ -1,0 +1,166 @@
+//! Values for the root module's variables, from the environment, files and the command line.
+
+use std::collections::BTreeMap;
+
+use isopod_infra_config::{Module, Variable};
+use isopod_infra_language::{
+    Constants, Diagnostic, Expr, Result, Source, evaluate, parse_expression, parse_file,
+};
+use isopod_infra_values::{Name, Value};
+
+use crate::ui::Ui;
+use crate::{Outcome, fail};
+
+#[derive(Clone)]
+enum Input {
+    Environment(String),
+    Argument(String),
+    File(Expr),
+    Decided(Value),
+}
+
+/// The strongest value given for each name.
+#[derive(Clone, Default)]
+pub(crate) struct Inputs(BTreeMap<Name, Input>);
+
+pub(crate) fn read_source(path: &str) -> Result<std::sync::Arc<Source>> {
+    std::fs::read_to_string(path).map(|text| Source::new(path, text)).map_err(|error| {
+        Diagnostic::error("Failed to read file", format!("Cannot read {path}: {error}."))
+    })
+}
+
+impl Inputs {
+    pub(crate) fn collect(assignments: &[(&str, String)]) -> Outcome<Self> {
+        let from_environment = std::env::vars_os().filter_map(|(name, value)| {
+            Some((
+                name.to_str()?.strip_prefix("TF_VAR_")?.into(),
+                Input::Environment(value.into_string().ok()?),
+            ))
+        });
+        let mut inputs = Self(from_environment.collect());
+        inputs.add_automatic_files(".")?;
+        for (flag, value) in assignments {
+            match value.split_once('=') {
+                _ if *flag == "var-file" => inputs.add_file(value)?,
+                Some((name, text)) if !name.ends_with(' ') => {
+                    drop(inputs.0.insert(name.into(), Input::Argument(text.into())))
+                }
+                _ => {
+                    return fail(
+                        "Invalid -var option",
+                        "A -var option is a variable name and a value separated by an equals sign, like -var=\"key=value\".",
+                    );
+                }
+            }
+        }
+        Ok(inputs)
+    }
+
+    pub(crate) fn add_automatic_files(&mut self, directory: &str) -> Result<()> {
+        let names = std::fs::read_dir(directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.file_name().to_string_lossy().into_owned());
+        let mut names: Vec<_> = names
+            .filter(|name| {
+                let name = name.trim_end_matches(".json");
+                name == "terraform.tfvars" || name.ends_with(".auto.tfvars")
+            })
+            .collect();
+        names.sort_by_key(|name| (name.contains(".auto."), name.clone()));
+        names
+            .iter()
+            .try_for_each(|name| self.add_file(&isopod_infra_config::join_path(directory, name)))
+    }
+
+    fn add_file(&mut self, path: &str) -> Result<()> {
+        let mut body = parse_file(&read_source(path)?)?;
+        self.0.extend(
+            body.attributes
+                .drain(..)
+                .map(|attribute| (attribute.name, Input::File(attribute.expr))),
+        );
+        body.finish()
+    }
+
+    pub(crate) fn set(&mut self, name: Name, value: Value) {
+        self.0.insert(name, Input::Decided(value));
+    }
+
+    /// Returns the values that can be read without knowing the type of their variable.
+    pub(crate) fn untyped(&self) -> BTreeMap<Name, Value> {
+        let value = |input: &Input| match input {
+            Input::Environment(text) | Input::Argument(text) => Some(text.as_str().into()),
+            Input::File(expr) => evaluate(expr, &Constants).ok(),
+            Input::Decided(value) => Some(value.clone()),
+        };
+        self.0.iter().filter_map(|(name, input)| Some((name.clone(), value(input)?))).collect()
+    }
+
+    /// Returns the value given for a variable. Text is an expression only if the type is a collection or `any`.
+    pub(crate) fn value(&self, variable: &Variable) -> Result<Option<Value>> {
+        let value = self.0.get(&variable.name).map(|input| match input {
+            Input::Decided(value) => Ok(value.clone()),
+            Input::File(expr) => evaluate(expr, &Constants),
+            Input::Environment(text) | Input::Argument(text)
+                if variable.ty.as_ref().is_none_or(|ty| ty.is_primitive()) =>
+            {
+                Ok(text.as_str().into())
+            }
+            Input::Environment(text) | Input::Argument(text) => evaluate(
+                &parse_expression(&Source::new(
+                    format!("<value for var.{}>", variable.name),
+                    text,
+                ))?,
+                &Constants,
+            ),
+        });
+        // An error quotes the text, which a sensitive variable must not reveal.
+        value.transpose().map_err(|error| {
+            if variable.sensitive {
+                variable.span.error(
+                    error.summary.clone(),
+                    "The value given for this sensitive variable is not a valid expression.",
+                )
+            } else {
+                error
+            }
+        })
+    }
+
+    /// Returns the values of the declared variables, asking for the required ones that have none.
+    pub(crate) fn resolve(&mut self, root: &Module, ui: &Ui) -> Outcome<BTreeMap<Name, Value>> {
+        let (mut values, mut diagnostics) = (BTreeMap::new(), Vec::new());
+        for (name, input) in self.0.iter().filter(|(name, _)| !root.variables.contains_key(*name)) {
+            diagnostics.extend(match input {
+                Input::Argument(_) => Some(Diagnostic::error("Value for undeclared variable", format!("A variable named \"{name}\" was assigned on the command line, but the root module does not declare a variable of that name."))),
+                Input::File(expr) => Some(Diagnostic::warning("Value for undeclared variable", format!("The root module does not declare a variable named \"{name}\" but a value was found in file \"{}\".", expr.span.file()))),
+                _ => None,
+            });
+        }
+        for (name, variable) in &root.variables {
+            let question = || {
+                format!(
+                    "var.{name}{}",
+                    variable
+                        .description
+                        .iter()
+                        .map(|text| format!("\n  {text}"))
+                        .collect::<String>()
+                )
+            };
+            if variable.default.is_none()
+                && !self.0.contains_key(name)
+                && let Some(answer) = ui.ask_for(&question(), variable.sensitive)
+            {
+                self.0.insert(name.clone(), Input::Argument(answer));
+            }
+            match self.value(variable)? {
+                None if variable.default.is_none() => diagnostics.push(variable.span.error("No value for required variable", format!("The root module input variable \"{name}\" is not set, and has no default value. Use a -var or -var-file command line argument to provide a value for this variable."))),
+                value => values.extend(value.map(|value| (name.clone(), value))),
+            }
+        }
+        ui.check(diagnostics).map(|()| values)
+    }
+}

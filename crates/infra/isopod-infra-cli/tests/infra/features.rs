@@ -1,0 +1,222 @@
+//! Behaviour that has no counterpart in OpenTofu to compare with, or needs more than a scenario.
+
+use std::sync::{Arc, Mutex};
+
+use crate::fixture::{Project, serve};
+
+pub(crate) const ENCRYPTED: &str = r#"
+variable "secret" {}
+resource "terraform_data" "a" { input = var.secret }
+terraform {
+  encryption {
+    key_provider "pbkdf2" "key" {
+      passphrase = "correct horse battery staple"
+      iterations = 200000
+    }
+    method "aes_gcm" "method" { keys = key_provider.pbkdf2.key }
+    state { method = method.aes_gcm.method }
+    plan { method = method.aes_gcm.method }
+  }
+}
+"#;
+const COUNTED: &str =
+    "variable \"n\" { default = 1 }\nresource \"terraform_data\" \"a\" { count = var.n }\n";
+
+#[test]
+fn unknown_counts_are_deferred_to_further_rounds() {
+    let project = Project::with(
+        r#"
+        resource "terraform_data" "a" { input = 2 }
+        resource "terraform_data" "b" { count = terraform_data.a.output }
+        module "m" {
+          source   = "./m"
+          for_each = toset(terraform_data.b[*].id)
+        }
+        output "modules" { value = length(module.m) }
+    "#,
+    );
+    project.write("m/main.tf", "resource \"terraform_data\" \"c\" {}\n");
+    assert!(project.ok("plan").contains("  ? terraform_data.b\n  ? module.m.terraform_data.c\n"));
+    assert!(
+        project
+            .ok("apply -auto-approve")
+            .ends_with("5 added, 0 changed, 0 destroyed.\n\nOutputs:\n\nmodules = 2\n")
+    );
+    project.ok("plan -detailed-exitcode");
+    project.write("main.tf", "resource \"terraform_data\" \"a\" { count = length(uuid()) }\n");
+    project.fails("apply -auto-approve", "Instances are never known");
+}
+
+#[test]
+fn earlier_states_can_be_compared_and_restored() {
+    let project = Project::with(COUNTED);
+    project.ok("apply -auto-approve");
+    let history: serde_json::Value =
+        serde_json::from_str(&project.ok("state history -json")).unwrap();
+    let serial = &history[0]["serial"];
+    project.ok("state rm terraform_data.a");
+    assert!(
+        project
+            .ok(&format!("state diff {serial}"))
+            .starts_with("  # terraform_data.a[0] was removed\n")
+    );
+    project.fails("state restore -auto-approve 99", "no serial 99");
+    project.ok(&format!("state restore -auto-approve {serial}"));
+    project.ok("plan -detailed-exitcode");
+}
+
+#[test]
+fn a_plan_is_drawn_as_svg() {
+    let picture = Project::with(&format!(
+        "{COUNTED}resource \"terraform_data\" \"b\" {{ input = terraform_data.a }}\n"
+    ))
+    .ok("graph -type=plan -format=svg -var n=3");
+    assert!(
+        picture.starts_with("<svg ")
+            && picture.contains(">+3 <")
+            && picture.matches("<path").count() == 1,
+        "{picture}"
+    );
+}
+
+#[test]
+fn encrypted_files_hold_no_plain_text() {
+    let project = Project::with(ENCRYPTED);
+    project.ok("plan -var secret=needle -out=plan");
+    project.ok("apply plan");
+    for file in ["plan", "terraform.tfstate", ".terraform/history/default/1.tfstate"] {
+        assert!(
+            project.read(file).contains("encrypted_data") && !project.read(file).contains("needle")
+        );
+    }
+    assert!(project.ok("state pull").contains("needle"));
+    project.write("main.tf", ENCRYPTED.replace("correct", "another"));
+    project.fails("plan -var secret=x", "Decryption failed");
+    project.write("main.tf", COUNTED);
+    project.fails("plan", "cannot be read without an encryption configuration");
+}
+
+#[test]
+fn sensitive_values_stay_out_of_output_and_errors() {
+    for body in [
+        "input = { a = [var.s] }",
+        "input = tonumber(var.s)",
+        "input = file(var.s)",
+        "input = {}[var.s]",
+        "provisioner \"local-exec\" { command = \"echo ${var.s}; false\" }",
+    ] {
+        let project = Project::with(&format!(
+            "variable \"s\" {{ sensitive = true }}\nresource \"terraform_data\" \"a\" {{\n{body}\n}}\n"
+        ));
+        let output = project.run("apply -auto-approve -var s=needle");
+        let text = output.stdout + &output.stderr;
+        assert!(text.contains("sensitive") && !text.contains("needle"), "{text}");
+    }
+}
+
+#[test]
+fn the_http_backend_migrates_locks_and_survives_an_outage() {
+    #[derive(Default)]
+    struct Server {
+        state: Vec<u8>,
+        lock: Option<Vec<u8>>,
+        refuses_writes: bool,
+    }
+    let server = Arc::new(Mutex::new(Server::default()));
+    let shared = server.clone();
+    let url = serve(move |method, _, body| {
+        let server = &mut *shared.lock().unwrap();
+        match (method, &server.lock) {
+            ("GET", _) => return (200, server.state.clone()),
+            ("LOCK", Some(holder)) => return (423, holder.clone()),
+            ("LOCK", None) => server.lock = Some(body),
+            ("UNLOCK", _) => server.lock = None,
+            _ if server.refuses_writes => return (403, Vec::new()),
+            _ => server.state = body,
+        }
+        (200, Vec::new())
+    });
+    let project = Project::with(COUNTED);
+    project.ok("apply -auto-approve");
+    project.write("backend.tf", format!("terraform {{\nbackend \"http\" {{\nlock_address = \"{url}\"\nunlock_address = \"{url}\"\n}}\n}}\n"));
+    project.fails("plan", "Backend initialization required");
+    project.ok(&format!("init -force-copy -backend-config=address={url}"));
+    project.ok("plan -detailed-exitcode");
+    server.lock().unwrap().lock = Some(br#"{"ID": "other"}"#.to_vec());
+    project.fails("plan", "ID:        other");
+    project.ok("force-unlock -force other");
+    server.lock().unwrap().refuses_writes = true;
+    project.fails("apply -auto-approve -var n=2", "The results are safe");
+    server.lock().unwrap().refuses_writes = false;
+    project.ok("plan -detailed-exitcode -var n=2");
+    assert_eq!(
+        String::from_utf8_lossy(&server.lock().unwrap().state).matches("index_key").count(),
+        2
+    );
+}
+
+#[test]
+fn unsupported_things_are_refused_by_name() {
+    for (configuration, expected) in [
+        ("terraform {\nbackend \"gcs\" {}\n}", "does not support the \"gcs\" backend"),
+        ("terraform {\ncloud {}\n}", "does not support the cloud block"),
+        (
+            "terraform {\nbackend \"local\" { nope = 1 }\n}",
+            "does not support the argument \"nope\"",
+        ),
+        ("module \"m\" { source = \"hg::http://127.0.0.1/x\" }", "of the kind \"hg\""),
+        ("module \"m\" { source = \"./\" }", "Does a module call itself?"),
+        (&format!("locals {{ a = {} }}", "[".repeat(100_000)), "Nesting too deep"),
+        (&format!("locals {{ a = {}1 }}", "1+".repeat(100_000)), "Nesting too deep"),
+    ] {
+        Project::with(configuration).fails("init", expected);
+    }
+}
+
+#[test]
+fn test_files_run_in_order_and_clean_up() {
+    let project = Project::with(
+        r#"
+        variable "n" {
+          validation {
+            condition     = var.n > 0
+            error_message = "Too small."
+          }
+        }
+        resource "terraform_data" "a" {
+          input = var.n
+          provisioner "local-exec" {
+            when    = destroy
+            command = "touch destroyed"
+          }
+        }
+        output "n" { value = terraform_data.a.output }
+    "#,
+    );
+    project.write(
+        "tests/a.tftest.hcl",
+        r#"
+        variables { n = 1 }
+        run "first" {}
+        run "invalid" {
+          command         = plan
+          expect_failures = [var.n]
+          variables { n = 0 }
+        }
+        run "second" {
+          variables { n = run.first.n + 1 }
+          assert {
+            condition     = output.n == 3
+            error_message = "It is ${terraform_data.a.output}."
+          }
+        }
+    "#,
+    );
+    let output = project.run("test");
+    assert!(output.stdout.ends_with("\"first\"... pass\n  run \"invalid\"... pass\n  run \"second\"... fail\n\nFailure! 2 passed, 1 failed.\n"), "{}{}", output.stdout, output.stderr);
+    assert!(
+        output.code == 1
+            && output.stderr.contains("It is 2.")
+            && project.path("destroyed").exists()
+    );
+}

@@ -1,0 +1,144 @@
+//! A working directory in which isopod or OpenTofu runs, and a small HTTP server.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use isopod_testkit::{Limited, TempDir};
+
+#[derive(Clone)]
+pub(crate) enum Tool {
+    Isopod,
+    Tofu(PathBuf),
+}
+
+pub(crate) struct Project {
+    directory: TempDir,
+    pub tool: Tool,
+}
+
+pub(crate) struct Output {
+    pub code: i32,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+impl Project {
+    pub(crate) fn new(tool: &Tool) -> Self {
+        let project =
+            Self { directory: isopod_testkit::temp_dir("infra").unwrap(), tool: tool.clone() };
+        project.write(
+            "cli.tfrc",
+            "provider_installation {\n  filesystem_mirror { path = \"mirror\" }\n}\n",
+        );
+        project
+    }
+
+    pub(crate) fn with(configuration: &str) -> Self {
+        let project = Self::new(&Tool::Isopod);
+        project.write("main.tf", configuration);
+        project
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
+        std::fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        std::fs::write(self.path(name), contents).unwrap();
+    }
+
+    pub(crate) fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    pub(crate) fn command(&self, arguments: &str) -> Command {
+        let mut command = match &self.tool {
+            Tool::Isopod => {
+                let mut command = Command::new(isopod_testkit::isopod());
+                command.arg("infra");
+                command
+            }
+            Tool::Tofu(path) => {
+                let mut command = Command::new("unshare");
+                command.args([Path::new("--net"), path]);
+                command
+            }
+        };
+        command
+            .args(arguments.split_whitespace())
+            .current_dir(self.directory.path())
+            .stdin(Stdio::null());
+        command
+            .env("TF_CLI_CONFIG_FILE", self.path("cli.tfrc"))
+            .env("HOME", self.directory.path())
+            .envs([("CHECKPOINT_DISABLE", "1"), ("TF_INPUT", "0"), ("NO_PROXY", "127.0.0.1")]);
+        command
+    }
+
+    pub(crate) fn output(mut command: Command) -> Output {
+        let output = Limited::seconds(300).output(&mut command).unwrap();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Output {
+            code: output.status.code().unwrap_or(-1),
+            stdout: text(&output.stdout),
+            stderr: text(&output.stderr),
+        }
+    }
+
+    pub(crate) fn run(&self, arguments: &str) -> Output {
+        let mut command = self.command(arguments);
+        command.env("TF_CLI_ARGS", "-no-color");
+        Self::output(command)
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    #[track_caller]
+    pub(crate) fn ok(&self, arguments: &str) -> String {
+        let output = self.run(arguments);
+        assert_eq!(output.code, 0, "{arguments}:\n{}{}", output.stdout, output.stderr);
+        output.stdout
+    }
+
+    /// Runs a command that must fail with a message that contains `expected`, however it is wrapped.
+    #[track_caller]
+    pub(crate) fn fails(&self, arguments: &str, expected: &str) {
+        let output = self.run(arguments);
+        assert!(
+            output.code == 1 && output.stderr.replace('\n', " ").contains(expected),
+            "{arguments}:\n{}{}",
+            output.stdout,
+            output.stderr
+        );
+    }
+}
+
+/// Serves HTTP on loopback until the tests end. `answer` gets the method, the target and the body.
+pub(crate) fn serve(
+    mut answer: impl FnMut(&str, &str, Vec<u8>) -> (u16, Vec<u8>) + Send + 'static,
+) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let mut reader = BufReader::new(&stream);
+            let head: Vec<String> = reader
+                .by_ref()
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            let length = head.iter().find_map(|line| {
+                line.to_lowercase().strip_prefix("content-length: ")?.parse().ok()
+            });
+            let (mut body, words) =
+                (vec![0; length.unwrap_or(0)], head[0].split(' ').collect::<Vec<_>>());
+            reader.read_exact(&mut body).unwrap();
+            let (status, body) = answer(words[0], words[1], body);
+            (&stream).write_all(&[format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", body.len()).into_bytes(), body].concat()).ok();
+        }
+    });
+    url
+}

@@ -1,0 +1,10 @@
+//! `isopod infra` as its users run it. The recorded expectations are OpenTofu's answers, which
+//! `peers` checks, and records again with `UPDATE_EXPECT=1`.
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
+
+mod crashes;
+mod features;
+mod fixture;
+mod installing;
+mod peers;
+mod suites;

@@ -1,0 +1,24 @@
+//! Loads and checks a tree of OpenTofu modules. Files arrive through a [`Loader`].
+//!
+//! ```
+//! use isopod_infra_config::Module;
+//! use isopod_infra_language::Source;
+//!
+//! let module = Module::parse(".", &[Source::new("main.tf", "locals { a = 1 }")]);
+//! assert!(module.is_ok_and(|module| module.locals.contains_key("a")));
+//! ```
+
+mod blocks;
+mod module;
+mod statics;
+mod tree;
+mod version;
+
+pub use blocks::{
+    Check, Condition, Import, ModuleCall, Moved, Output, ProviderBlock, ProviderRef, Provisioner,
+    Removed, Repetition, ResourceBlock, Variable, conditions,
+};
+pub use module::{Module, Requirement, is_override, read_directory};
+pub use statics::StaticScope;
+pub use tree::{Config, Loader, ModuleRequest, join_path};
+pub use version::{Constraints, Version};

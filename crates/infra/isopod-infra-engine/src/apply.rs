@@ -1,0 +1,477 @@
+//! Carries out a plan.
+//!
+//! Each stored resource block adds two nodes to the graph. The early one destroys before the block's
+//! own node runs; the late one destroys after it, for `create_before_destroy`. Both run after the
+//! same node of every dependent.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use isopod_infra_config::{Provisioner, ResourceBlock};
+use isopod_infra_language::{Bindings, Diagnostic, Scope};
+use isopod_infra_model::{
+    Action, Change, ChangeRequest, Diagnostics, Key, Mode, Object, ObjectId, PlanMode,
+    ProviderAddress, Snapshot, random_uuid,
+};
+use isopod_infra_values::{Marks, Value, format_path};
+
+use crate::destroy::StoredGraph;
+use crate::graph::Item;
+use crate::instances::Instance;
+use crate::proposed::inconsistency;
+use crate::providers::Handle;
+use crate::schedule::{self, Work, reachable, sorted};
+use crate::scope::{ModuleInstance, ModuleScope};
+use crate::walk::{Job, Walk};
+use crate::{Event, Operation, decode, lock};
+
+struct Apply<'a> {
+    walk: &'a Walk<'a>,
+    deletions: Vec<Vec<ObjectId>>,
+}
+
+enum ApplyJob {
+    Instance(Job),
+    Deletion(ObjectId, AtomicBool),
+}
+
+impl<'a> Walk<'a> {
+    pub(crate) fn run_apply(&'a self) {
+        let (graph, state) = (self.graph, lock(&self.state).clone());
+        let stored = StoredGraph::new(&state);
+        let (early, late) = (
+            |block: usize| graph.nodes.len() + 2 * block,
+            |block: usize| graph.nodes.len() + 2 * block + 1,
+        );
+        let mut edges = graph.dependencies.clone();
+        edges.resize(early(stored.blocks.len()), Vec::new());
+        let mut deletions = vec![Vec::new(); edges.len()];
+        let flagged = state
+            .objects
+            .iter()
+            .filter(|(id, object)| object.create_before_destroy || id.deposed.is_some());
+        let destroys_late = reachable(
+            &stored.dependencies,
+            flagged.filter_map(|(id, _)| stored.block_of(&id.address)),
+        );
+        for change in lock(&self.changes).values() {
+            let Some(block) = stored.block_of(&change.id.address) else { continue };
+            let node = match change.action {
+                Action::DeleteThenCreate => early(block),
+                Action::Delete | Action::Forget
+                    if !destroys_late[block] && self.options.mode != PlanMode::Destroy =>
+                {
+                    early(block)
+                }
+                Action::Delete | Action::Forget | Action::CreateThenDelete => late(block),
+                _ => continue,
+            };
+            deletions[node].push(change.id.clone());
+            edges[node].extend(
+                graph.providers.get(&ProviderAddress { key: Key::None, ..change.provider.clone() }),
+            );
+        }
+        // A resource that configures a provider cannot wait for what that provider destroys.
+        let feeds_provider = reachable(&graph.dependencies, graph.providers.values().copied());
+        let own = |block: usize| graph.resources.get(&stored.blocks[block]).copied();
+        let mut position = vec![0; stored.blocks.len()];
+        for (index, block) in sorted(&stored.dependencies).0.into_iter().enumerate() {
+            position[block] = index;
+        }
+        for block in 0..stored.blocks.len() {
+            edges[late(block)].extend(own(block).into_iter().chain([early(block)]));
+            own(block).into_iter().for_each(|node| edges[node].push(early(block)));
+            // Dependencies recorded by different runs can form a cycle; the sort drops one edge of it.
+            for needed in stored.dependencies[block]
+                .iter()
+                .copied()
+                .filter(|needed| position[*needed] < position[block])
+            {
+                edges[late(needed)].push(late(block));
+                if own(needed).is_none_or(|node| !feeds_provider[node]) {
+                    edges[early(needed)].push(early(block));
+                }
+            }
+        }
+        for list in &mut edges {
+            list.sort_unstable();
+            list.dedup();
+        }
+        if let Some(cycle) = sorted(&edges).1 {
+            let name = |node: &usize| {
+                node.checked_sub(early(0)).map_or_else(
+                    || graph.name(*node),
+                    |offset| format!("{} (destroy)", stored.blocks[offset / 2]),
+                )
+            };
+            return self.report(Diagnostic::error(
+                format!("Cycle: {}", cycle.iter().map(name).collect::<Vec<_>>().join(", ")),
+                "Apply these changes in separate runs with -target.",
+            ));
+        }
+        schedule::run(&edges, self.context.parallelism, &Apply { walk: self, deletions });
+    }
+
+    pub(crate) fn apply_instance(
+        &self,
+        node: usize,
+        job: &Job,
+        block: &ResourceBlock,
+    ) -> Result<Value, Diagnostics> {
+        let (id, outer) = (ObjectId::from(job.address(block)), ModuleScope(self, &job.module));
+        let scope = Bindings(&outer, &job.instance.binding);
+        let change = lock(&self.changes)
+            .get(&id)
+            .filter(|change| !matches!(change.action, Action::Delete | Action::Forget))
+            .cloned();
+        if change.is_none() && block.resource.mode == Mode::Managed {
+            return self.stored_value(&id.address);
+        }
+        self.preconditions(node, job, block, &scope)?;
+        let value = match change {
+            None if block.resource.mode == Mode::Data => self.stored_value(&id.address)?,
+            Some(change) if change.action == Action::NoOp => change.after,
+            change => {
+                let handle = self.handle_for(node, job, &block.resource)?;
+                let config = self.configuration(block, &handle, &scope)?;
+                match change.filter(|change| change.action != Action::Read) {
+                    _ if !config.is_wholly_known() && block.resource.mode == Mode::Ephemeral => Value::UNKNOWN.marked(Marks::EPHEMERAL),
+                    _ if !config.is_wholly_known() => return Err(Diagnostic::error("Configuration contains unknown value", format!("The arguments of {id} depend on something that this plan does not create.")).into()),
+                    None => self.read(node, block, &handle, &id, &config)?,
+                    Some(change) => self.create_or_update(node, block, &handle, &change, &config, &scope)?,
+                }
+            }
+        };
+        self.postconditions(node, job, block, &scope, value)
+    }
+
+    /// Plans again now that all is known, and makes the change.
+    fn create_or_update(
+        &self,
+        node: usize,
+        block: &ResourceBlock,
+        handle: &Handle,
+        change: &Change,
+        config: &Value,
+        scope: &dyn Scope,
+    ) -> Result<Value, Diagnostics> {
+        let (id, schema, creating) = (&change.id, &handle.schema, change.action != Action::Update);
+        let old = self.stored(id);
+        let prior = match old.as_ref().filter(|_| !creating) {
+            Some(old) => Snapshot { value: change.before.clone(), private: old.private.clone() },
+            None => Value::Null(schema.ty.clone()).into(),
+        };
+        let diff = self.diff(block, handle, &id.address, &prior, config, None)?;
+        let (before, planned) = (prior.value.deep_unmarked(), diff.planned.value.deep_unmarked());
+        let inconsistent = |summary: &str, path: &[_]| {
+            Diagnostic::error(
+                summary,
+                format!(
+                    "For {id}, {} produced a value for {} that differs from the planned one. This is a bug in the provider, or a function such as file() returned another result than during the plan.",
+                    handle.address,
+                    format_path(path)
+                ),
+            )
+        };
+        let replaced = diff.action.is_replace().then(|| diff.replace_paths.concat());
+        if let Some(path) = replaced.or_else(|| {
+            inconsistency(&change.after.deep_unmarked(), &planned).filter(|_| !diff.legacy)
+        }) {
+            return Err(inconsistent("Provider produced inconsistent final plan", &path).into());
+        }
+        let operation = if creating { Operation::Create } else { Operation::Update };
+        self.begin(id, operation, handle, &prior.value)?;
+        // If only the sensitivity changes, the provider has nothing to do.
+        let mut reply = if planned == before {
+            isopod_infra_model::Reply {
+                object: Snapshot { value: planned.clone(), private: prior.private },
+                ..Value::NULL.into()
+            }
+        } else {
+            handle.provider.apply(ChangeRequest {
+                kind: &block.resource.kind,
+                prior: &before,
+                next: &planned,
+                config: &diff.config,
+                private: &diff.planned.private,
+            })
+        };
+        let (result, uncertain, legacy) = (
+            std::mem::replace(&mut reply.object, Value::NULL.into()),
+            reply.uncertain,
+            reply.legacy,
+        );
+        let mut outcome = self.accept(reply, id, Some((&block.span, &block.body))).map(drop);
+        let value = schema.without_write_only(&result.value.unknown_as_null());
+        if outcome.is_ok()
+            && let Some(path) =
+                inconsistency(&planned, &value).filter(|_| !legacy || value.is_null())
+        {
+            outcome = Err(
+                inconsistent("Provider produced inconsistent result after apply", &path).into()
+            );
+        }
+        let provisioners: Vec<&Provisioner> = block
+            .provisioners
+            .iter()
+            .filter(|provisioner| creating && !provisioner.on_destroy)
+            .collect();
+        let value = if value.is_null() {
+            value
+        } else {
+            value.mark_paths(&diff.planned.value.marked_paths(Marks::SENSITIVE), Marks::SENSITIVE)
+        };
+        let value = schema.mark_sensitive(&value);
+        let info = &self.graph.nodes[node];
+        let object = |tainted| {
+            Some(Arc::new(Object {
+                dependencies: info.resources.clone(),
+                create_before_destroy: info.create_before_destroy,
+                tainted,
+                other: old
+                    .as_ref()
+                    .filter(|_| !creating)
+                    .map(|old| old.other.clone())
+                    .unwrap_or_default(),
+                ..Object::new(
+                    handle.address.clone(),
+                    schema,
+                    &Snapshot { value: value.clone(), private: result.private.clone() },
+                )
+            }))
+        };
+        if !value.is_null() {
+            // The object counts as tainted until its provisioners have run.
+            let mut records = vec![(
+                id.clone(),
+                object(creating && (outcome.is_err() || !provisioners.is_empty())),
+            )];
+            if creating && old.is_some() {
+                records.push((self.depose(id), old.clone()));
+            }
+            self.record(records, handle)?;
+        } else if !uncertain {
+            self.record(vec![(id.clone(), old.clone())], handle)?;
+        }
+        if outcome.is_ok() && !provisioners.is_empty() {
+            outcome = self
+                .provision(id, &provisioners, scope, &value)
+                .and_then(|()| self.record(vec![(id.clone(), object(false))], handle));
+        }
+        (self.context.progress)(id, Event::Finished(operation, outcome.is_ok().then_some(&value)));
+        outcome.map(|()| value)
+    }
+
+    /// Gives the object being replaced a deposed key, and notes it for the late node.
+    fn depose(&self, id: &ObjectId) -> ObjectId {
+        let deposed = ObjectId { deposed: Some(random_uuid()[..8].into()), ..id.clone() };
+        lock(&self.changes).entry(id.clone()).and_modify(|change| change.id = deposed.clone());
+        deposed
+    }
+
+    fn delete(&self, planned_id: &ObjectId) -> Result<(), Diagnostics> {
+        let Some(change) = lock(&self.changes).get(planned_id).cloned() else { return Ok(()) };
+        let id = &change.id;
+        let replacement_missing = change.action == Action::CreateThenDelete && id.deposed.is_none();
+        let Some(stored) = self.stored(id).filter(|_| !replacement_missing) else { return Ok(()) };
+        if change.action == Action::Forget || id.address.resource.mode == Mode::Data {
+            return self.store(vec![(id.clone(), None)], false);
+        }
+        let handle = self.handle(change.provider.clone(), &id.address.resource)?;
+        self.begin(id, Operation::Delete, &handle, &change.before)?;
+        let node = self
+            .graph
+            .resources
+            .get(&id.address.without_keys())
+            .map(|node| &self.graph.nodes[*node]);
+        let block = node.and_then(|node| match node.item {
+            Item::Resource(block) => Some(block),
+            _ => None,
+        });
+        let declared = block
+            .map(|block| &block.provisioners)
+            .or_else(|| self.removed_block(&id.address).map(|removed| &removed.provisioners));
+        let provisioners: Vec<_> = declared
+            .into_iter()
+            .flatten()
+            .filter(|provisioner| provisioner.on_destroy && !stored.tainted && id.deposed.is_none())
+            .collect();
+        let mut outcome = Ok(());
+        if !provisioners.is_empty() {
+            let module = ModuleInstance::new(
+                self.graph,
+                node.map_or(0, |node| node.module),
+                id.address.module.clone(),
+                std::sync::Weak::new(),
+                Instance::single(),
+            );
+            outcome = self.provision(
+                id,
+                &provisioners,
+                &Bindings(
+                    &ModuleScope(self, &module),
+                    &Instance::new(id.address.key.clone(), Value::UNKNOWN).binding,
+                ),
+                &change.before,
+            );
+        }
+        let mut uncertain = false;
+        let outcome = outcome.and_then(|()| {
+            let (null, private) = (
+                Value::Null(handle.schema.ty.clone()),
+                if change.action == Action::Delete { &change.private } else { &stored.private },
+            );
+            let reply = handle.provider.apply(ChangeRequest {
+                kind: &id.address.resource.kind,
+                prior: &change.before.deep_unmarked(),
+                next: &null,
+                config: &null,
+                private,
+            });
+            uncertain = reply.uncertain;
+            self.accept(reply, id, None).map(drop)
+        });
+        if !uncertain {
+            self.record(vec![(id.clone(), outcome.is_err().then_some(stored))], &handle)?;
+        }
+        (self.context.progress)(
+            id,
+            Event::Finished(Operation::Delete, outcome.is_ok().then_some(&Value::NULL)),
+        );
+        outcome
+    }
+
+    fn provision(
+        &self,
+        id: &ObjectId,
+        provisioners: &[&Provisioner],
+        outer: &dyn Scope,
+        value: &Value,
+    ) -> Result<(), Diagnostics> {
+        let names = [("self", value.clone())];
+        for provisioner in provisioners {
+            let kind = &*provisioner.kind;
+            let decoded = |body, kind| {
+                self.context.provisioners.schema(kind).map_or(Ok(Value::NULL), |schema| {
+                    decode(body, &schema, &Bindings(outer, &names))
+                })
+            };
+            let (config, connection) = (
+                decoded(&provisioner.body, kind)?,
+                provisioner
+                    .connection
+                    .as_ref()
+                    .map_or(Ok(Value::NULL), |body| decoded(body, "connection"))?,
+            );
+            let hidden = config.deep_marks() != Marks::NONE;
+            (self.context.progress)(id, Event::Provisioning(kind));
+            if hidden {
+                (self.context.progress)(
+                    id,
+                    Event::Output(kind, "(output suppressed due to sensitive value in config)"),
+                );
+            }
+            let output = |line: &str| {
+                if !hidden {
+                    (self.context.progress)(id, Event::Output(kind, line));
+                }
+            };
+            if let Err(why) = self.context.provisioners.run(
+                kind,
+                &config.deep_unmarked(),
+                &connection.deep_unmarked(),
+                &output,
+            ) && !provisioner.continue_on_failure
+            {
+                let detail = if hidden {
+                    "The details are hidden because the provisioner's arguments are sensitive."
+                        .into()
+                } else {
+                    why
+                };
+                return Err(provisioner
+                    .span
+                    .error(format!("{kind} provisioner error"), detail)
+                    .with_address(id)
+                    .into());
+            }
+        }
+        Ok(())
+    }
+
+    fn begin(
+        &self,
+        id: &ObjectId,
+        operation: Operation,
+        handle: &Handle,
+        prior: &Value,
+    ) -> Result<(), Diagnostics> {
+        if let Some(journal) = self.journal {
+            journal
+                .begin(id, operation, handle.provider.has_side_effects())
+                .inspect_err(|_| self.halted.store(true, Relaxed))?;
+        }
+        (self.context.progress)(id, Event::Started(operation, prior));
+        Ok(())
+    }
+
+    fn record(
+        &self,
+        objects: Vec<(ObjectId, Option<Arc<Object>>)>,
+        handle: &Handle,
+    ) -> Result<(), Diagnostics> {
+        self.store(objects, handle.provider.has_side_effects())
+    }
+
+    fn store(
+        &self,
+        objects: Vec<(ObjectId, Option<Arc<Object>>)>,
+        sync: bool,
+    ) -> Result<(), Diagnostics> {
+        let recorded = self
+            .journal
+            .map_or(Ok(()), |journal| journal.record(&objects, sync))
+            .inspect_err(|_| self.halted.store(true, Relaxed));
+        let mut state = lock(&self.state);
+        objects.into_iter().for_each(|(id, object)| state.set(id, object));
+        Ok(recorded?)
+    }
+}
+
+impl Work for Apply<'_> {
+    type Job = ApplyJob;
+
+    fn start(&self, node: usize) -> Option<Vec<Self::Job>> {
+        if node < self.walk.graph.nodes.len() {
+            return Some(self.walk.start(node)?.into_iter().map(ApplyJob::Instance).collect());
+        }
+        Some(
+            self.deletions[node]
+                .iter()
+                .map(|id| ApplyJob::Deletion(id.clone(), false.into()))
+                .collect(),
+        )
+    }
+
+    fn run(&self, node: usize, job: &Self::Job) {
+        match job {
+            ApplyJob::Instance(job) => self.walk.run(node, job),
+            ApplyJob::Deletion(id, done) => {
+                done.store(self.walk.attempt(|| self.walk.delete(id)).is_some(), Relaxed)
+            }
+        }
+    }
+
+    fn finish(&self, node: usize, jobs: &[Self::Job]) -> bool {
+        if node >= self.walk.graph.nodes.len() {
+            return jobs
+                .iter()
+                .all(|job| matches!(job, ApplyJob::Deletion(_, done) if done.load(Relaxed)));
+        }
+        let instances = jobs.iter().filter_map(|job| match job {
+            ApplyJob::Instance(job) => Some(job.clone()),
+            ApplyJob::Deletion(..) => None,
+        });
+        self.walk.finish(node, &instances.collect::<Vec<_>>())
+    }
+}

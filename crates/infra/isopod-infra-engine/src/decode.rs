@@ -1,0 +1,260 @@
+//! Evaluates a body against a schema, expanding `dynamic` blocks.
+
+use std::collections::BTreeMap;
+
+use isopod_infra_language::{
+    Bindings, Block, Body, Result, Scope, describe_references, evaluate, suggest,
+};
+use isopod_infra_model::{AttributeSchema, Diagnostics, NestedSchema, Nesting, Schema};
+use isopod_infra_values::{Attributes, Marks, Name, Type, Value, convert};
+
+/// Returns the object that a body describes, with null for each attribute that is not set.
+pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, Diagnostics> {
+    let with_blocks;
+    let body = if body.is_json {
+        let kinds = schema
+            .blocks
+            .iter()
+            .map(|(name, nested)| (&**name, usize::from(nested.nesting == Nesting::Map)));
+        with_blocks =
+            body.clone().with_blocks(&kinds.chain([("dynamic", 1)]).collect::<Vec<_>>())?;
+        &with_blocks
+    } else {
+        body
+    };
+    let (mut values, mut errors) = (Attributes::new(), Vec::new());
+    for attribute in &body.attributes {
+        let (name, expr) = (&attribute.name, &attribute.expr);
+        let Some((name, wanted)) = schema.attributes.get_key_value(name) else {
+            let hint = if schema.blocks.contains_key(name) {
+                format!(" Did you mean to define a block of type \"{name}\"?")
+            } else {
+                suggest(name, schema.attributes.keys())
+            };
+            errors.push(attribute.span.error(
+                "Unsupported argument",
+                format!("An argument named \"{name}\" is not expected here.{hint}"),
+            ));
+            continue;
+        };
+        let value = evaluate(expr, scope).and_then(|value| {
+            convert(&value, &constraint(wanted)).map_err(|error| {
+                expr.span
+                    .error(
+                        "Incorrect attribute value type",
+                        format!("Inappropriate value for attribute \"{name}\": {error}."),
+                    )
+                    .with_values(describe_references(expr, scope))
+            })
+        });
+        match value {
+            Ok(value) if !wanted.required && !wanted.optional && !value.is_null() => errors.push(expr.span.error("Invalid Configuration for Read-Only Attribute", format!("The provider decides the value of \"{name}\". Remove it from the configuration."))),
+            Ok(value) => drop(values.insert(name.clone(), value)),
+            Err(error) => errors.push(error),
+        }
+    }
+    let mut groups = BTreeMap::<&Name, Vec<&Block>>::new();
+    for block in &body.blocks {
+        groups
+            .entry(
+                block.labels.first().filter(|_| &*block.kind == "dynamic").unwrap_or(&block.kind),
+            )
+            .or_default()
+            .push(block);
+    }
+    for (name, nested) in &schema.blocks {
+        match decode_blocks(body, name, &groups.remove(name).unwrap_or_default(), nested, scope) {
+            Ok(value) => drop(values.insert(name.clone(), value)),
+            Err(more) => errors.extend(more),
+        }
+    }
+    for (name, blocks) in groups {
+        let result = match schema
+            .attributes
+            .get(name)
+            .filter(|_| body.get(name).is_none())
+            .and_then(as_blocks)
+        {
+            Some(nested) => decode_blocks(body, name, &blocks, &nested, scope),
+            None => {
+                let hint = if schema.attributes.contains_key(name) {
+                    format!(
+                        " Did you mean to define argument \"{name}\"? If so, use the equals sign to assign it a value."
+                    )
+                } else {
+                    suggest(name, schema.blocks.keys())
+                };
+                Err(blocks[0]
+                    .span
+                    .error(
+                        "Unsupported block type",
+                        format!("Blocks of type \"{name}\" are not expected here.{hint}"),
+                    )
+                    .into())
+            }
+        };
+        match result {
+            Ok(value) => drop(values.insert(name.clone(), value)),
+            Err(more) => errors.extend(more),
+        }
+    }
+    for (name, attribute) in &schema.attributes {
+        if attribute.required && !values.contains_key(name) && body.get(name).is_none() {
+            errors.push(body.span.error(
+                "Missing required argument",
+                format!("The argument \"{name}\" is required, but no definition was found."),
+            ));
+        }
+        values.entry(name.clone()).or_insert_with(|| Value::Null(attribute.ty.clone()));
+    }
+    if errors.is_empty() { Ok(Value::Object(values.into())) } else { Err(errors) }
+}
+
+/// Returns the type of an attribute in which nested attributes that are not required may be left out.
+fn constraint(attribute: &AttributeSchema) -> Type {
+    let Some(nested) = &attribute.nested else { return attribute.ty.clone() };
+    let attributes = &nested.schema.attributes;
+    nested.attribute_type(Type::Object(
+        isopod_infra_values::ObjectType {
+            attributes: attributes
+                .iter()
+                .map(|(name, inner)| (name.clone(), constraint(inner)))
+                .collect(),
+            optional: attributes
+                .iter()
+                .filter(|(_, inner)| !inner.required)
+                .map(|(name, _)| (name.clone(), Value::NULL))
+                .collect(),
+        }
+        .into(),
+    ))
+}
+
+/// Providers on the old SDK let a list or set of objects be written as blocks.
+fn as_blocks(attribute: &AttributeSchema) -> Option<NestedSchema> {
+    let nesting = match attribute.ty {
+        Type::List(_) => Nesting::List,
+        Type::Set(_) => Nesting::Set,
+        _ => return None,
+    };
+    let (Type::Object(object), None) = (attribute.ty.element()?, &attribute.nested) else {
+        return None;
+    };
+    let attributes = object
+        .attributes
+        .iter()
+        .map(|(name, ty)| (name.clone(), AttributeSchema::optional(ty.clone())));
+    Some(NestedSchema { nesting, schema: Schema::new(attributes, []), min_items: 0, max_items: 0 })
+}
+
+fn decode_blocks(
+    parent: &Body,
+    name: &str,
+    blocks: &[&Block],
+    nested: &NestedSchema,
+    scope: &dyn Scope,
+) -> Result<Value, Diagnostics> {
+    let (mut items, mut known) = (Vec::new(), true);
+    for block in blocks {
+        if block.iterator().is_some() {
+            known &= expand(block, nested, scope, &mut items)?;
+        } else if block.labels.len() == usize::from(nested.nesting == Nesting::Map) {
+            items.push((
+                block.labels.first().cloned().unwrap_or_default(),
+                decode(&block.body, &nested.schema, scope)?,
+            ));
+        } else {
+            return Err(block
+                .span
+                .error(
+                    format!("Wrong number of labels for {name}"),
+                    "Only blocks that form a map take a label, and exactly one.",
+                )
+                .into());
+        }
+    }
+    if !known {
+        return Ok(Value::unknown(nested.block_type()));
+    }
+    let most = if nested.is_single() { 1 } else { nested.max_items };
+    if items.len() < nested.min_items {
+        return Err(parent
+            .span
+            .error(
+                format!("Insufficient {name} blocks"),
+                format!("At least {} \"{name}\" blocks are required.", nested.min_items),
+            )
+            .into());
+    }
+    if most > 0 && items.len() > most {
+        return Err(blocks[blocks.len() - 1]
+            .span
+            .error(
+                format!("Too many {name} blocks"),
+                format!("No more than {most} \"{name}\" blocks are allowed"),
+            )
+            .into());
+    }
+    Ok(nested.collect(items))
+}
+
+/// Adds the blocks that a `dynamic` block makes, and tells whether their number is known.
+fn expand(
+    block: &Block,
+    nested: &NestedSchema,
+    scope: &dyn Scope,
+    items: &mut Vec<(Name, Value)>,
+) -> Result<bool, Diagnostics> {
+    let (iterator, mut body) =
+        (block.iterator().unwrap_or_default(), block.body.clone().with_blocks(&[("content", 0)])?);
+    let (for_each, labels, content) =
+        (body.take("for_each"), body.take("labels"), body.take_blocks("content"));
+    body.take("iterator");
+    body.finish()?;
+    let (Some(for_each), [content]) = (for_each, &content[..]) else {
+        return Err(block
+            .span
+            .error(
+                "Invalid dynamic block",
+                "A dynamic block requires a for_each argument and exactly one content block.",
+            )
+            .into());
+    };
+    let collection = evaluate(&for_each, scope)?;
+    let entries = if collection.is_known() {
+        collection.entries()
+    } else {
+        Some(vec![(Value::UNKNOWN, Value::UNKNOWN)])
+    };
+    let entries = entries.ok_or_else(|| {
+        let kind = if collection.is_null() { "null".into() } else { collection.ty().describe() };
+        for_each
+            .span
+            .error(
+                "Invalid dynamic for_each value",
+                format!(
+                    "Cannot use a {kind} value in for_each. An iterable collection is required."
+                ),
+            )
+            .with_values(describe_references(&for_each, scope))
+    })?;
+    let marks = collection.marks();
+    for (key, value) in entries {
+        let names = [(
+            &*iterator,
+            Value::object([("key", key.marked(marks)), ("value", value.marked(marks))]),
+        )];
+        let scope = Bindings(scope, &names);
+        let label = labels.as_ref().map(|labels| evaluate(labels, &scope)).transpose()?;
+        let label = label
+            .as_ref()
+            .and_then(|labels| labels.items()?.first()?.as_str())
+            .unwrap_or_default()
+            .into();
+        items.push((
+            label,
+            decode(&content.body, &nested.schema, &scope)?.marked(marks.without(Marks::EPHEMERAL)),
+        ));
+    }
+    Ok(collection.is_known())
+}

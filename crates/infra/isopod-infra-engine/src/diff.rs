@@ -1,0 +1,156 @@
+//! Decides the change to one managed resource instance. Plan and apply both use it.
+
+use isopod_infra_config::ResourceBlock;
+use isopod_infra_language::{Diagnostic, Scope};
+use isopod_infra_model::{Action, Address, ChangeRequest, Diagnostics, Mode, Reason, Snapshot};
+use isopod_infra_values::{Marks, Path, Value, format_path};
+
+use crate::decode;
+use crate::proposed::{ignore_changes, proposed};
+use crate::providers::{Handle, locate};
+use crate::walk::Walk;
+
+/// The outcome of asking a provider for a plan.
+pub(crate) struct Diff {
+    pub action: Action,
+    pub reason: Option<Reason>,
+    /// The planned object, with marks.
+    pub planned: Snapshot,
+    /// The configuration that it was planned from, without marks.
+    pub config: Value,
+    pub replace_paths: Vec<Path>,
+    pub legacy: bool,
+}
+
+impl Walk<'_> {
+    /// Evaluates a resource's arguments and checks that ephemeral values go nowhere they would be stored.
+    pub(crate) fn configuration(
+        &self,
+        block: &ResourceBlock,
+        handle: &Handle,
+        scope: &dyn Scope,
+    ) -> Result<Value, Diagnostics> {
+        let config = decode(&block.body, &handle.schema, scope)?;
+        if block.resource.mode != Mode::Ephemeral
+            && let Some(path) =
+                handle.schema.without_write_only(&config).marked_paths(Marks::EPHEMERAL).first()
+        {
+            let detail = format!(
+                "The attribute {} is stored in the state, so it cannot take an ephemeral value. Only write-only attributes can.",
+                format_path(path)
+            );
+            return Err(locate(&block.body, path)
+                .unwrap_or(&block.span)
+                .error("Ephemeral value used in non-ephemeral context", detail)
+                .into());
+        }
+        Ok(config)
+    }
+
+    pub(crate) fn validate_config(
+        &self,
+        block: &ResourceBlock,
+        handle: &Handle,
+        address: &Address,
+        config: &Value,
+    ) -> Result<(), Diagnostics> {
+        let reply = handle.provider.validate_resource(
+            block.resource.mode,
+            &block.resource.kind,
+            &config.deep_unmarked(),
+        );
+        self.accept(reply, address, Some((&block.span, &block.body))).map(drop)
+    }
+
+    /// Plans from `prior` to `config`. A replacement is reported as `DeleteThenCreate`.
+    pub(crate) fn diff(
+        &self,
+        block: &ResourceBlock,
+        handle: &Handle,
+        address: &Address,
+        prior: &Snapshot,
+        config: &Value,
+        forced: Option<Reason>,
+    ) -> Result<Diff, Diagnostics> {
+        let (schema, before) = (&handle.schema, prior.value.deep_unmarked());
+        let (sensitive, given) = (config.marked_paths(Marks::SENSITIVE), config.deep_unmarked());
+        self.validate_config(block, handle, address, &given)?;
+        let plan = |before: &Value, config: &Value, private: &[u8]| {
+            let request = ChangeRequest {
+                kind: &block.resource.kind,
+                prior: before,
+                next: &proposed(schema, before, config),
+                config,
+                private,
+            };
+            let reply = self.accept(
+                handle.provider.plan(request),
+                address,
+                Some((&block.span, &block.body)),
+            )?;
+            if reply.object.value.attributes().is_none() {
+                return Err(Diagnostic::error(
+                    "Provider produced invalid plan",
+                    format!(
+                        "{} planned no object for {address}. This is a bug in the provider.",
+                        handle.address
+                    ),
+                )
+                .into());
+            }
+            Ok::<_, Diagnostics>(reply)
+        };
+        let mut config = ignore_changes(schema, &before, &given, &block.ignore_changes);
+        let mut reply = plan(&before, &config, &prior.private)?;
+        if reply.legacy {
+            // The old SDK may plan a change to an ignored attribute all the same.
+            let paths: Vec<Path> =
+                block.ignore_changes.iter().filter(|path| !path.is_empty()).cloned().collect();
+            reply.object.value = ignore_changes(schema, &before, &reply.object.value, &paths);
+        }
+        let differs = |path: &&Path| {
+            before
+                .at(path)
+                .unwrap_or(&Value::NULL)
+                .equals(reply.object.value.at(path).unwrap_or(&Value::NULL))
+                != Some(true)
+        };
+        let mut replace_paths: Vec<Path> = reply
+            .requires_replace
+            .iter()
+            .filter(|_| !before.is_null())
+            .filter(differs)
+            .cloned()
+            .collect();
+        replace_paths.sort();
+        replace_paths.dedup();
+        let reason = forced
+            .or((!replace_paths.is_empty()).then_some(Reason::ReplaceBecauseCannotUpdate))
+            .filter(|_| !before.is_null());
+        if reason.is_some() {
+            config = given;
+            reply = plan(&Value::Null(schema.ty.clone()), &config, &reply.object.private)?;
+        }
+        let planned = schema.without_write_only(&reply.object.value);
+        let value = schema.mark_sensitive(&planned.mark_paths(&sensitive, Marks::SENSITIVE));
+        let action = match reason {
+            _ if before.is_null() => Action::Create,
+            Some(_) => Action::DeleteThenCreate,
+            None if planned.equals(&before) == Some(true)
+                && value.marked_paths(Marks::SENSITIVE)
+                    == prior.value.marked_paths(Marks::SENSITIVE) =>
+            {
+                Action::NoOp
+            }
+            None => Action::Update,
+        };
+        Ok(Diff {
+            action,
+            reason,
+            planned: Snapshot { value, private: reply.object.private },
+            config,
+            replace_paths,
+            legacy: reply.legacy,
+        })
+    }
+}

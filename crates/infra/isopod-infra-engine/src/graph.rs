@@ -1,0 +1,546 @@
+//! The dependency graph of a configuration: one node for each block, whatever its instances.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+
+use isopod_infra_config::{
+    Check, Condition, Config, Import, ModuleCall, Output, ProviderBlock, ProviderRef,
+    ResourceBlock, Variable,
+};
+use isopod_infra_language::{Diagnostic, Expr, ExprKind, Result, Traversal, suggest};
+use isopod_infra_model::{Address, Diagnostics, Key, Mode, ProviderAddress, State};
+use isopod_infra_values::Name;
+
+use crate::schedule::{reachable, sorted};
+
+pub(crate) struct Graph<'a> {
+    pub modules: Vec<ModuleNode<'a>>,
+    pub nodes: Vec<Node<'a>>,
+    pub dependencies: Vec<Vec<usize>>,
+    /// Every node after its dependencies.
+    pub order: Vec<usize>,
+    pub providers: HashMap<ProviderAddress, usize>,
+    /// Resource nodes by their address without keys.
+    pub resources: HashMap<Address, usize>,
+}
+
+pub(crate) struct ModuleNode<'a> {
+    pub config: &'a Config,
+    pub parent: Option<(usize, &'a ModuleCall)>,
+    pub children: BTreeMap<&'a str, usize>,
+    /// The module's nodes. The first expands it and the last closes it.
+    pub nodes: Range<usize>,
+    /// Nodes by the names that refer to them, such as `["var", "", "a"]` or `["data", "t", "n"]`.
+    pub names: HashMap<[&'a str; 3], usize>,
+}
+
+pub(crate) struct Node<'a> {
+    pub module: usize,
+    pub item: Item<'a>,
+    /// The nearest resources that this node depends on, as the state records them.
+    pub resources: Arc<Vec<String>>,
+    /// The nodes whose pending changes keep a data source from being read during the plan.
+    pub waits_for: Vec<usize>,
+    pub provider: Option<ProviderUse<'a>>,
+    pub create_before_destroy: bool,
+}
+
+/// The provider configuration of a resource. Its key is evaluated `levels` modules further up.
+#[derive(Clone)]
+pub(crate) struct ProviderUse<'a> {
+    pub address: ProviderAddress,
+    pub key: Option<(usize, &'a Expr)>,
+}
+
+#[derive(Clone)]
+pub(crate) enum Item<'a> {
+    Expand,
+    Close,
+    Variable(&'a Variable),
+    Local(&'a Name, &'a Expr),
+    Output(&'a Output),
+    Resource(&'a ResourceBlock),
+    Provider(ProviderAddress, Option<&'a ProviderBlock>),
+    Import(&'a Import),
+    Check(&'a Check),
+}
+
+/// The object that a reference names.
+pub(crate) enum Referent {
+    /// A node of the same module, and the number of steps that name it.
+    Node(usize, usize),
+    /// A child module.
+    Module(usize),
+    /// `count`, `each`, `self`, `path` or `terraform`.
+    Contextual,
+}
+
+impl<'a> Graph<'a> {
+    pub(crate) fn new(config: &'a Config, state: &State) -> Result<Self, Diagnostics> {
+        let mut graph = Self {
+            modules: Vec::new(),
+            nodes: Vec::new(),
+            dependencies: Vec::new(),
+            order: Vec::new(),
+            providers: HashMap::new(),
+            resources: HashMap::new(),
+        };
+        graph.add_module(config, None)?;
+        let mut errors = Vec::new();
+        for node in 0..graph.nodes.len() {
+            errors.extend(graph.connect(node).err());
+        }
+        for object in state.objects.values().filter(|object| object.provider.alias.is_none()) {
+            graph.default_provider(ProviderAddress::root(object.provider.source.clone()));
+        }
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        for edges in &mut graph.dependencies {
+            edges.sort_unstable();
+            edges.dedup();
+        }
+        let (order, cycle) = sorted(&graph.dependencies);
+        if let Some(cycle) = cycle {
+            let names: Vec<_> = cycle.iter().map(|node| graph.name(*node)).collect();
+            return Err(Diagnostic::error(format!("Cycle: {}", names.join(", ")), "").into());
+        }
+        graph.order = order;
+        graph.propagate();
+        Ok(graph)
+    }
+
+    fn add_node(&mut self, module: usize, item: Item<'a>) -> usize {
+        self.nodes.push(Node {
+            module,
+            item,
+            resources: Arc::default(),
+            waits_for: Vec::new(),
+            provider: None,
+            create_before_destroy: false,
+        });
+        self.dependencies.push(Vec::new());
+        self.nodes.len() - 1
+    }
+
+    fn add_module(
+        &mut self,
+        config: &'a Config,
+        parent: Option<(usize, &'a ModuleCall)>,
+    ) -> Result<usize> {
+        let (index, module, mut names) = (self.modules.len(), &config.module, HashMap::new());
+        let first = self.add_node(index, Item::Expand);
+        for (name, variable) in &module.variables {
+            names.insert(["var", "", name], self.add_node(index, Item::Variable(variable)));
+        }
+        for (name, expr) in &module.locals {
+            names.insert(["local", "", name], self.add_node(index, Item::Local(name, expr)));
+        }
+        for (name, output) in &module.outputs {
+            names.insert(["output", "", name], self.add_node(index, Item::Output(output)));
+        }
+        for (resource, block) in &module.resources {
+            let node = self.add_node(index, Item::Resource(block));
+            let keyword = match resource.mode {
+                Mode::Managed => "resource",
+                Mode::Data => "data",
+                Mode::Ephemeral => "ephemeral",
+            };
+            names.insert([keyword, &resource.kind, &resource.name], node);
+            self.resources.insert(
+                Address { module: config.path.clone(), resource: resource.clone(), key: Key::None },
+                node,
+            );
+        }
+        // An empty provider block in a child module only declares that the caller passes one.
+        for block in
+            module.providers.iter().filter(|block| parent.is_none() || block.body.finish().is_err())
+        {
+            let address = ProviderAddress {
+                module: config.path.clone(),
+                source: module.provider_source(&block.name)?,
+                alias: block.alias.clone(),
+                key: Key::None,
+            };
+            let node = self.add_node(index, Item::Provider(address.clone(), Some(block)));
+            self.providers.insert(address, node);
+        }
+        for item in
+            module.imports.iter().map(Item::Import).chain(module.checks.iter().map(Item::Check))
+        {
+            self.add_node(index, item);
+        }
+        let nodes = first..self.add_node(index, Item::Close) + 1;
+        self.modules.push(ModuleNode { config, parent, children: BTreeMap::new(), nodes, names });
+        for (name, child) in &config.children {
+            let child = self.add_module(child, Some((index, &module.calls[name])))?;
+            self.modules[index].children.insert(name, child);
+        }
+        Ok(index)
+    }
+
+    fn default_provider(&mut self, address: ProviderAddress) -> usize {
+        if let Some(node) = self.providers.get(&address) {
+            return *node;
+        }
+        let node = self.add_node(0, Item::Provider(address.clone(), None));
+        self.dependencies[node].push(0);
+        self.providers.insert(address, node);
+        node
+    }
+
+    /// Adds the edges from one node to all that it refers to.
+    fn connect(&mut self, node: usize) -> Result<()> {
+        let (own, item) = (self.nodes[node].module, self.nodes[node].item.clone());
+        let (parent, range) = (self.modules[own].parent, self.modules[own].nodes.clone());
+        if node != range.start {
+            self.dependencies[node].push(range.start);
+        }
+        let conditions =
+            |list: &'a [Condition]| list.iter().flat_map(|c| [&c.condition, &c.error_message]);
+        match item {
+            Item::Expand => {
+                if let Some((parent, call)) = parent {
+                    self.dependencies[node].push(self.modules[parent].nodes.start);
+                    self.refer(
+                        node,
+                        parent,
+                        call.repetition.expr().into_iter().chain(
+                            call.providers.iter().filter_map(|(_, given)| given.key.as_ref()),
+                        ),
+                        false,
+                    )?;
+                    self.nodes[node].waits_for =
+                        self.nodes[self.modules[parent].nodes.start].waits_for.clone();
+                    self.depend_on(node, parent, &call.depends_on)?;
+                }
+            }
+            Item::Close => {
+                let children = self.modules[own]
+                    .children
+                    .values()
+                    .map(|child| self.modules[*child].nodes.end - 1);
+                self.dependencies[node].extend((range.start..node).chain(children));
+            }
+            Item::Variable(variable) => {
+                self.refer(node, own, conditions(&variable.validations), false)?;
+                self.dependencies[node].retain(|other| *other != node);
+                if let Some((parent, call)) = parent {
+                    self.refer(node, parent, call.arguments.get(&variable.name), false)?;
+                }
+            }
+            Item::Local(_, expr) => self.refer(node, own, [expr], false)?,
+            Item::Output(output) => {
+                self.refer(
+                    node,
+                    own,
+                    conditions(&output.preconditions).chain([&output.value]),
+                    false,
+                )?;
+                self.depend_on(node, own, &output.depends_on)?;
+            }
+            Item::Check(check) => self.refer(node, own, conditions(&check.assertions), false)?,
+            Item::Import(import) => {
+                self.refer(
+                    node,
+                    own,
+                    import
+                        .to
+                        .iter()
+                        .filter_map(|(_, key)| key.as_ref())
+                        .chain([&import.id])
+                        .chain(import.repetition.expr()),
+                    false,
+                )?;
+                let target =
+                    import.block.address().and_then(|address| self.resources.get(&address));
+                let target = target.ok_or_else(|| {
+                    import.span.error(
+                        "Configuration for import target does not exist",
+                        format!("Add a resource block for {} before you import it.", import.block),
+                    )
+                })?;
+                self.dependencies[*target].push(node);
+            }
+            Item::Provider(_, block) => {
+                if let Some(block) = block {
+                    let mut exprs = Vec::from_iter(block.repetition.expr());
+                    block.body.walk(&mut |expr| exprs.push(expr));
+                    self.refer(node, own, exprs, true)?;
+                }
+            }
+            Item::Resource(block) => self.connect_resource(node, block)?,
+        }
+        Ok(())
+    }
+
+    fn connect_resource(&mut self, node: usize, block: &'a ResourceBlock) -> Result<()> {
+        let own = self.nodes[node].module;
+        let mut exprs = Vec::new();
+        let provisioners = block
+            .provisioners
+            .iter()
+            .flat_map(|provisioner| provisioner.connection.iter().chain([&provisioner.body]));
+        provisioners.for_each(|body| body.walk(&mut |expr| exprs.push(expr)));
+        self.refer(node, own, std::mem::take(&mut exprs), true)?;
+        self.dependencies[node].retain(|other| *other != node);
+        block.body.walk(&mut |expr| exprs.push(expr));
+        if block.body.is_json {
+            exprs.retain(|expr| !matches!(&*expr.kind, ExprKind::Traversal(t) if self.resolve(own, t).is_err()));
+        }
+        self.refer(node, own, exprs, true)?;
+        let conditions = block
+            .preconditions
+            .iter()
+            .chain(&block.postconditions)
+            .flat_map(|c| [&c.condition, &c.error_message]);
+        self.refer(
+            node,
+            own,
+            conditions
+                .chain(block.repetition.expr())
+                .chain(&block.replace_triggered_by)
+                .chain(&block.provider.key)
+                .chain(&block.prevent_destroy),
+            false,
+        )?;
+        if self.dependencies[node].contains(&node) {
+            return Err(block.span.error(
+                "Self-referential block",
+                format!("Configuration for {} may not refer to itself.", block.resource),
+            ));
+        }
+        let direct =
+            self.dependencies[node].iter().copied().filter(|other| self.is_managed(*other));
+        self.nodes[node].waits_for =
+            direct.chain(self.nodes[self.modules[own].nodes.start].waits_for.clone()).collect();
+        self.depend_on(node, own, &block.depends_on)?;
+        let provider =
+            self.provider_of(own, &block.provider).map_err(|error| error.at(&block.span))?;
+        let provider_node = self.default_provider(provider.address.clone());
+        self.dependencies[node].push(provider_node);
+        self.nodes[node].provider = Some(provider);
+        Ok(())
+    }
+
+    /// Adds edges for the references in expressions. `walked` says that they are references already.
+    fn refer(
+        &mut self,
+        node: usize,
+        module: usize,
+        exprs: impl IntoIterator<Item = &'a Expr>,
+        walked: bool,
+    ) -> Result<()> {
+        for expr in exprs {
+            let references = match &*expr.kind {
+                ExprKind::Call { .. } if walked => Vec::new(),
+                _ => expr.references(),
+            };
+            for traversal in references {
+                let target = self.target_of(module, traversal, false)?;
+                self.dependencies[node].extend(target);
+            }
+        }
+        Ok(())
+    }
+
+    fn depend_on(&mut self, node: usize, module: usize, references: &[Traversal]) -> Result<()> {
+        for traversal in references {
+            let target = self.target_of(module, traversal, true)?;
+            self.dependencies[node].extend(target);
+            self.nodes[node].waits_for.extend(target);
+        }
+        Ok(())
+    }
+
+    /// Finds the node that a reference waits for. One output of a module does not wait for the rest.
+    fn target_of(
+        &self,
+        module: usize,
+        traversal: &Traversal,
+        whole_module: bool,
+    ) -> Result<Option<usize>> {
+        Ok(match self.resolve(module, traversal)? {
+            Referent::Contextual => None,
+            Referent::Node(node, _) => Some(node),
+            Referent::Module(child) => {
+                let child = &self.modules[child];
+                let output = traversal
+                    .steps
+                    .iter()
+                    .skip(1)
+                    .take(2)
+                    .find(|step| step.is_attribute)
+                    .and_then(|step| step.key.as_str());
+                Some(
+                    output
+                        .filter(|_| !whole_module)
+                        .and_then(|name| child.names.get(&["output", "", name]).copied())
+                        .unwrap_or(child.nodes.end - 1),
+                )
+            }
+        })
+    }
+
+    pub(crate) fn resolve(&self, module: usize, traversal: &Traversal) -> Result<Referent> {
+        let (module, root) = (&self.modules[module], &*traversal.root);
+        let name = |index| {
+            traversal.name(index).ok_or_else(|| traversal.span.error("Invalid reference", match root {
+            "var" | "local" | "module" | "data" | "ephemeral" => format!("The \"{root}\" object cannot be accessed directly. Instead, access one of its attributes."),
+            _ => "A reference to a resource type must be followed by at least one attribute access, specifying the resource name.".into(),
+        }))
+        };
+        let (key, steps) = match root {
+            "count" | "each" | "self" | "path" | "terraform" | "tofu" => {
+                return Ok(Referent::Contextual);
+            }
+            "module" => {
+                let name = name(0)?;
+                let undeclared = || {
+                    traversal.span.error(
+                        "Reference to undeclared module",
+                        format!(
+                            "No module call named \"{name}\" is declared in this module.{}",
+                            suggest(name, module.children.keys())
+                        ),
+                    )
+                };
+                return module
+                    .children
+                    .get(name)
+                    .map(|child| Referent::Module(*child))
+                    .ok_or_else(undeclared);
+            }
+            "var" | "local" => ([root, "", name(0)?], 1),
+            "data" | "ephemeral" | "resource" => ([root, name(0)?, name(1)?], 2),
+            _ => (["resource", root, name(0)?], 1),
+        };
+        module.names.get(&key).map(|node| Referent::Node(*node, steps)).ok_or_else(|| {
+            let [keyword, kind, name] = key;
+            let hint = suggest(
+                name,
+                module
+                    .names
+                    .keys()
+                    .filter(|other| other[..2] == key[..2])
+                    .map(|other| other[2])
+                    .collect::<BTreeSet<_>>(),
+            );
+            let (noun, subject) = match keyword {
+                "var" => ("input variable", format!("An input variable with the name \"{name}\"")),
+                "local" => ("local value", format!("A local value with the name \"{name}\"")),
+                _ => (
+                    "resource",
+                    format!(
+                        "A {} resource \"{kind}\" \"{name}\"",
+                        keyword.replace("resource", "managed")
+                    ),
+                ),
+            };
+            traversal.span.error(
+                format!("Reference to undeclared {noun}"),
+                format!("{subject} has not been declared.{hint}"),
+            )
+        })
+    }
+
+    /// Follows a provider reference through `providers` arguments and inheritance to its block.
+    fn provider_of(
+        &self,
+        mut module: usize,
+        reference: &'a ProviderRef,
+    ) -> Result<ProviderUse<'a>> {
+        let source = self.modules[module].config.module.provider_source(&reference.name)?;
+        let (mut alias, mut key) =
+            (reference.alias.clone(), reference.key.as_ref().map(|key| (0, key)));
+        for levels in 1.. {
+            let config = self.modules[module].config;
+            let address = ProviderAddress {
+                module: config.path.clone(),
+                source: source.clone(),
+                alias: alias.clone(),
+                key: Key::None,
+            };
+            if self.providers.contains_key(&address) || (module == 0 && alias.is_none()) {
+                return Ok(ProviderUse { address, key });
+            }
+            let Some((parent, call)) = self.modules[module].parent else { break };
+            match call.providers.iter().find(|(inner, _)| {
+                inner.alias == alias
+                    && config.module.provider_source(&inner.name).is_ok_and(|other| other == source)
+            }) {
+                Some((_, outer)) => {
+                    alias = outer.alias.clone();
+                    key = outer.key.as_ref().map(|key| (levels, key)).or(key);
+                }
+                None if alias.is_some() => break,
+                None => {}
+            }
+            module = parent;
+        }
+        Err(Diagnostic::error(
+            "Provider configuration not present",
+            format!(
+                "There is no configuration of the provider {} with the alias \"{}\". Add a provider block, or pass one in the module's providers argument.",
+                source.short(),
+                alias.unwrap_or_default()
+            ),
+        ))
+    }
+
+    /// Computes the recorded dependencies, and spreads `create_before_destroy` to dependencies.
+    fn propagate(&mut self) {
+        for node in self.order.clone() {
+            if node == self.modules[0].nodes.end - 1 {
+                continue;
+            }
+            let mut resources = BTreeSet::new();
+            for other in self.dependencies[node].iter().copied() {
+                if matches!(self.nodes[other].item, Item::Resource(block) if block.resource.mode != Mode::Ephemeral)
+                {
+                    resources.insert(self.name(other));
+                }
+                if !self.is_managed(other) {
+                    resources.extend(self.nodes[other].resources.iter().cloned());
+                }
+            }
+            self.nodes[node].resources = Arc::new(resources.into_iter().collect());
+        }
+        let declared = (0..self.nodes.len()).filter(|node| matches!(self.nodes[*node].item, Item::Resource(block) if block.create_before_destroy));
+        let inherited = reachable(&self.dependencies, declared);
+        self.nodes
+            .iter_mut()
+            .zip(inherited)
+            .for_each(|(node, inherited)| node.create_before_destroy = inherited);
+    }
+
+    pub(crate) fn is_managed(&self, node: usize) -> bool {
+        matches!(self.nodes[node].item, Item::Resource(block) if block.resource.mode == Mode::Managed)
+    }
+
+    /// Returns the address of a node's block.
+    pub(crate) fn name(&self, node: usize) -> String {
+        let path = &self.modules[self.nodes[node].module].config.path;
+        match &self.nodes[node].item {
+            Item::Expand => format!("{path} (expand)"),
+            Item::Close => format!("{path} (close)"),
+            Item::Provider(address, _) => address.to_string(),
+            item => path.prefix() + &item.local_name(),
+        }
+    }
+}
+
+impl Item<'_> {
+    pub(crate) fn local_name(&self) -> String {
+        match self {
+            Self::Variable(variable) => format!("var.{}", variable.name),
+            Self::Local(name, _) => format!("local.{name}"),
+            Self::Output(output) => format!("output.{}", output.name),
+            Self::Resource(block) => block.resource.to_string(),
+            Self::Import(import) => format!("{} (import)", import.block),
+            Self::Check(check) => format!("check.{}", check.name),
+            Self::Expand | Self::Close | Self::Provider(..) => String::new(),
+        }
+    }
+}

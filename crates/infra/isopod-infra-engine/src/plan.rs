@@ -1,0 +1,525 @@
+//! Validates and plans the instances that the configuration declares.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use isopod_infra_config::ResourceBlock;
+use isopod_infra_language::{Bindings, Diagnostic, Expr, ExprKind, Scope, evaluate, evaluate_as};
+use isopod_infra_model::{
+    Action, Address, Change, Diagnostics, Key, Mode, Object, ObjectId, PlanMode, Reason, Snapshot,
+};
+use isopod_infra_values::{Marks, Step, Type, Value};
+
+use crate::graph::{Item, Referent};
+use crate::proposed::proposed;
+use crate::providers::Handle;
+use crate::scope::ModuleScope;
+use crate::walk::{Job, OpenResource, Walk};
+use crate::{Event, Operation, decode, lock};
+
+impl Walk<'_> {
+    pub(crate) fn validate_instance(
+        &self,
+        node: usize,
+        job: &Job,
+        block: &ResourceBlock,
+    ) -> Result<Value, Diagnostics> {
+        let (outer, handle) =
+            (ModuleScope(self, &job.module), self.handle_for(node, job, &block.resource)?);
+        let scope = Bindings(&outer, &job.instance.binding);
+        self.validate_config(
+            block,
+            &handle,
+            &job.address(block),
+            &self.configuration(block, &handle, &scope)?,
+        )?;
+        for name in block.ignore_changes.iter().filter_map(|path| path.first()?.name()) {
+            isopod_infra_language::get_attribute(&Value::unknown(handle.schema.ty.clone()), name)?;
+        }
+        let value = Value::unknown(handle.schema.ty.clone());
+        for provisioner in &block.provisioners {
+            let schema = self
+                .context
+                .provisioners
+                .schema(&provisioner.kind)
+                .filter(|_| &*provisioner.kind != "connection");
+            let schema = schema.ok_or_else(|| {
+                provisioner.span.error(
+                    "Invalid provisioner type",
+                    "The provisioners are local-exec, remote-exec and file.",
+                )
+            })?;
+            decode(&provisioner.body, &schema, &Bindings(&scope, &[("self", value.clone())]))?;
+        }
+        self.preconditions(node, job, block, &scope)?;
+        self.postconditions(
+            node,
+            job,
+            block,
+            &scope,
+            value.marked(if block.resource.mode == Mode::Ephemeral {
+                Marks::EPHEMERAL
+            } else {
+                Marks::NONE
+            }),
+        )
+    }
+
+    pub(crate) fn preconditions(
+        &self,
+        node: usize,
+        job: &Job,
+        block: &ResourceBlock,
+        scope: &dyn Scope,
+    ) -> Result<(), Diagnostics> {
+        self.check(
+            node,
+            &|| job.address(block).to_string(),
+            &block.preconditions,
+            "Resource precondition failed",
+            scope,
+        )
+    }
+
+    /// Checks the postconditions against `value` and passes it on.
+    pub(crate) fn postconditions(
+        &self,
+        node: usize,
+        job: &Job,
+        block: &ResourceBlock,
+        scope: &dyn Scope,
+        value: Value,
+    ) -> Result<Value, Diagnostics> {
+        self.check(
+            node,
+            &|| job.address(block).to_string(),
+            &block.postconditions,
+            "Resource postcondition failed",
+            &Bindings(scope, &[("self", value.clone())]),
+        )
+        .map(|()| value)
+    }
+
+    pub(crate) fn stored(&self, id: &ObjectId) -> Option<Arc<Object>> {
+        lock(&self.state).objects.get(id).cloned()
+    }
+
+    /// Returns the value that the state holds for an instance, or unknown.
+    pub(crate) fn stored_value(&self, address: &Address) -> Result<Value, Diagnostics> {
+        let Some(object) = self.stored(&address.clone().into()) else { return Ok(Value::UNKNOWN) };
+        let schema = self
+            .context
+            .providers
+            .unconfigured(&object.provider.source)?
+            .resource_schema(address.resource.mode, &address.resource.kind);
+        Ok(schema.map_or(Ok(Value::UNKNOWN), |schema| object.value(&schema))?)
+    }
+
+    pub(crate) fn is_targeted(&self, address: &Address) -> bool {
+        let (targets, excludes) = (&self.options.targets, &self.options.excludes);
+        (targets.is_empty() || targets.iter().any(|target| target.contains(address)))
+            && !excludes.iter().any(|target| target.contains(address))
+    }
+
+    pub(crate) fn plan_instance(
+        &self,
+        node: usize,
+        job: &Job,
+        block: &ResourceBlock,
+    ) -> Result<Value, Diagnostics> {
+        let address = job.address(block);
+        lock(&self.visited).insert(address.clone());
+        if !self.whole[node] && !self.is_targeted(&address) {
+            return self.stored_value(&address);
+        }
+        let (outer, handle) =
+            (ModuleScope(self, &job.module), self.handle_for(node, job, &block.resource)?);
+        let scope = Bindings(&outer, &job.instance.binding);
+        self.preconditions(node, job, block, &scope)?;
+        let value = match block.resource.mode {
+            Mode::Managed => self.plan_managed(node, job, block, &handle, &scope)?,
+            _ => self.plan_read(node, block, &handle, address, &scope)?,
+        };
+        self.postconditions(node, job, block, &scope, value)
+    }
+
+    fn plan_managed(
+        &self,
+        node: usize,
+        job: &Job,
+        block: &ResourceBlock,
+        handle: &Handle,
+        scope: &dyn Scope,
+    ) -> Result<Value, Diagnostics> {
+        let (id, info) = (ObjectId::from(job.address(block)), &self.graph.nodes[node]);
+        let import_id = lock(&self.imports)
+            .get(&id.address)
+            .map(|(id, _)| id.clone())
+            .filter(|_| self.options.mode != PlanMode::Destroy && self.stored(&id).is_none());
+        let mut prior = match &import_id {
+            Some(import_id) => self.import_object(&id, import_id, handle)?,
+            None => self.refresh(&id, handle)?,
+        };
+        let stored = self.stored(&id);
+        if let Some(stored) = &stored {
+            let object = Object {
+                dependencies: info.resources.clone(),
+                create_before_destroy: info.create_before_destroy,
+                ..(**stored).clone()
+            };
+            lock(&self.state).set(id.clone(), Some(Arc::new(object)));
+        }
+        if self.options.mode != PlanMode::Normal {
+            return Ok(if prior.value.is_null() {
+                Value::unknown(handle.schema.ty.clone())
+            } else {
+                prior.value
+            });
+        }
+        let before = prior.value.clone();
+        let tainted = stored.is_some_and(|object| object.tainted);
+        if tainted {
+            prior = Value::Null(handle.schema.ty.clone()).into();
+        }
+        let forced = if self.options.replace.contains(&id.address) {
+            Some(Reason::ReplaceByRequest)
+        } else {
+            self.is_triggered(job, block, scope)?.then_some(Reason::ReplaceByTriggers)
+        };
+        let diff = self.diff(
+            block,
+            handle,
+            &id.address,
+            &prior,
+            &self.configuration(block, handle, scope)?,
+            forced,
+        )?;
+        let replace = if info.create_before_destroy {
+            Action::CreateThenDelete
+        } else {
+            Action::DeleteThenCreate
+        };
+        let action = if tainted || diff.action.is_replace() { replace } else { diff.action };
+        let reason = if tainted { Some(Reason::ReplaceBecauseTainted) } else { diff.reason };
+        let (previous_address, after) = (self.moves.get(&id.address).cloned(), diff.planned.value);
+        self.pending[node].fetch_or(action != Action::NoOp, Relaxed);
+        let change = Change {
+            reason,
+            previous_address,
+            import_id,
+            replace_paths: diff.replace_paths,
+            ..Change::new(id.clone(), handle.address.clone(), action, before, after.clone())
+        };
+        lock(&self.changes).insert(id.clone(), change);
+        if action.is_replace() {
+            check_prevent_destroy(block, &id, scope)?;
+        }
+        Ok(after)
+    }
+
+    /// Upgrades and reads a stored object, records any drift, and updates the state.
+    pub(crate) fn refresh(&self, id: &ObjectId, handle: &Handle) -> Result<Snapshot, Diagnostics> {
+        let (kind, schema) = (&id.address.resource.kind, &handle.schema);
+        let Some(stored) = self.stored(id) else {
+            return Ok(Value::Null(schema.ty.clone()).into());
+        };
+        let previous_address = self.moves.get(&id.address).cloned();
+        let upgraded = match previous_address.as_ref().map(|address| &address.resource.kind).filter(|old| *old != kind) {
+            Some(old) => handle.provider.move_from(kind, old, &stored),
+            None if stored.schema_version > schema.version => Err(Diagnostic::error("Resource instance managed by newer provider version", format!("The current state of {id} was created by a newer provider version than is currently selected. Upgrade the provider to work with this state."))).into(),
+            None => handle.provider.upgrade(kind, &stored),
+        };
+        let mut upgraded = self.accept(upgraded, id, None)?.object;
+        if upgraded.private.is_empty() {
+            upgraded.private.clone_from(&stored.private);
+        }
+        let mut current = upgraded.clone();
+        if !self.options.skip_refresh {
+            (self.context.progress)(
+                id,
+                Event::Started(
+                    Operation::Refresh,
+                    &schema.mark_sensitive(
+                        &upgraded.value.mark_paths(&stored.sensitive, Marks::SENSITIVE),
+                    ),
+                ),
+            );
+            current = self.accept(handle.provider.read(kind, &upgraded), id, None)?.object;
+        }
+        let marked = |value: &Value| {
+            if value.is_null() {
+                value.clone()
+            } else {
+                schema.mark_sensitive(&value.mark_paths(&stored.sensitive, Marks::SENSITIVE))
+            }
+        };
+        let (before, exists) = (marked(&upgraded.value), !current.value.is_null());
+        current.value = marked(&current.value);
+        if !self.options.skip_refresh {
+            (self.context.progress)(id, Event::Finished(Operation::Refresh, Some(&current.value)));
+        }
+        let drift = if !exists {
+            Action::Delete
+        } else if before == current.value {
+            Action::NoOp
+        } else {
+            Action::Update
+        };
+        if id.deposed.is_none()
+            && (drift != Action::NoOp
+                || (previous_address.is_some() && self.options.mode == PlanMode::RefreshOnly))
+        {
+            lock(&self.drift).push(Change {
+                previous_address,
+                ..Change::new(
+                    id.clone(),
+                    handle.address.clone(),
+                    drift,
+                    before,
+                    current.value.clone(),
+                )
+            });
+        }
+        let fresh = Object::new(handle.address.clone(), schema, &current);
+        let object = Object {
+            dependencies: stored.dependencies.clone(),
+            create_before_destroy: stored.create_before_destroy,
+            tainted: stored.tainted,
+            other: stored.other.clone(),
+            ..fresh
+        };
+        lock(&self.state).set(id.clone(), exists.then(|| Arc::new(object)));
+        lock(&self.refreshed).insert(id.clone(), current.value.clone());
+        Ok(current)
+    }
+
+    fn import_object(
+        &self,
+        id: &ObjectId,
+        import_id: &str,
+        handle: &Handle,
+    ) -> Result<Snapshot, Diagnostics> {
+        let kind = &id.address.resource.kind;
+        (self.context.progress)(
+            id,
+            Event::Started(Operation::Import, &Value::object([("id", import_id.into())])),
+        );
+        let imported = self.accept(handle.provider.import(kind, import_id), id, None)?.object;
+        (self.context.progress)(
+            id,
+            Event::Started(Operation::Refresh, &handle.schema.mark_sensitive(&imported.value)),
+        );
+        let mut current = if imported.value.is_null() {
+            imported
+        } else {
+            self.accept(handle.provider.read(kind, &imported), id, None)?.object
+        };
+        if current.value.is_null() {
+            return Err(Diagnostic::error("Cannot import non-existent remote object", format!("While attempting to import an existing object to {id}, the provider detected that no object exists with the given id.")).into());
+        }
+        current.value = handle.schema.mark_sensitive(&current.value);
+        lock(&self.state).set(
+            id.clone(),
+            Some(Arc::new(Object::new(handle.address.clone(), &handle.schema, &current))),
+        );
+        Ok(current)
+    }
+
+    /// Tells whether anything in `replace_triggered_by` is planned to change.
+    fn is_triggered(
+        &self,
+        job: &Job,
+        block: &ResourceBlock,
+        scope: &dyn Scope,
+    ) -> Result<bool, Diagnostics> {
+        for expr in &block.replace_triggered_by {
+            let invalid = || {
+                expr.span.error("Invalid replace_triggered_by expression", "Only references to managed resources, their instances and their attributes are allowed here.")
+            };
+            let root = *expr.references().first().ok_or_else(invalid)?;
+            let Referent::Node(node, used) = self.graph.resolve(job.module.module, root)? else {
+                return Err(invalid().into());
+            };
+            let Item::Resource(other) = self.graph.nodes[node].item else {
+                return Err(invalid().into());
+            };
+            let keys = keys_of(expr, scope)?.ok_or_else(invalid)?;
+            let repeated = matches!(
+                other.repetition,
+                isopod_infra_config::Repetition::Count(_)
+                    | isopod_infra_config::Repetition::ForEach(_)
+            );
+            let (key, path) = match &keys[used..] {
+                [key, rest @ ..] if repeated => (key.clone(), rest),
+                rest => (Key::None, rest),
+            };
+            let path: Vec<Step> = path
+                .iter()
+                .map(|key| match key {
+                    Key::Name(name) => Step::Attribute(name.clone()),
+                    Key::Index(index) => Step::Index(*index as usize),
+                    Key::None => Step::Index(0),
+                })
+                .collect();
+            let first = ObjectId::from(Address {
+                module: job.module.path.clone(),
+                resource: other.resource.clone(),
+                key: key.clone(),
+            });
+            let changes = lock(&self.changes);
+            let related = changes.range(&first..).take_while(|(id, _)| {
+                id.address.module == first.address.module
+                    && id.address.resource == other.resource
+                    && (key.is_none() || id.address.key == key)
+            });
+            let differs = |change: &Change| {
+                path.is_empty()
+                    || change
+                        .before
+                        .at(&path)
+                        .unwrap_or(&Value::NULL)
+                        .equals(change.after.at(&path).unwrap_or(&Value::NULL))
+                        != Some(true)
+            };
+            if related.into_iter().any(|(_, change)| {
+                (change.action == Action::Update || change.action.is_replace()) && differs(change)
+            }) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads a data source or opens an ephemeral resource now if it can, and else plans to.
+    pub(crate) fn plan_read(
+        &self,
+        node: usize,
+        block: &ResourceBlock,
+        handle: &Handle,
+        address: Address,
+        scope: &dyn Scope,
+    ) -> Result<Value, Diagnostics> {
+        let (config, id) = (self.configuration(block, handle, scope)?, ObjectId::from(address));
+        let has_conditions = !block.preconditions.is_empty() || !block.postconditions.is_empty();
+        let waits_for = self.graph.nodes[node]
+            .waits_for
+            .iter()
+            .chain(self.graph.dependencies[node].iter().filter(|_| has_conditions));
+        let pending = waits_for.into_iter().any(|other| self.pending[*other].load(Relaxed));
+        let reason = if !config.is_wholly_known() {
+            Reason::ReadBecauseConfigUnknown
+        } else if pending {
+            Reason::ReadBecauseDependencyPending
+        } else {
+            let value = self.read(node, block, handle, &id, &config)?;
+            if !block.in_check || self.options.mode != PlanMode::Normal {
+                return Ok(value);
+            }
+            let change = Change::new(
+                id.clone(),
+                handle.address.clone(),
+                Action::Read,
+                Value::NULL,
+                value.clone(),
+            );
+            lock(&self.changes)
+                .insert(id, Change { reason: Some(Reason::ReadBecauseCheckNested), ..change });
+            return Ok(value);
+        };
+        let schema = &handle.schema;
+        let planned = proposed(schema, &Value::UNKNOWN, &config.deep_unmarked());
+        let value = schema.mark_sensitive(
+            &planned.mark_paths(&config.marked_paths(Marks::SENSITIVE), Marks::SENSITIVE),
+        );
+        if block.resource.mode == Mode::Ephemeral {
+            return Ok(value.marked(Marks::EPHEMERAL));
+        }
+        if self.options.mode != PlanMode::Normal {
+            return self.stored_value(&id.address);
+        }
+        self.pending[node].store(true, Relaxed);
+        lock(&self.state).set(id.clone(), None);
+        lock(&self.changes).insert(
+            id.clone(),
+            Change {
+                reason: Some(reason),
+                ..Change::new(id, handle.address.clone(), Action::Read, Value::NULL, value.clone())
+            },
+        );
+        Ok(value)
+    }
+
+    pub(crate) fn read(
+        &self,
+        node: usize,
+        block: &ResourceBlock,
+        handle: &Handle,
+        id: &ObjectId,
+        config: &Value,
+    ) -> Result<Value, Diagnostics> {
+        let (mode, schema) = (block.resource.mode, &handle.schema);
+        let operation = if mode == Mode::Data { Operation::Read } else { Operation::Open };
+        self.validate_config(block, handle, &id.address, config)?;
+        (self.context.progress)(id, Event::Started(operation, &Value::NULL));
+        let reply = self.accept(
+            handle.provider.open(mode, &block.resource.kind, &config.deep_unmarked()),
+            id,
+            Some((&block.span, &block.body)),
+        );
+        let Snapshot { value, private } = reply
+            .inspect_err(|_| (self.context.progress)(id, Event::Finished(operation, None)))?
+            .object;
+        let mut value = schema.mark_sensitive(
+            &value
+                .unknown_as_null()
+                .mark_paths(&config.marked_paths(Marks::SENSITIVE), Marks::SENSITIVE),
+        );
+        if mode == Mode::Data {
+            let object = Object {
+                dependencies: if block.in_check {
+                    self.graph.nodes[node].resources.clone()
+                } else {
+                    Arc::default()
+                },
+                ..Object::new(handle.address.clone(), schema, &value.clone().into())
+            };
+            lock(&self.state).set(id.clone(), Some(Arc::new(object)));
+        } else {
+            lock(&self.open).push(OpenResource {
+                id: id.clone(),
+                provider: handle.provider.clone(),
+                private,
+            });
+            value = value.marked(Marks::EPHEMERAL);
+        }
+        (self.context.progress)(id, Event::Finished(operation, Some(&value)));
+        Ok(value)
+    }
+}
+
+/// Lists the attribute names and indexes after the root of a reference, evaluating the indexes.
+fn keys_of(expr: &Expr, scope: &dyn Scope) -> Result<Option<Vec<Key>>, Diagnostic> {
+    let (source, key) = match &*expr.kind {
+        ExprKind::Traversal(traversal) => {
+            return Ok(traversal.steps.iter().map(|step| Key::from_value(&step.key)).collect());
+        }
+        ExprKind::Attribute(source, name, _) => (source, Some(Key::Name(name.clone()))),
+        ExprKind::Index(source, key, _) => (source, Key::from_value(&evaluate(key, scope)?)),
+        _ => return Ok(None),
+    };
+    Ok(keys_of(source, scope)?.zip(key).map(|(keys, key)| [keys, vec![key]].concat()))
+}
+
+pub(crate) fn check_prevent_destroy(
+    block: &ResourceBlock,
+    id: &ObjectId,
+    scope: &dyn Scope,
+) -> Result<(), Diagnostic> {
+    let Some(expr) = &block.prevent_destroy else { return Ok(()) };
+    if evaluate_as(expr, &Type::Bool, "Invalid value for prevent_destroy", scope)?.as_bool()
+        == Some(false)
+    {
+        return Ok(());
+    }
+    Err(block.span.error("Instance cannot be destroyed", format!("Resource {id} has lifecycle.prevent_destroy set, but the plan calls for this resource to be destroyed. To avoid this error and continue with the plan, either disable lifecycle.prevent_destroy or reduce the scope of the plan using the -target flag.")))
+}

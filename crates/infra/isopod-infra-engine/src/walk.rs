@@ -1,0 +1,499 @@
+//! One pass over the graph. Variables, locals, outputs and modules are the same in every phase;
+//! resources go on to `plan` or `apply`.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed, Ordering::Release};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+
+use isopod_infra_config::{Import, Output, Repetition, ResourceBlock, Variable};
+use isopod_infra_functions::Functions;
+use isopod_infra_language::{Bindings, Diagnostic, Span, evaluate, evaluate_as};
+use isopod_infra_model::{
+    Address, Change, Diagnostics, Key, ModulePath, ObjectId, PlanOptions, Provider,
+    ProviderAddress, State, Target,
+};
+use isopod_infra_values::{Marks, Name, Type, Value, convert};
+
+use crate::checks::Checks;
+use crate::graph::{Graph, Item};
+use crate::instances::{Instance, assemble, expand, expand_import};
+use crate::providers::ProviderSlot;
+use crate::schedule::{self, Work};
+use crate::scope::{ModuleInstance, ModuleScope};
+use crate::{Context, Event, Journal, Operation, lock};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Phase {
+    /// Each block is evaluated once, with all inputs unknown.
+    Validate,
+    Plan,
+    Apply,
+    /// Resources have the values that the state holds, and no provider is configured.
+    Inspect,
+}
+
+/// An ephemeral resource that has to be closed.
+pub(crate) struct OpenResource {
+    pub id: ObjectId,
+    pub provider: Arc<dyn Provider>,
+    pub private: Vec<u8>,
+}
+
+pub(crate) struct Walk<'a> {
+    pub context: Context<'a>,
+    pub graph: &'a Graph<'a>,
+    pub phase: Phase,
+    pub options: &'a PlanOptions,
+    pub functions: Functions,
+    /// The nodes to visit; the others succeed without a value.
+    pub selected: Vec<bool>,
+    /// The resources whose instances are all planned, whatever `-target` says of their keys.
+    pub whole: Vec<bool>,
+    pub instances: Vec<OnceLock<Vec<Arc<ModuleInstance>>>>,
+    pub outputs_done: Vec<AtomicUsize>,
+    /// The nodes that wait for a later round.
+    pub deferred: Vec<AtomicBool>,
+    /// The nodes with planned changes, or that pass on the values of such.
+    pub pending: Vec<AtomicBool>,
+    pub providers: Mutex<HashMap<ProviderAddress, Arc<ProviderSlot>>>,
+    pub state: Mutex<State>,
+    pub changes: Mutex<BTreeMap<ObjectId, Change>>,
+    pub drift: Mutex<Vec<Change>>,
+    pub outputs: Mutex<BTreeMap<Name, Value>>,
+    pub imports: Mutex<HashMap<Address, (String, Span)>>,
+    pub refreshed: Mutex<HashMap<ObjectId, Value>>,
+    pub visited: Mutex<HashSet<Address>>,
+    pub checks: Mutex<Checks>,
+    pub open: Mutex<Vec<OpenResource>>,
+    pub diagnostics: Mutex<Diagnostics>,
+    /// The previous addresses of moved instances.
+    pub moves: HashMap<Address, Address>,
+    pub journal: Option<&'a dyn Journal>,
+    /// Set when the journal fails: nothing may be changed that cannot be recorded.
+    pub halted: AtomicBool,
+}
+
+/// One resource instance to be validated, planned or applied.
+#[derive(Clone)]
+pub(crate) struct Job {
+    pub module: Arc<ModuleInstance>,
+    pub instance: Instance,
+    pub result: OnceLock<Value>,
+}
+
+impl Job {
+    pub(crate) fn address(&self, block: &ResourceBlock) -> Address {
+        Address {
+            module: self.module.path.clone(),
+            resource: block.resource.clone(),
+            key: self.instance.key.clone(),
+        }
+    }
+}
+
+impl<'a> Walk<'a> {
+    pub(crate) fn new(
+        context: Context<'a>,
+        graph: &'a Graph<'a>,
+        phase: Phase,
+        options: &'a PlanOptions,
+        state: State,
+    ) -> Self {
+        let flags = || graph.nodes.iter().map(|_| AtomicBool::new(false)).collect();
+        let plan_timestamp = Some(options.timestamp.clone()).filter(|time| !time.is_empty());
+        Self {
+            context,
+            graph,
+            phase,
+            options,
+            functions: Functions {
+                planning: matches!(phase, Phase::Validate | Phase::Plan),
+                plan_timestamp,
+                template_depth: 0,
+            },
+            selected: vec![true; graph.nodes.len()],
+            whole: vec![true; graph.nodes.len()],
+            instances: graph.modules.iter().map(|_| OnceLock::new()).collect(),
+            outputs_done: graph.modules.iter().map(|_| 0.into()).collect(),
+            deferred: flags(),
+            pending: flags(),
+            state: state.into(),
+            providers: Mutex::default(),
+            changes: Mutex::default(),
+            drift: Mutex::default(),
+            outputs: Mutex::default(),
+            imports: Mutex::default(),
+            refreshed: Mutex::default(),
+            visited: Mutex::default(),
+            checks: Mutex::default(),
+            open: Mutex::default(),
+            diagnostics: Mutex::default(),
+            moves: HashMap::new(),
+            journal: None,
+            halted: false.into(),
+        }
+    }
+
+    pub(crate) fn run_graph(&self) {
+        schedule::run(&self.graph.dependencies, self.context.parallelism, self);
+    }
+
+    pub(crate) fn report(&self, diagnostic: Diagnostic) {
+        lock(&self.diagnostics).push(diagnostic);
+    }
+
+    /// Keeps the errors of a step and returns its value if there were none.
+    pub(crate) fn attempt<T>(&self, step: impl FnOnce() -> Result<T, Diagnostics>) -> Option<T> {
+        if self.context.interrupted.load(Relaxed) || self.halted.load(Relaxed) {
+            return None;
+        }
+        step().map_err(|errors| lock(&self.diagnostics).extend(errors)).ok()
+    }
+
+    pub(crate) fn failed(&self) -> bool {
+        self.context.interrupted.load(Relaxed)
+            || lock(&self.diagnostics).iter().any(|diagnostic| !diagnostic.is_warning)
+    }
+
+    /// Closes ephemeral resources and returns the diagnostics in source order, without repeats.
+    pub(crate) fn close(&self) -> Diagnostics {
+        for OpenResource { id, provider, private } in
+            std::mem::take(&mut *lock(&self.open)).into_iter().rev()
+        {
+            (self.context.progress)(&id, Event::Started(Operation::Close, &Value::NULL));
+            let closed = self
+                .accept(provider.close(&id.address.resource.kind, &private), &id, None)
+                .map_err(|errors| lock(&self.diagnostics).extend(errors));
+            (self.context.progress)(
+                &id,
+                Event::Finished(Operation::Close, closed.ok().map(|_| &Value::NULL)),
+            );
+        }
+        let mut diagnostics = std::mem::take(&mut *lock(&self.diagnostics));
+        if self.context.interrupted.load(Relaxed) {
+            diagnostics.push(Diagnostic::error(
+                "Operation interrupted",
+                "The operations that had begun were finished; no further ones were started.",
+            ));
+        }
+        diagnostics.sort_by_cached_key(|d| {
+            (
+                !d.is_warning,
+                d.span.as_ref().map(|span| (span.file().to_owned(), span.range().start)),
+                d.address.clone(),
+            )
+        });
+        diagnostics.dedup_by(|a, b| {
+            a.span.as_ref().map(Span::range) == b.span.as_ref().map(Span::range)
+                && (&a.summary, &a.detail, &a.address, &a.values)
+                    == (&b.summary, &b.detail, &b.address, &b.values)
+        });
+        diagnostics
+    }
+
+    pub(crate) fn instances_of(&self, module: usize) -> &[Arc<ModuleInstance>] {
+        self.instances[module].get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Expands a block. Instances that are unknown defer the node, and validation has one for all.
+    fn expand(
+        &self,
+        node: usize,
+        repetition: &Repetition,
+        module: &ModuleInstance,
+    ) -> Result<Option<Vec<Instance>>, Diagnostics> {
+        let instances = expand(repetition, &ModuleScope(self, module))?;
+        if self.phase == Phase::Validate {
+            return Ok(Some(vec![Instance::placeholder(repetition)]));
+        }
+        self.deferred[node].fetch_or(instances.is_none(), Relaxed);
+        Ok(instances)
+    }
+
+    fn expand_module(&self, node: usize, index: usize) -> Result<(), Diagnostics> {
+        let mut all = Vec::new();
+        let Some((parent, call)) = self.graph.modules[index].parent else {
+            self.instances[0]
+                .set(vec![ModuleInstance::new(
+                    self.graph,
+                    0,
+                    ModulePath::default(),
+                    Weak::new(),
+                    Instance::single(),
+                )])
+                .ok();
+            return Ok(());
+        };
+        for parent in self.instances_of(parent) {
+            let Some(instances) = self.expand(node, &call.repetition, parent)? else { continue };
+            let child = |instance: Instance| {
+                ModuleInstance::new(
+                    self.graph,
+                    index,
+                    parent.path.child(&call.name, instance.key.clone()),
+                    Arc::downgrade(parent),
+                    instance,
+                )
+            };
+            let children: Vec<_> = instances.into_iter().map(child).collect();
+            all.extend(children.iter().cloned());
+            parent.set_children(index, children);
+        }
+        self.instances[index].set(all).ok();
+        Ok(())
+    }
+
+    fn variable(
+        &self,
+        node: usize,
+        module: &ModuleInstance,
+        variable: &Variable,
+    ) -> Result<(), Diagnostics> {
+        let (name, ty) = (&variable.name, variable.ty.as_ref().unwrap_or(&Type::Dynamic));
+        let argument =
+            self.graph.modules[module.module].parent.and_then(|(_, call)| call.arguments.get(name));
+        let given = match (module.parent.upgrade(), argument) {
+            (Some(parent), Some(expr)) => Some(evaluate(
+                expr,
+                &Bindings(&ModuleScope(self, &parent), &module.instance.binding),
+            )?),
+            (Some(_), None) => None,
+            (None, _) if self.phase == Phase::Validate => Some(Value::UNKNOWN),
+            (None, _) => self.options.variables.get(name).cloned(),
+        };
+        let span = argument.map_or(&variable.span, |expr| &expr.span);
+        let invalid = |why: &str| {
+            span.error(
+                "Invalid value for input variable",
+                format!(
+                    "The given value is not suitable for {}var.{name} declared at {}: {why}.",
+                    module.path.prefix(),
+                    variable.span
+                ),
+            )
+        };
+        if let Some(message) = variable.deprecated.as_ref().filter(|_| {
+            self.phase == Phase::Plan && given.as_ref().is_some_and(|value| !value.is_null())
+        }) {
+            self.report(Diagnostic::warning("Variable marked as deprecated by the module author", format!("Variable \"{name}\" is marked as deprecated with the following message:\n{message}")).at(span));
+        }
+        let value = given
+            .filter(|value| variable.nullable || !value.is_null())
+            .or_else(|| variable.default.clone())
+            .or((self.phase == Phase::Inspect).then_some(Value::UNKNOWN));
+        let value =
+            convert(&value.ok_or_else(|| invalid("required variable may not be set to null"))?, ty)
+                .map_err(|error| {
+                    invalid(&if variable.sensitive { error.message } else { error.to_string() })
+                })?;
+        if !variable.ephemeral && argument.is_some() && value.deep_marks().has(Marks::EPHEMERAL) {
+            return Err(invalid(
+                "it is ephemeral, and the variable does not have ephemeral = true",
+            )
+            .into());
+        }
+        module.set(node, value.marked(declared_marks(variable.sensitive, variable.ephemeral)));
+        self.check(
+            node,
+            &|| format!("{}var.{name}", module.path.prefix()),
+            &variable.validations,
+            "Invalid value for variable",
+            &ModuleScope(self, module),
+        )
+    }
+
+    fn output(
+        &self,
+        node: usize,
+        module: &ModuleInstance,
+        output: &Output,
+    ) -> Result<(), Diagnostics> {
+        let (scope, is_root) = (ModuleScope(self, module), module.module == 0);
+        self.check(
+            node,
+            &|| format!("{}output.{}", module.path.prefix(), output.name),
+            &output.preconditions,
+            "Module output value precondition failed",
+            &scope,
+        )?;
+        let value = evaluate(&output.value, &scope)?;
+        let marks = value.deep_marks();
+        if (is_root && output.ephemeral) || (marks.has(Marks::EPHEMERAL) && !output.ephemeral) {
+            return Err(output.span.error("Output does not allow ephemeral value", "Only an output of a child module that has ephemeral = true can hold an ephemeral value.").into());
+        }
+        if is_root
+            && marks.has(Marks::SENSITIVE)
+            && !output.sensitive
+            && self.phase != Phase::Validate
+        {
+            return Err(output.span.error("Output refers to sensitive values", "To reduce the risk of accidentally exporting sensitive data that was intended to be only internal, any root module output containing sensitive data must be explicitly marked as sensitive.\n\nIf you do intend to export this data, annotate the output value as sensitive by adding the following argument:\n    sensitive = true").into());
+        }
+        let value = if is_root { value.deep_unmarked() } else { value }
+            .marked(declared_marks(output.sensitive, output.ephemeral));
+        if is_root {
+            lock(&self.outputs).insert(output.name.clone(), value.clone());
+        }
+        module.set(node, value);
+        Ok(())
+    }
+
+    fn import(&self, module: &ModuleInstance, import: &Import) -> Result<(), Diagnostics> {
+        let outer = ModuleScope(self, module);
+        for instance in expand_import(import.repetition.expr(), &outer)? {
+            let scope = Bindings(&outer, &instance.binding);
+            let mut parts = Vec::new();
+            for (name, key) in &import.to {
+                let key = key.as_ref().map(|expr| Key::from_value(&evaluate(expr, &scope)?).ok_or_else(|| expr.span.error("Invalid import address", "An instance key must be a string or number that is known during the plan."))).transpose()?;
+                parts.push((name.clone(), key.unwrap_or_default()));
+            }
+            let address = Target::from_parts(&parts)
+                .and_then(|target| target.address())
+                .ok_or_else(|| {
+                    import.span.error(
+                        "Invalid import address",
+                        "The address must name a resource instance.",
+                    )
+                })?;
+            let Value::String(id) =
+                evaluate_as(&import.id, &Type::String, "Invalid import id argument", &scope)?
+            else {
+                return Err(import.id.span.error("Invalid import id argument", "The import ID must be known during the plan, and neither null nor sensitive.").into());
+            };
+            if lock(&self.imports)
+                .insert(address.clone(), (id.to_string(), import.span.clone()))
+                .is_some()
+            {
+                return Err(import
+                    .span
+                    .error(
+                        format!("Duplicate import configuration for \"{address}\""),
+                        "A resource instance can be imported only once.",
+                    )
+                    .into());
+            }
+        }
+        Ok(())
+    }
+
+    fn visit(
+        &self,
+        node: usize,
+        module: &Arc<ModuleInstance>,
+        jobs: &mut Vec<Job>,
+    ) -> Result<(), Diagnostics> {
+        let scope = ModuleScope(self, module);
+        match &self.graph.nodes[node].item {
+            Item::Variable(variable) => self.variable(node, module, variable)?,
+            Item::Local(_, expr) => module.set(node, evaluate(expr, &scope)?),
+            Item::Output(output) => self.output(node, module, output)?,
+            Item::Provider(address, block) => self.prepare_provider(module, address, *block)?,
+            Item::Import(import) if self.phase == Phase::Plan => self.import(module, import)?,
+            Item::Check(check) => self.check(
+                node,
+                &|| format!("{}check.{}", module.path.prefix(), check.name),
+                &check.assertions,
+                "Check block assertion failed",
+                &scope,
+            )?,
+            Item::Resource(block) => {
+                let instances = self.expand(node, &block.repetition, module)?;
+                if instances.as_ref().is_some_and(Vec::is_empty) {
+                    module.set(node, assemble(&block.repetition, [].into_iter()));
+                }
+                jobs.extend(instances.into_iter().flatten().map(|instance| Job {
+                    module: module.clone(),
+                    instance,
+                    result: OnceLock::new(),
+                }));
+            }
+            Item::Import(_) | Item::Expand | Item::Close => {}
+        }
+        Ok(())
+    }
+}
+
+fn declared_marks(sensitive: bool, ephemeral: bool) -> Marks {
+    (if sensitive { Marks::SENSITIVE } else { Marks::NONE })
+        | if ephemeral { Marks::EPHEMERAL } else { Marks::NONE }
+}
+
+impl Work for Walk<'_> {
+    type Job = Job;
+
+    fn start(&self, node: usize) -> Option<Vec<Job>> {
+        let (item, module, mut jobs) =
+            (&self.graph.nodes[node].item, self.graph.nodes[node].module, Vec::new());
+        let is_resource = matches!(item, Item::Resource(_));
+        let inherited = |flags: &[AtomicBool]| {
+            self.graph.dependencies[node].iter().any(|other| flags[*other].load(Relaxed))
+        };
+        let deferred = self.deferred[node].fetch_or(inherited(&self.deferred), Relaxed)
+            || inherited(&self.deferred);
+        self.pending[node].store(!is_resource && inherited(&self.pending), Relaxed);
+        if !self.selected[node] || (is_resource && deferred) {
+            return Some(jobs);
+        }
+        let visited = self.attempt(|| match item {
+            Item::Expand => self.expand_module(node, module),
+            _ => self
+                .instances_of(module)
+                .iter()
+                .try_for_each(|instance| self.visit(node, instance, &mut jobs)),
+        });
+        if is_resource && self.deferred[node].load(Relaxed) {
+            jobs.clear();
+        }
+        visited.map(|()| jobs)
+    }
+
+    fn run(&self, node: usize, job: &Job) {
+        let Item::Resource(block) = self.graph.nodes[node].item else { return };
+        let value = self.attempt(|| {
+            let result = match self.phase {
+                Phase::Validate => self.validate_instance(node, job, block),
+                Phase::Plan => self.plan_instance(node, job, block),
+                Phase::Apply => self.apply_instance(node, job, block),
+                Phase::Inspect => self.stored_value(&job.address(block)),
+            };
+            let placed =
+                |errors: Diagnostics| errors.into_iter().map(|error| error.at(&block.span));
+            match result {
+                Err(errors) if block.in_check && self.phase != Phase::Validate => {
+                    placed(errors).for_each(|error| self.report(error.into_warning()));
+                    Ok(Value::UNKNOWN)
+                }
+                other => other.map_err(|errors| placed(errors).collect()),
+            }
+        });
+        value.into_iter().for_each(|value| drop(job.result.set(value)));
+    }
+
+    fn finish(&self, node: usize, jobs: &[Job]) -> bool {
+        if jobs.iter().any(|job| job.result.get().is_none()) {
+            return false;
+        }
+        match self.graph.nodes[node].item {
+            Item::Output(_) => {
+                drop(self.outputs_done[self.graph.nodes[node].module].fetch_add(1, Release))
+            }
+            Item::Resource(block)
+                if self.phase != Phase::Validate
+                    || matches!(block.repetition, Repetition::Single) =>
+            {
+                for group in jobs.chunk_by(|a, b| Arc::ptr_eq(&a.module, &b.module)) {
+                    group[0].module.set(
+                        node,
+                        assemble(
+                            &block.repetition,
+                            group.iter().filter_map(|job| {
+                                Some((&job.instance.key, job.result.get()?.clone()))
+                            }),
+                        ),
+                    );
+                }
+            }
+            _ => {}
+        }
+        true
+    }
+}

@@ -1,0 +1,26 @@
+//! Installs providers and modules, and keeps the dependency lock file.
+//!
+//! ```no_run
+//! let lock = isopod_infra_install::LockFile::read()?;
+//! for (source, entry) in &lock.providers {
+//!     println!("{source} {}", entry.version);
+//! }
+//! # Ok::<(), isopod_infra_language::Diagnostic>(())
+//! ```
+
+mod lock_file;
+mod modules;
+mod package;
+mod providers;
+mod registry;
+mod settings;
+mod signature;
+
+pub use lock_file::{LOCK_FILE, LockFile, Locked};
+pub use modules::{InstalledModules, ModuleInstaller};
+pub use providers::{ProviderInstaller, find_executable, platform};
+pub use settings::CliConfig;
+pub use signature::verify_signature;
+
+/// The reason for which a download or a check failed.
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;

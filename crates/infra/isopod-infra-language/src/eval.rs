@@ -1,0 +1,599 @@
+//! Evaluates expressions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use isopod_infra_values::{
+    Attributes, Marks, Name, Refinement, Type, Value, convert, quote, unify,
+};
+
+use crate::ast::For;
+use crate::operators::{get_attribute, get_index, numeric};
+use crate::{Diagnostic, Expr, ExprKind, Result, Span, Traversal};
+
+/// The name under which a splat binds its current element; no identifier can collide with it.
+const SPLAT_ITEM: &str = "*";
+
+/// Supplies the names and functions that expressions refer to.
+pub trait Scope {
+    /// Returns the value that the start of a traversal names, and the number of steps that took.
+    fn resolve(&self, traversal: &Traversal) -> Result<(Value, usize)>;
+
+    /// Calls a function. `try` and `can` belong to the evaluator and never arrive here.
+    fn call(&self, name: &str, arguments: Vec<Value>) -> Result<Value, CallError>;
+
+    /// Returns a name that [`Bindings`] introduced.
+    fn bound(&self, _name: &str) -> Option<&Value> {
+        None
+    }
+}
+
+/// The ways a function call fails.
+#[derive(Debug)]
+pub enum CallError {
+    /// There is no such function; holds a suggestion to append.
+    Unknown(String),
+    /// The argument for the named parameter is missing.
+    TooFew(String),
+    /// Only this many arguments are accepted.
+    TooMany(usize),
+    /// The argument at this position, for the named parameter, is invalid for this reason.
+    Argument(usize, String, String),
+    /// Any other failure.
+    Failed(String),
+    /// The context allows no calls.
+    NotAllowed,
+}
+
+/// The scope of constant expressions: no names and no functions.
+pub struct Constants;
+
+impl Scope for Constants {
+    fn resolve(&self, traversal: &Traversal) -> Result<(Value, usize)> {
+        Err(traversal.span.error("Variables not allowed", "Variables may not be used here."))
+    }
+
+    fn call(&self, _: &str, _: Vec<Value>) -> Result<Value, CallError> {
+        Err(CallError::NotAllowed)
+    }
+}
+
+/// A scope with some more names, which hide those of the outer one.
+pub struct Bindings<'a>(pub &'a dyn Scope, pub &'a [(&'a str, Value)]);
+
+impl Scope for Bindings<'_> {
+    fn resolve(&self, traversal: &Traversal) -> Result<(Value, usize)> {
+        match self.1.iter().find(|(name, _)| **name == *traversal.root) {
+            Some((_, value)) => Ok((value.clone(), 0)),
+            None => self.0.resolve(traversal),
+        }
+    }
+
+    fn call(&self, name: &str, arguments: Vec<Value>) -> Result<Value, CallError> {
+        self.0.call(name, arguments)
+    }
+
+    fn bound(&self, wanted: &str) -> Option<&Value> {
+        self.1
+            .iter()
+            .find(|(name, _)| *name == wanted)
+            .map(|(_, value)| value)
+            .or_else(|| self.0.bound(wanted))
+    }
+}
+
+/// Evaluates an expression. An error lists the values that the failing part refers to.
+pub fn evaluate(expr: &Expr, scope: &dyn Scope) -> Result<Value> {
+    let explain = |error: Diagnostic, span: &Span| {
+        error.at(span).with_values(describe_references(expr, scope))
+    };
+    Ok(match &*expr.kind {
+        ExprKind::Literal(value) => value.clone(),
+        ExprKind::Traversal(traversal) => {
+            let (mut value, used) = scope.resolve(traversal)?;
+            for (index, step) in traversal.steps.iter().enumerate().skip(used) {
+                let next = match step.key.as_str() {
+                    Some(name) if step.is_attribute => get_attribute(&value, name),
+                    _ => get_index(&value, &step.key),
+                };
+                value = next.map_err(|error| {
+                    error
+                        .at(&step.span)
+                        .with_values(vec![(traversal.prefix(index), describe(&value))])
+                })?;
+            }
+            value
+        }
+        ExprKind::Attribute(source, name, span) => {
+            get_attribute(&evaluate(source, scope)?, name).map_err(|e| explain(e, span))?
+        }
+        ExprKind::Index(source, key, span) => {
+            get_index(&evaluate(source, scope)?, &evaluate(key, scope)?)
+                .map_err(|e| explain(e, span))?
+        }
+        ExprKind::Splat(source, each) => splat(source, each, scope)?,
+        ExprKind::SplatItem => scope.bound(SPLAT_ITEM).cloned().unwrap_or(Value::UNKNOWN),
+        ExprKind::Tuple(items) => Value::Tuple(Arc::new(
+            items.iter().map(|item| evaluate(item, scope)).collect::<Result<_>>()?,
+        )),
+        ExprKind::Object(items) => object(items, scope)?,
+        ExprKind::Call { name, arguments, expand_last } => {
+            call(expr, name, arguments, *expand_last, scope)?
+        }
+        ExprKind::Not(operand) => {
+            let value = self::operand(operand, &Type::Bool, "unary", scope)?;
+            truth(value.as_bool().map(|flag| !flag)).marked(value.marks())
+        }
+        ExprKind::Negate(operand) => {
+            let value = self::operand(operand, &Type::Number, "unary", scope)?;
+            value
+                .as_number()
+                .map_or_else(
+                    || Value::unknown_not_null(Type::Number),
+                    |number| number.negated().into(),
+                )
+                .marked(value.marks())
+        }
+        ExprKind::Binary(operator, left, right) => binary(expr, operator, left, right, scope)?,
+        ExprKind::Conditional(condition, yes, no) => {
+            conditional(expr, condition, [yes, no], scope)?
+        }
+        ExprKind::For(each) => for_expression(each, scope)?,
+        ExprKind::Template(parts) => {
+            join(parts.iter().map(|part| Ok((evaluate(part, scope)?, part))), scope)?
+        }
+        ExprKind::Join(parts) => {
+            let value = evaluate(parts, scope)?;
+            let text = if value.is_known() {
+                join(value.children().map(|part| Ok((part.clone(), parts))), scope)?
+            } else {
+                Value::unknown_not_null(Type::String)
+            };
+            text.marked(value.marks())
+        }
+        ExprKind::Wrapped(inner) => evaluate(inner, scope)?,
+        ExprKind::JsonString(text, _) if is_constant(scope) => Value::String(text.clone()),
+        ExprKind::JsonString(_, template) => {
+            evaluate(template.as_ref().map_err(Clone::clone)?, scope)?
+        }
+    })
+}
+
+/// Where nothing can be referred to, JSON strings are literal text and not templates.
+fn is_constant(scope: &dyn Scope) -> bool {
+    matches!(scope.call("", Vec::new()), Err(CallError::NotAllowed))
+}
+
+/// Evaluates an expression and converts the result, reporting a mismatch under `summary`.
+pub fn evaluate_as(expr: &Expr, ty: &Type, summary: &str, scope: &dyn Scope) -> Result<Value> {
+    convert(&evaluate(expr, scope)?, ty)
+        .map_err(|error| fail(expr, scope, summary, format!("Unsuitable value: {error}.")))
+}
+
+fn fail(expr: &Expr, scope: &dyn Scope, summary: &str, detail: impl Into<String>) -> Diagnostic {
+    expr.span.error(summary, detail).with_values(describe_references(expr, scope))
+}
+
+/// States the value of each reference in an expression, without revealing sensitive ones.
+pub fn describe_references(expr: &Expr, scope: &dyn Scope) -> Vec<(String, String)> {
+    let described = expr.references().into_iter().filter_map(|traversal| {
+        let (value, used) = scope.resolve(traversal).ok()?;
+        let value = traversal
+            .steps
+            .iter()
+            .skip(used)
+            .try_fold(value, |value, step| get_index(&value, &step.key).ok())?;
+        Some((traversal.prefix(usize::MAX), describe(&value)))
+    });
+    described.collect::<BTreeMap<_, _>>().into_iter().collect()
+}
+
+fn describe(value: &Value) -> String {
+    let count =
+        |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    match value {
+        Value::Marked(..) if value.is_sensitive() => "has a sensitive value".into(),
+        Value::Marked(..) => "has an ephemeral value".into(),
+        Value::Unknown(Type::Dynamic, _) => "will be known only after apply".into(),
+        Value::Unknown(ty, _) => format!("is a {}", ty.describe()),
+        Value::Null(_) => "is null".into(),
+        Value::Bool(flag) => format!("is {flag}"),
+        Value::Number(number) => format!("is {number}"),
+        Value::String(text) => format!("is {}", quote(text)),
+        Value::Object(entries) => match entries.keys().next() {
+            None => "is object with no attributes".into(),
+            Some(name) if entries.len() == 1 => {
+                format!("is object with 1 attribute {}", quote(name))
+            }
+            _ => format!("is object with {}", count(entries.len(), "attribute")),
+        },
+        Value::Tuple(items) if !items.is_empty() => {
+            format!("is tuple with {}", count(items.len(), "element"))
+        }
+        _ if value.children().next().is_none() => format!("is empty {}", value.ty().describe()),
+        _ => format!(
+            "is {} with {}",
+            value.ty().describe(),
+            count(value.children().count(), "element")
+        ),
+    }
+}
+
+fn truth(known: Option<bool>) -> Value {
+    known.map_or_else(|| Value::unknown_not_null(Type::Bool), Value::Bool)
+}
+
+fn operand(expr: &Expr, ty: &Type, side: &str, scope: &dyn Scope) -> Result<Value> {
+    let value = convert(&evaluate(expr, scope)?, ty).map_err(|error| {
+        fail(
+            expr,
+            scope,
+            "Invalid operand",
+            format!("Unsuitable value for {side} operand: {error}."),
+        )
+    })?;
+    if value.is_null() {
+        Err(fail(
+            expr,
+            scope,
+            "Operation failed",
+            "Error during operation: argument must not be null.",
+        ))
+    } else {
+        Ok(value)
+    }
+}
+
+fn binary(
+    whole: &Expr,
+    operator: &str,
+    left: &Expr,
+    right: &Expr,
+    scope: &dyn Scope,
+) -> Result<Value> {
+    match operator {
+        "==" | "!=" => {
+            let (a, b) = (evaluate(left, scope)?, evaluate(right, scope)?);
+            Ok(truth(a.equals(&b).map(|same| same == (operator == "==")))
+                .marked(a.deep_marks() | b.deep_marks()))
+        }
+        "&&" | "||" => {
+            // An operand that decides the result hides errors and unknowns in the other one.
+            let decisive = operator == "||";
+            let (a, b) = (
+                operand(left, &Type::Bool, "left", scope),
+                operand(right, &Type::Bool, "right", scope),
+            );
+            let marks = a.iter().chain(&b).fold(Marks::NONE, |marks, value| marks | value.marks());
+            if a.iter().chain(&b).any(|value| value.as_bool() == Some(decisive)) {
+                return Ok(Value::Bool(decisive).marked(marks));
+            }
+            Ok(truth(if a?.is_known() { b?.as_bool() } else { None }).marked(marks))
+        }
+        _ => {
+            let (a, b) = (
+                operand(left, &Type::Number, "left", scope)?,
+                operand(right, &Type::Number, "right", scope)?,
+            );
+            let result = numeric(operator, a.as_number(), b.as_number()).ok_or_else(|| {
+                fail(
+                    whole,
+                    scope,
+                    "Operation failed",
+                    "Error during operation: the result is not a number.",
+                )
+            })?;
+            Ok(result.marked(a.marks() | b.marks()))
+        }
+    }
+}
+
+fn conditional(
+    whole: &Expr,
+    condition: &Expr,
+    branches: [&Expr; 2],
+    scope: &dyn Scope,
+) -> Result<Value> {
+    let test = evaluate(condition, scope)?;
+    if test.is_null() {
+        return Err(fail(
+            condition,
+            scope,
+            "Null condition",
+            "The condition value is null. Conditions must either be true or false.",
+        ));
+    }
+    let test = convert(&test, &Type::Bool).map_err(|_| {
+        fail(
+            condition,
+            scope,
+            "Incorrect condition type",
+            "The condition expression must be of type bool.",
+        )
+    })?;
+    // Both branches decide the type, but only the chosen one may fail.
+    let [yes, no] = branches.map(|branch| evaluate(branch, scope));
+    let (a, b) = (yes.as_ref().unwrap_or(&Value::UNKNOWN), no.as_ref().unwrap_or(&Value::UNKNOWN));
+    let types = [a.ty(), b.ty()];
+    let inconsistent = |why: String| {
+        fail(
+            whole,
+            scope,
+            "Inconsistent conditional result types",
+            format!("The true and false result expressions must have consistent types. {why}."),
+        )
+    };
+    let undecided = [a, b].iter().any(|value| *value.bare() == Value::UNKNOWN);
+    let ty = if undecided {
+        Type::Dynamic
+    } else {
+        unify(&types).ok_or_else(|| {
+            inconsistent(format!(
+                "The 'true' value is {}, but the 'false' value is {}",
+                types[0].describe(),
+                types[1].describe()
+            ))
+        })?
+    };
+    let marks = test.marks() | a.marks() | b.marks();
+    let chosen = match test.as_bool() {
+        Some(true) => yes?,
+        Some(false) => no?,
+        None if a.is_null() && b.is_null() => Value::Null(ty.clone()),
+        None if a.may_be_null() || b.may_be_null() => Value::unknown(ty.clone()),
+        None => Value::unknown_not_null(ty.clone()),
+    };
+    Ok(convert(&chosen, &ty).map_err(|error| inconsistent(error.to_string()))?.marked(marks))
+}
+
+fn join<'a>(
+    parts: impl Iterator<Item = Result<(Value, &'a Expr)>>,
+    scope: &dyn Scope,
+) -> Result<Value> {
+    const INVALID: &str = "Invalid template interpolation value";
+    let (mut text, mut marks, mut known) = (String::new(), Marks::NONE, true);
+    for part in parts {
+        let (value, expr) = part?;
+        if value.is_null() {
+            return Err(fail(
+                expr,
+                scope,
+                INVALID,
+                "The expression result is null. Cannot include a null value in a string template.",
+            ));
+        }
+        let value = convert(&value, &Type::String).map_err(|error| {
+            fail(
+                expr,
+                scope,
+                INVALID,
+                format!("Cannot include the given value in a string template: {error}."),
+            )
+        })?;
+        marks |= value.marks();
+        known &= value.is_known();
+        text.extend(value.as_str().filter(|_| known));
+    }
+    if known {
+        return Ok(Value::from(text).marked(marks));
+    }
+    // A final letter could still combine with an accent that follows it.
+    if text.ends_with(char::is_alphanumeric) {
+        text.pop();
+    }
+    Ok(Value::Unknown(Type::String, Some(Arc::new(Refinement { not_null: true, prefix: text })))
+        .marked(marks))
+}
+
+fn object_key(expr: &Expr, scope: &dyn Scope, marks: &mut Marks) -> Result<Option<Name>> {
+    let key = evaluate(expr, scope)?;
+    if key.is_null() {
+        return Err(fail(expr, scope, "Null value as key", "Can't use a null value as a key."));
+    }
+    let key = convert(&key, &Type::String).map_err(|error| {
+        fail(expr, scope, "Incorrect key type", format!("Can't use this value as a key: {error}."))
+    })?;
+    *marks |= key.marks();
+    Ok(match key.bare() {
+        Value::String(name) => Some(name.clone()),
+        _ => None,
+    })
+}
+
+fn object(items: &[(Expr, Expr)], scope: &dyn Scope) -> Result<Value> {
+    let (mut attributes, mut marks, mut known) = (Attributes::new(), Marks::NONE, true);
+    for (key, value) in items {
+        let (key, value) = (object_key(key, scope, &mut marks)?, evaluate(value, scope)?);
+        known &= key.is_some();
+        attributes.extend(key.map(|key| (key, value)));
+    }
+    Ok(if known { Value::Object(Arc::new(attributes)) } else { Value::UNKNOWN }.marked(marks))
+}
+
+fn for_expression(each: &For, outer: &dyn Scope) -> Result<Value> {
+    let collection = evaluate(&each.collection, outer)?;
+    let mut marks = collection.marks();
+    let entries = match collection.bare() {
+        Value::Null(_) => {
+            return Err(fail(
+                &each.collection,
+                outer,
+                "Iteration over null value",
+                "A null value cannot be used as the collection in a 'for' expression.",
+            ));
+        }
+        Value::Unknown(ty, _) if !ty.is_primitive() => return Ok(Value::UNKNOWN.marked(marks)),
+        other => other.entries().ok_or_else(|| {
+            fail(
+                &each.collection,
+                outer,
+                "Iteration over non-iterable value",
+                format!(
+                    "A value of type {} cannot be used as the collection in a 'for' expression.",
+                    other.ty().describe()
+                ),
+            )
+        })?,
+    };
+    let (mut items, mut groups, mut known) =
+        (Vec::new(), BTreeMap::<Name, Vec<Value>>::new(), true);
+    for (key, item) in entries {
+        let names =
+            [(&*each.value_name, item), (each.key_name.as_deref().unwrap_or_default(), key)];
+        let scope = Bindings(outer, &names);
+        if let Some(condition) = &each.condition {
+            let include = evaluate_as(condition, &Type::Bool, "Invalid 'for' condition", &scope)?;
+            if include.is_null() {
+                return Err(fail(
+                    condition,
+                    &scope,
+                    "Condition is null",
+                    "The value of the 'if' clause must not be null.",
+                ));
+            }
+            marks |= include.marks();
+            known &= include.is_known();
+            if include.as_bool() != Some(true) {
+                continue;
+            }
+        }
+        let Some(key_expr) = &each.key else {
+            items.push(evaluate(&each.value, &scope)?);
+            continue;
+        };
+        let Some(key) = object_key(key_expr, &scope, &mut marks)? else {
+            known = false;
+            continue;
+        };
+        if !each.group && groups.contains_key(&key) {
+            let shown = if marks == Marks::NONE { quote(&key) } else { "(sensitive value)".into() };
+            return Err(key_expr.span.error("Duplicate object key", format!("Two different items produced the key {shown} in this 'for' expression. If duplicates are expected, use the ellipsis (...) after the value expression to enable grouping by key.")));
+        }
+        groups.entry(key).or_default().push(evaluate(&each.value, &scope)?);
+    }
+    let result = match each.key {
+        _ if !known => Value::UNKNOWN,
+        None => Value::tuple(items),
+        Some(_) => Value::object(groups.into_iter().map(|(key, mut group)| {
+            (key, if each.group { Value::tuple(group) } else { group.remove(0) })
+        })),
+    };
+    Ok(result.marked(marks))
+}
+
+fn splat(source: &Expr, each: &Expr, scope: &dyn Scope) -> Result<Value> {
+    let value = evaluate(source, scope)?;
+    let apply = |item: &Value| evaluate(each, &Bindings(scope, &[(SPLAT_ITEM, item.clone())]));
+    let all = |items: &[Value]| items.iter().map(apply).collect::<Result<Vec<_>>>();
+    let result_type =
+        |element: &Type| apply(&Value::unknown(element.clone())).map(|result| result.ty());
+    let result = match value.bare() {
+        Value::Null(ty) if ty.is_sequence() => {
+            return Err(fail(
+                source,
+                scope,
+                "Splat of null value",
+                "Splat expressions (with the * symbol) cannot be applied to null sequences.",
+            ));
+        }
+        Value::Null(_) => Value::tuple([]),
+        Value::Unknown(Type::List(element) | Type::Set(element), _) => {
+            Value::unknown_not_null(Type::list(result_type(element)?))
+        }
+        Value::Unknown(ty, _) if ty.is_sequence() || value.may_be_null() => Value::UNKNOWN,
+        Value::List(element, items) | Value::Set(element, items) if items.is_empty() => {
+            Value::list(&result_type(element)?, Vec::new())
+        }
+        Value::List(_, items) | Value::Set(_, items) => Value::list(&Type::Dynamic, all(items)?),
+        Value::Tuple(items) => Value::tuple(all(items)?),
+        single => Value::tuple([apply(single)?]),
+    };
+    Ok(result.marked(value.marks()))
+}
+
+fn call(
+    whole: &Expr,
+    name: &str,
+    arguments: &[Expr],
+    expand_last: bool,
+    scope: &dyn Scope,
+) -> Result<Value> {
+    match (name.strip_prefix("core::").unwrap_or(name), arguments) {
+        ("try" | "can", _) if is_constant(scope) => {}
+        ("can", [only]) => {
+            return Ok(truth(
+                evaluate(only, scope)
+                    .map_or(Some(false), |value| value.is_wholly_known().then_some(true)),
+            ));
+        }
+        ("try", [_, ..]) => return first_success(whole, arguments, scope),
+        _ => {}
+    }
+    let mut values =
+        arguments.iter().map(|argument| evaluate(argument, scope)).collect::<Result<Vec<_>>>()?;
+    if let Some(last) = values.pop_if(|_| expand_last) {
+        if !last.is_known() {
+            return Ok(Value::UNKNOWN.marked(last.marks()));
+        }
+        let items = last.items().ok_or_else(|| {
+            fail(
+                whole,
+                scope,
+                "Invalid expanding argument value",
+                "The expanding argument (indicated by ...) must be of a tuple, list, or set type.",
+            )
+        })?;
+        values.extend(items.iter().map(|item| item.clone().marked(last.marks())));
+    }
+    scope.call(name, values).map_err(|error| match error {
+        CallError::NotAllowed => {
+            whole.span.error("Function calls not allowed", "Functions may not be called here.")
+        }
+        CallError::Unknown(hint) => whole.span.error(
+            "Call to unknown function",
+            format!("There is no function named \"{name}\".{hint}"),
+        ),
+        CallError::TooFew(parameter) => whole.span.error(
+            "Not enough function arguments",
+            format!("Function \"{name}\" is missing a value for \"{parameter}\"."),
+        ),
+        CallError::TooMany(count) => whole.span.error(
+            "Too many function arguments",
+            format!("Function \"{name}\" expects only {count} argument(s)."),
+        ),
+        CallError::Argument(index, parameter, why) => fail(
+            arguments.get(index).unwrap_or(whole),
+            scope,
+            "Invalid function argument",
+            format!("Invalid value for \"{parameter}\" parameter: {why}."),
+        ),
+        CallError::Failed(why) => fail(
+            whole,
+            scope,
+            "Error in function call",
+            format!("Call to function \"{name}\" failed: {why}."),
+        ),
+    })
+}
+
+fn first_success(whole: &Expr, arguments: &[Expr], scope: &dyn Scope) -> Result<Value> {
+    let mut errors = Vec::new();
+    for argument in arguments {
+        match evaluate(argument, scope) {
+            Ok(value) if value.is_wholly_known() => return Ok(value),
+            // The argument may yet fail once its unknown parts are known.
+            Ok(_) => return Ok(Value::UNKNOWN),
+            Err(error) => errors.push(error),
+        }
+    }
+    let reasons: String =
+        errors.iter().map(|error| format!("\n- {}\n  {}", error.summary, error.detail)).collect();
+    Err(fail(
+        whole,
+        scope,
+        "Error in function call",
+        format!(
+            "Call to function \"try\" failed: no expression succeeded:{reasons}\n\nAt least one expression must produce a successful result."
+        ),
+    ))
+}

@@ -1,0 +1,36 @@
+//! Addresses, schemas, state, plans and the provider interface: the vocabulary of `isopod infra`.
+//!
+//! ```
+//! let address: isopod_infra_model::Address = r#"module.net["a"].aws_vpc.main[0]"#.parse()?;
+//! assert_eq!(address.resource.to_string(), "aws_vpc.main");
+//! # Ok::<(), isopod_infra_language::Diagnostic>(())
+//! ```
+
+mod address;
+mod plan;
+mod provider;
+mod schema;
+mod state;
+mod state_file;
+
+pub use address::{
+    Address, Key, Mode, ModulePath, ProviderAddress, ProviderSource, Resource, Target,
+};
+pub use plan::{
+    Action, Change, CheckResult, CheckStatus, OutputChange, Plan, PlanMode, PlanOptions, Reason,
+};
+pub use provider::{
+    ChangeRequest, Diagnostics, Function, Problem, Provider, ProviderSchema, Providers,
+    Provisioners, Reply, Snapshot,
+};
+pub use schema::{AttributeSchema, NestedSchema, Nesting, Schema};
+pub use state::{Object, ObjectId, Output, State};
+
+/// The OpenTofu release whose behaviour is followed, and which `required_version` is checked against.
+pub const LANGUAGE_VERSION: &str = "1.11.5";
+
+/// Returns a random identifier in the form of a UUID.
+pub fn random_uuid() -> String {
+    let hex = isopod_base::id::full();
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &hex[range]).join("-")
+}
