@@ -44,6 +44,18 @@ impl Accounts {
         )
     }
 
+    /// Returns whether a user has this id.
+    #[must_use]
+    pub fn has_user(&self, id: u32) -> bool {
+        self.users.iter().any(|(_, known)| *known == id)
+    }
+
+    /// Returns whether a group has this id.
+    #[must_use]
+    pub fn has_group(&self, id: u32) -> bool {
+        self.groups.iter().any(|(_, known)| *known == id)
+    }
+
     /// Sets the names of an entry's owner from its numbers. An unknown id becomes `nobody`.
     pub fn name_owner(&self, entry: &mut Entry) {
         let name = |ids: &[(String, u32)], id: u32| {

@@ -1,0 +1,179 @@
+//! The packages of `isopod/base`, made offline from the installed programs.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use isopod_apk_db::Error;
+use isopod_apk_format::{Control, PackageInfo, Script, SigningKey, host_arch};
+use isopod_archive::{Entry, Kind};
+
+use crate::tree::Tree;
+use crate::{package, repository};
+
+/// The packages that the image's world names.
+pub(crate) const PACKAGES: [&str; 4] =
+    ["isopod-baselayout", "isobox", "isopod-apk", "ca-certificates-bundle"];
+
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-r0");
+const CA_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+/// Restores the links of applets that a removed package had replaced.
+const RELINK: &str = "#!/bin/sh\n/bin/busybox --install -s 2>/dev/null\nexit 0\n";
+
+const DIRECTORIES: &str = "bin etc/apk/keys etc/profile.d home lib media mnt opt run sbin srv usr/bin usr/lib \
+    usr/local/bin usr/local/lib usr/local/share usr/sbin usr/share var/empty var/lib var/log var/spool run/lock";
+
+const FILES: [(&str, &str); 7] = [
+    (
+        "etc/passwd",
+        "root:x:0:0:root:/root:/bin/sh\ndaemon:x:2:2:daemon:/sbin:/sbin/nologin\nnobody:x:65534:65534:nobody:/:/sbin/nologin\n",
+    ),
+    (
+        "etc/group",
+        "root:x:0:root\ndaemon:x:2:\nadm:x:4:\ntty:x:5:\nwheel:x:10:root\nshadow:x:42:\nwww-data:x:82:\nusers:x:100:\nnogroup:x:65533:\nnobody:x:65534:\n",
+    ),
+    ("etc/hosts", "127.0.0.1\tlocalhost\n::1\tlocalhost\n"),
+    ("etc/nsswitch.conf", "passwd: files\ngroup: files\nshadow: files\nhosts: files dns\n"),
+    ("etc/shells", "/bin/sh\n/bin/ash\n"),
+    (
+        "etc/profile",
+        "umask 022\nfor script in /etc/profile.d/*.sh; do\n\t[ ! -r \"$script\" ] || . \"$script\"\ndone\nunset script\n",
+    ),
+    (
+        "etc/os-release",
+        concat!(
+            "NAME=isopod\nID=isopod\nID_LIKE=alpine\nVERSION_ID=",
+            env!("CARGO_PKG_VERSION"),
+            "\nPRETTY_NAME=\"isopod base\"\n"
+        ),
+    ),
+];
+
+/// The files that the packages are made of; by default those that are installed.
+#[derive(Debug)]
+pub(crate) struct Sources<'a> {
+    pub(crate) isobox: Option<&'a str>,
+    pub(crate) apk: Option<&'a str>,
+    pub(crate) ca_bundle: Option<&'a str>,
+}
+
+/// Writes the packages and an index into the repository at `path`.
+pub(crate) fn write_repository(
+    path: &Path,
+    sources: &Sources<'_>,
+    keys: &[SigningKey],
+) -> Result<(), Error> {
+    let directory = path.join(host_arch());
+    let read = |path: &Path| std::fs::read(path).map_err(Error::io(path.display()));
+    let (isobox, apk) = (program(sources.isobox, "isobox")?, program(sources.apk, "apk")?);
+    let bundle = sources.ca_bundle.or(CA_BUNDLES.into_iter().find(|path| Path::new(path).exists()));
+    let bundle = bundle.ok_or_else(|| {
+        Error::Refused("this host has no CA certificates: pass --ca-bundle".to_owned())
+    })?;
+    let applets = Command::new(&isobox)
+        .arg("--list-full")
+        .output()
+        .map_err(Error::io(isobox.display()))?
+        .stdout;
+    for built in [
+        layout(),
+        toolbox(read(&isobox)?, applets),
+        package_manager(read(&apk)?),
+        certificates(read(Path::new(bundle))?),
+    ] {
+        let (control, tree) = built.map_err(Error::Refused)?;
+        package::write(&directory, control, &tree, keys)?;
+    }
+    repository::write_index(&directory, keys).map(drop)
+}
+
+/// Returns the path of a program that is installed beside this one.
+fn program(given: Option<&str>, name: &str) -> Result<PathBuf, Error> {
+    // `apk` is installed as `isopod-apk`, so that it does not hide the host's own.
+    let beside = || {
+        let own = std::env::current_exe().ok()?;
+        [own.with_file_name(format!("isopod-{name}")), own.with_file_name(name)]
+            .into_iter()
+            .find(|path| path.is_file())
+    };
+    given.and_then(|path| std::path::absolute(path).ok()).or_else(beside).ok_or_else(|| {
+        Error::Refused(format!("there is no {name} beside isopod: pass --{name} FILE"))
+    })
+}
+
+fn control(name: &str, description: &str, provides: &str) -> Control {
+    let info = PackageInfo {
+        name: name.into(),
+        version: VERSION.into(),
+        description: description.into(),
+        arch: host_arch().into(),
+        license: env!("CARGO_PKG_LICENSE").into(),
+        origin: name.into(),
+        url: env!("CARGO_PKG_REPOSITORY").into(),
+        build_time: isopod_apk_db::source_date_epoch().unwrap_or(0),
+        provides: provides.into(),
+        ..PackageInfo::default()
+    };
+    Control { info, ..Control::default() }
+}
+
+fn layout() -> Result<(Control, Tree), String> {
+    let mut tree = Tree::default();
+    DIRECTORIES.split_whitespace().try_for_each(|path| tree.directory(path, 0o755))?;
+    [("root", 0o700), ("tmp", 0o1777), ("var/tmp", 0o1777)]
+        .iter()
+        .try_for_each(|(path, mode)| tree.directory(path, *mode))?;
+    FILES.iter().try_for_each(|(path, text)| tree.write(path, 0o644, *text))?;
+    let shadow = Entry {
+        gid: 42,
+        gname: b"shadow".to_vec(),
+        ..isopod_apk_format::v2::root_entry("etc/shadow", Kind::File, 0o640)
+    };
+    tree.insert(shadow, b"root:*::0:::::\ndaemon:!::0:::::\nnobody:!::0:::::\n".to_vec())?;
+    tree.symlink("var/run", "../run")?;
+    tree.symlink("var/lock", "../run/lock")?;
+    tree.symlink("etc/mtab", "../proc/mounts")?;
+    Ok((
+        control(PACKAGES[0], "Base directories and configuration", "alpine-baselayout=3.7.0-r0"),
+        tree,
+    ))
+}
+
+/// Only the binary and the shell belong to the package. The other links are unowned, as on Alpine,
+/// so that a package with the full version of a program can replace one.
+fn toolbox(binary: Vec<u8>, applets: Vec<u8>) -> Result<(Control, Tree), String> {
+    let mut tree = Tree::default();
+    tree.write("bin/isobox", 0o755, binary)?;
+    tree.symlink("bin/busybox", "isobox")?;
+    tree.symlink("bin/sh", "isobox")?;
+    tree.write("etc/busybox-paths.d/busybox", 0o644, applets)?;
+    let provides =
+        "/bin/sh busybox=1.37.0-r0 busybox-binsh=1.37.0-r0 cmd:busybox=1.37.0-r0 cmd:sh=1.37.0-r0";
+    let mut control = control(PACKAGES[1], "BusyBox-compatible toolbox and shell", provides);
+    control.info.provider_priority = 100;
+    control.scripts.insert(Script::Trigger, RELINK.into());
+    control.triggers = ["/bin", "/sbin", "/usr/bin", "/usr/sbin"].map(String::from).into();
+    Ok((control, tree))
+}
+
+fn package_manager(binary: Vec<u8>) -> Result<(Control, Tree), String> {
+    let mut tree = Tree::default();
+    tree.write("sbin/apk", 0o755, binary)?;
+    Ok((
+        control(
+            PACKAGES[2],
+            "Alpine-compatible package manager",
+            "apk-tools=3.0.6-r0 cmd:apk=3.0.6-r0",
+        ),
+        tree,
+    ))
+}
+
+fn certificates(bundle: Vec<u8>) -> Result<(Control, Tree), String> {
+    let mut tree = Tree::default();
+    tree.write("etc/ssl/certs/ca-certificates.crt", 0o644, bundle)?;
+    tree.symlink("etc/ssl/cert.pem", "certs/ca-certificates.crt")?;
+    let mut control = control(PACKAGES[3], "CA certificates of the host that built the image", "");
+    control.info.license = "MPL-2.0".into();
+    Ok((control, tree))
+}

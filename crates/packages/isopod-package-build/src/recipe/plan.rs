@@ -1,0 +1,300 @@
+//! Expands a recipe into the packages that it makes and the scripts that make them. No IO but the
+//! reading of pipeline files.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use isopod_apk_format::{Control, Dependency, PackageInfo, Script, version};
+
+use super::format::{Package, PackageOptions, Recipe, Step, Strings};
+use crate::package;
+
+/// The workspace inside the container.
+pub(super) const WORKSPACE: &str = "/home/build";
+/// The directory in the workspace that has a subdirectory for each package.
+pub(super) const OUTPUT: &str = "melange-out";
+const NESTING_LIMIT: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) outputs: Vec<(Control, PackageOptions)>,
+    pub(super) commands: Vec<Command>,
+    /// The packages that the steps need in the environment.
+    pub(super) needs: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Command {
+    pub(super) name: String,
+    pub(super) script: String,
+    pub(super) directory: String,
+    pub(super) environment: Strings,
+    /// The inputs of `fetch`, if a download comes first.
+    pub(super) fetch: Option<Strings>,
+}
+
+struct Planner<'a> {
+    plan: Plan,
+    builtin: BTreeMap<String, Step>,
+    pipeline_directories: &'a [PathBuf],
+}
+
+pub(super) fn plan(
+    recipe: &Recipe,
+    arch: &str,
+    pipeline_directories: &[PathBuf],
+) -> Result<Plan, String> {
+    let builtin =
+        isopod_yaml::from_str(include_str!("pipelines.yaml")).map_err(|error| error.to_string())?;
+    let mut planner = Planner { plan: Plan::default(), builtin, pipeline_directories };
+    let variables = variables(recipe, arch)?;
+    let main = Package { pipeline: recipe.pipeline.clone(), ..recipe.package.clone() };
+    let environment = substitute_all(&recipe.environment.environment, &variables)?;
+    let outer = Command { directory: WORKSPACE.to_owned(), environment, ..Command::default() };
+    for package in std::iter::once(&main).chain(&recipe.subpackages) {
+        let range = recipe
+            .data
+            .iter()
+            .find(|range| range.name == package.range)
+            .map(|range| range.items.clone());
+        let items = range.or(package.range.is_empty().then(|| [Default::default()].into()));
+        for (key, value) in items.ok_or_else(|| format!("data has no range {:?}", package.range))? {
+            let mut variables = variables.clone();
+            variables.extend([("range.key".to_owned(), key), ("range.value".to_owned(), value)]);
+            let name = substitute(&package.name, &variables)?;
+            let directory = format!("{WORKSPACE}/{OUTPUT}/{name}");
+            variables.extend(
+                ["targets.subpkgdir", "targets.contextdir"]
+                    .map(|key| (key.to_owned(), directory.clone())),
+            );
+            variables
+                .extend(["context.name", "subpkg.name"].map(|key| (key.to_owned(), name.clone())));
+            if holds(&package.condition, &variables)? {
+                planner.plan.outputs.push((
+                    control(&main, package, &variables)
+                        .map_err(|reason| format!("{name}: {reason}"))?,
+                    package.options.clone(),
+                ));
+                package
+                    .pipeline
+                    .iter()
+                    .try_for_each(|step| planner.step(step, &outer, &variables, 0))?;
+            }
+        }
+    }
+    Ok(planner.plan)
+}
+
+fn variables(recipe: &Recipe, arch: &str) -> Result<Strings, String> {
+    let package = &recipe.package;
+    let pairs = [
+        ("package.name", package.name.clone()),
+        ("package.version", package.version.clone()),
+        ("package.epoch", package.epoch.to_string()),
+        ("package.full-version", format!("{}-r{}", package.version, package.epoch)),
+        ("package.description", package.description.clone()),
+        ("package.srcdir", WORKSPACE.to_owned()),
+        ("targets.outdir", format!("{WORKSPACE}/{OUTPUT}")),
+        ("targets.destdir", format!("{WORKSPACE}/{OUTPUT}/{}", package.name)),
+        ("build.arch", arch.to_owned()),
+        (
+            "build.goarch",
+            crate::ARCHES
+                .iter()
+                .find(|(apk, ..)| *apk == arch)
+                .map_or(arch, |(_, oci, _)| oci)
+                .to_owned(),
+        ),
+        ("host.triplet.gnu", format!("{arch}-unknown-linux-gnu")),
+        ("host.triplet.rust", format!("{arch}-unknown-linux-gnu")),
+    ];
+    let mut variables: Strings = pairs.map(|(key, value)| (key.to_owned(), value)).into();
+    let own = substitute_all(&recipe.vars, &variables)?;
+    variables.extend(own.into_iter().map(|(key, value)| (format!("vars.{key}"), value)));
+    for transform in &recipe.var_transforms {
+        let pattern = regex_lite::Regex::new(&transform.pattern)
+            .map_err(|error| format!("var-transforms: {error}"))?;
+        let value = pattern
+            .replace_all(&substitute(&transform.from, &variables)?, &transform.replace)
+            .into_owned();
+        variables.insert(format!("vars.{}", transform.to), value);
+    }
+    Ok(variables)
+}
+
+impl Planner<'_> {
+    fn step(
+        &mut self,
+        step: &Step,
+        outer: &Command,
+        variables: &Strings,
+        depth: usize,
+    ) -> Result<(), String> {
+        if depth > NESTING_LIMIT {
+            return Err(format!("pipelines are nested more than {NESTING_LIMIT} deep"));
+        }
+        if !holds(&step.condition, variables)? {
+            return Ok(());
+        }
+        self.plan.needs.extend(step.needs.packages.iter().cloned());
+        let mut command = outer.clone();
+        command.environment.extend(substitute_all(&step.environment, variables)?);
+        if !step.working_directory.is_empty() {
+            command.directory = substitute(&step.working_directory, variables)?;
+        }
+        if let Some(name) = [&step.name, &step.uses].into_iter().find(|name| !name.is_empty()) {
+            command.name = substitute(name, variables)?;
+        }
+        if !step.uses.is_empty() {
+            let definition = self.definition(&step.uses)?;
+            let inputs = inputs(step, &definition, variables)?;
+            let mut variables = variables.clone();
+            variables
+                .extend(inputs.iter().map(|(key, value)| (format!("inputs.{key}"), value.clone())));
+            let fetch = (step.uses == "fetch").then_some(inputs);
+            self.step(&definition, &Command { fetch, ..command.clone() }, &variables, depth + 1)?;
+        }
+        if !step.runs.is_empty() {
+            self.plan
+                .commands
+                .push(Command { script: substitute(&step.runs, variables)?, ..command.clone() });
+        }
+        step.pipeline.iter().try_for_each(|step| self.step(step, &command, variables, depth + 1))
+    }
+
+    fn definition(&self, name: &str) -> Result<Step, String> {
+        match self
+            .pipeline_directories
+            .iter()
+            .map(|directory| directory.join(format!("{name}.yaml")))
+            .find(|path| path.exists())
+        {
+            Some(path) => crate::read_yaml(&path).map_err(|error| error.to_string()),
+            None => self.builtin.get(name).cloned().ok_or_else(|| {
+                let known: Vec<_> = self.builtin.keys().map(String::as_str).collect();
+                format!(
+                    "no pipeline {name:?}: put {name}.yaml into a --pipeline-dir, or use one of {}",
+                    known.join(", ")
+                )
+            }),
+        }
+    }
+}
+
+fn inputs(step: &Step, definition: &Step, variables: &Strings) -> Result<Strings, String> {
+    if let Some(unknown) = step.with.keys().find(|key| !definition.inputs.contains_key(*key)) {
+        return Err(format!("{} has no input {unknown:?}", step.uses));
+    }
+    let input = |(key, input): (&String, &super::format::Input)| match step
+        .with
+        .get(key)
+        .unwrap_or(&input.default)
+    {
+        value if value.is_empty() && input.required => {
+            Err(format!("{} needs the input {key:?}", step.uses))
+        }
+        value => Ok((key.clone(), substitute(value, variables)?)),
+    };
+    definition.inputs.iter().map(input).collect()
+}
+
+fn control(main: &Package, package: &Package, variables: &Strings) -> Result<Control, String> {
+    let text = |own: &String, inherited: &String| {
+        substitute(if own.is_empty() { inherited } else { own }, variables)
+    };
+    let list = |entries: &[String]| {
+        let entries = entries
+            .iter()
+            .map(|entry| substitute(entry, variables))
+            .collect::<Result<Vec<_>, _>>()?;
+        match entries.iter().find(|entry| !Dependency::parse(entry).is_valid()) {
+            Some(entry) => Err(format!("{entry:?} is not a valid dependency")),
+            None => Ok(package::list(entries)),
+        }
+    };
+    let priority = |text: &String| match substitute(text, variables)?.as_str() {
+        "" => Ok(0),
+        number => number.parse().map_err(|_| format!("{number:?} is not a priority")),
+    };
+    let full_version = &variables["package.full-version"];
+    if !version::is_valid(full_version) {
+        return Err(format!("{full_version:?} is not a valid version"));
+    }
+    let licenses: Vec<_> =
+        main.copyright.iter().map(|copyright| copyright.license.as_str()).collect();
+    let info = PackageInfo {
+        name: variables["context.name"].as_str().into(),
+        version: full_version.as_str().into(),
+        description: text(&package.description, &main.description)?.trim().into(),
+        arch: variables["build.arch"].as_str().into(),
+        license: licenses.join(" AND ").into(),
+        origin: main.name.as_str().into(),
+        url: text(&package.url, &main.url)?.into(),
+        commit: text(&package.commit, &main.commit)?.into(),
+        provider_priority: priority(&package.dependencies.provider_priority)?,
+        depends: list(&package.dependencies.runtime)?,
+        provides: list(&package.dependencies.provides)?,
+        replaces: list(&package.dependencies.replaces)?,
+        ..PackageInfo::default()
+    };
+    info.check().map_err(|error| error.to_string())?;
+    let own = &package.scriptlets;
+    let bodies = [
+        &own.trigger.script,
+        &own.pre_install,
+        &own.post_install,
+        &own.pre_deinstall,
+        &own.post_deinstall,
+        &own.pre_upgrade,
+        &own.post_upgrade,
+    ];
+    let scripts = Script::ALL.into_iter().zip(bodies).filter(|(_, body)| !body.is_empty());
+    Ok(Control {
+        info,
+        scripts: scripts
+            .map(|(script, body)| Ok((script, substitute(body, variables)?.into())))
+            .collect::<Result<_, String>>()?,
+        triggers: own.trigger.paths.clone(),
+        replaces_priority: priority(&package.dependencies.replaces_priority)?,
+        sha256: false,
+    })
+}
+
+/// Evaluates comparisons with `==` and `!=` that are joined by `&&` and `||`.
+fn holds(condition: &str, variables: &Strings) -> Result<bool, String> {
+    let operand = |text: &str| substitute(text.trim().trim_matches(['"', '\'']), variables);
+    let comparison = |text: &str| match (text.split_once("=="), text.split_once("!=")) {
+        (Some((a, b)), None) if !text.contains('(') => Ok(operand(a)? == operand(b)?),
+        (None, Some((a, b))) if !text.contains('(') => Ok(operand(a)? != operand(b)?),
+        _ => Err(format!(
+            "unsupported condition {condition:?}: expected comparisons joined by && and ||"
+        )),
+    };
+    let mut result = condition.is_empty();
+    for alternative in condition.split("||").filter(|_| !condition.is_empty()) {
+        result |= alternative
+            .split("&&")
+            .try_fold(true, |all, text| comparison(text).map(|holds| all && holds))?;
+    }
+    Ok(result)
+}
+
+fn substitute_all(values: &Strings, variables: &Strings) -> Result<Strings, String> {
+    values.iter().map(|(key, value)| Ok((key.clone(), substitute(value, variables)?))).collect()
+}
+
+/// Replaces each `${{NAME}}`.
+fn substitute(mut text: &str, variables: &Strings) -> Result<String, String> {
+    let mut out = String::new();
+    while let Some((before, rest)) = text.split_once("${{") {
+        let (name, after) = rest.split_once("}}").ok_or("a ${{ is not closed")?;
+        out += before;
+        match (variables.get(name.trim()), name.trim().strip_prefix("targets.package.")) {
+            (Some(value), _) => out += value,
+            (None, Some(package)) => out += &format!("{WORKSPACE}/{OUTPUT}/{package}"),
+            (None, None) => return Err(format!("the variable {} is not defined", name.trim())),
+        }
+        text = after;
+    }
+    Ok(out + text)
+}
