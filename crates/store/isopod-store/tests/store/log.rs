@@ -258,6 +258,10 @@ fn every_flipped_bit_is_found_or_harmless() {
                     assert_eq!(named, path);
                     assert!(at <= offset as u64, "said {at}, flipped {offset}");
                 }
+                // This byte is the format version, and a higher one is refused as newer.
+                Err(LogError::Io { source, .. }) if offset == 7 => {
+                    assert!(source.to_string().contains("newer isopod"), "{source}");
+                }
                 Err(other) => panic!("{path:?} {offset} {bit}: {other}"),
             }
             disk.flip(&path, offset, bit);
