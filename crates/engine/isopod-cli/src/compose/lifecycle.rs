@@ -104,7 +104,7 @@ pub(super) static DOWN: Command = Command {
     examples: &[
         ("down", "Remove the project's containers and networks"),
         ("down -v --rmi local", "Also remove its volumes and built images"),
-        ("compose -p shop down", "Remove a project whose files are gone"),
+        ("down --project-name shop", "Remove a project whose files are gone"),
     ],
     flags: &[DOWN_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN],
     operands: Operands::AtLeast(0),
