@@ -98,7 +98,11 @@ fn parse(args: Vec<OsString>) -> Result<Given, Reply> {
             refuse(format!("isopod registry: {error:#}\nSee 'isopod registry --help'.\n"))
         }),
         Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
-        Err(help) if help.is_output => Err(help),
+        Err(help) if help.is_output => {
+            // The kit answers to this flag without listing it, and this page has always listed it.
+            let options = format!("Options:\n  {:<36}Print this help\n", "-h, --help");
+            Err(Reply { text: help.text.replacen("Options:\n", &options, 1), ..help })
+        }
         Err(usage) => Err(refuse(usage.text)),
     }
 }

@@ -175,11 +175,11 @@ pub(super) const OPTIONS: &[Opt] = options! {
     "log-outputs": set!(|v| logging.outputs = list(v)), "stderr, stdout or file paths (stderr)";
     "enable-log-rotation": Switch(|s, on| s.logging.rotate = on), "Rotate log files by size";
     "log-rotation-config-json": Set(logging::rotation), "Limits of rotation, such as {\"maxsize\": 100, \"maxbackups\": 5}";
-    "logger": Set(|_, v| one_of(v, &["zap", "capnslog"])), "";
+    "logger": Set(|_, v| one_of(v, &["zap", "capnslog"])), "zap or capnslog; both write the format of --log-format";
     "debug": Switch(|s, on| if on { s.logging.level = LevelFilter::DEBUG }), "";
-    "metrics": Set(|_, _| Ok(())), "";
+    "metrics": Set(|_, _| Ok(())), "basic or extensive; both export the same metrics";
     "proxy": Set(|_, v| one_of(v, &["off"]).map_err(|_| format!("expected off: {V2}"))), "";
-    "experimental-initial-corrupt-check": Switch(|s, on| s.compare_first = on), "";
+    "experimental-initial-corrupt-check": Switch(|s, on| s.compare_first = on), "Former name of the InitialCorruptCheck feature gate";
 
     "ca-file": Refused("use --trusted-ca-file and --client-cert-auth"), "";
     "peer-ca-file": Refused("use --peer-trusted-ca-file and --peer-client-cert-auth"), "";
@@ -227,7 +227,7 @@ pub(super) const OPTIONS: &[Opt] = options! {
     "grpc-keepalive-min-time": Moot("client pings are not rate-limited"), "";
     "initial-election-tick-advance": MootSwitch("the first election takes at most one timeout"), "";
     "log-package-levels": Moot("--log-level applies to the whole process"), "";
-    "max-learners": Moot("a cluster has one learner at a time"), "";
+    "max-learners": Moot("a cluster has one learner at a time"), "Maximum number of learners (always 1)";
     "max-snapshots": Moot(SEGMENTS), "";
     "max-wals": Moot(SEGMENTS), "";
     "memory-mlock": MootSwitch("to prevent swapping, set MemorySwapMax=0 for the service"), "";
