@@ -97,3 +97,43 @@ pub fn label_value(text: &str) -> Vec<String> {
         .then(|| explain(rule, &format!("({NAME_PART})?"), &["MyValue", "my_value", "12345"]));
     too_long(text, 63, "characters").into_iter().chain(form).collect()
 }
+
+/// Checks a key of a ConfigMap or Secret, which becomes a file name.
+pub fn data_key(text: &str) -> Vec<String> {
+    let rule = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'";
+    let is_valid =
+        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let form = (!is_valid)
+        .then(|| explain(rule, "[-._a-zA-Z0-9]+", &["key.name", "KEY_NAME", "key-name"]));
+    let dots = match text {
+        "." | ".." => Some(format!("must not be '{text}'")),
+        _ => text.starts_with("..").then(|| "must not start with '..'".to_owned()),
+    };
+    too_long(text, 253, "characters").into_iter().chain(form).chain(dots).collect()
+}
+
+/// Checks the name of a port, an IANA service name.
+pub fn port_name(text: &str) -> Vec<String> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let rules = [
+        (text.len() > 15, "must be no more than 15 characters"),
+        (
+            text.is_empty() || !text.chars().all(is_allowed),
+            "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)",
+        ),
+        (
+            !text.contains(|c: char| c.is_ascii_lowercase()),
+            "must contain at least one letter (a-z)",
+        ),
+        (text.contains("--"), "must not contain consecutive hyphens"),
+        (text.starts_with('-') || text.ends_with('-'), "must not begin or end with a hyphen"),
+    ];
+    rules.into_iter().filter(|(broken, _)| *broken).map(|(_, message)| message.to_owned()).collect()
+}
+
+/// Checks the name of an environment variable.
+pub fn environment_variable(text: &str) -> Vec<String> {
+    let rule = "a valid environment variable name must consist only of printable ASCII characters other than '='";
+    let is_valid = text.chars().all(|c| (' '..='~').contains(&c) && c != '=');
+    (!is_valid).then(|| rule.to_owned()).into_iter().collect()
+}

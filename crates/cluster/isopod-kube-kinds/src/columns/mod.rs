@@ -1,5 +1,9 @@
 //! The columns that `kubectl get` shows.
 
+mod cells;
+mod kinds;
+mod pod;
+
 use serde_json::Value;
 
 use crate::Resource;
@@ -18,18 +22,23 @@ pub struct Column {
 }
 
 impl Resource {
-    /// Returns the columns of its Table.
+    /// Returns the columns of its Table. A kind without columns of its own shows name and age.
     pub fn columns(&self) -> Vec<Column> {
-        vec![
-            Column { name: "Name", cell_type: "string", format: "name", priority: 0 },
-            Column { name: "Age", cell_type: "string", format: "", priority: 0 },
-        ]
+        let column = |(header, _): &kinds::Definition| {
+            let name = header.trim_matches(['#', '+']);
+            Column {
+                name,
+                cell_type: if header.ends_with('#') { "integer" } else { "string" },
+                format: if name == "Name" { "name" } else { "" },
+                priority: i32::from(header.starts_with('+')),
+            }
+        };
+        kinds::definitions(self).iter().map(column).collect()
     }
 
     /// Returns an object's row, with one cell for each of [`Self::columns`].
     pub fn cells(&self, object: &Value, now_seconds: i64) -> Vec<Value> {
-        let metadata = &object["metadata"];
-        vec![metadata["name"].clone(), age(&metadata["creationTimestamp"], now_seconds).into()]
+        kinds::definitions(self).iter().map(|(_, cell)| cell.render(object, now_seconds)).collect()
     }
 }
 

@@ -1,0 +1,82 @@
+//! The Ready, Status and Restarts columns of pods.
+
+use serde_json::Value;
+
+use super::age;
+use super::cells::{condition, list, text};
+
+fn is_sidecar(pod: &Value, name: &Value) -> bool {
+    list(&pod["spec"]["initContainers"])
+        .iter()
+        .any(|own| own["name"] == *name && own["restartPolicy"] == "Always")
+}
+
+/// Returns the statuses of the containers that run for the pod's whole life.
+fn long_running(pod: &Value) -> impl Iterator<Item = &Value> {
+    let sidecars = list(&pod["status"]["initContainerStatuses"]).iter();
+    sidecars
+        .filter(|own| is_sidecar(pod, &own["name"]))
+        .chain(list(&pod["status"]["containerStatuses"]))
+}
+
+pub(super) fn ready(pod: &Value, _: i64) -> String {
+    let sidecars =
+        list(&pod["spec"]["initContainers"]).iter().filter(|own| own["restartPolicy"] == "Always");
+    let ready = long_running(pod).filter(|status| status["ready"] == true).count();
+    format!("{ready}/{}", list(&pod["spec"]["containers"]).len() + sidecars.count())
+}
+
+pub(super) fn restarts(pod: &Value, now: i64) -> String {
+    let count: i64 = long_running(pod).filter_map(|status| status["restartCount"].as_i64()).sum();
+    let ends = long_running(pod).map(|status| &status["lastState"]["terminated"]["finishedAt"]);
+    match ends.filter(|end| end.is_string() && count > 0).max_by_key(|end| end.as_str()) {
+        Some(last) => format!("{count} ({} ago)", age(last, now)),
+        None => count.to_string(),
+    }
+}
+
+/// Returns why a container waits or has ended.
+fn reason(status: &Value) -> Option<String> {
+    let state = &status["state"];
+    let Some(ended) = state.get("terminated") else {
+        return state["waiting"].get("reason").map(text);
+    };
+    Some(match (ended.get("reason"), ended.get("signal")) {
+        (Some(reason), _) => text(reason),
+        (None, Some(signal)) => format!("Signal:{signal}"),
+        (None, None) => format!("ExitCode:{}", ended["exitCode"]),
+    })
+}
+
+pub(super) fn status(pod: &Value, _: i64) -> String {
+    let own = &pod["status"];
+    if pod["metadata"].get("deletionTimestamp").is_some()
+        && own["phase"] != "Succeeded"
+        && own["phase"] != "Failed"
+    {
+        return "Terminating".to_owned();
+    }
+    let is_done = |status: &Value| {
+        status["state"]["terminated"]["exitCode"] == 0
+            || (is_sidecar(pod, &status["name"]) && status["started"] == true)
+    };
+    let pending =
+        list(&own["initContainerStatuses"]).iter().enumerate().find(|(_, status)| !is_done(status));
+    if let Some((index, status)) = pending.filter(|_| condition(pod, "Initialized") != "True") {
+        let progress = || format!("{index}/{}", list(&pod["spec"]["initContainers"]).len());
+        let reason = reason(status).filter(|reason| reason != "PodInitializing");
+        return format!("Init:{}", reason.unwrap_or_else(progress));
+    }
+    let containers = list(&own["containerStatuses"]);
+    let is_gated = list(&own["conditions"]).iter().any(|own| own["reason"] == "SchedulingGated");
+    match containers.iter().find_map(reason) {
+        Some(reason)
+            if reason == "Completed" && containers.iter().any(|own| own["ready"] == true) =>
+        {
+            if condition(pod, "Ready") == "True" { "Running" } else { "NotReady" }.to_owned()
+        }
+        Some(reason) => reason,
+        None if is_gated => "SchedulingGated".to_owned(),
+        None => text(own.get("reason").unwrap_or(&own["phase"])),
+    }
+}

@@ -1,0 +1,188 @@
+//! A position in an object that is being validated: its value, its path, and the list of errors.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+
+use isopod_kube_schema::{FieldError, FieldPath, Quantity};
+use serde_json::Value;
+
+use crate::{NameCheck, validate_annotations, validate_labels};
+
+#[derive(Clone)]
+pub(super) struct Cursor<'a> {
+    pub(super) value: &'a Value,
+    pub(super) path: FieldPath,
+    errors: &'a RefCell<Vec<FieldError>>,
+}
+
+impl<'a> Cursor<'a> {
+    pub(super) fn new(value: &'a Value, errors: &'a RefCell<Vec<FieldError>>) -> Self {
+        Self { value, path: FieldPath::default(), errors }
+    }
+
+    /// Moves to a field, or through several with dots.
+    pub(super) fn get(&self, path: &str) -> Self {
+        let value = path.split('.').fold(self.value, |value, name| &value[name]);
+        Self { value, path: self.path.child(path), errors: self.errors }
+    }
+
+    /// Moves to a field if it is set.
+    pub(super) fn find(&self, path: &str) -> Option<Self> {
+        Some(self.get(path)).filter(Self::is_set)
+    }
+
+    pub(super) fn items(&self) -> impl Iterator<Item = Self> + use<'a> {
+        let list = self.clone();
+        (self.value.as_array().into_iter().flatten().enumerate()).map(move |(index, value)| Self {
+            value,
+            path: list.path.at(index),
+            errors: list.errors,
+        })
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&'a str, Self)> + use<'a> {
+        let map = self.clone();
+        self.value.as_object().into_iter().flatten().map(move |(key, value)| {
+            (key.as_str(), Self { value, path: map.path.at(key), errors: map.errors })
+        })
+    }
+
+    /// Whether the value is neither absent nor an empty string.
+    pub(super) fn is_set(&self) -> bool {
+        !self.value.is_null() && self.value != ""
+    }
+
+    pub(super) fn text(&self) -> &'a str {
+        self.value.as_str().unwrap_or_default()
+    }
+
+    pub(super) fn int(&self) -> i64 {
+        self.value.as_i64().unwrap_or(0)
+    }
+
+    pub(super) fn quantity(&self) -> Option<Quantity> {
+        self.text().parse().ok()
+    }
+
+    pub(super) fn report(&self, errors: impl IntoIterator<Item = FieldError>) {
+        self.errors.borrow_mut().extend(errors);
+    }
+
+    pub(super) fn missing(&self, detail: &str) {
+        self.report([self.path.required(detail)]);
+    }
+
+    pub(super) fn forbidden(&self, detail: &str) {
+        self.report([self.path.forbidden(detail)]);
+    }
+
+    /// Reports the value as invalid. An absent one shows as an empty string.
+    pub(super) fn invalid(&self, detail: &str) {
+        let value = if self.value.is_null() { "".into() } else { self.value.clone() };
+        self.report([self.path.invalid(value, detail)]);
+    }
+
+    /// Reports an unset value, and returns a set one.
+    pub(super) fn required(self) -> Option<Self> {
+        if !self.is_set() {
+            self.missing("");
+        }
+        Some(self).filter(Self::is_set)
+    }
+
+    /// Reports each of these fields that is not set.
+    pub(super) fn require_all(&self, names: &[&str]) {
+        names.iter().for_each(|name| drop(self.get(name).required()));
+    }
+
+    /// Checks a name that is set.
+    pub(super) fn name(&self, check: NameCheck) {
+        if self.is_set() {
+            check(self.text()).iter().for_each(|message| self.invalid(message));
+        }
+    }
+
+    pub(super) fn required_name(&self, check: NameCheck) {
+        self.clone().required().inspect(|name| name.name(check));
+    }
+
+    /// Checks that a set value is one of the blank-separated words.
+    pub(super) fn one_of(&self, words: &str) {
+        let words: Vec<&str> = words.split(' ').collect();
+        if self.is_set() && !words.contains(&self.text()) {
+            self.report([self.path.not_supported(self.text(), &words)]);
+        }
+    }
+
+    pub(super) fn non_negative(&self) {
+        if self.int() < 0 || self.quantity().is_some_and(|quantity| quantity.nanos() < 0) {
+            self.invalid("must be greater than or equal to 0");
+        }
+    }
+
+    pub(super) fn between(&self, least: i64, most: i64) {
+        if !(least..=most).contains(&self.int()) {
+            let detail = format!("must be between {least} and {most}, inclusive");
+            self.report([self.path.invalid(self.int(), detail)]);
+        }
+    }
+
+    pub(super) fn port(&self) {
+        self.between(1, 65_535);
+    }
+
+    /// Reports a set value that `seen` already holds.
+    pub(super) fn unique(&self, seen: &mut HashSet<&'a Value>) {
+        if self.is_set() && !seen.insert(self.value) {
+            self.report([self.path.duplicate(self.value.clone())]);
+        }
+    }
+
+    /// Checks that these fields equal those of `old`, which stands at the same place.
+    pub(super) fn immutable(&self, old: &Value, paths: &[&str]) {
+        for path in paths {
+            let field = self.get(path);
+            if field.value != path.split('.').fold(old, |value, name| &value[name]) {
+                field.report([field.path.invalid(field.value.clone(), "field is immutable")]);
+            }
+        }
+    }
+
+    pub(super) fn labels(&self) {
+        self.report(validate_labels(self.value, &self.path));
+    }
+
+    pub(super) fn annotations(&self) {
+        self.report(validate_annotations(self.value, &self.path));
+    }
+
+    /// Checks a structured label selector.
+    pub(super) fn selector(&self) {
+        self.get("matchLabels").labels();
+        for expression in self.get("matchExpressions").items() {
+            let values = expression.get("values");
+            match expression.get("operator").text() {
+                "In" | "NotIn" if !values.is_set() => {
+                    values.missing("must be specified when `operator` is 'In' or 'NotIn'");
+                }
+                "Exists" | "DoesNotExist" if values.is_set() => {
+                    values.forbidden(
+                        "may not be specified when `operator` is 'Exists' or 'DoesNotExist'",
+                    );
+                }
+                "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
+                _ => expression.get("operator").invalid("not a valid selector operator"),
+            }
+            let key = expression.get("key");
+            crate::names::qualified_name(key.text())
+                .iter()
+                .for_each(|message| key.invalid(message));
+            values.items().for_each(|value| value.name(crate::names::label_value));
+        }
+    }
+
+    /// Returns the names of the set fields, without `except`.
+    pub(super) fn set_fields(&self, except: &[&str]) -> Vec<&'a str> {
+        self.entries().map(|(name, _)| name).filter(|name| !except.contains(name)).collect()
+    }
+}

@@ -1,0 +1,63 @@
+//! Roles and role bindings.
+
+use serde_json::Value;
+
+use super::cursor::Cursor;
+use crate::names;
+
+const GROUP: &str = "rbac.authorization.k8s.io";
+
+pub(super) fn role(role: &Cursor<'_>, namespaced: bool) {
+    for rule in role.get("rules").items() {
+        let need = |name: &str, detail: &str| {
+            if !rule.get(name).is_set() {
+                rule.get(name).missing(detail);
+            }
+        };
+        need("verbs", "verbs must contain at least one value");
+        let Some(urls) = rule.find("nonResourceURLs") else {
+            need("apiGroups", "resource rules must supply at least one api group");
+            need("resources", "resource rules must supply at least one resource");
+            continue;
+        };
+        if namespaced {
+            urls.invalid("namespaced rules cannot apply to non-resource URLs");
+        }
+        if !rule.set_fields(&["verbs", "nonResourceURLs"]).is_empty() {
+            urls.invalid("rules cannot apply to both regular resources and non-resource URLs");
+        }
+    }
+    role.get("aggregationRule.clusterRoleSelectors")
+        .items()
+        .for_each(|selector| selector.selector());
+}
+
+pub(super) fn binding(binding: &Cursor<'_>, namespaced: bool, old: Option<&Value>) {
+    let supported = |field: Cursor<'_>, values: &[&str]| {
+        if !values.contains(&field.text()) {
+            field.report([field.path.not_supported(field.text(), values)]);
+        }
+    };
+    let role = binding.get("roleRef");
+    supported(role.get("apiGroup"), &[GROUP]);
+    supported(
+        role.get("kind"),
+        if namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] },
+    );
+    role.get("name").required_name(names::path_segment);
+    for subject in binding.get("subjects").items() {
+        subject.require_all(&["name"]);
+        match subject.get("kind").text() {
+            "ServiceAccount" => {
+                subject.get("name").name(names::dns_subdomain);
+                supported(subject.get("apiGroup"), &[""]);
+                subject.require_all(if namespaced { &[] } else { &["namespace"] });
+            }
+            "User" | "Group" => supported(subject.get("apiGroup"), &[GROUP]),
+            _ => supported(subject.get("kind"), &["ServiceAccount", "User", "Group"]),
+        }
+    }
+    if old.is_some_and(|old| old["roleRef"] != *role.value) {
+        role.invalid("cannot change roleRef");
+    }
+}

@@ -1,0 +1,169 @@
+//! ConfigMaps, Secrets, persistent volumes, their claims and storage classes.
+
+use serde_json::Value;
+
+use super::cursor::Cursor;
+use crate::names;
+
+const DATA_BYTES_MAX: usize = 1 << 20;
+
+/// Checks the keys and the size of the named maps, and that immutable data stays as it is.
+fn data(object: &Cursor<'_>, maps: &[(&str, bool)], old: Option<&Value>) {
+    let mut bytes = 0;
+    for (name, is_base64) in maps {
+        for (key, value) in object.get(name).entries() {
+            value.report(
+                names::data_key(key).into_iter().map(|message| value.path.invalid(key, message)),
+            );
+            let length = value.text().len();
+            bytes +=
+                if *is_base64 { value.text().trim_end_matches('=').len() * 3 / 4 } else { length };
+        }
+    }
+    if bytes > DATA_BYTES_MAX {
+        object.report([object.path.child("data").too_long(DATA_BYTES_MAX)]);
+    }
+    let Some(old) = old.filter(|old| old["immutable"] == true) else { return };
+    let fields = ["immutable"].into_iter().chain(maps.iter().map(|(name, _)| *name));
+    for name in fields.filter(|name| object.value[name] != old[name]) {
+        object.get(name).forbidden("field is immutable when `immutable` is set");
+    }
+}
+
+pub(super) fn config_map(map: &Cursor<'_>, old: Option<&Value>) {
+    data(map, &[("data", false), ("binaryData", true)], old);
+    for (key, value) in
+        map.get("data").entries().filter(|(key, _)| !map.value["binaryData"][key].is_null())
+    {
+        value.report([value.path.invalid(key, "duplicate of key present in binaryData")]);
+    }
+}
+
+pub(super) fn secret(secret: &Cursor<'_>, old: Option<&Value>) {
+    old.inspect(|old| secret.immutable(old, &["type"]));
+    data(secret, &[("data", true)], old);
+    let lacks = |key: &&&str| secret.value["data"].get(**key).is_none();
+    let keys: &[&str] = match secret.get("type").text() {
+        "kubernetes.io/tls" => &["tls.crt", "tls.key"],
+        "kubernetes.io/dockercfg" => &[".dockercfg"],
+        "kubernetes.io/dockerconfigjson" => &[".dockerconfigjson"],
+        "kubernetes.io/ssh-auth" => &["ssh-privatekey"],
+        "kubernetes.io/basic-auth" if ["username", "password"].iter().all(|key| lacks(&key)) => {
+            &["username", "password"]
+        }
+        "kubernetes.io/service-account-token" => {
+            let (annotations, key) =
+                (secret.get("metadata.annotations"), "kubernetes.io/service-account.name");
+            secret.report(
+                annotations.value.get(key).is_none().then(|| annotations.path.at(key).required("")),
+            );
+            &[]
+        }
+        _ => &[],
+    };
+    secret.report(
+        keys.iter().filter(lacks).map(|key| secret.path.child("data").at(key).required("")),
+    );
+}
+
+fn access_modes(spec: &Cursor<'_>, detail: &str) {
+    let modes = spec.get("accessModes");
+    if !modes.is_set() {
+        modes.missing(detail);
+    }
+    for mut mode in modes.items() {
+        mode.path = modes.path.clone();
+        mode.one_of("ReadOnlyMany ReadWriteMany ReadWriteOnce ReadWriteOncePod");
+    }
+    if modes.items().count() > 1 && modes.items().any(|mode| mode.text() == "ReadWriteOncePod") {
+        modes.forbidden("may not use ReadWriteOncePod with other access modes");
+    }
+}
+
+pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
+    access_modes(spec, "at least 1 access mode is required");
+    spec.get("selector").selector();
+    let mut size = spec.get("resources.requests.storage");
+    let shrink_path = std::mem::replace(&mut size.path, spec.path.child("resources").at("storage"));
+    if size
+        .clone()
+        .required()
+        .and_then(|size| size.quantity())
+        .is_some_and(|size| size.nanos() <= 0)
+    {
+        size.invalid("must be greater than zero");
+    }
+    spec.get("storageClassName").name(names::dns_subdomain);
+    spec.get("volumeMode").one_of("Block Filesystem");
+    let Some(old) = old else { return };
+    let is_bound = old["status"]["phase"] == "Bound";
+    let may_change = |name: &str| match name {
+        "volumeName" | "storageClassName" => old["spec"][name].is_null(),
+        "resources" | "volumeAttributesClassName" => is_bound,
+        _ => false,
+    };
+    let mut fields = spec
+        .value
+        .as_object()
+        .into_iter()
+        .chain(old["spec"].as_object())
+        .flat_map(|spec| spec.keys());
+    if fields.any(|name| spec.value[name] != old["spec"][name] && !may_change(name)) {
+        spec.forbidden("spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims");
+    }
+    let amount = |value: &Value| value.as_str().and_then(|text| text.parse().ok());
+    if size.quantity() < amount(&old["spec"]["resources"]["requests"]["storage"])
+        && size.quantity() <= amount(&old["status"]["capacity"]["storage"])
+    {
+        spec.report([shrink_path.forbidden("field can not be less than status.capacity")]);
+    }
+}
+
+pub(super) fn volume(spec: &Cursor<'_>, old: Option<&Value>) {
+    const SETTINGS: [&str; 9] = [
+        "accessModes",
+        "capacity",
+        "claimRef",
+        "mountOptions",
+        "nodeAffinity",
+        "persistentVolumeReclaimPolicy",
+        "storageClassName",
+        "volumeAttributesClassName",
+        "volumeMode",
+    ];
+    access_modes(spec, "");
+    spec.require_all(&["capacity"]);
+    spec.get("persistentVolumeReclaimPolicy").one_of("Delete Recycle Retain");
+    let sources = spec.set_fields(&SETTINGS);
+    match sources[..] {
+        [] => spec.missing("must specify a volume type"),
+        ["local"] if !spec.get("nodeAffinity").is_set() => {
+            spec.get("nodeAffinity").missing("Local volume requires node affinity")
+        }
+        ["hostPath" | "local"] => spec.get(sources[0]).require_all(&["path"]),
+        ["csi"] => spec.get("csi").require_all(&["driver", "volumeHandle"]),
+        _ => sources[1..]
+            .iter()
+            .for_each(|extra| spec.get(extra).forbidden("may not specify more than 1 volume type")),
+    }
+    spec.get("storageClassName").name(names::dns_subdomain);
+    spec.get("volumeMode").one_of("Block Filesystem");
+    if old.is_some_and(|old| sources.iter().any(|name| spec.value[name] != old["spec"][name])) {
+        spec.get("persistentvolumesource")
+            .forbidden("spec.persistentvolumesource is immutable after creation");
+    }
+}
+
+pub(super) fn storage_class(class: &Cursor<'_>, old: Option<&Value>) {
+    class.get("provisioner").required_name(|name| names::qualified_name(&name.to_lowercase()));
+    class.get("reclaimPolicy").one_of("Delete Retain");
+    class.get("volumeBindingMode").one_of("Immediate WaitForFirstConsumer");
+    let Some(old) = old else { return };
+    for name in ["parameters", "provisioner", "reclaimPolicy"]
+        .into_iter()
+        .filter(|name| class.value[name] != old[name])
+    {
+        class.get(name).forbidden(&format!("updates to {name} are forbidden."));
+    }
+    class.immutable(old, &["volumeBindingMode"]);
+}
