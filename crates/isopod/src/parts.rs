@@ -42,6 +42,15 @@ pub(crate) const PARTS: &[Part] = &[
         isopod_package_build::image_main,
     )
     .when(isopod_package_build::names_image_file),
+    #[cfg(feature = "cluster")]
+    Part::new("server", "Run a Kubernetes API server", isopod_kube_cli::server_main)
+        .links(&["kube-apiserver"]),
+    #[cfg(feature = "cluster")]
+    Part::new(
+        "cluster",
+        "Show and revert changes to Kubernetes objects",
+        isopod_kube_cli::cluster_main,
+    ),
     #[cfg(feature = "toolbox")]
     Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
     #[cfg(feature = "engine")]

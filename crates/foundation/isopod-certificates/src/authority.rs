@@ -106,7 +106,19 @@ impl Authority {
     /// Signs a certificate with a new key.
     pub fn issue(&self, request: &Request, now: Timestamp) -> Result<Issued, CertificateError> {
         let key = new_key()?;
-        let certificate = self.sign(request, &key, now)?;
+        let certificate = self.sign(request, None, &key, now)?;
+        Ok(Issued { certificate, key: key.serialize_pem() })
+    }
+
+    /// Like [`Self::issue`], with an organization in the subject. Kubernetes reads it as a group.
+    pub fn issue_in_organization(
+        &self,
+        request: &Request,
+        organization: &str,
+        now: Timestamp,
+    ) -> Result<Issued, CertificateError> {
+        let key = new_key()?;
+        let certificate = self.sign(request, Some(organization), &key, now)?;
         Ok(Issued { certificate, key: key.serialize_pem() })
     }
 
@@ -118,12 +130,13 @@ impl Authority {
         now: Timestamp,
     ) -> Result<String, CertificateError> {
         let key = read_key(key_path)?;
-        self.sign(request, &key, now)
+        self.sign(request, None, &key, now)
     }
 
     fn sign(
         &self,
         request: &Request,
+        organization: Option<&str>,
         key: &KeyPair,
         now: Timestamp,
     ) -> Result<String, CertificateError> {
@@ -131,6 +144,9 @@ impl Authority {
             return Err(CertificateError::Expired { until: self.until.rfc3339() });
         }
         let mut params = params(&request.name, now, request.days)?;
+        if let Some(organization) = organization {
+            params.distinguished_name.push(DnType::OrganizationName, organization);
+        }
         params.not_after = params.not_after.min(date(self.until)?);
         params.subject_alt_names =
             request.names.iter().map(|name| alternative(name)).collect::<Result<_, _>>()?;

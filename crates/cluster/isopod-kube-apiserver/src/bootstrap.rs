@@ -1,0 +1,106 @@
+//! The objects that every cluster has.
+
+use futures_util::future::try_join_all;
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::decode::text;
+use crate::verbs::Change;
+use crate::{ApiError, Result, Server};
+
+const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
+
+impl Server {
+    pub(crate) async fn bootstrap(&self) -> Result<()> {
+        self.restore_system_objects().await?;
+        let priority_class = |name: &str, value: i64, description: &str| {
+            json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
+                "value": value, "description": description})
+        };
+        let ranges: Vec<_> = self.config.service_ranges.iter().map(ToString::to_string).collect();
+        let objects = [
+            priority_class(
+                "system-cluster-critical",
+                2_000_000_000,
+                "Pods that the cluster needs on some node.",
+            ),
+            priority_class(
+                "system-node-critical",
+                2_000_001_000,
+                "Pods that must stay on their node.",
+            ),
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"},
+                "spec": {"cidrs": ranges}}),
+        ];
+        try_join_all(objects.map(|object| self.ensure(object))).await?;
+        try_join_all(self.current_objects().into_iter().map(|object| self.replace(object))).await?;
+        Ok(())
+    }
+
+    /// Creates the system namespaces and the Service `kubernetes`, if they are missing.
+    pub(crate) async fn restore_system_objects(&self) -> Result<()> {
+        let namespace =
+            |name| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+        try_join_all(NAMESPACES.map(|name| self.ensure(namespace(name)))).await?;
+        let service = json!({"apiVersion": "v1", "kind": "Service",
+            "metadata": {"name": "kubernetes", "namespace": "default",
+                "labels": {"component": "apiserver", "provider": "kubernetes"}},
+            "spec": {"clusterIP": self.config.service_ranges[0].address(1).to_string(), "ipFamilyPolicy": "SingleStack",
+                "ports": [{"name": "https", "port": 443, "targetPort": self.config.port}]}});
+        self.ensure(service).await
+    }
+
+    /// Returns the objects that follow the settings, and so are written at every start.
+    fn current_objects(&self) -> Vec<Value> {
+        let address = self.config.advertise_address;
+        let ports = json!([{"name": "https", "port": self.config.port}]);
+        let metadata = |label: &str, value: &str| json!({"name": "kubernetes", "namespace": "default", "labels": {label: value}});
+        let mut objects = vec![json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
+            "data": {"client-ca-file": self.config.client_ca}})];
+        // An endpoint may not be a loopback address.
+        if !address.is_loopback() {
+            objects.push(json!({"apiVersion": "v1", "kind": "Endpoints",
+                "metadata": metadata("endpointslice.kubernetes.io/skip-mirror", "true"),
+                "subsets": [{"addresses": [{"ip": address.to_string()}], "ports": ports}]}));
+            objects.push(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+                "metadata": metadata("kubernetes.io/service-name", "kubernetes"),
+                "addressType": if address.is_ipv6() { "IPv6" } else { "IPv4" }, "ports": ports,
+                "endpoints": [{"addresses": [address.to_string()], "conditions": {"ready": true}}]}));
+        }
+        objects
+    }
+
+    fn call_for(&self, object: &Value) -> Call {
+        let served = self.registry.builtin(object["kind"].as_str().unwrap_or_default());
+        Call::internal(served, text(object, "namespace"), text(object, "name"))
+    }
+
+    /// Creates a built-in object as the server itself, unless it exists.
+    pub(crate) async fn ensure(&self, mut object: Value) -> Result<()> {
+        let call = self.call_for(&object);
+        if self.storage.get(&call.key()).is_some() {
+            return Ok(());
+        }
+        call.canonicalize(&mut object).map_err(ApiError::internal)?;
+        match self.create(&call, object).await {
+            Err(error) if error.reason != "AlreadyExists" => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates or overwrites a built-in object. A refusal, as by a webhook that is down, must not
+    /// keep the server from starting, so it is only logged.
+    async fn replace(&self, mut object: Value) -> Result<()> {
+        let call = self.call_for(&object);
+        call.canonicalize(&mut object).map_err(ApiError::internal)?;
+        let result = match self.storage.get(&call.key()) {
+            Some(_) => self.update(&call, &Change::Replace(object)).await.map(drop),
+            None => self.ensure(object).await,
+        };
+        if let Err(error) = result {
+            tracing::warn!(%error, kind = call.served.kind, name = call.name, "cannot write a system object");
+        }
+        Ok(())
+    }
+}

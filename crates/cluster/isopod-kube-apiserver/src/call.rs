@@ -1,0 +1,153 @@
+//! One request for a resource, after routing.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use isopod_base::times::Timestamp;
+use isopod_kube_patch::FieldManager;
+use isopod_kube_schema::{FieldPath, format_time};
+use isopod_kube_storage::Key;
+
+use crate::access::User;
+use crate::registry::Served;
+use crate::request::RequestInfo;
+use crate::{ApiError, Result};
+
+const MANAGER_LENGTH_MAX: usize = 128;
+
+/// The treatment of unknown and duplicate fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FieldValidation {
+    Ignore,
+    Warn,
+    Strict,
+}
+
+/// The texts of a response's `Warning` headers. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Warnings(Arc<Mutex<Vec<String>>>);
+
+impl Warnings {
+    /// Keeps a hostile body from causing megabytes of headers.
+    const COUNT_MAX: usize = 64;
+
+    pub(crate) fn add(&self, text: impl Into<String>) {
+        let (mut all, text) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), text.into());
+        if all.len() < Self::COUNT_MAX && !all.contains(&text) {
+            all.push(text);
+        }
+    }
+
+    pub(crate) fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// The context that every step of a verb shares.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub(crate) user: User,
+    pub(crate) served: Arc<Served>,
+    /// Empty for a cluster-scoped resource, and for all namespaces.
+    pub(crate) namespace: String,
+    /// The name in the URL; empty for a collection.
+    pub(crate) name: String,
+    pub(crate) subresource: String,
+    pub(crate) dry_run: bool,
+    pub(crate) manager: String,
+    pub(crate) validation: FieldValidation,
+    /// The request's time in RFC 3339.
+    pub(crate) now: String,
+    pub(crate) now_s: i64,
+    pub(crate) warnings: Warnings,
+}
+
+impl Call {
+    /// Returns a call that the server makes itself. It passes admission, but not authorization.
+    pub(crate) fn internal(served: Arc<Served>, namespace: &str, name: &str) -> Self {
+        let now_s = Timestamp::now().seconds();
+        Self {
+            user: User::apiserver(),
+            namespace: if served.namespaced { namespace.into() } else { String::new() },
+            served,
+            name: name.into(),
+            subresource: String::new(),
+            dry_run: false,
+            manager: "kube-apiserver".into(),
+            validation: FieldValidation::Strict,
+            now: format_time(now_s).unwrap_or_default(),
+            now_s,
+            warnings: Warnings::default(),
+        }
+    }
+
+    /// Returns a client's call, with the options of its query.
+    pub(crate) fn new(
+        user: User,
+        served: Arc<Served>,
+        info: &RequestInfo,
+        user_agent: &str,
+    ) -> Result<Self> {
+        let options = match info.verb {
+            "create" => "CreateOptions",
+            "update" => "UpdateOptions",
+            "patch" => "PatchOptions",
+            _ => "DeleteOptions",
+        };
+        let refuse = |error| Err(ApiError::invalid_option(options, error));
+        let validation = match info.query.get("fieldValidation") {
+            "Ignore" => FieldValidation::Ignore,
+            "" | "Warn" => FieldValidation::Warn,
+            "Strict" => FieldValidation::Strict,
+            other => {
+                let supported = ["", "Ignore", "Strict", "Warn"];
+                return refuse(FieldPath::new("fieldValidation").not_supported(other, &supported));
+            }
+        };
+        let dry_run = info.query.all("dryRun");
+        if dry_run.iter().any(|stage| *stage != "All") {
+            return refuse(FieldPath::new("dryRun").not_supported(dry_run, &["All"]));
+        }
+        let manager = match info.query.get("fieldManager") {
+            "" => user_agent
+                .split('/')
+                .next()
+                .unwrap_or_default()
+                .chars()
+                .take(MANAGER_LENGTH_MAX)
+                .collect(),
+            name if name.len() <= MANAGER_LENGTH_MAX => name.to_owned(),
+            _ => return refuse(FieldPath::new("fieldManager").too_long(MANAGER_LENGTH_MAX)),
+        };
+        Ok(Self {
+            user,
+            subresource: info.subresource.clone(),
+            dry_run: !dry_run.is_empty(),
+            manager: if manager.is_empty() { "unknown".into() } else { manager },
+            validation,
+            ..Self::internal(served, &info.namespace, &info.name)
+        })
+    }
+
+    pub(crate) fn key(&self) -> Key {
+        self.served.key(&self.namespace, &self.name)
+    }
+
+    pub(crate) fn field_manager(&self) -> FieldManager<'_> {
+        FieldManager {
+            schema: self.served.strategy.schema(),
+            name: &self.manager,
+            api_version: &self.served.api_version,
+            subresource: &self.subresource,
+            reset_fields: self.served.strategy.reset_fields(&self.subresource),
+            now: &self.now,
+        }
+    }
+
+    pub(crate) fn not_found(&self) -> ApiError {
+        ApiError::not_found(&self.served.group, &self.served.plural, &self.name)
+    }
+
+    pub(crate) fn conflict(&self, cause: &str) -> ApiError {
+        ApiError::conflict(&self.served.group, &self.served.plural, &self.name, cause)
+    }
+}

@@ -1,0 +1,220 @@
+//! Request bodies: JSON, YAML and protobuf, and the checks that every decoded object passes.
+
+use bytes::Bytes;
+use isopod_kube_schema::{DecodeError, Message, normalize, protobuf};
+use serde_json::{Value, json};
+
+use crate::call::{Call, FieldValidation};
+use crate::duplicates::duplicate_fields;
+use crate::{ApiError, Result};
+
+/// A request's body with its media type.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Input {
+    /// The `Content-Type` without parameters.
+    pub(crate) media_type: String,
+    pub(crate) bytes: Bytes,
+}
+
+impl Input {
+    /// Parses the body by its media type.
+    pub(crate) fn parse(&self) -> Result<Value> {
+        match self.media_type.as_str() {
+            "" | "application/json" => serde_json::from_slice(&self.bytes).map_err(|error| {
+                ApiError::bad_request(format!(
+                    "couldn't get version/kind; json parse error: {error}"
+                ))
+            }),
+            "application/yaml" => self.parse_yaml(),
+            protobuf::MEDIA_TYPE => protobuf::decode(&self.bytes).map_err(ApiError::bad_request),
+            _ => Err(unsupported_media_type(&[
+                "application/json",
+                "application/yaml",
+                protobuf::MEDIA_TYPE,
+            ])),
+        }
+    }
+
+    /// Parses the first YAML document. Most clients send JSON under this type.
+    pub(crate) fn parse_yaml(&self) -> Result<Value> {
+        if let Ok(value) = serde_json::from_slice(&self.bytes) {
+            return Ok(value);
+        }
+        let fail = |error: &dyn std::fmt::Display| {
+            ApiError::bad_request(format!("error decoding YAML: {error}"))
+        };
+        let text = std::str::from_utf8(&self.bytes).map_err(|error| fail(&error))?;
+        let documents = isopod_yaml::parse_with(text, &isopod_yaml::Options::kubernetes());
+        let first = documents.map_err(|error| fail(&error))?.into_iter().next().unwrap_or_default();
+        first.to_json().map_err(|error| fail(&error))
+    }
+}
+
+pub(crate) fn unsupported_media_type(accepted: &[&str]) -> ApiError {
+    let message = "the body of the request was in an unknown format - accepted media types include";
+    ApiError::new(415, "UnsupportedMediaType", format!("{message}: {}", accepted.join(", ")))
+}
+
+impl Call {
+    /// Decodes the body of a create or an update: checks, normalizes and defaults it.
+    pub(crate) fn decode(&self, input: &Input) -> Result<Value> {
+        let mut object = input.parse()?;
+        self.check_kind(&mut object)?;
+        let (api_version, kind) = self.served.body_kind(&self.subresource);
+        let version = api_version.rsplit('/').next().unwrap_or_default();
+        let refuse = |cause: String| {
+            ApiError::bad_request(format!(
+                "{kind} in version {version:?} cannot be handled as a {kind}: {cause}"
+            ))
+        };
+        let unknown = self.canonicalize(&mut object).map_err(|error| refuse(error.to_string()))?;
+        self.check_fields(&unknown, input).map_err(refuse)?;
+        self.check_identity(&mut object)?;
+        Ok(object)
+    }
+
+    /// Checks `apiVersion` and `kind`, which a built-in object may leave out.
+    pub(crate) fn check_kind(&self, object: &mut Value) -> Result<()> {
+        let (api_version, kind) = self.served.body_kind(&self.subresource);
+        if !object.is_object() {
+            return Err(ApiError::bad_request(format!("the request body is not a {kind} object")));
+        }
+        for (name, words, expected) in
+            [("apiVersion", "API version", api_version), ("kind", "kind", kind)]
+        {
+            match &object[name] {
+                found if found == expected => {}
+                found if (found.is_null() || found == "") && self.message().is_some() => {
+                    object[name] = expected.into()
+                }
+                found => {
+                    let found = found.as_str().unwrap_or_default();
+                    return Err(ApiError::bad_request(format!(
+                        "the {words} in the data ({found}) does not match the expected {words} ({expected})"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the built-in type of this call's bodies; `None` for a custom resource.
+    fn message(&self) -> Option<&'static Message> {
+        let (api_version, kind) = self.served.body_kind(&self.subresource);
+        Message::of_kind(api_version, kind)
+            .filter(|_| self.served.builtin.is_some() || !self.has_own_kind())
+    }
+
+    fn has_own_kind(&self) -> bool {
+        self.served.body_kind(&self.subresource) == self.served.body_kind("")
+    }
+
+    /// Normalizes and defaults a JSON object of this call's kind. Returns its unknown fields.
+    pub(crate) fn canonicalize(
+        &self,
+        object: &mut Value,
+    ) -> std::result::Result<Vec<String>, DecodeError> {
+        match self.message().filter(|_| !self.has_own_kind()) {
+            Some(message) => {
+                let unknown = normalize(message, object)?;
+                isopod_kube_kinds::set_defaults(message, object);
+                Ok(unknown)
+            }
+            None => {
+                let unknown = self.normalize(object)?;
+                self.served.strategy.set_defaults(object);
+                Ok(unknown)
+            }
+        }
+    }
+
+    /// Normalizes a JSON object of the resource's own kind, without defaults.
+    pub(crate) fn normalize(
+        &self,
+        object: &mut Value,
+    ) -> std::result::Result<Vec<String>, DecodeError> {
+        let mut unknown = Vec::new();
+        if self.served.builtin.is_none() {
+            if object["metadata"].is_null() {
+                object["metadata"] = json!({});
+            }
+            let message = Message::named("meta.v1.ObjectMeta").expect("built in");
+            unknown.extend(
+                normalize(message, &mut object["metadata"])?
+                    .iter()
+                    .map(|path| format!("metadata.{path}")),
+            );
+        }
+        unknown.extend(self.served.strategy.normalize(object)?);
+        Ok(unknown)
+    }
+
+    /// Returns the object that field ownership of a new one starts from.
+    pub(crate) fn empty_object(&self) -> Value {
+        let mut object = json!({"apiVersion": self.served.api_version, "kind": self.served.kind});
+        self.normalize(&mut object).ok();
+        object
+    }
+
+    /// Applies `fieldValidation` to unknown fields and to duplicates in a JSON body.
+    pub(crate) fn check_fields(
+        &self,
+        unknown: &[String],
+        input: &Input,
+    ) -> std::result::Result<(), String> {
+        if self.validation == FieldValidation::Ignore {
+            return Ok(());
+        }
+        let duplicates = duplicate_fields(&input.bytes)
+            .into_iter()
+            .map(|path| format!("duplicate field {path:?}"));
+        let problems: Vec<_> = unknown
+            .iter()
+            .map(|path| format!("unknown field {path:?}"))
+            .chain(duplicates)
+            .collect();
+        if self.validation == FieldValidation::Strict && !problems.is_empty() {
+            return Err(format!("strict decoding error: {}", problems.join(", ")));
+        }
+        problems.into_iter().for_each(|problem| self.warnings.add(problem));
+        Ok(())
+    }
+
+    /// Checks a normalized object's name and namespace against the URL, and fills in the latter.
+    pub(crate) fn check_identity(&self, object: &mut Value) -> Result<()> {
+        let name = text(object, "name");
+        if !self.name.is_empty()
+            && name != self.name
+            && !(name.is_empty() && self.subresource == "token")
+        {
+            return Err(ApiError::bad_request(format!(
+                "the name of the object ({name}) does not match the name on the URL ({})",
+                self.name
+            )));
+        }
+        match text(object, "namespace") {
+            _ if !self.served.namespaced => set_metadata(object, "namespace", Value::Null),
+            "" => set_metadata(object, "namespace", self.namespace.as_str()),
+            namespace if namespace == self.namespace => {}
+            _ => {
+                let message = "the namespace of the provided object does not match the namespace sent on the request";
+                return Err(ApiError::bad_request(message));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns a string of an object's metadata, or an empty one.
+pub(crate) fn text<'a>(object: &'a Value, name: &str) -> &'a str {
+    object["metadata"][name].as_str().unwrap_or_default()
+}
+
+/// Sets a member of a normalized object's metadata. Null removes it.
+pub(crate) fn set_metadata(object: &mut Value, name: &str, value: impl Into<Value>) {
+    let Some(Value::Object(metadata)) = object.get_mut("metadata") else { return };
+    match value.into() {
+        Value::Null => metadata.remove(name),
+        value => metadata.insert(name.to_owned(), value),
+    };
+}

@@ -1,0 +1,184 @@
+//! Discovery: the legacy documents for each group and version, and the aggregated one.
+
+use http::HeaderMap;
+use http::header::{ETAG, HeaderValue, VARY};
+use serde_json::{Value, json};
+
+use crate::encode::{JSON, Response, header, respond, respond_json};
+use crate::registry::Served;
+use crate::tls::sha256_hex;
+use crate::{ApiError, Result, Server};
+
+const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+
+/// The resources of a group by version, the preferred version first.
+struct Group<'a> {
+    name: &'a str,
+    versions: Vec<Vec<&'a Served>>,
+}
+
+impl Server {
+    /// Serves `/api` and `/apis`, and the groups and versions below them.
+    pub(crate) fn discovery(&self, path: &[&str], headers: &HeaderMap) -> Result<Response> {
+        let all = self.registry.all();
+        let is_core = path[0] == "api";
+        let groups = groups(
+            all.iter().map(|served| &**served).filter(|served| served.group.is_empty() == is_core),
+        );
+        let group = |name: &str| {
+            groups.iter().find(|group| group.name == name).ok_or_else(ApiError::no_route)
+        };
+        let resources = |name: &str, version: &str| {
+            let found =
+                group(name)?.versions.iter().find(|resources| resources[0].version == version);
+            found.map(|resources| resource_list(resources)).ok_or_else(ApiError::no_route)
+        };
+        let document = match path {
+            [_] if wants_aggregated(header(headers, "accept")) => {
+                let list = json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2",
+                    "metadata": {}, "items": groups.iter().map(aggregated).collect::<Value>()});
+                return Ok(respond_cached(AGGREGATED, list.to_string(), headers));
+            }
+            ["api"] => {
+                let address =
+                    std::net::SocketAddr::new(self.config.advertise_address, self.config.port);
+                json!({"kind": "APIVersions", "versions": ["v1"],
+                    "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": address.to_string()}]})
+            }
+            ["apis"] => {
+                json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups.iter().map(legacy).collect::<Value>()})
+            }
+            ["api", version] => resources("", version)?,
+            ["apis", name] => {
+                let mut document = legacy(group(name)?);
+                (document["kind"], document["apiVersion"]) = ("APIGroup".into(), "v1".into());
+                document
+            }
+            ["apis", name, version] => resources(name, version)?,
+            _ => return Err(ApiError::no_route()),
+        };
+        Ok(respond(200, JSON, format!("{document}\n")))
+    }
+
+    /// Serves `/`: the list of paths.
+    pub(crate) fn index(&self) -> Response {
+        let fixed = [
+            "/api",
+            "/apis",
+            "/healthz",
+            "/livez",
+            "/metrics",
+            "/openapi/v3",
+            "/readyz",
+            "/version",
+        ];
+        let mut paths: std::collections::BTreeSet<String> = fixed.map(String::from).into();
+        paths
+            .extend(self.registry.all().iter().map(|served| format!("/{}", served.version_path())));
+        respond_json(200, &json!({"paths": paths}))
+    }
+}
+
+/// Responds with an ETag, or with 304 if the client has the document.
+pub(crate) fn respond_cached(
+    content_type: &'static str,
+    body: impl Into<bytes::Bytes>,
+    headers: &HeaderMap,
+) -> Response {
+    let body = body.into();
+    let tag = format!("\"{}\"", sha256_hex(&body));
+    let mut response = match header(headers, "if-none-match") == tag {
+        true => respond(304, content_type, ""),
+        false => respond(200, content_type, body),
+    };
+    response.headers_mut().insert(ETAG, HeaderValue::from_str(&tag).expect("hexadecimal text"));
+    response.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
+    response
+}
+
+fn wants_aggregated(accept: &str) -> bool {
+    accept.split(',').any(|offer| {
+        AGGREGATED.split(';').all(|part| offer.split(';').any(|own| own.trim() == part))
+    })
+}
+
+fn groups<'a>(resources: impl Iterator<Item = &'a Served>) -> Vec<Group<'a>> {
+    let mut groups: Vec<Group<'a>> = Vec::new();
+    for served in resources {
+        match groups.iter_mut().find(|group| group.name == served.group) {
+            None => groups.push(Group { name: &served.group, versions: vec![vec![served]] }),
+            Some(group) => {
+                match group.versions.iter_mut().find(|others| others[0].version == served.version) {
+                    Some(others) => others.push(served),
+                    None => group.versions.push(vec![served]),
+                }
+            }
+        }
+    }
+    groups
+}
+
+fn legacy(group: &Group<'_>) -> Value {
+    let versions = group
+        .versions
+        .iter()
+        .map(|all| json!({"groupVersion": all[0].api_version, "version": all[0].version}));
+    let versions: Value = versions.collect();
+    json!({"name": group.name, "preferredVersion": versions[0], "versions": versions})
+}
+
+fn resource_list(resources: &[&Served]) -> Value {
+    let mut entries = Vec::new();
+    for served in resources {
+        let entry = json!({"name": served.plural, "singularName": served.singular,
+            "namespaced": served.namespaced, "kind": served.kind, "verbs": served.verbs});
+        entries.push(with_aliases(entry, served));
+        for subresource in &served.subresources {
+            let (api_version, kind) = served.body_kind(subresource.name);
+            let mut entry = json!({"name": format!("{}/{}", served.plural, subresource.name), "singularName": "",
+                "namespaced": served.namespaced, "kind": kind, "verbs": subresource.verbs});
+            if let Some((group, version)) =
+                api_version.split_once('/').filter(|_| api_version != served.api_version)
+            {
+                (entry["group"], entry["version"]) = (group.into(), version.into());
+            }
+            entries.push(entry);
+        }
+    }
+    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": resources[0].api_version, "resources": entries})
+}
+
+fn aggregated(group: &Group<'_>) -> Value {
+    let resource = |served: &&Served| {
+        let mut entry = json!({"resource": served.plural, "responseKind": group_version_kind(served, ""),
+            "scope": if served.namespaced { "Namespaced" } else { "Cluster" },
+            "singularResource": served.singular, "verbs": served.verbs});
+        if !served.subresources.is_empty() {
+            entry["subresources"] = (served.subresources.iter())
+                .map(|s| json!({"subresource": s.name, "responseKind": group_version_kind(served, s.name), "verbs": s.verbs}))
+                .collect();
+        }
+        with_aliases(entry, served)
+    };
+    let versions = group.versions.iter().map(|all| {
+        json!({"version": all[0].version, "freshness": "Current", "resources": all.iter().map(resource).collect::<Value>()})
+    });
+    let metadata = if group.name.is_empty() { json!({}) } else { json!({"name": group.name}) };
+    json!({"metadata": metadata, "versions": versions.collect::<Value>()})
+}
+
+/// Returns the group, version and kind of a subresource's bodies, or of the object itself.
+pub(crate) fn group_version_kind(served: &Served, subresource: &str) -> Value {
+    let (api_version, kind) = served.body_kind(subresource);
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    json!({"group": group, "version": version, "kind": kind})
+}
+
+fn with_aliases(mut entry: Value, served: &Served) -> Value {
+    for (name, list) in [("shortNames", &served.short_names), ("categories", &served.categories)] {
+        if !list.is_empty() {
+            entry[name] = list.clone().into();
+        }
+    }
+    entry
+}

@@ -1,0 +1,338 @@
+//! Responses: content negotiation, and the encodings of objects, lists and watch events.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER};
+use http::{HeaderMap, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full};
+use isopod_base::times::Timestamp;
+use isopod_kube_schema::{Message, protobuf};
+use isopod_kube_storage::Object;
+use serde_json::{Value, json};
+
+use crate::registry::Served;
+use crate::request::Query;
+use crate::{ApiError, Result};
+
+pub(crate) type Response = http::Response<UnsyncBoxBody<Bytes, Infallible>>;
+
+pub(crate) const JSON: &str = "application/json";
+const YAML: &str = "application/yaml";
+
+/// Returns a response with a complete body.
+pub(crate) fn respond(code: u16, content_type: &'static str, body: impl Into<Bytes>) -> Response {
+    let mut response = Response::new(Full::new(body.into()).boxed_unsync());
+    *response.status_mut() =
+        StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+pub(crate) fn respond_json(code: u16, value: &Value) -> Response {
+    respond(code, JSON, format!("{value}\n"))
+}
+
+/// Returns an error's Status. Every client reads it as JSON.
+pub(crate) fn respond_error(error: &ApiError) -> Response {
+    let mut response = respond_json(error.code, &error.status());
+    if let Some(seconds) =
+        error.details["retryAfterSeconds"].as_u64().filter(|seconds| *seconds > 0)
+    {
+        response.headers_mut().insert(RETRY_AFTER, seconds.into());
+    }
+    response
+}
+
+/// Returns a header's text, or an empty one.
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Json,
+    Yaml,
+    Protobuf,
+}
+
+/// The transformation that `as=` in the Accept header asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum View {
+    Object,
+    Table,
+    Metadata,
+}
+
+/// The encoder for one request's response.
+pub(crate) struct Encoder {
+    served: Arc<Served>,
+    format: Format,
+    view: View,
+    /// The `apiVersion` of a Table or a PartialObjectMetadata.
+    meta_version: String,
+    /// A Table's `includeObject`.
+    include: String,
+    /// Whether stored bytes can be sent as they are.
+    is_direct: bool,
+}
+
+impl Encoder {
+    /// Picks the first of the best media types in `accept` that can be served.
+    pub(crate) fn negotiate(served: Arc<Served>, accept: &str, query: &Query) -> Result<Self> {
+        let mut offers: Vec<Vec<&str>> =
+            accept.split(',').map(|offer| offer.split(';').map(str::trim).collect()).collect();
+        fn parameter<'a>(offer: &[&'a str], prefix: &str) -> &'a str {
+            offer.iter().find_map(|text| text.strip_prefix(prefix)).unwrap_or_default()
+        }
+        let quality = |offer: &[&str]| parameter(offer, "q=").parse::<f32>().unwrap_or(1.0);
+        offers.sort_by(|a, b| quality(b).total_cmp(&quality(a)));
+        let choice = offers.iter().find_map(|offer| {
+            let view =
+                match (parameter(offer, "as="), parameter(offer, "g="), parameter(offer, "v=")) {
+                    ("", ..) => View::Object,
+                    ("Table", "meta.k8s.io", "v1" | "v1beta1") => View::Table,
+                    (
+                        "PartialObjectMetadata" | "PartialObjectMetadataList",
+                        "meta.k8s.io",
+                        "v1" | "v1beta1",
+                    ) => View::Metadata,
+                    _ => return None,
+                };
+            let format = match offer[0] {
+                "" | "*/*" | "application/*" | JSON => Format::Json,
+                YAML => Format::Yaml,
+                protobuf::MEDIA_TYPE if view == View::Object && served.builtin.is_some() => {
+                    Format::Protobuf
+                }
+                _ => return None,
+            };
+            Some((format, view, format!("meta.k8s.io/{}", parameter(offer, "v="))))
+        });
+        let (format, view, meta_version) = choice.ok_or_else(|| {
+            let message = format!(
+                "only the following media types are accepted: {JSON}, {YAML}, {}",
+                protobuf::MEDIA_TYPE
+            );
+            ApiError::new(406, "NotAcceptable", message)
+        })?;
+        let is_direct = view == View::Object && served.strategy.serves_stored_form();
+        Ok(Self {
+            served,
+            format,
+            view,
+            meta_version,
+            include: query.get("includeObject").into(),
+            is_direct,
+        })
+    }
+
+    /// Responds with a value that is not a stored object, such as a Status or a Scale.
+    pub(crate) fn value(&self, code: u16, value: &Value) -> Response {
+        match self.format {
+            Format::Json => None,
+            Format::Yaml => {
+                isopod_yaml::to_string(value).ok().map(|text| respond(code, YAML, text))
+            }
+            Format::Protobuf => {
+                protobuf::encode(value).map(|body| respond(code, protobuf::MEDIA_TYPE, body))
+            }
+        }
+        .unwrap_or_else(|| respond_json(code, value))
+    }
+
+    pub(crate) fn object(&self, code: u16, object: &Object) -> Response {
+        match self.format {
+            Format::Json if self.is_direct => {
+                respond(code, JSON, [object.json(), &b"\n"[..]].concat())
+            }
+            Format::Protobuf => {
+                respond(code, protobuf::MEDIA_TYPE, self.envelope(&self.protobuf(object)))
+            }
+            _ => self.value(code, &self.transform(object, true)),
+        }
+    }
+
+    /// Responds with a list. `metadata` is its ListMeta.
+    pub(crate) fn list(&self, objects: &[Arc<Object>], metadata: Value) -> Response {
+        let Served { api_version, list_kind, builtin, .. } = &*self.served;
+        if self.format == Format::Protobuf {
+            let (mut list, mut list_meta) = (Vec::new(), Vec::new());
+            protobuf::encode_message(
+                Message::named("meta.v1.ListMeta").expect("built in"),
+                &metadata,
+                &mut list_meta,
+            );
+            protobuf::put_bytes(&mut list, 1, &list_meta);
+            objects
+                .iter()
+                .for_each(|object| protobuf::put_bytes(&mut list, 2, &self.protobuf(object)));
+            return respond(
+                200,
+                protobuf::MEDIA_TYPE,
+                protobuf::envelope(api_version, list_kind, &list),
+            );
+        }
+        let mut list = json!({"kind": list_kind, "apiVersion": api_version, "metadata": metadata});
+        match self.view {
+            View::Object if self.format == Format::Json && self.is_direct => {
+                return respond(200, JSON, join_json(&list, objects, builtin.is_none()));
+            }
+            View::Object => {}
+            View::Table => {
+                return self.value(
+                    200,
+                    &self.table(objects.iter().map(|object| &**object), metadata, true),
+                );
+            }
+            View::Metadata => {
+                (list["kind"], list["apiVersion"]) =
+                    ("PartialObjectMetadataList".into(), self.meta_version.as_str().into());
+            }
+        }
+        let item = |object: &Arc<Object>| {
+            let mut item = self.transform(object, false);
+            if let Some(members) =
+                item.as_object_mut().filter(|_| builtin.is_some() && self.view == View::Object)
+            {
+                members.retain(|name, _| name != "kind" && name != "apiVersion");
+            }
+            item
+        };
+        list["items"] = objects.iter().map(item).collect();
+        self.value(200, &list)
+    }
+
+    pub(crate) fn watch_content_type(&self) -> &'static str {
+        if self.format == Format::Protobuf {
+            "application/vnd.kubernetes.protobuf;stream=watch"
+        } else {
+            JSON
+        }
+    }
+
+    /// Appends a watch event. Only a stream's first Table has the column definitions.
+    pub(crate) fn event(&self, out: &mut Vec<u8>, kind: &str, object: &Object, is_first: bool) {
+        match self.format {
+            Format::Protobuf => protobuf_frame(out, kind, &self.envelope(&self.protobuf(object))),
+            _ if self.is_direct => json_frame(out, kind, object.json()),
+            _ => json_frame(out, kind, self.transform(object, is_first).to_string().as_bytes()),
+        }
+    }
+
+    /// Appends a BOOKMARK event with this metadata.
+    pub(crate) fn bookmark(&self, out: &mut Vec<u8>, metadata: Value) {
+        let object = json!({"kind": self.served.kind, "apiVersion": self.served.api_version, "metadata": metadata});
+        let object = match self.view {
+            View::Object => object,
+            View::Table => self.table(
+                [].into_iter(),
+                json!({"resourceVersion": metadata["resourceVersion"]}),
+                false,
+            ),
+            View::Metadata => self.partial(object),
+        };
+        self.frame(out, "BOOKMARK", &object);
+    }
+
+    /// Appends an event whose object is a value, such as an ERROR.
+    pub(crate) fn frame(&self, out: &mut Vec<u8>, kind: &str, value: &Value) {
+        match self.format {
+            Format::Protobuf => {
+                protobuf_frame(out, kind, &protobuf::encode(value).unwrap_or_default())
+            }
+            _ => json_frame(out, kind, value.to_string().as_bytes()),
+        }
+    }
+
+    fn protobuf(&self, object: &Object) -> Bytes {
+        let encode = || {
+            let mut out = Vec::new();
+            let resource = self.served.builtin.expect("only built-in kinds negotiate protobuf");
+            protobuf::encode_message(resource.message(), &self.served.view(object), &mut out);
+            Bytes::from(out.into_boxed_slice())
+        };
+        if self.is_direct { object.protobuf.get_or_init(encode).clone() } else { encode() }
+    }
+
+    fn envelope(&self, message: &[u8]) -> Vec<u8> {
+        protobuf::envelope(&self.served.api_version, &self.served.kind, message)
+    }
+
+    fn transform(&self, object: &Object, with_columns: bool) -> Value {
+        match self.view {
+            View::Object => self.served.view(object),
+            View::Metadata => self.partial(object.parse()),
+            View::Table => self.table(
+                [object].into_iter(),
+                json!({"resourceVersion": object.revision.to_string()}),
+                with_columns,
+            ),
+        }
+    }
+
+    fn partial(&self, mut object: Value) -> Value {
+        let mut partial = json!({"kind": "PartialObjectMetadata", "apiVersion": self.meta_version});
+        partial["metadata"] = object["metadata"].take();
+        partial
+    }
+
+    fn table<'a>(
+        &self,
+        objects: impl Iterator<Item = &'a Object>,
+        metadata: Value,
+        with_columns: bool,
+    ) -> Value {
+        let (strategy, now_s) = (&self.served.strategy, Timestamp::now().seconds());
+        let row = |object| {
+            let value = self.served.view(object);
+            let mut row = json!({"cells": strategy.cells(&value, now_s)});
+            row["object"] = match self.include.as_str() {
+                "None" => Value::Null,
+                "Object" => value,
+                _ => self.partial(value),
+            };
+            row
+        };
+        let mut table =
+            json!({"kind": "Table", "apiVersion": self.meta_version, "metadata": metadata});
+        table["columnDefinitions"] = if with_columns { strategy.columns() } else { Value::Null };
+        table["rows"] = objects.map(row).collect();
+        table
+    }
+}
+
+/// Joins stored JSON into a list, without parsing it. Items of built-in lists have no `kind`.
+fn join_json(list: &Value, objects: &[Arc<Object>], with_kind: bool) -> Vec<u8> {
+    let (kind, api_version, metadata) = (&list["kind"], &list["apiVersion"], &list["metadata"]);
+    let head = format!(
+        "{{\"kind\":{kind},\"apiVersion\":{api_version},\"metadata\":{metadata},\"items\":["
+    );
+    let mut out = head.into_bytes();
+    out.reserve(objects.iter().map(|object| object.json().len() + 1).sum::<usize>() + 3);
+    for (index, object) in objects.iter().enumerate() {
+        out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
+        out.extend_from_slice(if with_kind { &object.json()[1..] } else { object.json_members() });
+    }
+    out.extend_from_slice(b"]}\n");
+    out
+}
+
+fn json_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
+    for part in [b"{\"type\":\"", kind.as_bytes(), b"\",\"object\":", object, b"}\n"] {
+        out.extend_from_slice(part);
+    }
+}
+
+/// Appends a length-prefixed WatchEvent, whose object is a RawExtension.
+fn protobuf_frame(out: &mut Vec<u8>, kind: &str, envelope: &[u8]) {
+    let (start, mut extension) = (out.len(), Vec::with_capacity(envelope.len() + 8));
+    protobuf::put_bytes(&mut extension, 1, envelope);
+    out.extend_from_slice(&[0; 4]);
+    protobuf::put_bytes(out, 1, kind.as_bytes());
+    protobuf::put_bytes(out, 2, &extension);
+    let length = (out.len() - start - 4) as u32;
+    out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+}

@@ -1,0 +1,53 @@
+//! The Kubernetes API server: HTTP, the request pipeline and every verb.
+//!
+//! A request passes through `serve` (TLS and HTTP), `pipeline` (authentication, flow control,
+//! authorization, routing), one of the `verbs` (decoding, defaults, admission, validation,
+//! storage) and `encode`. This crate reads no flags and writes no files.
+//!
+//! ```no_run
+//! # async fn example(tls: isopod_kube_apiserver::Tls) -> Result<(), Box<dyn std::error::Error>> {
+//! use isopod_kube_apiserver::{Config, Server};
+//! use isopod_kube_storage::{Embedded, Storage};
+//!
+//! let storage = Storage::open(Box::new(Embedded::open("db".as_ref()).await?), None).await?;
+//! let listener = isopod_http::listener::Listener::bind("127.0.0.1:6443".parse()?, None)?;
+//! let server = Server::start(Config::default(), storage).await?;
+//! server.serve(listener, tls, std::future::pending()).await;
+//! # Ok(()) }
+//! ```
+
+mod access;
+mod admission;
+mod bootstrap;
+mod call;
+mod config;
+mod decode;
+mod discovery;
+mod duplicates;
+mod encode;
+mod filter;
+mod flow_control;
+mod health;
+mod history;
+mod openapi;
+mod pipeline;
+mod registry;
+mod request;
+mod serve;
+mod server;
+mod services;
+mod status;
+mod strategy;
+mod tls;
+mod verbs;
+
+pub use config::{Config, ServiceRange};
+pub use history::HISTORY_PATH;
+pub use server::Server;
+pub use status::ApiError;
+pub use tls::Tls;
+
+/// The Kubernetes release whose API is served.
+pub const KUBERNETES_VERSION: &str = "v1.34.3+isopod";
+
+type Result<T> = std::result::Result<T, ApiError>;

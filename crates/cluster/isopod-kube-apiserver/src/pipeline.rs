@@ -1,0 +1,153 @@
+//! The path of every request: authentication, flow control, authorization, then routing.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::header::{CACHE_CONTROL, HeaderValue, WARNING};
+use http::request::Parts;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::{Body, Incoming};
+
+use crate::access::User;
+use crate::call::{Call, Warnings};
+use crate::decode::Input;
+use crate::encode::{Encoder, Response, header, respond_error};
+use crate::request::RequestInfo;
+use crate::tls::ClientCertificate;
+use crate::{ApiError, HISTORY_PATH, Result, Server};
+
+const BODY_BYTES_MAX: usize = 3 << 20;
+/// The limit for producing a response's head. A watch's body has its own.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const WARNING_LENGTH_MAX: usize = 1024;
+
+impl Server {
+    pub(crate) async fn handle(
+        self: &Arc<Self>,
+        request: http::Request<Incoming>,
+        certificate: &ClientCertificate,
+    ) -> Response {
+        let (started, (parts, body)) = (Instant::now(), request.into_parts());
+        let (info, warnings) = (RequestInfo::parse(&parts.method, &parts.uri), Warnings::default());
+        let answer = async {
+            let user = self.authenticate(certificate, &parts.headers, &info).await?;
+            let _seat = self.flow_control.seat(&user.name, &info).await?;
+            self.authorize(&user, &info).await?;
+            match info.is_resource() {
+                true => self.route_resource(user, &info, &parts, body, &warnings).await,
+                false => self.route_path(&user, &info, &parts).await,
+            }
+        };
+        let timeout = || {
+            ApiError::new(
+                504,
+                "Timeout",
+                "Timeout: request did not complete within the allotted timeout",
+            )
+        };
+        let result =
+            tokio::time::timeout(REQUEST_TIMEOUT, answer).await.unwrap_or_else(|_| Err(timeout()));
+        let mut response = result.unwrap_or_else(|error| respond_error(&error));
+        response
+            .headers_mut()
+            .entry(CACHE_CONTROL)
+            .or_insert(HeaderValue::from_static("no-cache, private"));
+        for warning in warnings.take().iter().filter_map(|text| warning_header(text)) {
+            response.headers_mut().append(WARNING, warning);
+        }
+        let code = response.status().as_u16();
+        tracing::debug!(method = %parts.method, uri = %parts.uri, code, "request");
+        self.record_request(&info, code, started.elapsed());
+        response
+    }
+
+    async fn route_path(&self, user: &User, info: &RequestInfo, parts: &Parts) -> Result<Response> {
+        if !matches!(info.verb, "get" | "head") {
+            return Err(ApiError::method_not_allowed());
+        }
+        if let Some(path) = info.path.strip_prefix(HISTORY_PATH) {
+            return self.history(user, path, &info.query).await;
+        }
+        match info.path.trim_matches('/').split('/').collect::<Vec<_>>()[..] {
+            [""] => Ok(self.index()),
+            [endpoint @ ("healthz" | "livez" | "readyz")] => {
+                self.health(endpoint, None, &info.query).await
+            }
+            [endpoint @ ("healthz" | "livez" | "readyz"), check] => {
+                self.health(endpoint, Some(check), &info.query).await
+            }
+            ["version"] => Ok(crate::health::version()),
+            ["metrics"] => Ok(self.metrics_page()),
+            ["openapi", ref rest @ ..] => self.openapi(rest, &parts.headers),
+            ref path @ ["api" | "apis", ..] => self.discovery(path, &parts.headers),
+            _ => Err(ApiError::no_route()),
+        }
+    }
+
+    async fn route_resource(
+        self: &Arc<Self>,
+        user: User,
+        info: &RequestInfo,
+        parts: &Parts,
+        body: Incoming,
+        warnings: &Warnings,
+    ) -> Result<Response> {
+        let served = self
+            .registry
+            .find(&info.group, &info.version, &info.resource)
+            .ok_or_else(ApiError::no_route)?;
+        let verbs = match info.subresource.as_str() {
+            "" => &served.verbs[..],
+            name => served.subresource(name).ok_or_else(ApiError::no_route)?.verbs,
+        };
+        let spans_namespaces = served.namespaced && info.namespace.is_empty();
+        let reads_collection = matches!(info.verb, "list" | "watch");
+        let has_wrong_scope = match served.namespaced {
+            true => spans_namespaces && !reads_collection && !info.name.is_empty(),
+            false => !info.namespace.is_empty() && !served.is("Namespace"),
+        };
+        if has_wrong_scope || (info.has_suffix && info.subresource != "proxy") {
+            return Err(ApiError::no_route());
+        }
+        let is_misaddressed = match info.verb {
+            "create" => !info.name.is_empty() && info.subresource.is_empty(),
+            "update" | "patch" => info.name.is_empty(),
+            _ => false,
+        };
+        if !verbs.contains(&info.verb) || is_misaddressed || (spans_namespaces && !reads_collection)
+        {
+            return Err(ApiError::method_not_allowed());
+        }
+        let encoder =
+            Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), &info.query)?;
+        let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
+        let call = Call { warnings: warnings.clone(), ..call };
+        let media_type =
+            header(&parts.headers, "content-type").split(';').next().unwrap_or_default();
+        let input =
+            Input { media_type: media_type.trim().to_ascii_lowercase(), bytes: read(body).await? };
+        self.dispatch(call, info, &input, encoder).await
+    }
+}
+
+async fn read(body: Incoming) -> Result<bytes::Bytes> {
+    let message = || format!("Request entity too large: limit is {BODY_BYTES_MAX}");
+    let too_large = || ApiError::new(413, "RequestEntityTooLarge", message());
+    // A body that is only somewhat too large is read, so that its sender gets to see the answer.
+    if body.size_hint().lower() > 4 * BODY_BYTES_MAX as u64 {
+        return Err(too_large());
+    }
+    match Limited::new(body, BODY_BYTES_MAX).collect().await {
+        Ok(collected) => Ok(collected.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => Err(too_large()),
+        Err(error) => Err(ApiError::bad_request(error)),
+    }
+}
+
+fn warning_header(text: &str) -> Option<HeaderValue> {
+    let text: String = text.chars().filter(|c| !c.is_control()).take(WARNING_LENGTH_MAX).collect();
+    HeaderValue::from_bytes(
+        format!("299 - \"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")).as_bytes(),
+    )
+    .ok()
+}

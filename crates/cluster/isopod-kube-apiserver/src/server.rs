@@ -1,0 +1,94 @@
+//! The server's state, its start, and its periodic work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use isopod_base::times::Timestamp;
+use isopod_kube_storage::{Storage, StorageError, Write};
+use tokio::sync::{Mutex, watch};
+
+use crate::flow_control::FlowControl;
+use crate::health::Metrics;
+use crate::registry::Registry;
+use crate::{Config, Result};
+
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// An API server.
+pub struct Server {
+    pub(crate) config: Config,
+    pub(crate) storage: Storage,
+    pub(crate) registry: Registry,
+    pub(crate) flow_control: FlowControl,
+    pub(crate) metrics: Metrics,
+    /// Held while a Service is allocated and stored, so that local writers do not conflict.
+    pub(crate) allocation: Mutex<()>,
+    pub(crate) stopping: watch::Sender<bool>,
+}
+
+impl Server {
+    /// Creates the objects that every cluster has, and starts the background tasks.
+    pub async fn start(config: Config, storage: Storage) -> Result<Arc<Self>> {
+        let server = Arc::new(Self {
+            flow_control: FlowControl::new(config.seats_per_user),
+            config,
+            storage,
+            registry: Registry::new(),
+            metrics: Metrics::default(),
+            allocation: Mutex::new(()),
+            stopping: watch::Sender::new(false),
+        });
+        server.bootstrap().await?;
+        tokio::spawn(Arc::clone(&server).maintain());
+        tokio::spawn(Arc::clone(&server).compact());
+        Ok(server)
+    }
+
+    /// Pends until the server shuts down.
+    pub(crate) async fn stopped(&self) {
+        self.stopping.subscribe().wait_for(|stopping| *stopping).await.ok();
+    }
+
+    /// Sleeps, and returns whether the server still runs.
+    async fn pause(&self, duration: Duration) -> bool {
+        tokio::time::timeout(duration, self.stopped()).await.is_err()
+    }
+
+    async fn maintain(self: Arc<Self>) {
+        while self.pause(MAINTENANCE_INTERVAL).await {
+            if let Err(error) = self.restore_system_objects().await.and(self.expire_events().await)
+            {
+                tracing::warn!(%error, "periodic maintenance failed");
+            }
+        }
+    }
+
+    async fn expire_events(&self) -> Result<()> {
+        let oldest_s = Timestamp::now().seconds() - self.config.event_ttl.as_secs() as i64;
+        let events = self.registry.builtin("Event");
+        for event in self
+            .storage
+            .all(&events.collection, "")
+            .iter()
+            .filter(|event| event.written_s < oldest_s)
+        {
+            let key = events.key(event.namespace(), event.name());
+            match self.storage.delete(Write::new(&key, event.revision, "system:apiserver")).await {
+                Ok(_) | Err(StorageError::Conflict) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Compacts to the revision of one interval ago, so that at least that much stays watchable.
+    async fn compact(self: Arc<Self>) {
+        let (interval, mut revision) = (self.config.compaction_interval, self.storage.revision());
+        while !interval.is_zero() && self.pause(interval).await {
+            let target = std::mem::replace(&mut revision, self.storage.revision());
+            if let Err(error) = self.storage.compact(target).await {
+                tracing::warn!(%error, "compaction failed");
+            }
+        }
+    }
+}

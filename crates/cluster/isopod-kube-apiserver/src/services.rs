@@ -1,0 +1,355 @@
+//! Allocates the cluster IPs and node ports of Services.
+//!
+//! The stored Services are the only record of what is in use, so nothing can leak or need repair.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use isopod_kube_schema::{FieldError, FieldPath};
+use isopod_kube_storage::Object;
+use serde_json::{Value, json};
+
+use crate::decode::text;
+use crate::{ApiError, Config, Result, ServiceRange};
+
+/// Fills in a Service's IP families, cluster IPs and node ports. `services` are all stored ones.
+pub(crate) fn allocate(
+    config: &Config,
+    services: &[Arc<Object>],
+    service: &mut Value,
+    old: Option<&Value>,
+) -> Result<()> {
+    let (namespace, name) =
+        (text(service, "namespace").to_owned(), text(service, "name").to_owned());
+    let mut allocator =
+        Allocator { config, name: &name, ips: HashSet::new(), ports: HashSet::new() };
+    for other in
+        services.iter().filter(|other| (other.namespace(), other.name()) != (&namespace, &name))
+    {
+        let spec = &other.value()["spec"];
+        allocator.ips.extend(
+            items(&spec["clusterIPs"]).filter_map(|ip| ip.as_str()?.parse::<IpAddr>().ok()),
+        );
+        allocator.ports.extend(node_ports(spec));
+    }
+    let (spec, old) = (&mut service["spec"], old.map_or(&Value::Null, |old| &old["spec"]));
+    if !old.is_null() {
+        carry_over(spec, old);
+        drop_unneeded(spec, old);
+    }
+    if spec["type"] != "ExternalName" {
+        allocator.cluster_ips(spec, old)?;
+    }
+    allocator.node_ports(spec, old)
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn node_ports(spec: &Value) -> impl Iterator<Item = u64> {
+    items(&spec["ports"])
+        .map(|port| &port["nodePort"])
+        .chain([&spec["healthCheckNodePort"]])
+        .filter_map(Value::as_u64)
+}
+
+fn has_node_ports(spec: &Value) -> bool {
+    spec["type"] == "NodePort" || spec["type"] == "LoadBalancer"
+}
+
+fn has_health_check(spec: &Value) -> bool {
+    spec["type"] == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local"
+}
+
+fn remove(object: &mut Value, name: &str) {
+    object.as_object_mut().map(|members| members.remove(name));
+}
+
+/// Keeps the allocated values that an update leaves out.
+fn carry_over(spec: &mut Value, old: &Value) {
+    let mut names = Vec::new();
+    if spec["type"] != "ExternalName" && old["type"] != "ExternalName" {
+        // A client that knows only `clusterIP` changes it without the list.
+        if spec["clusterIP"].is_string() && spec["clusterIP"] != old["clusterIP"] {
+            if spec["clusterIPs"] == old["clusterIPs"] {
+                remove(spec, "clusterIPs");
+            }
+        } else {
+            names.extend(["clusterIP", "clusterIPs"]);
+        }
+        names.extend(["ipFamilies", "ipFamilyPolicy"]);
+    }
+    names
+        .extend((has_health_check(spec) && has_health_check(old)).then_some("healthCheckNodePort"));
+    for name in names.into_iter().filter(|name| !old[name].is_null()) {
+        if spec[name].is_null() {
+            spec[name] = old[name].clone();
+        }
+    }
+    if has_node_ports(spec) && has_node_ports(old) {
+        let taken: HashSet<_> = node_ports(spec).collect();
+        for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
+            let before = items(&old["ports"]).find(|before| before["name"] == port["name"]);
+            let number = before
+                .and_then(|before| before["nodePort"].as_u64())
+                .filter(|number| !taken.contains(number));
+            if let Some(number) = number.filter(|_| port["nodePort"].is_null()) {
+                port["nodePort"] = number.into();
+            }
+        }
+    }
+}
+
+/// After a change of type, drops the unchanged fields that only the old type uses.
+fn drop_unneeded(spec: &mut Value, old: &Value) {
+    type Uses = fn(&Value) -> bool;
+    let rules: [(Uses, &[&str]); 4] = [
+        (
+            |spec| spec["type"] != "ExternalName",
+            &["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"],
+        ),
+        (has_health_check, &["healthCheckNodePort"]),
+        (
+            |spec| spec["type"] == "LoadBalancer",
+            &["allocateLoadBalancerNodePorts", "loadBalancerClass"],
+        ),
+        (
+            |spec| {
+                has_node_ports(spec)
+                    || (spec["type"] == "ClusterIP" && !spec["externalIPs"].is_null())
+            },
+            &["externalTrafficPolicy"],
+        ),
+    ];
+    for (uses, names) in rules {
+        if uses(old) && !uses(spec) {
+            for name in names {
+                if spec[name] == old[name] {
+                    remove(spec, name);
+                }
+            }
+        }
+    }
+    let before: HashSet<_> = node_ports(old).collect();
+    if has_node_ports(old)
+        && !has_node_ports(spec)
+        && node_ports(spec).all(|port| before.contains(&port))
+    {
+        spec.get_mut("ports")
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+            .for_each(|port| remove(port, "nodePort"));
+    }
+}
+
+struct Allocator<'a> {
+    config: &'a Config,
+    name: &'a str,
+    ips: HashSet<IpAddr>,
+    ports: HashSet<u64>,
+}
+
+impl Allocator<'_> {
+    fn invalid(&self, error: FieldError) -> ApiError {
+        ApiError::invalid("", "Service", self.name, &[error])
+    }
+
+    fn cluster_ips(&self, spec: &mut Value, old: &Value) -> Result<()> {
+        let mut ips: Vec<Value> = items(&spec["clusterIPs"]).cloned().collect();
+        if ips.is_empty() && spec["clusterIP"].is_string() {
+            ips.push(spec["clusterIP"].clone());
+        }
+        let is_headless = ips.first().is_some_and(|ip| ip == "None");
+        let is_unbound = is_headless && spec["selector"].is_null();
+        if spec["ipFamilyPolicy"].is_null() {
+            spec["ipFamilyPolicy"] =
+                if is_unbound { "RequireDualStack" } else { "SingleStack" }.into();
+        }
+        let parsed: Option<Vec<IpAddr>> = ips.iter().map(|ip| ip.as_str()?.parse().ok()).collect();
+        let given = parsed.clone().unwrap_or_default();
+        let families = self.families(spec, old, &given, is_unbound)?;
+        // Validation reports what is not an address.
+        if parsed.is_some() {
+            ips.truncate(
+                if spec["ipFamilyPolicy"] == "SingleStack" && old["clusterIPs"] == json!(ips) {
+                    1
+                } else {
+                    ips.len()
+                },
+            );
+            for (index, family) in families.iter().enumerate() {
+                let Some(range) = self.range(family) else { continue };
+                match given.get(index) {
+                    None => ips.push(self.next_ip(range)?.to_string().into()),
+                    Some(_) if old["clusterIPs"].get(index).is_some() => {}
+                    Some(ip) => self.check_ip(range, *ip, &ips)?,
+                }
+            }
+        }
+        if spec["clusterIP"].is_null() && !ips.is_empty() {
+            spec["clusterIP"] = ips[0].clone();
+        }
+        (spec["clusterIPs"], spec["ipFamilies"]) = (ips.into(), families.into());
+        Ok(())
+    }
+
+    fn range(&self, family: &Value) -> Option<&ServiceRange> {
+        self.config.service_ranges.iter().find(|range| family == range.family())
+    }
+
+    fn families(
+        &self,
+        spec: &Value,
+        old: &Value,
+        ips: &[IpAddr],
+        is_unbound: bool,
+    ) -> Result<Vec<Value>> {
+        let (policy, ranges) = (&spec["ipFamilyPolicy"], &self.config.service_ranges);
+        let mut families: Vec<Value> = items(&spec["ipFamilies"]).cloned().collect();
+        let implied = ips
+            .iter()
+            .skip(families.len())
+            .map(|ip| if ip.is_ipv6() { "IPv6" } else { "IPv4" }.into());
+        families.extend(implied.collect::<Vec<Value>>());
+        if families.is_empty() {
+            families.push(ranges[0].family().into());
+        }
+        let policy_error = |detail| {
+            Err(self.invalid(FieldPath::new("spec.ipFamilyPolicy").invalid(policy.clone(), detail)))
+        };
+        if policy == "SingleStack" && families.len() > 1 {
+            if old["ipFamilies"] != spec["ipFamilies"] || old["ipFamilies"].is_null() {
+                return policy_error(
+                    "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified",
+                );
+            }
+            families.truncate(1);
+        }
+        if policy != "SingleStack" && families.len() == 1 && (is_unbound || ranges.len() > 1) {
+            families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" }.into());
+        }
+        if is_unbound {
+            return Ok(families);
+        }
+        if policy == "RequireDualStack" && ranges.len() == 1 {
+            return policy_error("this cluster is not configured for dual-stack services");
+        }
+        let is_missing =
+            |family: &Value| (family == "IPv4" || family == "IPv6") && self.range(family).is_none();
+        match families.iter().position(is_missing) {
+            Some(index) => {
+                let path = FieldPath::new("spec.ipFamilies").at(index);
+                Err(self.invalid(
+                    path.invalid(families[index].clone(), "not configured on this cluster"),
+                ))
+            }
+            None => Ok(families),
+        }
+    }
+
+    fn check_ip(&self, range: &ServiceRange, ip: IpAddr, all: &[Value]) -> Result<()> {
+        let cause = match () {
+            () if !range.contains(ip) => "the provided network does not match the current range",
+            () if self.ips.contains(&ip) => "provided IP is already allocated",
+            () => return Ok(()),
+        };
+        let detail = format!("failed to allocate IP {ip}: {cause}");
+        Err(self.invalid(FieldPath::new("spec.clusterIPs").invalid(all, detail)))
+    }
+
+    fn next_ip(&self, range: &ServiceRange) -> Result<IpAddr> {
+        // The first address belongs to the Service `kubernetes`.
+        let offsets = 2..=*range.offsets().end();
+        let reserved = (offsets.end() / 16).clamp(16, 256);
+        let offset = pick(offsets, reserved, |offset| !self.ips.contains(&range.address(offset)));
+        offset
+            .map(|offset| range.address(offset))
+            .ok_or_else(|| ApiError::internal("failed to allocate a serviceIP: range is full"))
+    }
+
+    fn node_ports(&mut self, spec: &mut Value, old: &Value) -> Result<()> {
+        if !has_node_ports(spec) {
+            return Ok(());
+        }
+        let before: HashSet<_> = node_ports(old).collect();
+        let given = items(&spec["ports"]).enumerate().map(|(index, port)| {
+            (FieldPath::new("spec.ports").at(index).child("nodePort"), &port["nodePort"])
+        });
+        for (path, port) in given
+            .chain([(FieldPath::new("spec.healthCheckNodePort"), &spec["healthCheckNodePort"])])
+        {
+            if let Some(port) = port.as_u64().filter(|port| !before.contains(port)) {
+                self.check_port(&path, port)?;
+            }
+        }
+        self.ports.extend(node_ports(spec));
+        let allocates =
+            spec["type"] == "NodePort" || spec["allocateLoadBalancerNodePorts"] != false;
+        if let Some(ports) =
+            spec.get_mut("ports").and_then(Value::as_array_mut).filter(|_| allocates)
+        {
+            for index in 0..ports.len() {
+                if ports[index]["nodePort"].is_null() {
+                    // The TCP and the UDP entry of one port share a node port.
+                    let twin = ports.iter().find(|other| {
+                        other["port"] == ports[index]["port"] && !other["nodePort"].is_null()
+                    });
+                    ports[index]["nodePort"] = match twin {
+                        Some(twin) => twin["nodePort"].clone(),
+                        None => self.next_port()?.into(),
+                    };
+                }
+            }
+        }
+        if has_health_check(spec) && spec["healthCheckNodePort"].is_null() {
+            spec["healthCheckNodePort"] = self.next_port()?.into();
+        }
+        Ok(())
+    }
+
+    fn check_port(&self, path: &FieldPath, port: u64) -> Result<()> {
+        let (first, last) = (*self.config.node_ports.start(), *self.config.node_ports.end());
+        let detail = match () {
+            () if !(first.into()..=last.into()).contains(&port) => {
+                format!(
+                    "provided port is not in the valid range. The range of valid ports is {first}-{last}"
+                )
+            }
+            () if self.ports.contains(&port) => "provided port is already allocated".into(),
+            () => return Ok(()),
+        };
+        Err(self.invalid(path.invalid(port, detail)))
+    }
+
+    fn next_port(&mut self) -> Result<u64> {
+        let (first, last) = (
+            u128::from(*self.config.node_ports.start()),
+            u128::from(*self.config.node_ports.end()),
+        );
+        let port = pick(first..=last, ((last - first + 1) / 32).clamp(16, 128), |port| {
+            !self.ports.contains(&(port as u64))
+        });
+        let port = port
+            .ok_or_else(|| ApiError::internal("failed to allocate a nodePort: range is full"))?
+            as u64;
+        self.ports.insert(port);
+        Ok(port)
+    }
+}
+
+/// Picks a free number at random. The lowest `reserved` numbers, which people assign by hand, are
+/// used last.
+fn pick(
+    range: RangeInclusive<u128>,
+    reserved: u128,
+    is_free: impl Fn(u128) -> bool,
+) -> Option<u128> {
+    let (first, last) = range.into_inner();
+    let upper = (first + reserved).min(last);
+    let start = upper + u128::from_le_bytes(isopod_base::id::random_bytes()) % (last - upper + 1);
+    (start..=last).chain(upper..start).chain(first..upper).find(|number| is_free(*number))
+}

@@ -1,0 +1,180 @@
+//! The server's TLS settings, and the identity in a client's certificate.
+//!
+//! As in kube-apiserver, the handshake accepts any certificate whose key the client holds. The
+//! chain is verified afterwards, so that a bad one gets a 401 and may still use a token.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use isopod_base::times::Timestamp;
+use isopod_http::listener::ServerTls;
+use isopod_tls::TlsError;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
+};
+
+/// The TLS settings of a listener.
+#[derive(Debug, Clone)]
+pub struct Tls {
+    pub(crate) server: ServerTls,
+    clients: Option<Arc<dyn ClientCertVerifier>>,
+}
+
+impl Tls {
+    /// Reads the serving certificate, which is read again when its files change, and the CAs of
+    /// client certificates.
+    pub fn from_files(
+        certificate: &Path,
+        key: &Path,
+        client_ca: Option<&Path>,
+    ) -> Result<Self, TlsError> {
+        let clients = client_ca.map(verifier).transpose()?;
+        let (certificate, key, handshake) =
+            (certificate.to_owned(), key.to_owned(), clients.clone());
+        let server = ServerTls::reloading(vec![certificate.clone(), key.clone()], move || {
+            let identity = isopod_tls::read_identity(&certificate, &key)?;
+            let builder = ServerConfig::builder_with_provider(isopod_tls::provider());
+            let builder = builder.with_safe_default_protocol_versions().map_err(settings)?;
+            let builder = match &handshake {
+                Some(inner) => {
+                    builder.with_client_cert_verifier(Arc::new(ProofOfKey(Arc::clone(inner))))
+                }
+                None => builder.with_no_client_auth(),
+            };
+            let mut config =
+                builder.with_single_cert(identity.chain, identity.key).map_err(settings)?;
+            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            Ok(config)
+        })?;
+        Ok(Self { server, clients })
+    }
+
+    /// Verifies the chain that a client presented in the handshake.
+    pub(crate) fn identify(&self, chain: Option<&[CertificateDer<'_>]>) -> ClientCertificate {
+        let (Some([own, intermediates @ ..]), Some(verifier)) = (chain, &self.clients) else {
+            return ClientCertificate::Absent;
+        };
+        let verified = verifier.verify_client_cert(own, intermediates, UnixTime::now()).ok();
+        verified
+            .and_then(|_| Subject::of(own))
+            .map_or(ClientCertificate::Invalid, ClientCertificate::Verified)
+    }
+}
+
+fn verifier(client_ca: &Path) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    let mut roots = RootCertStore::empty();
+    isopod_tls::add_authorities(&mut roots, client_ca)?;
+    WebPkiClientVerifier::builder_with_provider(roots.into(), isopod_tls::provider())
+        .build()
+        .map_err(settings)
+}
+
+fn settings(error: impl std::error::Error + Send + Sync + 'static) -> TlsError {
+    TlsError::Settings(Box::new(error))
+}
+
+/// The certificate of a connection's client.
+#[derive(Debug)]
+pub(crate) enum ClientCertificate {
+    Absent,
+    Invalid,
+    Verified(Subject),
+}
+
+impl ClientCertificate {
+    /// Returns the subject, unless the certificate is invalid or has expired since the handshake.
+    pub(crate) fn subject(&self) -> Option<&Subject> {
+        match self {
+            Self::Verified(subject) if Timestamp::now().seconds() <= subject.not_after_s => {
+                Some(subject)
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_absent(&self) -> bool {
+        matches!(self, Self::Absent)
+    }
+}
+
+/// The user's name and groups in a certificate.
+#[derive(Debug)]
+pub(crate) struct Subject {
+    pub(crate) common_name: String,
+    pub(crate) organizations: Vec<String>,
+    /// `X509SHA256=` and the certificate's fingerprint.
+    pub(crate) credential_id: String,
+    not_after_s: i64,
+}
+
+impl Subject {
+    fn of(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+        let organizations = certificate.subject().iter_organization();
+        let organizations =
+            organizations.filter_map(|name| Some(name.as_str().ok()?.to_owned())).collect();
+        Some(Self {
+            common_name: isopod_tls::common_name(der).filter(|name| !name.is_empty())?,
+            organizations,
+            credential_id: format!("X509SHA256={}", sha256_hex(der)),
+            not_after_s: certificate.validity().not_after.timestamp(),
+        })
+    }
+}
+
+pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
+    ring::digest::digest(&ring::digest::SHA256, bytes)
+        .as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+/// Checks the handshake's signatures, and leaves the chain to [`Tls::identify`].
+#[derive(Debug)]
+struct ProofOfKey(Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for ProofOfKey {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}

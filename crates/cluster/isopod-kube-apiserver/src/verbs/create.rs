@@ -1,0 +1,94 @@
+//! Create.
+
+use std::sync::Arc;
+
+use isopod_base::id::random_bytes;
+use isopod_kube_storage::Object;
+use serde_json::Value;
+
+use crate::admission::Operation;
+use crate::call::Call;
+use crate::decode::{set_metadata, text};
+use crate::{ApiError, Result, Server};
+
+/// Metadata that only the server sets.
+const SYSTEM_METADATA: [&str; 5] =
+    ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
+/// The longest prefix of a generated name, which leaves five of a DNS label's 63 characters.
+const PREFIX_LENGTH_MAX: usize = 58;
+const ATTEMPTS_MAX: usize = 8;
+
+impl Server {
+    /// Creates a decoded and defaulted object.
+    pub(crate) async fn create(&self, call: &Call, mut object: Value) -> Result<Arc<Object>> {
+        SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
+        call.field_manager().update(&call.empty_object(), &mut object);
+        self.create_owned(call, object).await
+    }
+
+    /// Creates an object whose `managedFields` are set.
+    pub(super) async fn create_owned(&self, call: &Call, mut object: Value) -> Result<Arc<Object>> {
+        self.mutate(call, Operation::Create, &mut object, None).await?;
+        call.check_identity(&mut object)?;
+        SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
+        set_metadata(&mut object, "uid", new_uid());
+        set_metadata(&mut object, "creationTimestamp", call.now.as_str());
+        if !matches!(text(&object, "resourceVersion"), "" | "0") {
+            return Err(ApiError::new(
+                500,
+                "",
+                "resourceVersion should not be set on objects to be created",
+            ));
+        }
+        let generates_name =
+            text(&object, "name").is_empty() && !text(&object, "generateName").is_empty();
+        let mut name = text(&object, "name").to_owned();
+        for _ in 0..ATTEMPTS_MAX {
+            let mut candidate = object.clone();
+            if generates_name {
+                name = generate_name(text(&object, "generateName"));
+                set_metadata(&mut candidate, "name", name.as_str());
+                // Some defaults, such as a Namespace's label, depend on the name.
+                call.served.strategy.set_defaults(&mut candidate);
+            }
+            call.served.strategy.prepare_create(&mut candidate, &call.now);
+            if let Some(stored) = self.finish(call, candidate, None).await? {
+                return Ok(stored);
+            }
+            self.storage.sync().await?;
+            if let Some(existing) = self
+                .storage
+                .get(&call.served.key(&call.namespace, &name))
+                .filter(|_| !generates_name)
+            {
+                let mut error = ApiError::already_exists(&call.served, &name);
+                if !text(&existing.parse(), "deletionTimestamp").is_empty() {
+                    error.message.insert_str(0, "object is being deleted: ");
+                }
+                return Err(error);
+            }
+        }
+        Err(ApiError::conflict(
+            &call.served.group,
+            &call.served.plural,
+            &name,
+            "too many concurrent writes; try again",
+        ))
+    }
+}
+
+/// Returns a random version 4 UUID.
+fn new_uid() -> String {
+    let bits =
+        u128::from_be_bytes(random_bytes()) & !(0xf << 76 | 0x3 << 62) | (0x4 << 76 | 0x2 << 62);
+    let hex = format!("{bits:032x}");
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}
+
+fn generate_name(prefix: &str) -> String {
+    // Without vowels and look-alike digits, a suffix cannot spell a word.
+    const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+    let suffix =
+        random_bytes::<5>().map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()]));
+    prefix.chars().take(PREFIX_LENGTH_MAX).chain(suffix).collect()
+}

@@ -1,0 +1,270 @@
+//! Delete: preconditions, graceful deletion, finalizers and the garbage collector's policies.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use isopod_kube_schema::{FieldPath, Message, format_time, normalize, parse_time};
+use isopod_kube_storage::{Object, StorageError, Write};
+use serde_json::Value;
+
+use crate::admission::Operation;
+use crate::call::Call;
+use crate::decode::{Input, set_metadata, text};
+use crate::request::Query;
+use crate::status::{details, success};
+use crate::{ApiError, Result, Server};
+
+const ORPHAN: &str = "orphan";
+const FOREGROUND: &str = "foregroundDeletion";
+/// The deletions of a collection that run at once, and so share a disk sync.
+const PARALLEL_DELETIONS: usize = 16;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DeleteOptions {
+    pub(crate) grace_period_s: Option<i64>,
+    pub(crate) orphan_dependents: Option<bool>,
+    pub(crate) propagation_policy: Option<String>,
+    pub(crate) uid: Option<String>,
+    pub(crate) resource_version: Option<String>,
+}
+
+impl DeleteOptions {
+    /// Reads the options from the body, or from the query if there is none.
+    pub(super) fn from_request(call: Call, query: &Query, input: &Input) -> Result<(Call, Self)> {
+        if input.bytes.is_empty() {
+            let options = serde_json::json!({"gracePeriodSeconds": query.integer("gracePeriodSeconds")?,
+                "orphanDependents": query.boolean("orphanDependents"),
+                "propagationPolicy": query.all("propagationPolicy").first()});
+            return Self::from_json(call, &options);
+        }
+        let mut options = input.parse()?;
+        normalize(Message::of_kind("v1", "DeleteOptions").expect("built in"), &mut options)
+            .map_err(ApiError::bad_request)?;
+        Self::from_json(call, &options)
+    }
+
+    /// Reads normalized options. They may make the call a dry run.
+    pub(super) fn from_json(mut call: Call, json: &Value) -> Result<(Call, Self)> {
+        let string = |value: &Value| value.as_str().map(str::to_owned);
+        let options = Self {
+            grace_period_s: json["gracePeriodSeconds"].as_i64(),
+            orphan_dependents: json["orphanDependents"].as_bool(),
+            propagation_policy: string(&json["propagationPolicy"]),
+            uid: string(&json["preconditions"]["uid"]),
+            resource_version: string(&json["preconditions"]["resourceVersion"]),
+        };
+        let (stages, path) = (
+            json["dryRun"].as_array().map_or(&[][..], Vec::as_slice),
+            FieldPath::new("propagationPolicy"),
+        );
+        call.dry_run |= !stages.is_empty();
+        let error = match options.propagation_policy.as_deref() {
+            _ if stages.iter().any(|stage| stage != "All") => {
+                FieldPath::new("dryRun").not_supported(stages, &["All"])
+            }
+            Some(policy) if options.orphan_dependents.is_some() => {
+                path.invalid(policy, "orphanDependents and deletionPropagation cannot be both set")
+            }
+            None | Some("Foreground" | "Background" | "Orphan") => return Ok((call, options)),
+            Some(policy) => {
+                path.not_supported(policy, &["Foreground", "Background", "Orphan", "nil"])
+            }
+        };
+        Err(ApiError::invalid_option("DeleteOptions", error))
+    }
+
+    pub(super) fn check_preconditions(&self, call: &Call, object: &Value) -> Result<()> {
+        for (label, expected, name, hint) in [
+            ("UID", &self.uid, "uid", "deleted and then recreated"),
+            ("ResourceVersion", &self.resource_version, "resourceVersion", "modified"),
+        ] {
+            let found = text(object, name);
+            if let Some(expected) = expected.as_ref().filter(|expected| *expected != found) {
+                let cause = format!(
+                    "the {label} in the precondition ({expected}) does not match the {label} in record ({found}). \
+                     The object might have been {hint}"
+                );
+                return Err(ApiError::conflict(
+                    &call.served.group,
+                    &call.served.kind,
+                    &call.name,
+                    &cause,
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Server {
+    /// Deletes the call's object or marks it for deletion. Returns it, and whether it is gone.
+    pub(crate) async fn delete(
+        &self,
+        call: &Call,
+        options: &DeleteOptions,
+    ) -> Result<(Arc<Object>, bool)> {
+        self.remove(call, options, true).await
+    }
+
+    /// Like [`Self::delete`], for a request that passed admission in another form: an eviction.
+    pub(super) async fn delete_admitted(
+        &self,
+        call: &Call,
+        options: &DeleteOptions,
+    ) -> Result<(Arc<Object>, bool)> {
+        self.remove(call, options, false).await
+    }
+
+    async fn remove(
+        &self,
+        call: &Call,
+        options: &DeleteOptions,
+        needs_admission: bool,
+    ) -> Result<(Arc<Object>, bool)> {
+        let key = call.key();
+        loop {
+            let mut stored = self.load(call).await?.ok_or_else(|| call.not_found())?;
+            let old = call.served.view(&stored);
+            options.check_preconditions(call, &old)?;
+            if needs_admission {
+                self.mutate(call, Operation::Delete, &mut Value::Null, Some(&old)).await?;
+                self.admit(call, Operation::Delete, &Value::Null, Some(&old)).await?;
+            }
+            if let Some(marked) = mark(call, &old, options) {
+                let stays = has_finalizers(call, &marked)
+                    || marked["metadata"]["deletionGracePeriodSeconds"].as_i64() > Some(0);
+                // A pod is marked even if it goes at once, so that watchers see why it went.
+                let is_marked = !old["metadata"]["deletionTimestamp"].is_null();
+                if stays || !is_marked {
+                    let Some(saved) = self.save(call, marked, Some((&stored, &old)), None).await?
+                    else {
+                        continue;
+                    };
+                    stored = saved;
+                }
+                if stays {
+                    return Ok((stored, false));
+                }
+            }
+            if call.dry_run {
+                return Ok((stored, true));
+            }
+            match self.storage.delete(Write::new(&key, stored.revision, &call.user.name)).await {
+                Ok(revision) => return Ok((Arc::new(stored.at_revision(revision)), true)),
+                Err(StorageError::Conflict) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Deletes objects of the call's resource. One that is already gone is no error.
+    pub(crate) async fn delete_all(
+        &self,
+        call: &Call,
+        objects: &[Arc<Object>],
+        options: &DeleteOptions,
+    ) -> Result<()> {
+        let calls: Vec<Call> = (objects.iter())
+            .map(|object| Call {
+                namespace: object.namespace().into(),
+                name: object.name().into(),
+                ..call.clone()
+            })
+            .collect();
+        let deletions: Vec<_> = calls.iter().map(|call| self.delete(call, options)).collect();
+        let mut results = stream::iter(deletions).buffer_unordered(PARALLEL_DELETIONS);
+        while let Some(result) = results.next().await {
+            if let Some(error) = result.err().filter(|error| error.code != 404) {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the object marked for deletion, or `None` if nothing delays its removal.
+fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
+    let mut object = old.clone();
+    set_policy_finalizer(call, &mut object, options);
+    let grace_s =
+        call.served.builtin.and_then(|resource| resource.grace_period(old, options.grace_period_s));
+    if grace_s.is_none() && !has_finalizers(call, &object) {
+        return None;
+    }
+    let (grace_s, is_graceful) = (grace_s.unwrap_or(0), grace_s.is_some());
+    let deadline_s = match parse_time(text(old, "deletionTimestamp")) {
+        None => {
+            if let Some(generation) = old["metadata"]["generation"].as_i64() {
+                set_metadata(&mut object, "generation", generation.saturating_add(1));
+            }
+            call.now_s.saturating_add(grace_s)
+        }
+        // A later request may only shorten the grace period.
+        Some((deadline_s, _)) => match old["metadata"]["deletionGracePeriodSeconds"].as_i64() {
+            Some(current_s)
+                if is_graceful
+                    && grace_s < current_s
+                    && (grace_s == 0 || options.grace_period_s.is_some()) =>
+            {
+                deadline_s.saturating_sub(current_s - grace_s)
+            }
+            _ => return Some(object),
+        },
+    };
+    set_metadata(
+        &mut object,
+        "deletionTimestamp",
+        format_time(deadline_s).unwrap_or_else(|| "9999-12-31T23:59:59Z".into()),
+    );
+    if call.served.is("Namespace") {
+        object["status"]["phase"] = "Terminating".into();
+    } else {
+        set_metadata(&mut object, "deletionGracePeriodSeconds", grace_s);
+    }
+    Some(object)
+}
+
+/// Adds or removes the finalizers by which the garbage collector learns the propagation policy.
+fn set_policy_finalizer(call: &Call, object: &mut Value, options: &DeleteOptions) {
+    let mut finalizers =
+        object["metadata"].get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
+    let is_policy = |finalizer: &Value| finalizer == ORPHAN || finalizer == FOREGROUND;
+    let orphans_by_default = call.served.is("Job") || call.served.is("ReplicationController");
+    let wanted = match (options.orphan_dependents, options.propagation_policy.as_deref()) {
+        _ if call.served.is("Event") => return,
+        (Some(true), _) | (_, Some("Orphan")) => Some(ORPHAN),
+        (_, Some("Foreground")) => Some(FOREGROUND),
+        (None, None) if finalizers.iter().any(is_policy) => return,
+        (None, None) if orphans_by_default && text(object, "deletionTimestamp").is_empty() => {
+            Some(ORPHAN)
+        }
+        _ => None,
+    };
+    if wanted.is_some_and(|wanted| finalizers.iter().any(|finalizer| finalizer == wanted)) {
+        return;
+    }
+    finalizers.retain(|finalizer| !is_policy(finalizer));
+    finalizers.extend(wanted.map(Value::from));
+    set_metadata(object, "finalizers", Some(finalizers).filter(|all| !all.is_empty()));
+}
+
+fn has_finalizers(call: &Call, object: &Value) -> bool {
+    let any = |list: &Value| list.as_array().is_some_and(|list| !list.is_empty());
+    any(&object["metadata"]["finalizers"])
+        || (call.served.is("Namespace") && any(&object["spec"]["finalizers"]))
+}
+
+/// Whether an update removes the last thing that kept a deleted object.
+pub(super) fn is_released(call: &Call, new: &Value, old: &Value) -> bool {
+    !old["metadata"]["deletionTimestamp"].is_null()
+        && old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0) == 0
+        && !has_finalizers(call, new)
+}
+
+/// Returns the Status that answers a completed deletion.
+pub(super) fn status(call: &Call, object: &Object) -> Value {
+    let mut status = success();
+    status["details"] = details(&call.served.group, &call.served.plural, &call.name);
+    status["details"]["uid"] = text(&object.parse(), "uid").into();
+    status
+}

@@ -1,0 +1,142 @@
+//! The ways in which a request describes a new version of an object.
+
+use isopod_kube_patch::{PatchError, json_patch, merge_patch, strategic_patch};
+use isopod_kube_schema::{FieldPath, Message};
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::decode::{Input, unsupported_media_type};
+use crate::registry::Served;
+use crate::request::Query;
+use crate::{ApiError, Result};
+
+const JSON_PATCH: &str = "application/json-patch+json";
+const MERGE_PATCH: &str = "application/merge-patch+json";
+const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
+const APPLY_PATCH: &str = "application/apply-patch+yaml";
+
+/// A change to an object.
+pub(crate) enum Change {
+    /// A decoded and defaulted replacement.
+    Replace(Value),
+    /// A JSON, merge or strategic patch, by the input's media type.
+    Patch { input: Input, patch: Value },
+    /// A server-side apply.
+    Apply { config: Value, force: bool },
+}
+
+impl Served {
+    /// Returns the media types of the patches that the resource accepts.
+    pub(crate) fn patch_types(&self) -> &'static [&'static str] {
+        match self.builtin {
+            Some(_) => &[JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, APPLY_PATCH],
+            None => &[JSON_PATCH, MERGE_PATCH, APPLY_PATCH],
+        }
+    }
+}
+
+impl Change {
+    pub(super) fn from_patch(call: &Call, query: &Query, input: &Input) -> Result<Self> {
+        if !call.served.patch_types().contains(&input.media_type.as_str()) {
+            return Err(unsupported_media_type(call.served.patch_types()));
+        }
+        let refuse = |error| Err(ApiError::invalid_option("PatchOptions", error));
+        if input.media_type != APPLY_PATCH {
+            if query.boolean("force").is_some() {
+                return refuse(
+                    FieldPath::new("force").forbidden("may not be specified for non-apply patch"),
+                );
+            }
+            let patch = serde_json::from_slice(&input.bytes);
+            let patch = patch
+                .map_err(|error| ApiError::bad_request(format!("error decoding patch: {error}")))?;
+            return Ok(Self::Patch { input: input.clone(), patch });
+        }
+        if query.get("fieldManager").is_empty() {
+            return refuse(FieldPath::new("fieldManager").required("is required for apply patch"));
+        }
+        let config = input.parse_yaml()?;
+        let (api_version, kind) = call.served.body_kind(&call.subresource);
+        if config["apiVersion"] != api_version || config["kind"] != kind {
+            let found = |name: &str| config[name].as_str().unwrap_or_default();
+            return Err(ApiError::bad_request(format!(
+                "invalid object type: {}, Kind={}; expected {api_version}, Kind={kind}",
+                found("apiVersion"),
+                found("kind")
+            )));
+        }
+        call.check_fields(&[], input).map_err(ApiError::bad_request)?;
+        Ok(Self::Apply { config, force: query.boolean("force") == Some(true) })
+    }
+
+    /// Returns the changed object, normalized and defaulted.
+    pub(super) fn apply_to(&self, call: &Call, old: &Value) -> Result<Value> {
+        let mut new = match self {
+            Self::Replace(object) => return Ok(object.clone()),
+            Self::Patch { input, patch } => patched(call, old, input, patch)?,
+            Self::Apply { config, force } => {
+                let mut merged = applied(call, old, config, *force)?;
+                call.canonicalize(&mut merged)
+                    .map_err(|error| ApiError::new(500, "", error.to_string()))?;
+                merged
+            }
+        };
+        call.check_identity(&mut new)?;
+        Ok(new)
+    }
+}
+
+/// Merges an applied configuration of the resource's own kind into `old`.
+pub(super) fn applied(call: &Call, old: &Value, config: &Value, force: bool) -> Result<Value> {
+    let canonical = |merged: &mut Value| {
+        // A failure would leave the object half rewritten. The caller reports it from the whole one.
+        let mut normal = merged.clone();
+        if call.normalize(&mut normal).is_ok() {
+            *merged = normal;
+        }
+    };
+    if !config["metadata"].is_object() && !config["metadata"].is_null() {
+        return Err(ApiError::bad_request("metadata must be an object"));
+    }
+    call.field_manager().apply(old, config, force, canonical).map_err(|error| match error {
+        PatchError::Schema(cause) => {
+            let (served, name) = (&call.served, format!("{}/{}", call.namespace, call.name));
+            let kind = format!("{}/{}, Kind={}", served.group, served.version, served.kind);
+            ApiError::new(
+                500,
+                "",
+                format!("failed to create typed patch object ({name}; {kind}): {cause}"),
+            )
+        }
+        other => other.into(),
+    })
+}
+
+fn patched(call: &Call, old: &Value, input: &Input, patch: &Value) -> Result<Value> {
+    let mut new = old.clone();
+    match input.media_type.as_str() {
+        JSON_PATCH => json_patch(&mut new, patch.clone()).map_err(|error| match error {
+            PatchError::Failed(cause) => ApiError::new(
+                422,
+                "Invalid",
+                "the server rejected our request due to an error in our request",
+            )
+            .with_details(json!({"causes": [{"message": cause}]})),
+            other => other.into(),
+        })?,
+        MERGE_PATCH => merge_patch(&mut new, patch)?,
+        _ => {
+            let (api_version, kind) = call.served.body_kind(&call.subresource);
+            let message =
+                Message::of_kind(api_version, kind).ok_or_else(|| unsupported_media_type(&[]))?;
+            strategic_patch(message, &mut new, patch.clone())?;
+        }
+    }
+    call.check_kind(&mut new)?;
+    let refuse = |cause: String| {
+        ApiError::invalid("", "", "", &[FieldPath::new("patch").invalid(patch.to_string(), cause)])
+    };
+    let unknown = call.canonicalize(&mut new).map_err(|error| refuse(error.to_string()))?;
+    call.check_fields(&unknown, input).map_err(refuse)?;
+    Ok(new)
+}

@@ -1,0 +1,65 @@
+//! Writes to the scale subresource. Admission sees Scales, and the parent object is stored.
+
+use isopod_kube_schema::FieldPath;
+use serde_json::{Value, json};
+
+use super::patch::applied;
+use super::{Change, update};
+use crate::admission::Operation;
+use crate::call::Call;
+use crate::{ApiError, Result, Server};
+
+impl Server {
+    /// Changes an object's Scale and returns the new one.
+    pub(super) async fn scale(&self, call: &Call, change: &Change) -> Result<Value> {
+        let strategy = &call.served.strategy;
+        loop {
+            let stored = self.load(call).await?.ok_or_else(|| call.not_found())?;
+            let old = call.served.view(&stored);
+            let old_scale = strategy.scale(&old)?;
+            let (mut scale, mut new) = match change {
+                Change::Apply { config, force } => apply(call, &old, &old_scale, config, *force)?,
+                _ => (change.apply_to(call, &old_scale)?, old.clone()),
+            };
+            self.mutate(call, Operation::Update, &mut scale, Some(&old_scale)).await?;
+            update::check_preconditions(call, &scale, &old, false)?;
+            let replicas = scale["spec"]["replicas"].as_i64().unwrap_or(0);
+            if replicas < 0 {
+                let error = FieldPath::new("spec.replicas")
+                    .invalid(replicas, "must be greater than or equal to 0");
+                return Err(ApiError::invalid("autoscaling", "Scale", &call.name, &[error]));
+            }
+            strategy.set_replicas(&mut new, replicas);
+            if !matches!(change, Change::Apply { .. }) {
+                call.field_manager().update(&old, &mut new);
+            }
+            update::prepare(call, &mut new, &old);
+            self.validate(call, &new, Some(&old))?;
+            self.admit(call, Operation::Update, &scale, Some(&old_scale)).await?;
+            if let Some(result) = self.save(call, new, Some((&stored, &old)), None).await? {
+                return strategy.scale(&call.served.view(&result));
+            }
+        }
+    }
+}
+
+/// Applies a Scale as a configuration of the parent's replica count, so that ownership and
+/// conflicts are the parent's. Returns the new Scale and the new parent.
+fn apply(
+    call: &Call,
+    old: &Value,
+    old_scale: &Value,
+    config: &Value,
+    force: bool,
+) -> Result<(Value, Value)> {
+    let mut scale = old_scale.clone();
+    isopod_kube_patch::merge_patch(&mut scale, config)?;
+    call.canonicalize(&mut scale).map_err(ApiError::bad_request)?;
+    call.check_identity(&mut scale)?;
+    let Some(replicas) = config["spec"]["replicas"].as_i64() else {
+        return Ok((scale, old.clone()));
+    };
+    let mut parent = json!({"apiVersion": call.served.api_version, "kind": call.served.kind});
+    call.served.strategy.set_replicas(&mut parent, replicas);
+    Ok((scale, applied(call, old, &parent, force)?))
+}

@@ -1,0 +1,148 @@
+//! Update and patch: read, change, compare and swap, and again after a conflict.
+
+use std::sync::Arc;
+
+use isopod_kube_schema::FieldPath;
+use isopod_kube_storage::Object;
+use serde_json::Value;
+
+use super::Change;
+use crate::admission::Operation;
+use crate::call::Call;
+use crate::decode::{set_metadata, text};
+use crate::request::RequestInfo;
+use crate::{ApiError, Result, Server};
+
+const MODIFIED: &str =
+    "the object has been modified; please apply your changes to the latest version and try again";
+
+impl Server {
+    /// Changes the call's object. Returns the result, and whether it was created.
+    pub(crate) async fn update(&self, call: &Call, change: &Change) -> Result<(Arc<Object>, bool)> {
+        loop {
+            let Some(stored) = self.load(call).await? else {
+                match self.create_on_update(call, change).await {
+                    Err(error) if error.reason == "AlreadyExists" => continue,
+                    result => return Ok((result?, true)),
+                }
+            };
+            let old = call.served.view(&stored);
+            let mut new = change.apply_to(call, &old)?;
+            if !matches!(change, Change::Apply { .. }) {
+                call.field_manager().update(&old, &mut new);
+            }
+            self.mutate(call, Operation::Update, &mut new, Some(&old)).await?;
+            call.check_identity(&mut new)?;
+            let needs_version = matches!(change, Change::Replace(_))
+                && !call.served.builtin.is_some_and(|resource| resource.unconditional_update);
+            check_preconditions(call, &new, &old, needs_version)?;
+            prepare(call, &mut new, &old);
+            if let Some(result) = self.finish(call, new, Some((&stored, &old))).await? {
+                return Ok((result, false));
+            }
+        }
+    }
+
+    async fn create_on_update(&self, call: &Call, change: &Change) -> Result<Arc<Object>> {
+        let is_allowed = match change {
+            Change::Replace(_) => {
+                call.served.builtin.is_some_and(|resource| resource.create_on_update)
+            }
+            Change::Apply { .. } => true,
+            Change::Patch { .. } => false,
+        };
+        if !is_allowed || !call.subresource.is_empty() {
+            return Err(call.not_found());
+        }
+        let creation = RequestInfo {
+            verb: "create",
+            group: call.served.group.clone(),
+            version: call.served.version.clone(),
+            resource: call.served.plural.clone(),
+            namespace: call.namespace.clone(),
+            name: call.name.clone(),
+            ..RequestInfo::default()
+        };
+        self.authorize(&call.user, &creation).await?;
+        let mut object = change.apply_to(call, &call.empty_object())?;
+        if let uid = text(&object, "uid")
+            && !uid.is_empty()
+        {
+            return Err(call.conflict(&format!("uid mismatch: the provided object specified UID {uid}, and no existing object was found")));
+        }
+        set_metadata(&mut object, "resourceVersion", Value::Null);
+        match change {
+            Change::Apply { .. } => self.create_owned(call, object).await,
+            _ => self.create(call, object).await,
+        }
+    }
+}
+
+/// Checks the `uid` and `resourceVersion` that the client sent.
+pub(super) fn check_preconditions(
+    call: &Call,
+    new: &Value,
+    old: &Value,
+    needs_version: bool,
+) -> Result<()> {
+    let (uid, stored_uid) = (text(new, "uid"), text(old, "uid"));
+    if !uid.is_empty() && uid != stored_uid {
+        return Err(call.conflict(&format!(
+            "Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
+        )));
+    }
+    match text(new, "resourceVersion") {
+        "" | "0" if needs_version => {
+            let error = FieldPath::new("metadata.resourceVersion")
+                .invalid(0, "must be specified for an update");
+            Err(ApiError::invalid(&call.served.group, &call.served.plural, &call.name, &[error]))
+        }
+        "" | "0" => Ok(()),
+        version if version == text(old, "resourceVersion") => Ok(()),
+        _ => Err(call.conflict(MODIFIED)),
+    }
+}
+
+/// Restores what a client cannot change, in the metadata and by the resource's own rules.
+pub(super) fn prepare(call: &Call, new: &mut Value, old: &Value) {
+    for name in ["uid", "resourceVersion", "creationTimestamp", "generation", "selfLink"] {
+        set_metadata(new, name, old["metadata"][name].clone());
+    }
+    if !old["metadata"]["deletionTimestamp"].is_null() {
+        set_metadata(new, "deletionTimestamp", old["metadata"]["deletionTimestamp"].clone());
+    }
+    if new["metadata"].get("deletionGracePeriodSeconds").is_none() {
+        set_metadata(
+            new,
+            "deletionGracePeriodSeconds",
+            old["metadata"]["deletionGracePeriodSeconds"].clone(),
+        );
+    }
+    call.served.strategy.prepare_update(&call.subresource, new, old);
+}
+
+/// Returns whether an update changes nothing but the times in `managedFields`, and undoes that.
+pub(super) fn keep_if_equivalent(new: &mut Value, old: &Value) -> bool {
+    const POINTER: &str = "/metadata/managedFields";
+    let timeless = |entries: &Value| {
+        let mut entries = entries.as_array().cloned().unwrap_or_default();
+        entries
+            .iter_mut()
+            .filter_map(Value::as_object_mut)
+            .for_each(|entry| drop(entry.remove("time")));
+        entries.sort_by_cached_key(|entry| {
+            ["manager", "operation", "subresource"].map(|name| entry[name].to_string())
+        });
+        entries
+    };
+    let (Some(entries), Some(old_entries)) = (new.pointer_mut(POINTER), old.pointer(POINTER))
+    else {
+        return new == old;
+    };
+    let entries = std::mem::replace(entries, old_entries.clone());
+    let is_equivalent = new == old && timeless(&entries) == timeless(old_entries);
+    if !is_equivalent {
+        new["metadata"]["managedFields"] = entries;
+    }
+    is_equivalent
+}

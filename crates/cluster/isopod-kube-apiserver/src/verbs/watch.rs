@@ -1,0 +1,216 @@
+//! Watch: initial events, changes, bookmarks and expiry.
+//!
+//! The stream is the response's body, so it advances only as fast as its client reads.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use isopod_kube_schema::FieldPath;
+use isopod_kube_storage::{Event, Object, Range, Watch};
+use serde_json::json;
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::list::resource_version;
+use crate::call::Call;
+use crate::encode::{Encoder, Response, respond};
+use crate::filter::Filter;
+use crate::registry::Served;
+use crate::request::Query;
+use crate::{ApiError, Result, Server};
+
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval at which a watch of a custom resource checks that its CRD is unchanged.
+const REGISTRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest life of a watch without `timeoutSeconds`. Up to as much again is added at random.
+const DEFAULT_TIMEOUT_S: u64 = 1800;
+const TIMEOUT_MAX_S: u64 = 365 * 24 * 3600;
+const CHUNK_BYTES: usize = 64 << 10;
+
+struct Watcher {
+    server: Arc<Server>,
+    served: Arc<Served>,
+    filter: Filter,
+    encoder: Encoder,
+    cursor: Watch,
+    /// Objects to send as ADDED, and events that were taken from the cursor but not yet sent.
+    initial: std::vec::IntoIter<Arc<Object>>,
+    events: std::vec::IntoIter<Event>,
+    /// Whether the bookmark that ends a streaming list is still to be sent.
+    owes_initial_bookmark: bool,
+    allows_bookmarks: bool,
+    next_bookmark: Instant,
+    deadline: Instant,
+    timer: Pin<Box<Sleep>>,
+    is_first: bool,
+    has_ended: bool,
+}
+
+impl Server {
+    pub(super) async fn watch(
+        self: &Arc<Self>,
+        call: &Call,
+        query: &Query,
+        encoder: Encoder,
+    ) -> Result<Response> {
+        let (filter, version) = (Filter::new(call, query)?, resource_version(query)?);
+        let (streams_list, start) = (check_options(query)?, version.filter(|version| *version > 0));
+        let sends_initial = streams_list.unwrap_or(start.is_none());
+        if sends_initial || start.is_none() {
+            self.reach(version).await?;
+        }
+        let (mut initial, mut revision) =
+            (Vec::new(), start.unwrap_or_else(|| self.storage.revision()));
+        if sends_initial {
+            let page = self.storage.list(Range {
+                collection: &call.served.collection,
+                namespace: &call.namespace,
+                ..Range::default()
+            })?;
+            (initial, revision) = (page.objects, page.revision);
+        }
+        let timeout_s = match query.integer("timeoutSeconds")? {
+            Some(seconds @ 1..) => (seconds as u64).min(TIMEOUT_MAX_S),
+            _ => {
+                DEFAULT_TIMEOUT_S
+                    + u64::from_le_bytes(isopod_base::id::random_bytes()) % DEFAULT_TIMEOUT_S
+            }
+        };
+        let allows_bookmarks = query.boolean("allowWatchBookmarks") == Some(true);
+        let mut response = respond(200, encoder.watch_content_type(), "");
+        self.metrics.watches.fetch_add(1, Ordering::Relaxed);
+        let watcher = Watcher {
+            server: Arc::clone(self),
+            served: Arc::clone(&call.served),
+            filter,
+            encoder,
+            cursor: self.storage.watch(&call.served.collection, revision),
+            initial: initial.into_iter(),
+            events: Vec::new().into_iter(),
+            owes_initial_bookmark: streams_list == Some(true) && allows_bookmarks,
+            allows_bookmarks,
+            next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
+            deadline: Instant::now() + Duration::from_secs(timeout_s),
+            timer: Box::pin(sleep(Duration::ZERO)),
+            is_first: true,
+            has_ended: false,
+        };
+        let frames = stream::unfold(Box::new(watcher), |mut watcher| async move {
+            Some((Ok(Frame::data(watcher.next_chunk().await?)), watcher))
+        });
+        *response.body_mut() = StreamBody::new(frames).boxed_unsync();
+        Ok(response)
+    }
+}
+
+/// Checks the options of a streaming list, and returns `sendInitialEvents`.
+fn check_options(query: &Query) -> Result<Option<bool>> {
+    let path = FieldPath::new("resourceVersionMatch");
+    let error = match (query.boolean("sendInitialEvents"), query.get("resourceVersionMatch")) {
+        (sends @ None, "") | (sends @ Some(_), "NotOlderThan") => return Ok(sends),
+        (Some(_), _) => path
+            .forbidden("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"),
+        (None, _) => path.forbidden(
+            "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
+        ),
+    };
+    Err(ApiError::invalid_option("ListOptions", error))
+}
+
+impl Watcher {
+    async fn next_chunk(&mut self) -> Option<Bytes> {
+        let mut out = Vec::new();
+        loop {
+            self.write_pending(&mut out);
+            if !out.is_empty() {
+                return Some(out.into());
+            }
+            if self.has_ended {
+                return None;
+            }
+            tokio::select! {
+                biased;
+                () = &mut self.timer => self.tick(&mut out),
+                events = self.cursor.next() => match events {
+                    Ok(events) => self.events = events.into_iter(),
+                    Err(_) => {
+                        let (version, current) = (self.cursor.revision(), self.server.storage.revision());
+                        let error = ApiError::expired(format!("too old resource version: {version} ({current})"));
+                        self.encoder.frame(&mut out, "ERROR", &error.status());
+                        self.has_ended = true;
+                    }
+                },
+                () = self.server.stopped() => self.has_ended = true,
+            }
+        }
+    }
+
+    /// Writes initial objects and events until there are no more or the chunk is full.
+    fn write_pending(&mut self, out: &mut Vec<u8>) {
+        while out.len() < CHUNK_BYTES {
+            if let Some(object) = self.initial.next() {
+                if self.filter.matches(&object) {
+                    self.write(out, "ADDED", &object);
+                }
+            } else if std::mem::take(&mut self.owes_initial_bookmark) {
+                let version = self.cursor.revision().to_string();
+                self.encoder.bookmark(out, json!({"resourceVersion": version, "annotations": {"k8s.io/initial-events-end": "true"}}));
+            } else if let Some(event) = self.events.next() {
+                self.write_event(out, &event);
+            } else {
+                break;
+            }
+        }
+    }
+
+    /// An object that enters or leaves the selection is ADDED or DELETED.
+    fn write_event(&mut self, out: &mut Vec<u8>, event: &Event) {
+        let previous = event.previous.as_ref().filter(|previous| self.filter.matches(previous));
+        match (previous, !event.deleted && self.filter.matches(&event.object)) {
+            (None, false) => {}
+            (None, true) => self.write(out, "ADDED", &event.object),
+            (Some(_), true) => self.write(out, "MODIFIED", &event.object),
+            (Some(_), false) if event.deleted => self.write(out, "DELETED", &event.object),
+            (Some(previous), false) => {
+                self.write(out, "DELETED", &previous.at_revision(event.object.revision))
+            }
+        }
+    }
+
+    fn write(&mut self, out: &mut Vec<u8>, kind: &str, object: &Object) {
+        self.encoder.event(out, kind, object, std::mem::take(&mut self.is_first));
+    }
+
+    /// Handles the timer: bookmarks, the deadline, and a CRD that changed.
+    fn tick(&mut self, out: &mut Vec<u8>) {
+        let now = Instant::now();
+        self.has_ended = now >= self.deadline || !self.server.registry.contains(&self.served);
+        if self.has_ended || now >= self.next_bookmark {
+            self.next_bookmark = now + BOOKMARK_INTERVAL;
+            // Polling moves the cursor past the revisions of other collections.
+            if let Ok(events) = self.cursor.poll() {
+                events.iter().for_each(|event| self.write_event(out, event));
+                if self.allows_bookmarks {
+                    self.encoder.bookmark(
+                        out,
+                        json!({"resourceVersion": self.cursor.revision().to_string()}),
+                    );
+                }
+            }
+        }
+        let check =
+            if self.served.builtin.is_some() { self.deadline } else { now + REGISTRY_INTERVAL };
+        self.timer.as_mut().reset(self.deadline.min(self.next_bookmark).min(check));
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        self.server.metrics.watches.fetch_sub(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,127 @@
+//! k3s's configuration file: YAML whose keys are flags, with drop-ins in `FILE.d/`.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+use isopod_command::Flag;
+use serde_json::Value;
+
+const DEFAULT_FILES: [&str; 2] = ["/etc/isopod/server.yaml", "/etc/rancher/k3s/config.yaml"];
+
+/// Inserts the file's settings as flags. A flag on the command line replaces the file's value.
+pub(crate) fn prepend_flags(
+    mut arguments: Vec<OsString>,
+    flags: &'static [Flag],
+) -> Result<Vec<OsString>> {
+    let words: Vec<String> =
+        arguments.iter().skip(1).map(|word| word.to_string_lossy().into()).collect();
+    let syntax = isopod_command::Syntax::new(isopod_command::Dialect::Pflag);
+    // The caller parses again, and reports a mistake or prints help.
+    let Ok(given) = isopod_command::parse(syntax, &[flags], &words, true) else {
+        return Ok(arguments);
+    };
+    let named = given
+        .get("config")
+        .map(PathBuf::from)
+        .or_else(|| std::env::var_os("K3S_CONFIG_FILE").map(PathBuf::from));
+    let exists = |file: &PathBuf| file.exists() || drop_in_directory(file).exists();
+    let Some(file) = named.or_else(|| DEFAULT_FILES.map(PathBuf::from).into_iter().find(exists))
+    else {
+        return Ok(arguments);
+    };
+    let mut inserted = Vec::new();
+    for (key, values) in read(&file)? {
+        if !flags.iter().any(|flag| flag.long == key) {
+            writeln!(
+                std::io::stderr(),
+                "isopod: warning: {}: ignoring the unsupported key {key:?}",
+                file.display()
+            )
+            .ok();
+        } else if !given.given(&key) {
+            inserted.extend(values.iter().map(|value| OsString::from(format!("--{key}={value}"))));
+        }
+    }
+    arguments.splice(1..1, inserted);
+    Ok(arguments)
+}
+
+fn drop_in_directory(file: &Path) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(".d");
+    name.into()
+}
+
+fn read(file: &Path) -> Result<BTreeMap<String, Vec<String>>> {
+    let entries = std::fs::read_dir(drop_in_directory(file)).into_iter().flatten().flatten();
+    let is_yaml = |path: &PathBuf| {
+        path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml")
+    };
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_yaml).collect();
+    files.sort();
+    if file.exists() || files.is_empty() {
+        files.insert(0, file.to_owned());
+    }
+    let mut settings = BTreeMap::new();
+    for file in files {
+        let text = std::fs::read_to_string(&file)
+            .with_context(|| format!("cannot read {}", file.display()))?;
+        merge(&mut settings, &text).with_context(|| file.display().to_string())?;
+    }
+    Ok(settings)
+}
+
+/// Adds a file's settings. `key` replaces earlier values, and `key+` appends to them.
+fn merge(settings: &mut BTreeMap<String, Vec<String>>, text: &str) -> Result<()> {
+    let members =
+        match isopod_yaml::parse_one(text, &isopod_yaml::Options::kubernetes())?.to_json()? {
+            Value::Object(members) => members,
+            Value::Null => return Ok(()),
+            _ => bail!("expected a mapping of flag names to values"),
+        };
+    for (key, value) in members {
+        let values = settings.entry(key.trim_end_matches('+').to_owned()).or_default();
+        if !key.ends_with('+') {
+            values.clear();
+        }
+        for item in value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice) {
+            match item {
+                Value::Null => {}
+                Value::String(text) => values.push(text.clone()),
+                // YAML reads an unquoted 0644 as the number 420, and an unquoted 644 as itself.
+                Value::Number(number) if key == "write-kubeconfig-mode" => {
+                    values.push(match number.as_u64() {
+                        Some(mode @ ..0o1000) if text.contains(&format!("0{mode:o}")) => {
+                            format!("{mode:o}")
+                        }
+                        _ => number.to_string(),
+                    })
+                }
+                Value::Number(_) | Value::Bool(_) => values.push(item.to_string()),
+                _ => bail!("{key}: expected a string, a number, a boolean or a list of them"),
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_files_replace_or_append() -> Result<()> {
+        let mut settings = BTreeMap::new();
+        merge(&mut settings, "tls-san: [a]\ndisable: x\nwrite-kubeconfig-mode: 0644\ndebug: true")?;
+        merge(&mut settings, "tls-san+: b\ndisable: [z]")?;
+        merge(&mut settings, "# nothing")?;
+        let shown: Vec<_> =
+            settings.iter().map(|(key, values)| format!("{key}={}", values.join(","))).collect();
+        assert_eq!(shown, ["debug=true", "disable=z", "tls-san=a,b", "write-kubeconfig-mode=644"]);
+        assert!(merge(&mut settings, "- a").is_err() && merge(&mut settings, "a: {b: c}").is_err());
+        Ok(())
+    }
+}

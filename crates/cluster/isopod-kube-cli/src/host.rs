@@ -1,0 +1,65 @@
+//! Defaults that depend on the host.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+pub(crate) fn default_data_directory() -> PathBuf {
+    let own = isopod_base::user_places::data_directory()
+        .filter(|_| !rustix::process::geteuid().is_root());
+    own.unwrap_or_else(|| "/var/lib/isopod".into()).join("cluster")
+}
+
+pub(crate) fn hostname() -> String {
+    rustix::system::uname().nodename().to_string_lossy().to_lowercase()
+}
+
+/// Returns the address to advertise for a listening address: itself, or if it is unspecified, that
+/// of the interface with the default IPv4 route, or loopback.
+pub(crate) fn advertise_address(bind: IpAddr) -> IpAddr {
+    if !bind.is_unspecified() {
+        return bind;
+    }
+    let read = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
+    default_route_address(&read("route"), &read("fib_trie")).unwrap_or(Ipv4Addr::LOCALHOST).into()
+}
+
+fn default_route_address(routes: &str, trie: &str) -> Option<Ipv4Addr> {
+    let number = |text: &str| u32::from_str_radix(text, 16).ok().map(u32::from_be);
+    let routes: Vec<(&str, u32, u32)> = (routes.lines())
+        .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [interface, destination, _, _, _, _, _, mask, ..] => {
+                Some((interface, number(destination)?, number(mask)?))
+            }
+            _ => None,
+        })
+        .collect();
+    let (interface, ..) = routes.iter().find(|(_, _, mask)| *mask == 0)?;
+    let locals =
+        trie.lines().zip(trie.lines().skip(1)).filter(|(_, next)| next.contains("/32 host LOCAL"));
+    let locals = locals.filter_map(|(line, _)| line.rsplit(' ').next()?.parse::<Ipv4Addr>().ok());
+    let locals: Vec<_> = locals.filter(|address| !address.is_loopback()).collect();
+    let is_on_link = |address: &&Ipv4Addr| {
+        routes.iter().any(|(own, network, mask)| {
+            own == interface && *mask != 0 && address.to_bits() & mask == *network
+        })
+    };
+    // Some clouds give an interface a /32 and no subnet route.
+    locals.iter().find(is_on_link).or(locals.first()).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_route_selects_among_local_addresses() {
+        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
+            docker0 000011AC 00000000 1 0 0 0 0000FFFF\neth0 00000000 010200C0 3 0 0 0 00000000\n\
+            eth0 000200C0 00000000 1 0 0 0 00FFFFFF\n";
+        let trie = ["127.0.0.1", "172.17.0.1", "192.0.2.7"]
+            .map(|ip| format!(" |-- {ip}\n   /32 host LOCAL\n"))
+            .concat();
+        assert_eq!(default_route_address(routes, &trie), Some(Ipv4Addr::new(192, 0, 2, 7)));
+        assert_eq!(default_route_address("", &trie), None);
+    }
+}

@@ -1,0 +1,75 @@
+//! The command lines of `isopod server`, `kube-apiserver` and `isopod cluster`.
+//!
+//! This crate reads flags and files, creates certificates and prints. The API itself is in
+//! `isopod-kube-apiserver`.
+//!
+//! ```
+//! assert_eq!(isopod_kube_cli::server_main(vec!["server".into(), "--help".into()]), 0);
+//! ```
+
+mod client;
+mod config_file;
+mod diff;
+mod history;
+mod host;
+mod kube_apiserver;
+mod kubeconfig;
+mod pki;
+mod process;
+mod server;
+mod undo;
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::Path;
+
+use isopod_command::{Command, Program, Request};
+
+type Action = Command<(), anyhow::Result<()>>;
+
+const USAGE_CODE: i32 = 2;
+
+/// Runs `isopod server`, or `kube-apiserver` if that is the first argument's file name.
+pub fn server_main(arguments: Vec<OsString>) -> i32 {
+    let name = arguments.first().and_then(|own| Path::new(own).file_name());
+    if name.is_some_and(|name| name == "kube-apiserver") {
+        return run("isopod", &["kube-apiserver"], &[&kube_apiserver::COMMAND], arguments);
+    }
+    match config_file::prepend_flags(arguments, server::FLAGS) {
+        Ok(arguments) => run("isopod", &["server"], &[&server::COMMAND], arguments),
+        Err(error) => report(&error, USAGE_CODE),
+    }
+}
+
+/// Runs `isopod cluster`.
+pub fn cluster_main(arguments: Vec<OsString>) -> i32 {
+    run("isopod cluster", &[], &[&history::COMMAND, &undo::COMMAND], arguments)
+}
+
+/// Runs the command that `prefix` and the arguments after the first one select.
+fn run(name: &str, prefix: &[&str], commands: &[&Action], arguments: Vec<OsString>) -> i32 {
+    let words = prefix.iter().map(OsString::from).chain(arguments.into_iter().skip(1));
+    let words = match words.map(OsString::into_string).collect::<Result<Vec<_>, _>>() {
+        Ok(words) => words,
+        Err(word) => return report(&anyhow::anyhow!("{word:?} is not valid UTF-8"), USAGE_CODE),
+    };
+    let program = Program {
+        commands: commands.iter().map(|command| command.spec()).collect(),
+        usage_code: USAGE_CODE,
+        ..Program::new(name, "Show and revert changes to Kubernetes objects")
+    };
+    match program.select(&words) {
+        Ok(Request::Command { index, flags }) => {
+            (commands[index].run)((), flags).map_or_else(|error| report(&error, 1), |()| 0)
+        }
+        Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
+        Err(reply) => reply.print(),
+    }
+}
+
+fn report(error: &anyhow::Error, code: i32) -> i32 {
+    if !isopod_command::output::is_broken_pipe(error.as_ref()) {
+        writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
+    }
+    code
+}

@@ -1,0 +1,151 @@
+//! The steps that `isopod server` and `kube-apiserver` share.
+
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use isopod_command::Parsed;
+use isopod_daemon::{log, notify, signals};
+use isopod_http::listener::Listener;
+use isopod_kube_apiserver::{Config, Server, ServiceRange, Tls};
+use isopod_kube_storage::{Remote, RemoteOptions, RemoteTls, Storage};
+
+const DATASTORE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Runs the server's future on a multi-threaded runtime, with logging.
+pub(crate) fn run(is_verbose: bool, server: impl Future<Output = Result<()>>) -> Result<()> {
+    log::to_stderr(if is_verbose { log::LevelFilter::DEBUG } else { log::LevelFilter::INFO }, true);
+    // Each HTTP/1.1 watch holds a descriptor. Go programs raise this limit too.
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+    let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
+    rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).ok();
+    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(server)
+}
+
+pub(crate) fn listen(address: SocketAddr) -> Result<Listener> {
+    Listener::bind(address, None).with_context(|| format!("cannot listen on {address}"))
+}
+
+/// Starts the server, calls `ready`, and serves until SIGTERM or SIGINT.
+pub(crate) async fn serve(
+    config: Config,
+    storage: Storage,
+    listener: Listener,
+    tls: Tls,
+    ready: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let stop = signals::stop()?;
+    let server =
+        Server::start(config, storage).await.context("cannot create the system objects")?;
+    ready()?;
+    tracing::info!(address = %listener.address(), "serving the Kubernetes API");
+    notify::send("READY=1");
+    let stop = async {
+        let signal = stop.await;
+        tracing::info!(signal = signal.name(), "shutting down");
+        notify::send("STOPPING=1");
+    };
+    server.serve(listener, tls, stop).await;
+    Ok(())
+}
+
+/// Connects to etcd with the TLS files of the flags `PREFIX-cafile`, `-certfile` and `-keyfile`.
+pub(crate) async fn connect(
+    flags: &Parsed,
+    prefix: &str,
+    endpoints: Vec<String>,
+) -> Result<Remote> {
+    for endpoint in &endpoints {
+        let scheme = endpoint.split_once("://").map_or("http", |(scheme, _)| scheme);
+        ensure!(
+            ["http", "https", "unix"].contains(&scheme),
+            "the datastore must speak etcd's protocol; {scheme} is not supported"
+        );
+    }
+    let file = |name: &str| flags.get(&format!("{prefix}-{name}file")).map(PathBuf::from);
+    ensure!(
+        file("cert").is_some() == file("key").is_some(),
+        "--{prefix}-certfile and --{prefix}-keyfile must be given together"
+    );
+    let mut options = RemoteOptions::new(endpoints);
+    (options.call_timeout, options.keep_alive_interval) =
+        (Some(DATASTORE_TIMEOUT), Some(DATASTORE_TIMEOUT));
+    if file("ca").is_some() || file("cert").is_some() {
+        options.tls = Some(RemoteTls {
+            authorities: file("ca"),
+            identity: file("cert").zip(file("key")),
+            ..RemoteTls::default()
+        });
+    }
+    Ok(Remote::connect(options).await?)
+}
+
+/// Returns the values of a flag that may be repeated or hold a comma-separated list.
+pub(crate) fn split(flags: &Parsed, name: &str) -> Vec<String> {
+    let items = flags.list(name).iter().flat_map(|list| list.split(',')).map(str::trim);
+    items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+pub(crate) fn addresses(flags: &Parsed, name: &str) -> Result<Vec<IpAddr>> {
+    let parse = |text: &String| {
+        text.parse().map_err(|_| anyhow!("--{name}: {text:?} is not an IP address"))
+    };
+    split(flags, name).iter().map(parse).collect()
+}
+
+pub(crate) fn bind_address(flags: &Parsed, port_flag: &str) -> Result<SocketAddr> {
+    let address =
+        addresses(flags, "bind-address")?.pop().unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
+    Ok(SocketAddr::new(address, flags.int(port_flag).unwrap_or(6443) as u16))
+}
+
+pub(crate) fn ranges(flags: &Parsed, name: &str, default: &str) -> Result<Vec<ServiceRange>> {
+    let texts = Some(split(flags, name))
+        .filter(|texts| !texts.is_empty())
+        .unwrap_or_else(|| vec![default.into()]);
+    let ranges =
+        texts.iter().map(|text| text.parse().map_err(|error| anyhow!("--{name}: {error}")));
+    let ranges: Vec<ServiceRange> = ranges.collect::<Result<_>>()?;
+    let is_dual_stack = ranges.len() == 2 && ranges[0].family() != ranges[1].family();
+    ensure!(
+        ranges.len() == 1 || is_dual_stack,
+        "--{name}: give one range, or one for each IP family"
+    );
+    Ok(ranges)
+}
+
+pub(crate) fn node_ports(flags: &Parsed) -> Result<RangeInclusive<u16>> {
+    let Some(text) = flags.get("service-node-port-range") else {
+        return Ok(Config::default().node_ports);
+    };
+    let range = text
+        .split_once('-')
+        .and_then(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?));
+    (range.filter(|range| *range.start() > 0 && !range.is_empty())).with_context(|| {
+        format!("--service-node-port-range: {text:?} is not a range such as 30000-32767")
+    })
+}
+
+/// Returns the names that every serving certificate has.
+pub(crate) fn serving_names(config: &Config, cluster_domain: &str) -> Vec<String> {
+    let names = [
+        "localhost",
+        "127.0.0.1",
+        "::1",
+        "kubernetes",
+        "kubernetes.default",
+        "kubernetes.default.svc",
+    ];
+    let addresses = config
+        .service_ranges
+        .iter()
+        .map(|range| range.address(1))
+        .chain([config.advertise_address]);
+    let names = names
+        .map(String::from)
+        .into_iter()
+        .chain([format!("kubernetes.default.svc.{cluster_domain}")]);
+    names.chain(addresses.map(|address| address.to_string())).collect()
+}

@@ -1,0 +1,254 @@
+//! The watch cache: every current object, and for each collection a window of recent events.
+//!
+//! Watchers pull from the window with a cursor, so a slow one delays nobody. One that falls out
+//! of the window gets `Compacted`.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Bound;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use tokio::sync::watch;
+
+use crate::{Key, Object, Result, Revision, StorageError};
+
+/// The most that one collection's events may hold.
+const WINDOW_BYTES: usize = 32 << 20;
+/// The most events that a watcher takes at once.
+const BATCH_EVENTS: usize = 256;
+
+/// A change of one object.
+#[derive(Debug, Clone)]
+pub struct Event {
+    /// The object after the change. For a deletion: its last state, at the deletion's revision.
+    pub object: Arc<Object>,
+    /// The object before the change, unless it was created.
+    pub previous: Option<Arc<Object>>,
+    /// Whether it was deleted.
+    pub deleted: bool,
+}
+
+/// A part of a collection.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Range<'a> {
+    /// The collection.
+    pub collection: &'a str,
+    /// The namespace; empty for all.
+    pub namespace: &'a str,
+    /// The [`Key::path`] after which to begin; empty for the first.
+    pub after: &'a str,
+    /// The revision to read; `None` for the cache's newest.
+    pub revision: Option<Revision>,
+}
+
+/// The objects of a [`Range`], ordered by path.
+#[derive(Debug)]
+pub struct Page {
+    /// The objects.
+    pub objects: Vec<Arc<Object>>,
+    /// The revision that they are a snapshot of.
+    pub revision: Revision,
+}
+
+#[derive(Default)]
+struct Collection {
+    objects: BTreeMap<String, Arc<Object>>,
+    events: VecDeque<Event>,
+    event_bytes: usize,
+    /// The revision of the newest event that left the window.
+    dropped: Revision,
+    changed: watch::Sender<()>,
+}
+
+impl Collection {
+    fn events_after(&self, revision: Revision) -> impl DoubleEndedIterator<Item = &Event> {
+        self.events.range(self.events.partition_point(|event| event.object.revision <= revision)..)
+    }
+
+    fn trim(&mut self, through: Revision) {
+        while let Some(oldest) = self.events.front().map(|event| &event.object) {
+            if oldest.revision > through && self.event_bytes <= WINDOW_BYTES {
+                break;
+            }
+            self.dropped = oldest.revision;
+            self.event_bytes -= oldest.json().len();
+            self.events.pop_front();
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    collections: HashMap<String, Collection>,
+    revision: Revision,
+    /// The oldest revision that can be read: that of the last load or compaction.
+    floor: Revision,
+}
+
+#[derive(Default)]
+pub(crate) struct Cache {
+    state: RwLock<State>,
+    pub(crate) revision: watch::Sender<Revision>,
+}
+
+impl Cache {
+    fn read(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces the content with a snapshot. Watchers from before it get `Compacted`.
+    pub(crate) fn load(&self, revision: Revision, objects: Vec<(Key, Object)>) {
+        let mut state = self.write();
+        for collection in state.collections.values_mut() {
+            collection.objects.clear();
+            collection.trim(Revision::MAX);
+            collection.dropped = revision;
+            collection.changed.send_replace(());
+        }
+        for (key, object) in objects {
+            state
+                .collections
+                .entry(key.collection)
+                .or_default()
+                .objects
+                .insert(key.path, Arc::new(object));
+        }
+        (state.revision, state.floor) = (revision, revision);
+        self.revision.send_replace(revision);
+    }
+
+    /// Applies one revision. An absent object is a deletion.
+    pub(crate) fn apply(&self, revision: Revision, changes: Vec<(Key, Option<Object>)>) {
+        // Only one task writes, so a deletion's last state can be built outside the lock.
+        let events: Vec<_> = (changes.into_iter())
+            .filter_map(|(key, object)| {
+                let (previous, deleted) = (self.get(&key), object.is_none());
+                let object = object.or_else(|| Some(previous.as_ref()?.at_revision(revision)))?;
+                Some((key, Event { object: Arc::new(object), previous, deleted }))
+            })
+            .collect();
+        let mut state = self.write();
+        for (key, event) in events {
+            let collection = state.collections.entry(key.collection).or_default();
+            match event.deleted {
+                true => collection.objects.remove(&key.path),
+                false => collection.objects.insert(key.path, Arc::clone(&event.object)),
+            };
+            collection.event_bytes += event.object.json().len();
+            collection.events.push_back(event);
+            collection.trim(0);
+            collection.changed.send_replace(());
+        }
+        state.revision = revision;
+        drop(state);
+        self.revision.send_replace(revision);
+    }
+
+    pub(crate) fn compact(&self, revision: Revision) {
+        self.write().collections.values_mut().for_each(|collection| collection.trim(revision));
+    }
+
+    pub(crate) fn get(&self, key: &Key) -> Option<Arc<Object>> {
+        self.read().collections.get(&key.collection)?.objects.get(&key.path).cloned()
+    }
+
+    pub(crate) fn counts(&self) -> BTreeMap<String, usize> {
+        self.read().collections.iter().map(|(name, c)| (name.clone(), c.objects.len())).collect()
+    }
+
+    pub(crate) fn list(&self, range: Range<'_>) -> Result<Page> {
+        let state = self.read();
+        let revision = range.revision.unwrap_or(state.revision);
+        let collection = state.collections.get(range.collection);
+        if revision < state.floor.max(collection.map_or(0, |collection| collection.dropped)) {
+            return Err(StorageError::Compacted);
+        }
+        let Some(collection) = collection else {
+            return Ok(Page { objects: Vec::new(), revision });
+        };
+        let prefix = if range.namespace.is_empty() {
+            String::new()
+        } else {
+            format!("{}/", range.namespace)
+        };
+        let start = Bound::Excluded(range.after.max(prefix.as_str()));
+        let current = collection.objects.range::<str, _>((start, Bound::Unbounded));
+        let current =
+            current.take_while(|(path, _)| path.starts_with(&prefix)).map(|(_, object)| object);
+        let mut objects: Vec<_> =
+            current.filter(|object| object.revision <= revision).cloned().collect();
+        // An older snapshot also has the versions that later events replaced.
+        let replaced =
+            collection.events_after(revision).filter_map(|event| event.previous.as_ref());
+        let unchanged = objects.len();
+        objects.extend(
+            replaced
+                .filter(|old| {
+                    old.revision <= revision
+                        && old.path().starts_with(&prefix)
+                        && old.path() > range.after
+                })
+                .cloned(),
+        );
+        drop(state);
+        if objects.len() > unchanged {
+            objects.sort_by(|a, b| a.path().cmp(b.path()));
+        }
+        Ok(Page { objects, revision })
+    }
+
+    pub(crate) fn watch(self: &Arc<Self>, collection: &str, revision: Revision) -> Watch {
+        let changed =
+            self.write().collections.entry(collection.to_owned()).or_default().changed.subscribe();
+        Watch { cache: Arc::clone(self), collection: collection.to_owned(), revision, changed }
+    }
+}
+
+/// A cursor into one collection's events.
+pub struct Watch {
+    cache: Arc<Cache>,
+    collection: String,
+    revision: Revision,
+    changed: watch::Receiver<()>,
+}
+
+impl Watch {
+    /// Returns the revision up to which all events were delivered, for a bookmark.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// Returns the events that are ready, which may be none.
+    pub fn poll(&mut self) -> Result<Vec<Event>> {
+        let state = self.cache.read();
+        self.changed.mark_unchanged();
+        let collection = &state.collections[&self.collection];
+        if self.revision < collection.dropped.max(state.floor) {
+            return Err(StorageError::Compacted);
+        }
+        let mut events: Vec<Event> = Vec::new();
+        for event in collection.events_after(self.revision) {
+            if events.len() >= BATCH_EVENTS && event.object.revision > self.revision {
+                return Ok(events);
+            }
+            self.revision = event.object.revision;
+            events.push(event.clone());
+        }
+        self.revision = self.revision.max(state.revision);
+        Ok(events)
+    }
+
+    /// Waits for at least one event. Cancel safe.
+    pub async fn next(&mut self) -> Result<Vec<Event>> {
+        loop {
+            let events = self.poll()?;
+            if !events.is_empty() {
+                return Ok(events);
+            }
+            self.changed.changed().await.map_err(StorageError::unavailable)?;
+        }
+    }
+}

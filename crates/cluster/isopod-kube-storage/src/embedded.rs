@@ -1,0 +1,148 @@
+//! The backend that runs isopod's store inside this process.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use isopod_mvcc::{
+    Command, Compare, CompareResult, CompareTarget, DeleteRequest, EventBatch, EventKind, KeyRange,
+    KeyValue, Operation, PutRequest, RangeRequest, Request, Response, TxnRequest, WatchRequest,
+};
+use isopod_store::{Store, StoreConfig, StoreError, WatchItem};
+
+use crate::{Backend, Batch, Entry, Result, Revision, StorageError, Transaction};
+
+/// The budget of compacted versions that stay readable for `isopod cluster history`.
+const HISTORY_BYTES: u64 = 32 << 20;
+/// More than etcd's 1.5 MiB, because JSON holds a Secret's 1 MiB as base64.
+const REQUEST_BYTES: usize = 2 << 20;
+const PAGE_KEYS: usize = 1000;
+const PAGE_BYTES: usize = 4 << 20;
+const WATCH_WINDOW: usize = 4096;
+
+/// A single-member store in a directory.
+#[derive(Debug)]
+pub struct Embedded(Store);
+
+impl Embedded {
+    /// Opens the store in `directory`, or creates it.
+    pub async fn open(directory: &Path) -> Result<Self> {
+        let mut config = StoreConfig::new(directory);
+        config.history_bytes = HISTORY_BYTES;
+        config.max_request_bytes = REQUEST_BYTES;
+        let store = Store::open(config).map_err(StorageError::unavailable)?;
+        store.wait_ready().await.map_err(convert)?;
+        Ok(Self(store))
+    }
+
+    async fn propose(&self, request: Request) -> Result<Response> {
+        let applied = self.0.propose(Command::internal(request)).await.map_err(convert)?;
+        applied.outcome.result.map_err(convert)
+    }
+}
+
+impl Backend for Embedded {
+    fn revision(&self) -> BoxFuture<'_, Result<Revision>> {
+        Box::pin(async {
+            self.0.barrier().await.map_err(convert)?;
+            Ok(self.0.with_state(|state| state.revision()))
+        })
+    }
+
+    fn get(&self, key: Bytes, revision: Revision) -> BoxFuture<'_, Result<Option<Entry>>> {
+        Box::pin(async move {
+            let request = RangeRequest { revision, ..RangeRequest::new(KeyRange::single(key)) };
+            let found = self.0.with_state(|state| state.range_of_history(&request));
+            Ok(found.map_err(convert)?.kvs.pop().map(entry))
+        })
+    }
+
+    fn range(&self, prefix: Bytes, revision: Revision) -> BoxFuture<'_, Result<Vec<Entry>>> {
+        Box::pin(async move {
+            let scan = self.0.with_state(|state| state.scan(KeyRange::prefix(prefix), revision));
+            let (mut scan, mut entries) = (scan.map_err(convert)?, Vec::new());
+            loop {
+                let page = self.0.with_state(|s| s.scan_next(&mut scan, PAGE_KEYS, PAGE_BYTES));
+                if page.is_empty() {
+                    return Ok(entries);
+                }
+                entries.extend(page.into_iter().map(entry));
+            }
+        })
+    }
+
+    fn commit(&self, transaction: Transaction) -> BoxFuture<'_, Result<Revision>> {
+        Box::pin(async move {
+            match self.propose(Request::Txn(request(transaction))).await? {
+                Response::Txn(response) if response.succeeded => Ok(response.revision),
+                _ => Err(StorageError::Conflict),
+            }
+        })
+    }
+
+    fn watch(
+        &self,
+        revision: Revision,
+    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<Batch>>>> {
+        let watcher = self.0.watcher(WATCH_WINDOW);
+        let all = WatchRequest::new(KeyRange::all());
+        watcher.create(&WatchRequest { start_revision: revision + 1, ..all });
+        let batches = stream::unfold(watcher, |mut watcher| async move {
+            loop {
+                let item = match watcher.next().await {
+                    WatchItem::Events { batch: events, .. } => Ok(batch(&events)),
+                    WatchItem::Compacted { .. } => Err(StorageError::Compacted),
+                    WatchItem::Progress { .. } => continue,
+                };
+                return Some((item, watcher));
+            }
+        });
+        Box::pin(async move { Ok(batches.boxed()) })
+    }
+
+    fn compact(&self, revision: Revision) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { self.propose(Request::Compact(revision)).await.map(drop) })
+    }
+}
+
+fn request(transaction: Transaction) -> TxnRequest {
+    let Transaction { key, expected, value, companion, unchanged } = transaction;
+    let compare = |range, result, revision| Compare {
+        range,
+        result,
+        target: CompareTarget::ModRevision(revision),
+    };
+    let put = |(key, value)| Operation::Put(PutRequest { key, value, ..PutRequest::default() });
+    let range = KeyRange::single(key.clone());
+    let mut request = TxnRequest::default();
+    request.compare.push(compare(range.clone(), CompareResult::Equal, expected));
+    request.compare.extend(unchanged.map(|(prefix, revision)| {
+        compare(KeyRange::prefix(prefix), CompareResult::Less, revision + 1)
+    }));
+    request.success.push(match value {
+        Some(value) => put((key, value)),
+        None => Operation::Delete(DeleteRequest { range, prev_kv: false }),
+    });
+    request.success.extend(companion.map(put));
+    request
+}
+
+fn entry(kv: KeyValue) -> Entry {
+    Entry { key: kv.key, value: kv.value, revision: kv.mod_revision }
+}
+
+fn batch(batch: &EventBatch) -> Batch {
+    let changes = batch.events.iter().map(|event| {
+        (event.kv.key.clone(), (event.kind == EventKind::Put).then(|| event.kv.value.clone()))
+    });
+    Batch { revision: batch.revision, changes: changes.collect() }
+}
+
+fn convert(error: impl Into<StoreError>) -> StorageError {
+    match error.into() {
+        StoreError::State(isopod_mvcc::Error::Compacted { .. }) => StorageError::Compacted,
+        StoreError::RequestTooLarge => StorageError::TooLarge,
+        other => StorageError::unavailable(other),
+    }
+}

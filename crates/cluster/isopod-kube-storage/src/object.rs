@@ -1,0 +1,190 @@
+//! A stored object, kept as the JSON that clients receive.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::Revision;
+
+/// The prefix of every object's key in the backend.
+pub(crate) const PREFIX: &str = "/isopod/objects/";
+/// The text after `kind` and `apiVersion`. JSON strings escape quotes, so neither can contain it.
+const METADATA: &[u8] = b"\"metadata\":{";
+
+/// The address of an object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Key {
+    /// The stored resource: `pods`, `deployments.apps`.
+    pub collection: String,
+    /// The namespace, which may be empty, a slash, and the name.
+    pub path: String,
+}
+
+impl Key {
+    /// Returns the key of an object. `namespace` is empty for a cluster-scoped one.
+    pub fn new(collection: &str, namespace: &str, name: &str) -> Self {
+        Self { collection: collection.to_owned(), path: format!("{namespace}/{name}") }
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        format!("{PREFIX}{}/{}", self.collection, self.path).into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (collection, path) =
+            std::str::from_utf8(bytes).ok()?.strip_prefix(PREFIX)?.split_once('/')?;
+        Some(Self { collection: collection.to_owned(), path: path.to_owned() })
+    }
+}
+
+/// One version of an object. Derived forms are computed at most once, for all readers.
+#[derive(Debug)]
+pub struct Object {
+    /// The `resourceVersion`; 0 if it was never stored.
+    pub revision: Revision,
+    /// The time of the write, in seconds since the Unix epoch.
+    pub written_s: i64,
+    /// A slot for the protobuf encoding.
+    pub protobuf: OnceLock<Bytes>,
+    /// A slot for the values of the selectable fields.
+    pub fields: OnceLock<Vec<(String, String)>>,
+    path: Box<str>,
+    json: Bytes,
+    metadata_offset: usize,
+    labels: OnceLock<BTreeMap<String, String>>,
+    value: OnceLock<Value>,
+}
+
+impl Object {
+    /// Returns an object that is not in the store, such as the result of a dry run.
+    pub fn detached(path: &str, revision: Revision, value: &Value) -> Self {
+        Self::new(path, revision, 0, &payload(value)).expect("a payload has metadata")
+    }
+
+    /// Inserts the `resourceVersion` into a payload, without parsing it.
+    pub(crate) fn new(
+        path: &str,
+        revision: Revision,
+        written_s: i64,
+        payload: &[u8],
+    ) -> Option<Self> {
+        let metadata_offset = payload.windows(METADATA.len()).position(|text| text == METADATA)?;
+        let (head, tail) = payload.split_at(metadata_offset + METADATA.len());
+        let version = match (revision, tail.first()?) {
+            (0, _) => String::new(),
+            (_, b'}') => format!("\"resourceVersion\":\"{revision}\""),
+            _ => format!("\"resourceVersion\":\"{revision}\","),
+        };
+        Some(Self {
+            revision,
+            written_s,
+            protobuf: OnceLock::new(),
+            fields: OnceLock::new(),
+            path: path.into(),
+            json: [head, version.as_bytes(), tail].concat().into(),
+            metadata_offset,
+            labels: OnceLock::new(),
+            value: OnceLock::new(),
+        })
+    }
+
+    /// Returns the same content under another revision, as a deletion event shows it.
+    pub fn at_revision(&self, revision: Revision) -> Self {
+        Self::detached(&self.path, revision, &self.parse())
+    }
+
+    /// Returns [`Key::path`].
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Returns the namespace, which is empty for a cluster-scoped object.
+    pub fn namespace(&self) -> &str {
+        self.path.split_once('/').unwrap_or_default().0
+    }
+
+    /// Returns the name.
+    pub fn name(&self) -> &str {
+        self.path.split_once('/').unwrap_or_default().1
+    }
+
+    /// Returns the JSON.
+    pub fn json(&self) -> &Bytes {
+        &self.json
+    }
+
+    /// Returns the JSON after its opening brace, `kind` and `apiVersion`, for an item of a list.
+    pub fn json_members(&self) -> &[u8] {
+        &self.json[self.metadata_offset..]
+    }
+
+    /// Parses the JSON. The result is not kept.
+    pub fn parse(&self) -> Value {
+        serde_json::from_slice(&self.json).unwrap_or_default()
+    }
+
+    /// Returns the parsed JSON and keeps it, which takes several times the object's size. Use it
+    /// for the few objects that many requests consult, such as roles.
+    pub fn value(&self) -> &Value {
+        self.value.get_or_init(|| self.parse())
+    }
+
+    /// Returns the value of a label.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        #[derive(serde::Deserialize)]
+        struct Document {
+            metadata: Metadata,
+        }
+        #[derive(serde::Deserialize)]
+        struct Metadata {
+            labels: BTreeMap<String, String>,
+        }
+        let read = || serde_json::from_slice::<Document>(&self.json).map(|d| d.metadata.labels);
+        self.labels.get_or_init(|| read().unwrap_or_default()).get(key).map(String::as_str)
+    }
+}
+
+/// Serializes an object without its `resourceVersion`: `kind`, `apiVersion`, `metadata`, the rest.
+pub(crate) fn payload(object: &Value) -> Vec<u8> {
+    fn members<'a>(object: &'a Value, except: &[&str]) -> BTreeMap<&'a String, &'a Value> {
+        let all = object.as_object().into_iter().flatten();
+        all.filter(|(name, _)| !except.contains(&name.as_str())).collect()
+    }
+    let text = |name: &str| Value::from(object[name].as_str().unwrap_or_default());
+    let head =
+        format!("{{\"kind\":{},\"apiVersion\":{},\"metadata\":", text("kind"), text("apiVersion"));
+    let mut out = head.into_bytes();
+    let metadata = members(&object["metadata"], &["resourceVersion"]);
+    serde_json::to_writer(&mut out, &metadata).expect("JSON values serialize");
+    let (rest, start) = (members(object, &["kind", "apiVersion", "metadata"]), out.len());
+    if rest.is_empty() {
+        out.push(b'}');
+    } else {
+        serde_json::to_writer(&mut out, &rest).expect("JSON values serialize");
+        // The second map continues the first, so its opening brace becomes a comma.
+        out[start] = b',';
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_revision_is_spliced_into_any_object() {
+        for mut value in [
+            json!({"kind": "A", "apiVersion": "v1", "metadata": {}}),
+            json!({"kind": "\"metadata\":{", "apiVersion": "v1", "metadata": {"name": "a"}}),
+            json!({"kind": "A", "apiVersion": "v1", "a": {"metadata": {}}, "metadata": {"resourceVersion": "3"}}),
+        ] {
+            let object = Object::detached("/a", 7, &value);
+            value["metadata"]["resourceVersion"] = "7".into();
+            assert_eq!(object.parse(), value);
+        }
+    }
+}

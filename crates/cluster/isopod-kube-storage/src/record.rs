@@ -1,0 +1,135 @@
+//! The stored form of a value: a header with the time and the user, then the payload.
+//! `DESIGN.md` draws the layout.
+
+use bytes::Bytes;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+
+use crate::{Result, StorageError};
+
+const MAGIC: &[u8; 3] = b"ipk";
+const VERSION: u8 = 1;
+const PLAIN: u8 = 0;
+const AES_GCM: u8 = 1;
+
+/// The AES-256-GCM key that encrypts Secrets.
+#[derive(Debug)]
+pub struct EncryptionKey(LessSafeKey);
+
+impl EncryptionKey {
+    /// Wraps 32 random bytes.
+    pub fn new(bytes: &[u8; 32]) -> Self {
+        Self(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes).expect("the length is right")))
+    }
+}
+
+/// A decoded value.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub(crate) time_s: i64,
+    pub(crate) user: String,
+    pub(crate) payload: Bytes,
+}
+
+impl Record {
+    /// Encodes the record. The cipher authenticates `key`, so a value cannot be moved to another.
+    pub(crate) fn encode(&self, key: &[u8], cipher: Option<&EncryptionKey>) -> Bytes {
+        let user = &self.user.as_bytes()[..self.user.len().min(u8::MAX.into())];
+        let mut out = Vec::with_capacity(self.payload.len() + user.len() + 48);
+        out.extend(MAGIC);
+        out.extend([VERSION, if cipher.is_some() { AES_GCM } else { PLAIN }]);
+        out.extend(self.time_s.to_be_bytes());
+        out.push(user.len() as u8);
+        out.extend(user);
+        match cipher {
+            None => out.extend_from_slice(&self.payload),
+            Some(EncryptionKey(cipher)) => {
+                let nonce: [u8; NONCE_LEN] = isopod_base::id::random_bytes();
+                let mut sealed = self.payload.to_vec();
+                cipher
+                    .seal_in_place_append_tag(
+                        Nonce::assume_unique_for_key(nonce),
+                        Aad::from(key),
+                        &mut sealed,
+                    )
+                    .expect("an object is far below AES-GCM's limit");
+                out.extend(nonce);
+                out.extend(sealed);
+            }
+        }
+        out.into()
+    }
+
+    pub(crate) fn decode(
+        key: &[u8],
+        value: &Bytes,
+        cipher: Option<&EncryptionKey>,
+    ) -> Result<Self> {
+        let fail = |reason| unreadable(key, reason);
+        let damaged = || fail("the value was not written by isopod, or is damaged");
+        let Some(&[version, encoding, ref rest @ ..]) = value.strip_prefix(MAGIC) else {
+            return Err(damaged());
+        };
+        if version != VERSION || encoding > AES_GCM {
+            return Err(fail("it was written by a newer isopod; upgrade this one"));
+        }
+        let (time, rest) = rest.split_first_chunk().ok_or_else(damaged)?;
+        let (length, rest) = rest.split_first().ok_or_else(damaged)?;
+        let (user, rest) = rest.split_at_checked((*length).into()).ok_or_else(damaged)?;
+        let payload = match encoding {
+            PLAIN => value.slice_ref(rest),
+            _ => cipher.and_then(|cipher| decrypt(cipher, key, rest)).ok_or_else(|| {
+                fail("it is encrypted with a key that this server lacks; restore server/cred/encryption.key")
+            })?,
+        };
+        Ok(Self {
+            time_s: i64::from_be_bytes(*time),
+            user: String::from_utf8_lossy(user).into(),
+            payload,
+        })
+    }
+}
+
+fn decrypt(cipher: &EncryptionKey, key: &[u8], sealed: &[u8]) -> Option<Bytes> {
+    let (nonce, sealed) = sealed.split_first_chunk()?;
+    let mut buffer = sealed.to_vec();
+    let nonce = Nonce::assume_unique_for_key(*nonce);
+    let length = cipher.0.open_in_place(nonce, Aad::from(key), &mut buffer).ok()?.len();
+    buffer.truncate(length);
+    Some(buffer.into())
+}
+
+pub(crate) fn unreadable(key: &[u8], reason: &'static str) -> StorageError {
+    StorageError::Unreadable { key: String::from_utf8_lossy(key).into(), reason }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record() -> Record {
+        Record { time_s: 258, user: "bo".into(), payload: "hunter2".into() }
+    }
+
+    #[test]
+    fn version_1_keeps_its_layout() {
+        let bytes = Bytes::from_static(b"ipk\x01\0\0\0\0\0\0\0\x01\x02\x02bohunter2");
+        assert_eq!(record().encode(b"k", None), bytes);
+        assert_eq!(Record::decode(b"k", &bytes, None), Ok(record()));
+        assert!(Record::decode(b"k", &Bytes::from_static(b"ipk\x02\0"), None).is_err());
+    }
+
+    #[test]
+    fn an_encrypted_value_opens_only_whole_under_its_own_key() {
+        let (right, wrong) = (EncryptionKey::new(&[1; 32]), EncryptionKey::new(&[2; 32]));
+        let sealed = record().encode(b"k", Some(&right));
+        assert!(!sealed.windows(7).any(|window| window == b"hunter2"));
+        assert_eq!(Record::decode(b"k", &sealed, Some(&right)), Ok(record()));
+        assert!(Record::decode(b"other", &sealed, Some(&right)).is_err());
+        assert!(Record::decode(b"k", &sealed, Some(&wrong)).is_err());
+        assert!(Record::decode(b"k", &sealed, None).is_err());
+        assert!(
+            (0..sealed.len())
+                .all(|end| Record::decode(b"k", &sealed.slice(..end), Some(&right)).is_err())
+        );
+    }
+}

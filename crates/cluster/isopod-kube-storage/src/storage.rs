@@ -1,0 +1,248 @@
+//! Joins a backend and the cache: writes go to the one, and a task copies them to the other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use isopod_base::times::Timestamp;
+use serde_json::Value;
+use tokio::task::JoinHandle;
+
+use crate::cache::Cache;
+use crate::history::{self, History};
+use crate::object::{PREFIX, payload};
+use crate::record::{Record, unreadable};
+use crate::{
+    Backend, EncryptionKey, Key, Object, Page, Range, Result, Revision, StorageError, Transaction,
+    Watch,
+};
+
+/// The revisions that are replayed at start, so that watches resume across a restart.
+const REPLAY_REVISIONS: Revision = 16_384;
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+const ENCRYPTED_COLLECTION: &str = "secrets";
+
+/// The conditions and the author of a write.
+#[derive(Debug, Clone, Copy)]
+pub struct Write<'a> {
+    /// The object.
+    pub key: &'a Key,
+    /// The revision that the object must have; 0 if it must not exist.
+    pub expected: Revision,
+    /// The user, for the history.
+    pub user: &'a str,
+    /// A revision after which no object of the collection may have been written. It makes an
+    /// allocation that was computed from the whole collection atomic.
+    pub collection_unchanged_since: Option<Revision>,
+}
+
+impl<'a> Write<'a> {
+    /// Returns a write whose only condition is the object's revision.
+    pub fn new(key: &'a Key, expected: Revision, user: &'a str) -> Self {
+        Self { key, expected, user, collection_unchanged_since: None }
+    }
+}
+
+/// The objects of a cluster. Reads come from the cache, which holds every write that this value
+/// has acknowledged. Call [`Self::sync`] first to see those of other servers too.
+pub struct Storage {
+    mirror: Arc<Mirror>,
+    follower: JoinHandle<()>,
+}
+
+pub(crate) struct Mirror {
+    pub(crate) backend: Box<dyn Backend>,
+    pub(crate) cipher: Option<EncryptionKey>,
+    cache: Arc<Cache>,
+}
+
+impl Storage {
+    /// Loads the cache and starts to follow the backend. With a key, Secrets are encrypted.
+    pub async fn open(backend: Box<dyn Backend>, cipher: Option<EncryptionKey>) -> Result<Self> {
+        let mirror = Arc::new(Mirror { backend, cipher, cache: Arc::default() });
+        // Loading the present first reports unreadable data, which a replay would only log.
+        let current = mirror.load(0).await?;
+        mirror.load(REPLAY_REVISIONS).await?;
+        let storage = Self { follower: tokio::spawn(Arc::clone(&mirror).follow()), mirror };
+        storage.wait_for(current).await?;
+        Ok(storage)
+    }
+
+    /// Returns the cache's revision.
+    pub fn revision(&self) -> Revision {
+        *self.mirror.cache.revision.borrow()
+    }
+
+    /// Waits until the cache has every write that any server acknowledged before the call.
+    pub async fn sync(&self) -> Result<()> {
+        self.wait_for(self.mirror.backend.revision().await?).await
+    }
+
+    /// Waits, for a limited time, until the cache has reached a revision.
+    pub async fn wait_for(&self, revision: Revision) -> Result<()> {
+        if self.revision() >= revision {
+            return Ok(());
+        }
+        let mut current = self.mirror.cache.revision.subscribe();
+        match tokio::time::timeout(CATCH_UP_TIMEOUT, current.wait_for(|now| *now >= revision)).await
+        {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(StorageError::Unavailable(format!(
+                "the watch cache did not reach revision {revision}"
+            ))),
+        }
+    }
+
+    /// Returns an object.
+    pub fn get(&self, key: &Key) -> Option<Arc<Object>> {
+        self.mirror.cache.get(key)
+    }
+
+    /// Returns a consistent snapshot of a range. Only an older revision can fail.
+    pub fn list(&self, range: Range<'_>) -> Result<Page> {
+        self.mirror.cache.list(range)
+    }
+
+    /// Returns the current objects of a collection in a namespace, or in all if that is empty.
+    pub fn all(&self, collection: &str, namespace: &str) -> Vec<Arc<Object>> {
+        let page = self.list(Range { collection, namespace, ..Range::default() });
+        page.map(|page| page.objects).unwrap_or_default()
+    }
+
+    /// Returns the number of objects in each collection.
+    pub fn counts(&self) -> BTreeMap<String, usize> {
+        self.mirror.cache.counts()
+    }
+
+    /// Watches a collection's changes after a revision.
+    pub fn watch(&self, collection: &str, revision: Revision) -> Watch {
+        self.mirror.cache.watch(collection, revision)
+    }
+
+    /// Creates or replaces an object durably.
+    pub async fn put(&self, write: Write<'_>, object: &Value) -> Result<Arc<Object>> {
+        let record = record(write.user, payload(object).into());
+        let cipher =
+            self.mirror.cipher.as_ref().filter(|_| write.key.collection == ENCRYPTED_COLLECTION);
+        let revision =
+            self.commit(write, Some(record.encode(&write.key.encode(), cipher)), None).await?;
+        let cached = self.get(write.key).filter(|cached| cached.revision == revision);
+        Ok(cached.unwrap_or_else(|| Arc::new(Object::detached(&write.key.path, revision, object))))
+    }
+
+    /// Deletes an object durably and returns the deletion's revision.
+    pub async fn delete(&self, write: Write<'_>) -> Result<Revision> {
+        let key = write.key.encode();
+        let log = history::deletion_log(&key);
+        let entry = record(write.user, key).encode(&log, None);
+        self.commit(write, None, Some((log, entry))).await
+    }
+
+    async fn commit(
+        &self,
+        write: Write<'_>,
+        value: Option<Bytes>,
+        companion: Option<(Bytes, Bytes)>,
+    ) -> Result<Revision> {
+        let prefix = || Bytes::from(format!("{PREFIX}{}/", write.key.collection));
+        let unchanged = write.collection_unchanged_since.map(|revision| (prefix(), revision));
+        let transaction = Transaction {
+            key: write.key.encode(),
+            expected: write.expected,
+            value,
+            companion,
+            unchanged,
+        };
+        let revision = self.mirror.backend.commit(transaction).await?;
+        self.wait_for(revision).await?;
+        Ok(revision)
+    }
+
+    /// Discards the events and versions up to a revision.
+    pub async fn compact(&self, revision: Revision) -> Result<()> {
+        self.mirror.cache.compact(revision);
+        match self.mirror.backend.compact(revision).await {
+            Err(StorageError::Compacted) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns up to `limit` versions of an object, the newest first.
+    pub async fn history(&self, key: &Key, limit: usize) -> Result<History> {
+        history::read(&self.mirror, key, limit).await
+    }
+}
+
+impl Drop for Storage {
+    fn drop(&mut self) {
+        self.follower.abort();
+    }
+}
+
+fn record(user: &str, payload: Bytes) -> Record {
+    Record { time_s: Timestamp::now().seconds(), user: user.to_owned(), payload }
+}
+
+impl Mirror {
+    fn decode(&self, key: &[u8], path: &str, revision: Revision, value: &Bytes) -> Result<Object> {
+        let record = Record::decode(key, value, self.cipher.as_ref())?;
+        Object::new(path, revision, record.time_s, &record.payload)
+            .ok_or_else(|| unreadable(key, "the object has no metadata"))
+    }
+
+    /// Loads a snapshot from up to `back` revisions ago, and returns the current revision.
+    async fn load(&self, mut back: Revision) -> Result<Revision> {
+        loop {
+            let current = self.backend.revision().await?;
+            let revision = (current - back).max(1);
+            let entries = match self.backend.range(PREFIX.into(), revision).await {
+                Err(StorageError::Compacted) => {
+                    back = (current - revision) * 3 / 4;
+                    continue;
+                }
+                entries => entries?,
+            };
+            let mut objects = Vec::with_capacity(entries.len());
+            for entry in entries {
+                let Some(key) = Key::decode(&entry.key) else { continue };
+                let object = self.decode(&entry.key, &key.path, entry.revision, &entry.value)?;
+                objects.push((key, object));
+            }
+            self.cache.load(revision, objects);
+            return Ok(current);
+        }
+    }
+
+    async fn follow(self: Arc<Self>) {
+        loop {
+            let mut result = self.copy_changes().await;
+            if matches!(result, Err(StorageError::Compacted | StorageError::Unreadable { .. })) {
+                result = self.load(0).await.map(drop);
+            }
+            if let Err(error) = result {
+                tracing::warn!(%error, "the watch cache lost the datastore; retrying");
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
+    async fn copy_changes(&self) -> Result<()> {
+        let revision = *self.cache.revision.borrow();
+        let mut batches = self.backend.watch(revision).await?;
+        while let Some(batch) = batches.next().await.transpose()? {
+            let mut changes = Vec::new();
+            for (bytes, value) in &batch.changes {
+                let Some(key) = Key::decode(bytes) else { continue };
+                let object = value
+                    .as_ref()
+                    .map(|value| self.decode(bytes, &key.path, batch.revision, value));
+                changes.push((key, object.transpose()?));
+            }
+            self.cache.apply(batch.revision, changes);
+        }
+        Err(StorageError::Unavailable("the watch ended".into()))
+    }
+}
