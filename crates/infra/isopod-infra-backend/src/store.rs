@@ -226,6 +226,10 @@ impl Store {
         prior: &State,
         apply: impl FnOnce(&ApplyJournal) -> (State, Diagnostics),
     ) -> Result<(State, Diagnostics)> {
+        // Without the lock, loading has not saved the results in an earlier journal.
+        if self.lock.is_none() && self.journal_path.exists() {
+            self.save(&mut prior.clone())?;
+        }
         let journal = ApplyJournal::create(
             &self.journal_path,
             &self.encryption,

@@ -77,6 +77,8 @@ impl Provider for IsopodProvider {
                     .iter()
                     .find_map(|name| std::env::var(name).ok().filter(|host| !host.is_empty()))
             });
+            // As on the command line, only isopod's own engine is started on demand.
+            let is_own = host.is_none() || host == std::env::var("ISOPOD_HOST").ok();
             let endpoint = host.as_deref().map_or_else(
                 || Ok(Endpoint::default_socket()),
                 |host| Endpoint::parse(host, PLAIN_PORT),
@@ -85,9 +87,7 @@ impl Provider for IsopodProvider {
                 .worker_threads(1)
                 .enable_all()
                 .build()?;
-            self.engine
-                .set(Engine { client: Client::new(endpoint, host.is_none(), None), runtime })
-                .ok();
+            self.engine.set(Engine { client: Client::new(endpoint, is_own, None), runtime }).ok();
             Ok(Value::NULL)
         };
         connect().map_err(|why| failure(&why)).into()

@@ -93,7 +93,12 @@ fn dispatch(mut words: Vec<String>) -> i32 {
                 isopod_command::Parsed::with_operands(&flags, flags.operands.clone()),
                 &words,
             );
-            let ui = session.ui.clone();
+            let mut ui = session.ui.clone();
+            // Other commands print one JSON document, and their errors as text.
+            ui.json &= matches!(
+                commands::ALL[index].names[0],
+                "init" | "plan" | "apply" | "destroy" | "refresh"
+            );
             ui.finish((commands::ALL[index].run)(session, flags))
         }
         Ok(Request::Part { .. }) => 1,
@@ -130,7 +135,7 @@ fn fail<T>(summary: impl Into<String>, detail: impl Into<String>) -> Outcome<T> 
     Err(Diagnostic::error(summary, detail).into())
 }
 
-/// From now on the first signal lets running operations finish, and the second ends the process.
+/// From now on the first signal winds the running operations down, and the second ends the process.
 fn handle_interrupts() {
     static ONCE: std::sync::Once = std::sync::Once::new();
     ONCE.call_once(|| {
@@ -141,6 +146,7 @@ fn handle_interrupts() {
                 tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
                 if INTERRUPTED.swap(true, Ordering::Relaxed) { break; }
                 ui::to_stderr("\nInterrupt received. Waiting for the running operations; interrupt again to exit at once.\n");
+                std::thread::spawn(providers::stop_all);
             }
             ui::to_stderr("\nTwo interrupts received. Exiting; the next run names the operations that were in flight.\n");
             std::process::exit(1)

@@ -3,17 +3,23 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use isopod_infra_language::Result;
+use isopod_infra_config::{Config, Module};
+use isopod_infra_language::{Expr, ExprKind, Result};
 use isopod_infra_model::{
-    ChangeRequest, Mode, Object, Provider, ProviderSchema, ProviderSource, Providers, Reply,
-    Schema, Snapshot, random_uuid,
+    Address, ChangeRequest, Mode, Object, Provider, ProviderSchema, ProviderSource, Providers,
+    Reply, Schema, Snapshot, Target, random_uuid,
 };
 use isopod_infra_values::{Name, Type, Value, convert};
 
 /// The `defaults` of each mocked resource type.
 pub(crate) type Defaults = HashMap<(Mode, Name), Value>;
 
+/// `override_resource` and `override_data` blocks: targets with their values. The last match wins.
+pub(crate) type Overrides = Vec<(Target, Value)>;
+
+#[derive(Clone)]
 pub(crate) struct Mocked<'a> {
+    pub overrides: Overrides,
     pub real: &'a dyn Providers,
     pub mocks: HashMap<ProviderSource, Defaults>,
 }
@@ -26,6 +32,13 @@ struct Mock {
 impl Providers for Mocked<'_> {
     fn unconfigured(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>> {
         self.real.unconfigured(source)
+    }
+
+    fn stand_in(&self, source: &ProviderSource, instance: &Address) -> Option<Arc<dyn Provider>> {
+        let (_, values) = self.overrides.iter().rfind(|(target, _)| target.contains(instance))?;
+        let defaults =
+            [((instance.resource.mode, instance.resource.kind.clone()), values.clone())].into();
+        Some(Arc::new(Mock { real: self.real.unconfigured(source).ok()?, defaults }))
     }
 
     fn start(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>> {
@@ -120,5 +133,28 @@ impl Provider for Mock {
 
     fn close(&self, _: &str, _: &[u8]) -> Reply {
         Value::NULL.into()
+    }
+}
+
+/// Empties a called module, and gives its outputs the values in `outputs`, or null.
+pub(crate) fn override_module(root: &mut Config, target: &Target, outputs: &Value) {
+    let Some(config) =
+        target.module.0.iter().try_fold(root, |config, (name, _)| config.children.get_mut(name))
+    else {
+        return;
+    };
+    let old = std::mem::take(&mut config.module);
+    config.children.clear();
+    config.module = Module {
+        directory: old.directory,
+        variables: old.variables,
+        outputs: old.outputs,
+        ..Module::default()
+    };
+    config.module.variables.values_mut().for_each(|variable| variable.validations.clear());
+    for output in config.module.outputs.values_mut() {
+        output.value =
+            Expr::new(output.span.clone(), ExprKind::Literal(outputs.get(&output.name).clone()));
+        (output.depends_on, output.preconditions) = (Vec::new(), Vec::new());
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use isopod_infra_backend::Encryption;
 use isopod_infra_builtin::{IsopodProvider, TerraformProvider};
@@ -12,6 +12,21 @@ use isopod_infra_install::{CliConfig, LockFile, find_executable};
 use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_model::{Provider, ProviderSource, Providers};
 use isopod_infra_plugin::Plugin;
+
+/// All plugins that were started, for the signal handler.
+static STARTED: Mutex<Vec<Weak<Plugin>>> = Mutex::new(Vec::new());
+
+fn launch(executable: &Path, sibling: Option<&Plugin>) -> Result<Arc<Plugin>> {
+    let plugin = Arc::new(Plugin::start(executable, sibling)?);
+    STARTED.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&plugin));
+    Ok(plugin)
+}
+
+/// Asks every running plugin to cancel its operations.
+pub(crate) fn stop_all() {
+    let started = STARTED.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    started.iter().filter_map(Weak::upgrade).for_each(|plugin| plugin.stop());
+}
 
 pub(crate) struct Installed {
     data_directory: PathBuf,
@@ -65,7 +80,7 @@ impl Installed {
                 return Err(Diagnostic::error("Inconsistent dependency lock file", format!("The locked version {} of {source} does not match the constraint \"{wanted}\". To select another version, run:\n  isopod infra init -upgrade", locked.version)));
             }
             let executable = find_executable(&self.data_directory, &self.settings, source, locked)?;
-            Ok(Shared { plugin: Arc::new(Plugin::start(&executable, None)?), executable, taken: Arc::default() })
+            Ok(Shared { plugin: launch(&executable, None)?, executable, taken: Arc::default() })
         }).clone()
     }
 
@@ -110,7 +125,7 @@ impl Providers for Installed {
         }
         let shared = self.shared(source)?;
         Ok(if shared.taken.swap(true, Ordering::Relaxed) {
-            Arc::new(Plugin::start(&shared.executable, Some(&shared.plugin))?)
+            launch(&shared.executable, Some(&shared.plugin))?
         } else {
             shared.plugin
         })

@@ -12,12 +12,12 @@ use isopod_infra_language::{
     describe_references, evaluate, evaluate_as, parse_file,
 };
 use isopod_infra_model::{
-    CheckResult, CheckStatus, Diagnostics, Mode, PlanMode, PlanOptions, ProviderSource, Providers,
-    State,
+    CheckResult, CheckStatus, Diagnostics, Mode, PlanMode, PlanOptions, ProviderSource, State,
+    Target,
 };
 use isopod_infra_values::{Attributes, Name, Type, Value};
 
-use crate::mocks::{Defaults, Mocked};
+use crate::mocks::{Defaults, Mocked, Overrides, override_module};
 use crate::variables::{Inputs, read_source};
 use crate::{Outcome, Session};
 
@@ -26,7 +26,12 @@ const FILE_BLOCKS: [(&str, usize); 4] =
 const RUN_BLOCKS: [(&str, usize); 4] =
     [("assert", 0), ("variables", 0), ("module", 0), ("plan_options", 0)];
 
+const RESOURCE_OVERRIDES: &[(&str, usize)] = &[("override_resource", 0), ("override_data", 0)];
+const MODULE_OVERRIDES: &[(&str, usize)] = &[("override_module", 0)];
+
 struct RunBlock {
+    module_overrides: Overrides,
+    overrides: Overrides,
     name: Name,
     apply: bool,
     variables: Vec<Block>,
@@ -37,6 +42,8 @@ struct RunBlock {
 }
 
 struct TestFile {
+    module_overrides: Overrides,
+    overrides: Overrides,
     variables: Vec<Block>,
     providers: Vec<ProviderBlock>,
     mocks: Vec<(Name, Defaults)>,
@@ -44,7 +51,8 @@ struct TestFile {
 }
 
 /// The state of one module under test, and the last inputs, with which it is destroyed.
-struct Deployment {
+struct Deployment<'a> {
+    providers: Mocked<'a>,
     module: Option<String>,
     config: Config,
     variables: BTreeMap<Name, Value>,
@@ -54,9 +62,9 @@ struct Deployment {
 struct Runner<'a> {
     session: &'a Session,
     config: &'a Config,
-    providers: &'a dyn Providers,
+    providers: &'a Mocked<'a>,
     file: &'a TestFile,
-    deployments: Vec<Deployment>,
+    deployments: Vec<Deployment<'a>>,
     outputs: Attributes,
 }
 
@@ -136,7 +144,7 @@ pub(crate) fn test(mut session: Session) -> Outcome {
             .iter()
             .map(|(name, defaults)| Ok((config.module.provider_source(name)?, defaults.clone())))
             .collect::<Result<_>>()?;
-        let providers = Mocked { real: &installed, mocks };
+        let providers = Mocked { real: &installed, mocks, overrides: file.overrides.clone() };
         let mut runner = Runner {
             session: &session,
             config: &config,
@@ -184,7 +192,14 @@ pub(crate) fn test(mut session: Session) -> Outcome {
 impl TestFile {
     fn read(path: &str) -> Result<Self> {
         let mut body = parse_file(&read_source(path)?)?.with_blocks(&FILE_BLOCKS)?;
+        let mut all = Overrides::new();
+        for mock in body.blocks.iter_mut().filter(|block| &*block.kind == "mock_provider") {
+            all.extend(overrides(&mut mock.body, RESOURCE_OVERRIDES)?);
+        }
+        all.extend(overrides(&mut body, RESOURCE_OVERRIDES)?);
         let file = Self {
+            overrides: all,
+            module_overrides: overrides(&mut body, MODULE_OVERRIDES)?,
             variables: body.take_blocks("variables"),
             providers: body
                 .take_blocks("provider")
@@ -202,15 +217,27 @@ impl TestFile {
                 .map(RunBlock::decode)
                 .collect::<Result<_>>()?,
         };
-        finish(&body).map(|()| file)
+        body.finish().map(|()| file)
     }
 }
 
-fn finish(body: &Body) -> Result<()> {
-    match body.blocks.iter().find(|block| block.kind.starts_with("override_")) {
-        Some(block) => Err(block.span.error("Unsupported test feature", format!("isopod does not support {} blocks. Use mock_provider with mock_resource or mock_data.", block.kind))),
-        None => body.finish(),
-    }
+/// Takes the override blocks of the given kinds.
+fn overrides(body: &mut Body, kinds: &[(&str, usize)]) -> Result<Overrides> {
+    *body = body.clone().with_blocks(kinds)?;
+    let decode = |Block { span, mut body, .. }| {
+        let target = body.take("target").and_then(|expr| expr.as_traversal()).ok_or_else(|| {
+            span.error(
+                "Missing required argument",
+                "The argument \"target\" must be the address of a resource or module.",
+            )
+        })?;
+        let values = body
+            .take("values")
+            .or_else(|| body.take("outputs"))
+            .map_or(Ok(Value::NULL), |expr| evaluate(&expr, &FunctionsOnly))?;
+        body.finish().and(Target::from_traversal(&target)).map(|target| (target, values))
+    };
+    kinds.iter().flat_map(|(kind, _)| body.take_blocks(kind)).map(decode).collect()
 }
 
 fn mock(block: Block) -> Result<(Name, Defaults)> {
@@ -227,7 +254,7 @@ fn mock(block: Block) -> Result<(Name, Defaults)> {
             );
         }
     }
-    finish(&body).map(|()| (block.labels[0].clone(), defaults))
+    body.finish().map(|()| (block.labels[0].clone(), defaults))
 }
 
 impl RunBlock {
@@ -289,6 +316,8 @@ impl RunBlock {
             })
             .transpose()?;
         let run = Self {
+            overrides: overrides(&mut body, RESOURCE_OVERRIDES)?,
+            module_overrides: overrides(&mut body, MODULE_OVERRIDES)?,
             name: block.labels[0].clone(),
             apply: !choice(body.take("command"), "apply", "plan")?,
             variables: body.take_blocks("variables"),
@@ -297,7 +326,7 @@ impl RunBlock {
             assertions: conditions(&mut body, "assert")?,
             expected_failures: references(body.take("expect_failures"))?,
         };
-        finish(&body).map(|()| run)
+        body.finish().map(|()| run)
     }
 }
 
@@ -332,6 +361,11 @@ impl Runner<'_> {
                 .iter()
                 .any(|other| (&other.name, &other.alias) == (&block.name, &block.alias))
         });
+        self.file
+            .module_overrides
+            .iter()
+            .chain(&run.module_overrides)
+            .for_each(|(target, outputs)| override_module(&mut config, target, outputs));
         config.module.providers.extend(self.file.providers.iter().cloned());
         let (inputs, mut options) = (
             self.inputs(run)?,
@@ -375,31 +409,35 @@ impl Runner<'_> {
                 .filter_map(|assertion| check(assertion, &Bindings(scope, &names)).err())
                 .collect();
         };
-        let (checks, diagnostics) =
-            self.session.with_engine(&config, self.providers, |engine| {
-                let (plan, diagnostics) = if run.apply {
-                    engine.plan(&state, options)
-                } else {
-                    engine.plan_and_inspect(&state, options, None, &mut assert)
-                };
-                if self.session.flags.on("verbose") {
-                    self.session.ui.changes(&isopod_infra_render::plan_text(
-                        &plan,
-                        self.providers,
-                        self.session.ui.width,
-                    ));
-                }
-                if plan.errored || !run.apply {
-                    return (plan.checks, diagnostics);
-                }
-                let (applied, diagnostics) = engine.apply(plan, None, &mut assert);
-                state = applied;
-                (state.checks.clone(), diagnostics)
-            })?;
+        let providers = Mocked {
+            overrides: [&self.providers.overrides[..], &run.overrides].concat(),
+            ..self.providers.clone()
+        };
+        let (checks, diagnostics) = self.session.with_engine(&config, &providers, |engine| {
+            let (plan, diagnostics) = if run.apply {
+                engine.plan(&state, options)
+            } else {
+                engine.plan_and_inspect(&state, options, None, &mut assert)
+            };
+            if self.session.flags.on("verbose") {
+                self.session.ui.changes(&isopod_infra_render::plan_text(
+                    &plan,
+                    self.providers,
+                    self.session.ui.width,
+                ));
+            }
+            if plan.errored || !run.apply {
+                return (plan.checks, diagnostics);
+            }
+            let (applied, diagnostics) = engine.apply(plan, None, &mut assert);
+            state = applied;
+            (state.checks.clone(), diagnostics)
+        })?;
         self.outputs.insert(run.name.clone(), outputs);
         if run.apply && !state.objects.is_empty() {
             self.deployments.retain(|known| known.module != run.module);
             self.deployments.push(Deployment {
+                providers,
                 module: run.module.clone(),
                 config,
                 variables,
@@ -414,23 +452,18 @@ impl Runner<'_> {
     fn clean_up(self) -> Outcome<()> {
         crate::INTERRUPTED.store(false, std::sync::atomic::Ordering::Relaxed);
         let mut errors = Vec::new();
-        for (index, Deployment { config, variables, state, .. }) in
+        for (index, Deployment { providers, config, variables, state, .. }) in
             self.deployments.into_iter().enumerate().rev()
         {
-            let (left, diagnostics) =
-                self.session.with_engine(&config, self.providers, |engine| {
-                    match engine.plan(
-                        &state,
-                        PlanOptions {
-                            mode: PlanMode::Destroy,
-                            variables,
-                            ..PlanOptions::default()
-                        },
-                    ) {
-                        (plan, diagnostics) if plan.errored => (state, diagnostics),
-                        (plan, _) => engine.apply(plan, None, &mut |_, _| {}),
-                    }
-                })?;
+            let (left, diagnostics) = self.session.with_engine(&config, &providers, |engine| {
+                match engine.plan(
+                    &state,
+                    PlanOptions { mode: PlanMode::Destroy, variables, ..PlanOptions::default() },
+                ) {
+                    (plan, diagnostics) if plan.errored => (state, diagnostics),
+                    (plan, _) => engine.apply(plan, None, &mut |_, _| {}),
+                }
+            })?;
             if left.objects.is_empty() {
                 continue;
             }

@@ -341,6 +341,8 @@ fn dotted(expr: &Expr) -> Option<Vec<(Name, Option<Expr>)>> {
                 }
             })
         }
+        // The null provider shares its name with a keyword.
+        ExprKind::Literal(Value::Null(_)) => Some(vec![("null".into(), None)]),
         ExprKind::Attribute(source, name, _) => {
             Some([dotted(source)?, vec![(name.clone(), None)]].concat())
         }

@@ -88,6 +88,10 @@ impl<'a> Walk<'a> {
                 .filter(|needed| position[*needed] < position[block])
             {
                 edges[late(needed)].push(late(block));
+                own(block)
+                    .filter(|node| !feeds_provider[*node])
+                    .into_iter()
+                    .for_each(|node| edges[node].push(early(needed)));
                 if own(needed).is_none_or(|node| !feeds_provider[node]) {
                     edges[early(needed)].push(early(block));
                 }
@@ -211,6 +215,9 @@ impl<'a> Walk<'a> {
                 inconsistent("Provider produced inconsistent result after apply", &path).into()
             );
         }
+        if outcome.is_ok() && !result.value.is_wholly_known() {
+            outcome = Err(Diagnostic::error("Provider returned invalid result object after apply", format!("{} left values of {id} unknown. They are stored as null. This is a bug in the provider.", handle.address)).into());
+        }
         let provisioners: Vec<&Provisioner> = block
             .provisioners
             .iter()
@@ -277,7 +284,7 @@ impl<'a> Walk<'a> {
         if change.action == Action::Forget || id.address.resource.mode == Mode::Data {
             return self.store(vec![(id.clone(), None)], false);
         }
-        let handle = self.handle(change.provider.clone(), &id.address.resource)?;
+        let handle = self.handle(change.provider.clone(), &id.address)?;
         self.begin(id, Operation::Delete, &handle, &change.before)?;
         let node = self
             .graph

@@ -111,7 +111,26 @@ impl Walk<'_> {
                 ),
             }
         };
-        lock(&self.checks).iter().map(result).collect()
+        let mut checks = lock(&self.checks);
+        let has_conditions = |item: &Item<'_>| match item {
+            Item::Variable(variable) => !variable.validations.is_empty(),
+            Item::Output(output) => !output.preconditions.is_empty(),
+            Item::Resource(block) => {
+                !block.preconditions.is_empty() || !block.postconditions.is_empty()
+            }
+            other => matches!(other, Item::Check(_)),
+        };
+        // A block without instances passes.
+        for node in (0..self.graph.nodes.len())
+            .filter(|node| self.selected[*node] && has_conditions(&self.graph.nodes[*node].item))
+        {
+            checks.entry(node).or_default();
+        }
+        let mut results: Vec<CheckResult> = checks.iter().map(result).collect();
+        results.sort_by(|a, b| {
+            (&a.object_kind, &a.config_addr).cmp(&(&b.object_kind, &b.config_addr))
+        });
+        results
     }
 }
 

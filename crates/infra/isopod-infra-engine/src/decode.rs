@@ -75,7 +75,10 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
             .filter(|_| body.get(name).is_none())
             .and_then(as_blocks)
         {
-            Some(nested) => decode_blocks(body, name, &blocks, &nested, scope),
+            // A `dynamic` block that makes no block leaves the attribute unset, not empty.
+            Some(nested) => decode_blocks(body, name, &blocks, &nested, scope).map(|value| {
+                if value.items() == Some(&[]) { Value::Null(value.ty()) } else { value }
+            }),
             None => {
                 let hint = if schema.attributes.contains_key(name) {
                     format!(

@@ -163,8 +163,7 @@ impl Orphans<'_> {
             return Ok(());
         }
         let node = walk.graph.resources.get(&address.without_keys()).copied();
-        let handle =
-            walk.handle(walk.provider_of_stored(&stored.provider, node), &address.resource)?;
+        let handle = walk.handle(walk.provider_of_stored(&stored.provider, node), address)?;
         let refreshed = lock(&walk.refreshed).get(id).cloned();
         let before = match refreshed {
             Some(value) => value,

@@ -112,7 +112,7 @@ pub(crate) fn apply(
             }
         }
         if seen.is_empty() {
-            address.key = implied_key(config, &address);
+            imply_keys(config, &mut address);
         }
         if address != id.address {
             moves.push((id.clone(), ObjectId { address, deposed: id.deposed.clone() }));
@@ -134,18 +134,23 @@ pub(crate) fn apply(
     previous
 }
 
-fn implied_key(config: &Config, address: &Address) -> Key {
-    match (
-        config
-            .descendant(&address.module)
-            .and_then(|config| config.module.resources.get(&address.resource))
-            .map(|block| &block.repetition),
-        &address.key,
-    ) {
-        (Some(Repetition::Count(_)), Key::None) => Key::Index(0),
-        (Some(Repetition::Single | Repetition::Enabled(_)), Key::Index(0)) => Key::None,
-        (_, key) => key.clone(),
+/// Adding `count` to a resource or module makes its object instance 0, and removing it does the reverse.
+fn imply_keys(root: &Config, address: &mut Address) {
+    let imply = |repetition: Option<&Repetition>, key: &mut Key| match (repetition, &*key) {
+        (Some(Repetition::Count(_)), Key::None) => *key = Key::Index(0),
+        (Some(Repetition::Single | Repetition::Enabled(_)), Key::Index(0)) => *key = Key::None,
+        _ => {}
+    };
+    let mut config = root;
+    for (name, key) in &mut address.module.0 {
+        let Some(child) = config.children.get(name) else { return };
+        imply(config.module.calls.get(name).map(|call| &call.repetition), key);
+        config = child;
     }
+    imply(
+        config.module.resources.get(&address.resource).map(|block| &block.repetition),
+        &mut address.key,
+    );
 }
 
 fn is_declared(config: &Config, target: &Target) -> bool {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::atomic::Ordering::Relaxed;
 
+use isopod_infra_config::Repetition;
 use isopod_infra_language::{Diagnostic, ExprKind, Scope};
 use isopod_infra_model::{
     Action, Address, Diagnostics, Key, Output, OutputChange, Plan, PlanMode, PlanOptions, State,
@@ -105,10 +106,11 @@ impl Context<'_> {
                 && walk.deferred[**node].load(Relaxed)
         });
         let deferred: BTreeSet<&Address> = deferred.map(|(address, _)| address).collect();
+        let outputs = walk.output_changes(state);
         let mut plan = Plan {
-            outputs: walk.output_changes(state),
+            relevant: walk.relevant_attributes(&outputs),
+            outputs,
             checks: walk.check_results(),
-            relevant: walk.relevant_attributes(),
             deferred: deferred
                 .into_iter()
                 .map(|address| Target {
@@ -313,14 +315,16 @@ impl Walk<'_> {
     }
 
     /// Lists the attributes of drifted resources that changing resources and outputs refer to.
-    fn relevant_attributes(&self) -> Vec<(Address, Path)> {
+    fn relevant_attributes(&self, outputs: &BTreeMap<Name, OutputChange>) -> Vec<(Address, Path)> {
         let (graph, mut found) = (self.graph, BTreeSet::new());
         if lock(&self.drift).is_empty() {
             return Vec::new();
         }
         let changing = (0..graph.nodes.len()).filter(|node| match graph.nodes[*node].item {
             Item::Resource(_) => self.pending[*node].load(Relaxed),
-            Item::Output(_) => graph.nodes[*node].module == 0,
+            Item::Output(output) if graph.nodes[*node].module == 0 => {
+                outputs.get(&output.name).is_some_and(|change| change.action != Action::NoOp)
+            }
             _ => false,
         });
         for (node, _) in reachable(&graph.dependencies, changing)
@@ -361,6 +365,12 @@ impl Walk<'_> {
                     .skip(used)
                     .find(|step| step.is_attribute)
                     .and_then(|step| step.key.as_str());
+                // A splat or a computed index does not say which instances and attributes matter.
+                if attribute.is_none()
+                    && matches!(block.repetition, Repetition::Count(_) | Repetition::ForEach(_))
+                {
+                    continue;
+                }
                 found.insert((
                     Address {
                         module: graph.modules[module].config.path.clone(),

@@ -1,5 +1,6 @@
 //! Validates and plans the instances that the configuration declares.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -161,14 +162,7 @@ impl Walk<'_> {
             None => self.refresh(&id, handle)?,
         };
         let stored = self.stored(&id);
-        if let Some(stored) = &stored {
-            let object = Object {
-                dependencies: info.resources.clone(),
-                create_before_destroy: info.create_before_destroy,
-                ..(**stored).clone()
-            };
-            lock(&self.state).set(id.clone(), Some(Arc::new(object)));
-        }
+        self.update_lifecycle(node, &id, true);
         if self.options.mode != PlanMode::Normal {
             return Ok(if prior.value.is_null() {
                 Value::unknown(handle.schema.ty.clone())
@@ -203,6 +197,9 @@ impl Walk<'_> {
         let reason = if tainted { Some(Reason::ReplaceBecauseTainted) } else { diff.reason };
         let (previous_address, after) = (self.moves.get(&id.address).cloned(), diff.planned.value);
         self.pending[node].fetch_or(action != Action::NoOp, Relaxed);
+        if action == Action::NoOp {
+            self.update_lifecycle(node, &id, false);
+        }
         let change = Change {
             reason,
             previous_address,
@@ -215,6 +212,28 @@ impl Walk<'_> {
             check_prevent_destroy(block, &id, scope)?;
         }
         Ok(after)
+    }
+
+    /// Records a block's dependencies with its object. An object that is about to change keeps its
+    /// old ones too, because it uses them until then.
+    fn update_lifecycle(&self, node: usize, id: &ObjectId, keep_old: bool) {
+        let (info, mut state) = (&self.graph.nodes[node], lock(&self.state));
+        let Some(object) = state.objects.get_mut(id).map(Arc::make_mut) else { return };
+        object.create_before_destroy = info.create_before_destroy;
+        object.dependencies = if keep_old && object.dependencies != info.resources {
+            Arc::new(
+                object
+                    .dependencies
+                    .iter()
+                    .chain(info.resources.iter())
+                    .cloned()
+                    .collect::<BTreeSet<_>>()
+                    .into_iter()
+                    .collect(),
+            )
+        } else {
+            info.resources.clone()
+        };
     }
 
     /// Upgrades and reads a stored object, records any drift, and updates the state.

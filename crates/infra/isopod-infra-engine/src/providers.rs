@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use isopod_infra_config::{ProviderBlock, Repetition};
 use isopod_infra_language::{Bindings, Body, Diagnostic, Scope, Span, evaluate_as};
 use isopod_infra_model::{
-    Diagnostics, Key, Mode, Problem, Provider, ProviderAddress, Reply, Resource, Schema,
+    Address, Diagnostics, Key, Mode, Problem, Provider, ProviderAddress, Reply, Resource, Schema,
 };
 use isopod_infra_values::{Step, Type, Value};
 
@@ -92,14 +92,22 @@ impl Walk<'_> {
                 )
             })?;
         }
-        self.handle(address, resource)
+        self.handle(
+            address,
+            &Address {
+                module: job.module.path.clone(),
+                resource: resource.clone(),
+                key: job.instance.key.clone(),
+            },
+        )
     }
 
     pub(crate) fn handle(
         &self,
         address: ProviderAddress,
-        resource: &Resource,
+        instance: &Address,
     ) -> Result<Handle, Diagnostics> {
+        let resource = &instance.resource;
         let shared = self.context.providers.unconfigured(&address.source)?;
         let schema = shared.resource_schema(resource.mode, &resource.kind).ok_or_else(|| {
             let noun = match resource.mode {
@@ -122,6 +130,9 @@ impl Walk<'_> {
         })?;
         if matches!(self.phase, Phase::Validate | Phase::Inspect) {
             return Ok(Handle { address, provider: shared, schema });
+        }
+        if let Some(provider) = self.context.providers.stand_in(&address.source, instance) {
+            return Ok(Handle { address, provider, schema });
         }
         let slot = lock(&self.providers).get(&address).cloned().ok_or_else(|| Diagnostic::error("Provider configuration not present", format!("To work with {resource} its provider configuration {address} is required, but it is not in the configuration. Add it, and remove it only after its resources are destroyed.")))?;
         // The first user reports a failure to start; the others fail without a word.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use isopod_infra_config::Repetition;
-use isopod_infra_language::{CallError, Result, Scope, Traversal};
+use isopod_infra_language::{Cache, CallError, Result, Scope, Traversal};
 use isopod_infra_model::ModulePath;
 use isopod_infra_values::{Value, convert};
 
@@ -23,6 +23,7 @@ pub(crate) struct ModuleInstance {
     first_node: usize,
     values: Vec<OnceLock<Value>>,
     calls: Mutex<HashMap<usize, Call>>,
+    splats: Cache,
 }
 
 /// The instances of a module call. Its value is rebuilt only when a further output is done, so
@@ -49,6 +50,7 @@ impl ModuleInstance {
             first_node: nodes.start,
             values: nodes.map(|_| OnceLock::new()).collect(),
             calls: Mutex::default(),
+            splats: Cache::default(),
         })
     }
 
@@ -136,6 +138,10 @@ impl Scope for ModuleScope<'_> {
                 ),
             },
         }
+    }
+
+    fn cache(&self, _: &str) -> Option<&Cache> {
+        Some(&self.1.splats)
     }
 
     fn call(&self, name: &str, arguments: Vec<Value>) -> Result<Value, CallError> {

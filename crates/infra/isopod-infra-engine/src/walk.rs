@@ -292,6 +292,9 @@ impl<'a> Walk<'a> {
             )
             .into());
         }
+        // Modules rely on this: a block with `count = 0` may be invalid for the values that disable it.
+        let value =
+            if self.phase == Phase::Validate { Value::unknown(ty.concrete()) } else { value };
         module.set(node, value.marked(declared_marks(variable.sensitive, variable.ephemeral)));
         self.check(
             node,
@@ -333,7 +336,7 @@ impl<'a> Walk<'a> {
         if is_root {
             lock(&self.outputs).insert(output.name.clone(), value.clone());
         }
-        module.set(node, value);
+        module.set(node, if self.phase == Phase::Validate { Value::UNKNOWN } else { value });
         Ok(())
     }
 
@@ -474,7 +477,7 @@ impl Work for Walk<'_> {
         }
         match self.graph.nodes[node].item {
             Item::Output(_) => {
-                drop(self.outputs_done[self.graph.nodes[node].module].fetch_add(1, Release))
+                self.outputs_done[self.graph.nodes[node].module].fetch_add(1, Release);
             }
             Item::Resource(block)
                 if self.phase != Phase::Validate

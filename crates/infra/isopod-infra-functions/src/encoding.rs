@@ -1,6 +1,6 @@
 //! Encodings, hashes and identifiers.
 
-use std::io::{Read, Write};
+use std::io::Read;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
@@ -114,21 +114,16 @@ fn utf8(bytes: Vec<u8>) -> Outcome {
     Ok(String::from_utf8(bytes).map_err(|_| "the result is not valid UTF-8")?.into())
 }
 
-/// Frames the stream as Go does: no time, unknown system, a flush, and an empty final block.
+/// Frames the stream as Go does: without a time, and from an unknown system.
 fn gzip(call: &Call<'_>) -> Outcome {
-    let input = call.text(0).as_bytes();
-    let mut encoder = flate2::write::DeflateEncoder::new(
-        vec![0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff],
-        flate2::Compression::best(),
-    );
-    encoder.write_all(input)?;
-    let mut crc = flate2::Crc::new();
+    const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
+    let (input, mut crc) = (call.text(0).as_bytes(), flate2::Crc::new());
     crc.update(input);
     Ok(BASE64
         .encode(
             [
-                &encoder.flush_finish()?[..],
-                &[1, 0, 0, 0xff, 0xff],
+                &HEADER[..],
+                &crate::deflate::compress(input),
                 &crc.sum().to_le_bytes(),
                 &crc.amount().to_le_bytes(),
             ]

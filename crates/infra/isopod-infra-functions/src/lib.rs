@@ -10,6 +10,7 @@
 
 mod collections;
 mod dates;
+mod deflate;
 mod encoding;
 mod files;
 mod network;

@@ -246,10 +246,8 @@ fn from_re2(pattern: &str) -> String {
                 }
                 other => out.extend(['\\'].into_iter().chain(other)),
             },
-            '[' if in_class
-                && rest.starts_with(':')
-                && let Some((name, after)) = rest.split_once(":]") =>
-            {
+            '[' if in_class && rest.starts_with(':') && rest.contains(":]") => {
+                let (name, after) = rest.split_once(":]").unwrap_or_default();
                 out += &format!("[{name}:]");
                 rest = after;
             }

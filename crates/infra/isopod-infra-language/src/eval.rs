@@ -1,7 +1,7 @@
 //! Evaluates expressions.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use isopod_infra_values::{
     Attributes, Marks, Name, Refinement, Type, Value, convert, quote, unify,
@@ -22,9 +22,32 @@ pub trait Scope {
     /// Calls a function. `try` and `can` belong to the evaluator and never arrive here.
     fn call(&self, name: &str, arguments: Vec<Value>) -> Result<Value, CallError>;
 
+    /// Returns a place for results that depend only on the name `root`, if its value is final.
+    fn cache(&self, _root: &str) -> Option<&Cache> {
+        None
+    }
+
     /// Returns a name that [`Bindings`] introduced.
     fn bound(&self, _name: &str) -> Option<&Value> {
         None
+    }
+}
+
+/// The results of splats such as `aws_subnet.a[*].id`. Without it, a block whose instances each
+/// pick one element of such a list would take quadratic time.
+#[derive(Default)]
+pub struct Cache(Mutex<HashMap<usize, (Expr, Value)>>);
+
+impl Cache {
+    fn get_or(&self, expr: &Expr, compute: impl FnOnce() -> Result<Value>) -> Result<Value> {
+        // The entry keeps the expression alive, so that no other can take its address.
+        let (key, entries) = (Arc::as_ptr(&expr.kind).addr(), || {
+            self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        });
+        if let Some((_, value)) = entries().get(&key) {
+            return Ok(value.clone());
+        }
+        compute().inspect(|value| drop(entries().insert(key, (expr.clone(), value.clone()))))
     }
 }
 
@@ -73,6 +96,10 @@ impl Scope for Bindings<'_> {
         self.0.call(name, arguments)
     }
 
+    fn cache(&self, root: &str) -> Option<&Cache> {
+        self.0.cache(root).filter(|_| self.1.iter().all(|(name, _)| *name != root))
+    }
+
     fn bound(&self, wanted: &str) -> Option<&Value> {
         self.1
             .iter()
@@ -111,7 +138,14 @@ pub fn evaluate(expr: &Expr, scope: &dyn Scope) -> Result<Value> {
             get_index(&evaluate(source, scope)?, &evaluate(key, scope)?)
                 .map_err(|e| explain(e, span))?
         }
-        ExprKind::Splat(source, each) => splat(source, each, scope)?,
+        ExprKind::Splat(source, each) => {
+            let cache = match &*source.kind {
+                ExprKind::Traversal(traversal) if is_path(each) => scope.cache(&traversal.root),
+                _ => None,
+            };
+            let compute = || splat(source, each, scope);
+            cache.map_or_else(compute, |cache| cache.get_or(expr, compute))?
+        }
         ExprKind::SplatItem => scope.bound(SPLAT_ITEM).cloned().unwrap_or(Value::UNKNOWN),
         ExprKind::Tuple(items) => Value::Tuple(Arc::new(
             items.iter().map(|item| evaluate(item, scope)).collect::<Result<_>>()?,
@@ -412,6 +446,21 @@ fn object(items: &[(Expr, Expr)], scope: &dyn Scope) -> Result<Value> {
 
 fn for_expression(each: &For, outer: &dyn Scope) -> Result<Value> {
     let collection = evaluate(&each.collection, outer)?;
+    match iterate(each, &collection, Marks::NONE, outer) {
+        // The elements of a marked collection are bound without marks, so the error may reveal them.
+        Err(_) if collection.marks() != Marks::NONE => {
+            iterate(each, &collection, collection.marks(), outer)
+        }
+        result => result,
+    }
+}
+
+fn iterate(
+    each: &For,
+    collection: &Value,
+    element_marks: Marks,
+    outer: &dyn Scope,
+) -> Result<Value> {
     let mut marks = collection.marks();
     let entries = match collection.bare() {
         Value::Null(_) => {
@@ -438,8 +487,10 @@ fn for_expression(each: &For, outer: &dyn Scope) -> Result<Value> {
     let (mut items, mut groups, mut known) =
         (Vec::new(), BTreeMap::<Name, Vec<Value>>::new(), true);
     for (key, item) in entries {
-        let names =
-            [(&*each.value_name, item), (each.key_name.as_deref().unwrap_or_default(), key)];
+        let names = [
+            (&*each.value_name, item.marked(element_marks)),
+            (each.key_name.as_deref().unwrap_or_default(), key.marked(element_marks)),
+        ];
         let scope = Bindings(outer, &names);
         if let Some(condition) = &each.condition {
             let include = evaluate_as(condition, &Type::Bool, "Invalid 'for' condition", &scope)?;
@@ -479,6 +530,17 @@ fn for_expression(each: &For, outer: &dyn Scope) -> Result<Value> {
         })),
     };
     Ok(result.marked(marks))
+}
+
+/// Tells whether the steps of a splat are only attributes and constant indexes.
+fn is_path(steps: &Expr) -> bool {
+    match &*steps.kind {
+        ExprKind::Attribute(before, ..) => is_path(before),
+        ExprKind::Index(before, key, _) => {
+            matches!(*key.kind, ExprKind::Literal(_)) && is_path(before)
+        }
+        other => matches!(other, ExprKind::SplatItem),
+    }
 }
 
 fn splat(source: &Expr, each: &Expr, scope: &dyn Scope) -> Result<Value> {

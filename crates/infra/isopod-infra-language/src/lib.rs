@@ -22,7 +22,9 @@ mod type_expression;
 
 pub use ast::{Attribute, Block, Body, Expr, ExprKind, Traversal};
 pub use diagnostic::{Diagnostic, Report, Result, Source, Span, suggest, wrap};
-pub use eval::{Bindings, CallError, Constants, Scope, describe_references, evaluate, evaluate_as};
+pub use eval::{
+    Bindings, Cache, CallError, Constants, Scope, describe_references, evaluate, evaluate_as,
+};
 pub use format::format;
 pub use operators::{get_attribute, get_index};
 pub use parser::{is_identifier, parse_expression, parse_file, parse_template};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_values::{Path, Type, Value};
 
-use crate::{Mode, Object, ProviderSource, Schema};
+use crate::{Address, Mode, Object, ProviderSource, Schema};
 
 /// Errors and warnings.
 pub type Diagnostics = Vec<Diagnostic>;
@@ -182,6 +182,11 @@ fn unsupported(operation: &str) -> Reply {
 pub trait Providers: Sync {
     /// Returns a shared instance, for schemas and validation.
     fn unconfigured(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>>;
+
+    /// Returns the provider that a test substitutes for one resource instance.
+    fn stand_in(&self, _source: &ProviderSource, _instance: &Address) -> Option<Arc<dyn Provider>> {
+        None
+    }
 
     /// Returns an instance that nobody has configured yet.
     fn start(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>>;

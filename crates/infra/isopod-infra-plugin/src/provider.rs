@@ -57,6 +57,11 @@ impl Plugin {
         })
     }
 
+    /// Asks the plugin to cancel its running operations, which then return what they have done so far.
+    pub fn stop(&self) {
+        self.process.call(self.method("Stop", "StopProvider"), &[]).ok();
+    }
+
     fn method(&self, version_5: &'static str, version_6: &'static str) -> &'static str {
         if self.process.protocol == 5 { version_5 } else { version_6 }
     }

@@ -117,7 +117,8 @@ fn module(root: &Config, config: &Config, providers: &dyn Providers) -> Json {
     });
     let mut resources: Vec<Json> =
         module.resources.values().map(|block| resource(root, config, block, providers)).collect();
-    resources.sort_by_key(|resource| resource["address"].to_string());
+    resources
+        .sort_by_key(|resource| (resource["mode"] != "managed", resource["address"].to_string()));
     put(&mut out, "outputs", outputs.collect::<Json>());
     put(&mut out, "variables", variables.collect::<Json>());
     put(&mut out, "module_calls", calls.collect::<Json>());

@@ -286,8 +286,7 @@ impl<'a> Pair<'a> {
         let attribute = |(name, attribute): (&Name, &isopod_infra_model::AttributeSchema)| {
             // The old SDK stores an empty string for an attribute that is not set.
             let unset = |value: &Value| value.is_null() || value.as_str() == Some("");
-            let pair = Some(self.entry(name).without(Value::is_null))
-                .filter(|pair| !pair.clone().without(unset).is_absent())?;
+            let pair = Some(self.entry(name).without(unset)).filter(|pair| !pair.is_absent())?;
             Some((
                 name.clone(),
                 match &attribute.nested {

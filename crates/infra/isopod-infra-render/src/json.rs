@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use isopod_infra_config::Config;
 use isopod_infra_model::{
-    Action, Change, CheckResult, LANGUAGE_VERSION, Mode, ModulePath, ObjectId, Plan,
+    Action, Address, Change, CheckResult, LANGUAGE_VERSION, Mode, ModulePath, ObjectId, Plan,
     ProviderAddress, Providers, State,
 };
 use isopod_infra_values::{Step, Value, json as value_text};
@@ -173,6 +173,12 @@ fn checks_json(checks: &[CheckResult]) -> Json {
     let instance = |object: &Json| {
         let mut out =
             json!({"address": {"to_display": object["object_addr"]}, "status": object["status"]});
+        if let Some(address) =
+            object["object_addr"].as_str().and_then(|text| text.parse::<Address>().ok())
+        {
+            put(&mut out["address"], "module", address.module.to_string());
+            put(&mut out["address"], "instance_key", json!(address.key));
+        }
         put(
             &mut out,
             "problems",
@@ -185,10 +191,21 @@ fn checks_json(checks: &[CheckResult]) -> Json {
         );
         out
     };
-    checks.iter().map(|check| json!({
-        "address": {"kind": check.object_kind.replace("output", "output_value"), "to_display": check.config_addr, "name": check.config_addr.rsplit('.').next()},
-        "status": check.status, "instances": check.objects.iter().flatten().map(instance).collect::<Json>(),
-    })).collect()
+    let block = |check: &CheckResult| {
+        let mut out = json!({"address": {"kind": check.object_kind.replace("output", "output_value"), "to_display": check.config_addr}, "status": check.status});
+        // `var.a`, `output.a` and `check.a` have the form of a resource address too.
+        if let Ok(Address { module, resource, .. }) = check.config_addr.parse() {
+            put(&mut out["address"], "module", module.to_string());
+            put(&mut out["address"], "name", &*resource.name);
+            if check.object_kind == "resource" {
+                (out["address"]["mode"], out["address"]["type"]) =
+                    (json!(resource.mode), json!(resource.kind));
+            }
+        }
+        put(&mut out, "instances", check.objects.iter().flatten().map(instance).collect::<Json>());
+        out
+    };
+    checks.iter().map(block).collect()
 }
 
 fn planned_values(plan: &Plan, providers: &dyn Providers) -> Json {

@@ -14,7 +14,7 @@ use crate::schema_of;
 
 const LEGEND: [(Action, &str); 7] = [
     (Action::Create, "create"),
-    (Action::Update, "update in-place"),
+    (Action::Update, "update in-place (current -> planned)"),
     (Action::Delete, "destroy"),
     (Action::DeleteThenCreate, "destroy and then create replacement"),
     (Action::CreateThenDelete, "create replacement and then destroy"),
@@ -196,6 +196,7 @@ fn object_diff(change: &Change, providers: &dyn Providers) -> Diff {
 fn change_text(change: &Change, providers: &dyn Providers, is_drift: bool) -> String {
     let style = Style {
         complete: change.import_id.is_some() || change.action == Action::Forget,
+        no_symbols: change.action == Action::Forget,
         ..Style::default()
     };
     let comments: String =

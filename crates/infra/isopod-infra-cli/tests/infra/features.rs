@@ -102,6 +102,7 @@ fn sensitive_values_stay_out_of_output_and_errors() {
         "input = { a = [var.s] }",
         "input = tonumber(var.s)",
         "input = file(var.s)",
+        "input = [for v in split(\",\", var.s) : tonumber(v)]",
         "input = {}[var.s]",
         "provisioner \"local-exec\" { command = \"echo ${var.s}; false\" }",
     ] {
@@ -219,4 +220,80 @@ fn test_files_run_in_order_and_clean_up() {
             && output.stderr.contains("It is 2.")
             && project.path("destroyed").exists()
     );
+}
+
+#[test]
+fn tests_can_override_resources_and_mock_providers() {
+    let project = Project::with(
+        "resource \"isopod_volume\" \"a\" { name = \"a\" }\nresource \"isopod_volume\" \"b\" { name = \"b\" }\n",
+    );
+    project.write("call.tf", "module \"m\" { source = \"./m\" }\n");
+    project.write("m/main.tf", "output \"o\" { value = file(\"missing\") }\n");
+    project.write(
+        "a.tftest.hcl",
+        r#"
+        override_module {
+          target  = module.m
+          outputs = { o = "overridden" }
+        }
+        mock_provider "isopod" {
+          mock_resource "isopod_volume" { defaults = { id = "mocked" } }
+        }
+        run "both" {
+          override_resource {
+            target = isopod_volume.b
+            values = { id = "overridden" }
+          }
+          assert {
+            condition     = isopod_volume.a.id == "mocked" && isopod_volume.b.id == module.m.o
+            error_message = "Wrong."
+          }
+        }
+    "#,
+    );
+    let mut command = project.command("test");
+    command.env("ISOPOD_HOST", format!("unix://{}", project.path("none").display()));
+    assert!(Project::output(command).stdout.ends_with("Success! 1 passed, 0 failed.\n"));
+}
+
+#[test]
+fn the_kubernetes_backend_keeps_a_secret_and_a_lease() {
+    let objects =
+        Arc::new(Mutex::new(std::collections::BTreeMap::<String, serde_json::Value>::new()));
+    let shared = objects.clone();
+    let url = serve(move |method, path, body| {
+        let mut objects = shared.lock().unwrap();
+        if method == "GET" {
+            return objects
+                .get(path)
+                .map_or((404, Vec::new()), |object| (200, object.to_string().into()));
+        }
+        let mut object: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        object["metadata"]["resourceVersion"] = "1".into();
+        objects.insert(
+            if method == "PUT" {
+                path.into()
+            } else {
+                format!("{path}/{}", object["metadata"]["name"].as_str().unwrap())
+            },
+            object,
+        );
+        (200, Vec::new())
+    });
+    let project = Project::with(&format!(
+        "{COUNTED}terraform {{\nbackend \"kubernetes\" {{\nhost = \"{url}\"\nsecret_suffix = \"x\"\n}}\n}}\n"
+    ));
+    for arguments in ["init", "apply -auto-approve", "plan -detailed-exitcode"] {
+        project.ok(arguments);
+    }
+    assert!(objects.lock().unwrap()["/api/v1/namespaces/default/secrets/tfstate-default-x"]["data"]["tfstate"].is_string());
+    objects
+        .lock()
+        .unwrap()
+        .get_mut("/apis/coordination.k8s.io/v1/namespaces/default/leases/lock-tfstate-default-x")
+        .unwrap()["spec"]["holderIdentity"] = "other".into();
+    project.fails("plan", "Error acquiring the state lock");
+    project.fails("force-unlock -force wrong", "does not match");
+    project.ok("force-unlock -force other");
+    project.ok("plan -detailed-exitcode");
 }

@@ -6,5 +6,6 @@ mod crashes;
 mod features;
 mod fixture;
 mod installing;
+mod long;
 mod peers;
 mod suites;

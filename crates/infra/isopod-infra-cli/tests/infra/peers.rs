@@ -1,7 +1,9 @@
 //! Tests that need `tofu` on `PATH`, and for real providers a filesystem mirror that
 //! `ISOPOD_PROVIDER_MIRROR` names. conda-forge has both.
 
-use isopod_testkit::{is_root, peer, skip};
+use std::process::Command;
+
+use isopod_testkit::{ProcessGuard, is_root, peer, skip};
 
 use crate::fixture::{Project, Tool};
 use crate::{features, suites};
@@ -57,4 +59,93 @@ fn either_tool_decrypts_the_state_of_the_other() {
         let counts = if value == "one" { "1 added, 0 changed" } else { "0 added, 1 changed" };
         assert!(project.ok(&format!("apply -auto-approve -var secret={value}")).contains(counts));
     }
+}
+
+#[test]
+fn a_provider_that_dies_or_is_interrupted_loses_no_other_result() {
+    let Ok(mirror) = std::env::var("ISOPOD_PROVIDER_MIRROR") else {
+        return skip("provider crash", "ISOPOD_PROVIDER_MIRROR is not set");
+    };
+    // The provisioner's parent is isopod, whose only other child is the provider.
+    let kill_provider =
+        "kill -KILL $(cat /proc/$PPID/task/*/children | tr ' ' '\\\\n' | grep -vx $$)";
+    for (signal, error) in
+        [(kill_provider, "Plugin did not respond"), ("kill -INT $PPID", "Operation interrupted")]
+    {
+        let project = Project::with(&format!(
+            r#"
+            resource "time_static" "first" {{}}
+            resource "time_sleep" "slow" {{
+              depends_on      = [time_static.first]
+              create_duration = "1h"
+            }}
+            resource "terraform_data" "signal" {{
+              depends_on = [time_static.first]
+              provisioner "local-exec" {{ command = "sleep 3; {signal}" }}
+            }}
+        "#
+        ));
+        std::os::unix::fs::symlink(&mirror, project.path("mirror")).unwrap();
+        project.ok("init");
+        project.fails("apply -auto-approve", error);
+        assert_eq!(project.ok("state list"), "terraform_data.signal\ntime_static.first\n");
+        assert_eq!(
+            project.ok("plan").contains("- time_sleep.slow (create)"),
+            signal == kill_provider
+        );
+    }
+}
+
+#[test]
+fn remote_provisioners_upload_and_run_through_a_bastion() {
+    let Some(sshd) =
+        peer("sshd").filter(|_| is_root() && std::path::Path::new("/run/sshd").is_dir())
+    else {
+        return skip("ssh", "needs root, and openssh-server with /run/sshd");
+    };
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let configuration = format!(
+        r#"
+        resource "terraform_data" "a" {{
+          connection {{
+            host         = "127.0.0.1"
+            bastion_host = "127.0.0.1"
+            port         = {port}
+            private_key  = file("user")
+            host_key     = file("host.pub")
+          }}
+          provisioner "file" {{
+            source      = "tree"
+            destination = "${{path.cwd}}/uploaded"
+          }}
+          provisioner "remote-exec" {{ inline = ["cat ${{path.cwd}}/uploaded/tree/a/b", "exit 3"] }}
+        }}
+    "#
+    );
+    let project = Project::with(&configuration);
+    project.write("tree/a/b", "arrived");
+    for key in ["host", "user"] {
+        assert!(
+            Command::new("ssh-keygen")
+                .args(["-q", "-t", "ed25519", "-N", "", "-f"])
+                .arg(project.path(key))
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+    project.write(
+        "sshd_config",
+        format!(
+            "ListenAddress 127.0.0.1:{port}\nHostKey {}\nAuthorizedKeysFile {}\nStrictModes no\n",
+            project.path("host").display(),
+            project.path("user.pub").display()
+        ),
+    );
+    let _server =
+        ProcessGuard::spawn(Command::new(sshd).args(["-D", "-f"]).arg(project.path("sshd_config")))
+            .unwrap();
+    project.fails("apply -auto-approve", "exit status 3. Output: arrived");
+    project.write("main.tf", configuration.replace("host.pub", "user.pub"));
+    project.fails("apply -auto-approve", "Host key verification failed");
 }

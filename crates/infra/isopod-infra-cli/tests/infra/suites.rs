@@ -165,7 +165,9 @@ fn change(project: &Project, arguments: &str) -> String {
                 || line.starts_with("Plan: ")
                 || line.starts_with("No changes.")
         });
-    let mut out: String = shown.flat_map(|line| [line, "\n"]).collect();
+    // OpenTofu leaves this note out for attributes of any type; `replace_paths` is compared instead.
+    let mut out: String =
+        shown.flat_map(|line| [line.trim_end_matches(" # forces replacement"), "\n"]).collect();
     let plan: Json = serde_json::from_str(&project.ok("show -json plan")).unwrap();
     for change in plan["resource_changes"].as_array().into_iter().flatten() {
         out += &format!(
