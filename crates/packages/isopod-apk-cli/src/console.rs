@@ -210,9 +210,7 @@ pub(crate) fn size_text(bytes: u64, precise: bool) -> String {
         (0..UNITS.len()).find(|unit| bytes >> (10 * unit) < 10_000).unwrap_or(UNITS.len() - 1);
     let whole = bytes >> (10 * unit);
     match precise && unit >= 2 {
-        true => {
-            format!("{whole}.{} {}", ((bytes >> (10 * unit - 10) & 1023) / 100).min(9), UNITS[unit])
-        }
+        true => format!("{:.1} {}", bytes as f64 / (1u64 << (10 * unit)) as f64, UNITS[unit]),
         false => format!("{whole} {}", UNITS[unit]),
     }
 }

@@ -25,8 +25,15 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Database(#[from] Error),
     /// The database could not be opened.
-    #[error("{0}\nERROR: Failed to open apk database")]
+    #[error("{0}\nERROR: Failed to open apk database{cause}", cause = cause_of(.0))]
     Open(Error),
+}
+
+fn cause_of(error: &Error) -> String {
+    match error {
+        Error::Io { cause, .. } => format!(": {}", isopod_apk_format::io_text(cause)),
+        _ => String::new(),
+    }
 }
 
 /// The exit status of a command that ran, or its failure.
@@ -129,6 +136,8 @@ impl<'a> Context<'a> {
 
     /// Returns the options for changing the root.
     pub(crate) fn write_options(&self) -> Result<Options, Failure> {
+        // The modes of what packages and their scripts create must not depend on the caller.
+        rustix::process::umask(Mode::from_raw_mode(0o022));
         let diskless = self.on("initramfs-diskless-boot");
         let overlay = match self.on("overlay-from-stdin") {
             true => io::read_to_string(io::stdin()).map_err(Error::io("standard input"))?,

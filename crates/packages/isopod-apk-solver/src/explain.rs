@@ -1,6 +1,6 @@
 //! Explains a failed run in apk's words: what each chosen package breaks, and which names are missing.
 
-use isopod_apk_format::{Dependency, name_order};
+use isopod_apk_format::Dependency;
 
 use crate::graph::{Edge, NameIndex, NodeIndex};
 use crate::order::Step;
@@ -147,7 +147,11 @@ impl<'a> Report<'_, '_, 'a> {
     fn missing_name(&mut self, index: NameIndex) {
         let graph = self.state.graph;
         let name = &graph.names[index];
-        if name.offers.iter().any(|offer| self.is_chosen[offer.node]) {
+        if name
+            .offers
+            .iter()
+            .any(|&offer| self.is_chosen[offer.node] && self.state.is_automatic(offer))
+        {
             return;
         }
         let needs_it = |edge: &&Edge<'a>| edge.name == index && !edge.dependency.conflict;
@@ -168,7 +172,6 @@ impl<'a> Report<'_, '_, 'a> {
         }
         let mut providers: Vec<_> =
             name.offers.iter().map(|offer| self.provider_text(index, offer.node)).collect();
-        providers.sort_by(|a, b| name_order(a, b));
         providers.dedup();
         let note = "please select one of the 'provided by' packages explicitly";
         let sections = [

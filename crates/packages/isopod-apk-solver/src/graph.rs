@@ -3,7 +3,7 @@
 use isopod_apk_format::{Dependency, PackageInfo, name_order};
 
 use crate::hash::Map;
-use crate::{Package, PackageId, Request, Universe};
+use crate::{Flags, Package, PackageId, Request, Universe};
 
 /// An index into [`Graph::names`].
 pub(crate) type NameIndex = usize;
@@ -25,6 +25,17 @@ pub(crate) struct Offer<'a> {
     pub(crate) version: &'a str,
 }
 
+/// The order in which open names are decided: the greatest first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    /// Whether the request has preferences for the name.
+    has_flags: bool,
+    /// Whether a provider has a version. Virtual names wait, since another decision may settle them.
+    is_concrete: bool,
+    /// The position in a post-order walk, which puts dependents before their dependencies.
+    position: usize,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Name<'a> {
     pub(crate) text: &'a str,
@@ -33,8 +44,7 @@ pub(crate) struct Name<'a> {
     pub(crate) dependents: Vec<NameIndex>,
     /// The names provided by packages whose `install_if` mentions this one.
     pub(crate) install_if_users: Vec<NameIndex>,
-    /// Names are decided in descending rank, which puts dependents before their dependencies.
-    pub(crate) rank: usize,
+    pub(crate) rank: Rank,
     visited: bool,
 }
 
@@ -94,19 +104,18 @@ impl<'a> Graph<'a> {
         };
         let mut world: Vec<_> = request.world.iter().map(|text| Dependency::parse(text)).collect();
         world.sort_by(|a, b| name_order(a.name, b.name));
-        for dependency in world {
-            let edge = graph.edge(dependency);
-            graph.visit(edge.name);
-            graph.world.push(edge);
+        graph.world = world.into_iter().map(|dependency| graph.edge(dependency)).collect();
+        for position in 0..graph.world.len() {
+            graph.visit(graph.world[position].name);
         }
         for (id, package) in universe.installed() {
             let name = graph.intern(&package.info.name);
             graph.visit(name);
             graph.installed.push(graph.node_indexes[&id]);
         }
-        for flags in &request.names {
+        for flags in request.names.iter().filter(|flags| flags.own != Flags::NONE) {
             if let Some(&name) = graph.name_indexes.get(flags.name.as_str()) {
-                graph.names[name].rank += graph.next_rank;
+                graph.names[name].rank.has_flags = true;
             }
         }
         graph.link();
@@ -153,8 +162,6 @@ impl<'a> Graph<'a> {
             let node = self.add_node(provider.package);
             self.names[name].offers.push(Offer { node, version: &provider.version });
         }
-        self.next_rank += 1;
-        self.names[name].rank = self.next_rank;
         for &user in universe.install_if_users(text) {
             let user = self.intern(&universe[user].info.name);
             self.visit(user);
@@ -165,6 +172,9 @@ impl<'a> Graph<'a> {
                 self.visit(self.nodes[node].provides[index].0);
             }
         }
+        self.next_rank += 1;
+        let is_concrete = self.names[name].offers.iter().any(|offer| !offer.version.is_empty());
+        self.names[name].rank = Rank { has_flags: false, is_concrete, position: self.next_rank };
     }
 
     fn add_node(&mut self, id: PackageId) -> NodeIndex {
@@ -175,7 +185,11 @@ impl<'a> Graph<'a> {
         let info = &package.info;
         let provides =
             info.provided().map(|(name, version)| (self.intern(name), version)).collect();
-        let depends = Dependency::list(&info.depends).map(|entry| self.edge(entry)).collect();
+        // A dependency with a tag makes its package uninstallable, and is not followed.
+        let depends = Dependency::list(&info.depends)
+            .filter(|entry| entry.tag.is_empty())
+            .map(|entry| self.edge(entry))
+            .collect();
         let install_if = Dependency::list(&info.install_if).map(|entry| self.edge(entry)).collect();
         let node = self.nodes.len();
         self.nodes.push(Node { id, package, provides, depends, install_if });
@@ -188,7 +202,9 @@ impl<'a> Graph<'a> {
 
     /// Fills in the reverse edges.
     fn link(&mut self) {
-        for node in &self.nodes {
+        let mut nodes: Vec<_> = self.nodes.iter().collect();
+        nodes.sort_by(|a, b| name_order(&a.info().name, &b.info().name));
+        for node in nodes {
             let provided = node.provides.iter().map(|&(name, _)| name);
             for edge in &node.depends {
                 self.names[edge.name].dependents.extend(provided.clone());

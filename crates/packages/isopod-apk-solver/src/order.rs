@@ -174,7 +174,7 @@ impl<'a> Ordering<'_, '_, 'a> {
             (edge.dependency.conflict || self.name_done[edge.name])
                 && self.state.satisfies(Some(node), edge)
         };
-        if !conditions.is_empty() && conditions.iter().all(is_met) {
+        if conditions.iter().all(is_met) {
             self.settle(name);
         }
     }

@@ -30,7 +30,7 @@ impl<'a> State<'_, 'a> {
             let candidate = &self.candidates[offer.node];
             let is_triggered = candidate.install_if == InstallIf::Triggered;
             (is_required || (is_triggered && candidate.is_allowed && candidate.viable))
-                && (is_triggered || self.is_automatic(offer))
+                && self.is_automatic(offer)
         });
         let best = eligible
             .reduce(|best, offer| if self.compare(offer, best).is_gt() { offer } else { best });
@@ -108,7 +108,6 @@ impl<'a> State<'_, 'a> {
                     .then(allowed)
                     .then(available)
                     .then(of_a.is_preferred.cmp(&of_b.is_preferred))
-                    .then_with(|| self.demand(a).cmp(&self.demand(b)))
                     .then(only_if(!may_move, installed))
             };
         let first_repository =
@@ -122,12 +121,6 @@ impl<'a> State<'_, 'a> {
             .then(only_if(!flags.has(Flags::REMOVE), installed))
             .then(viable)
             .then_with(|| first_repository(b).cmp(&first_repository(a)))
-    }
-
-    /// Returns the number of constraints that need one of a package's names.
-    fn demand(&self, offer: Offer<'_>) -> usize {
-        let provides = &self.graph.nodes[offer.node].provides;
-        provides.iter().map(|&(name, _)| self.choices[name].requirers).sum()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::graph::{Edge, Graph, NameIndex, NodeIndex, Offer};
+use crate::graph::{Edge, Graph, NameIndex, NodeIndex, Offer, Rank};
 use crate::{Flags, Request};
 
 /// A set of repositories. The highest bit stands for an untagged one that need not exist, from
@@ -58,9 +58,9 @@ pub(crate) struct Choice<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
     /// No provider can be chosen automatically yet.
-    Waiting(usize),
-    /// There is a choice; the number is the name's rank.
-    Open(usize),
+    Waiting(Rank),
+    /// There is a choice.
+    Open(Rank),
     /// There is one provider and nothing can change that; first come, first served.
     Forced(std::cmp::Reverse<usize>),
 }

@@ -18,7 +18,7 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-r0");
 const CA_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// Restores the links of applets that a removed package had replaced.
-const RELINK: &str = "#!/bin/sh\n/bin/busybox --install -s 2>/dev/null\nexit 0\n";
+const RELINK: &str = "#!/bin/sh\n/bin/busybox --install -s 2>&-\nexit 0\n";
 
 const DIRECTORIES: &str = "bin etc/apk/keys etc/profile.d home lib media mnt opt run sbin srv usr/bin usr/lib \
     usr/local/bin usr/local/lib usr/local/share usr/sbin usr/share var/empty var/lib var/log var/spool run/lock";

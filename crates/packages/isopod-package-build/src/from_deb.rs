@@ -8,6 +8,7 @@ use isopod_apk_db::Error;
 use isopod_apk_format::{Control, PackageInfo, SigningKey};
 
 use crate::deb::{Deb, apk_version};
+use crate::tree::Tree;
 use crate::{package, repository, say};
 
 const DOCUMENTATION: [&[u8]; 4] =
@@ -100,11 +101,9 @@ impl Conversion<'_> {
     ) -> Result<(), Error> {
         let build_time =
             deb.tree.0.values().map(|node| node.entry.mtime.0.max(0) as u64).max().unwrap_or(0);
-        deb.tree.0.retain(|path, _| {
-            self.keep_documentation
-                || path.ends_with(b"/copyright")
-                || DOCUMENTATION.iter().all(|prefix| !path.starts_with(prefix))
-        });
+        if !self.keep_documentation {
+            remove_documentation(&mut deb.tree).map_err(Error::Refused)?;
+        }
         let version = apk_version(deb.field("Version"));
         let depends = dependencies(&deb)
             .into_iter()
@@ -127,6 +126,16 @@ impl Conversion<'_> {
         say(format!("Converting {} {} to {info}.apk", info.name, deb.field("Version")));
         package::write(directory, Control { info, ..Control::default() }, &deb.tree, self.keys)
     }
+}
+
+/// Removes documentation, except for the copyright notices.
+fn remove_documentation(tree: &mut Tree) -> Result<(), String> {
+    let is_documentation =
+        |path: &[u8]| DOCUMENTATION.iter().any(|prefix| path.starts_with(prefix));
+    let removed: Vec<_> = tree.0.extract_if(.., |path, _| is_documentation(path)).collect();
+    // Inserting them again restores their directories, which apk-tools insists on.
+    let mut notices = removed.into_iter().filter(|(path, _)| path.ends_with(b"/copyright"));
+    notices.try_for_each(|(_, node)| tree.insert(node.entry, node.data.to_vec()))
 }
 
 fn dependencies(deb: &Deb) -> Vec<Vec<String>> {

@@ -90,6 +90,10 @@ impl Tree {
         entry: &Entry,
         acl: &Acl,
     ) -> io::Result<bool> {
+        // A hard link shares the attributes of its target.
+        if entry.kind == Kind::HardLink {
+            return Ok(true);
+        }
         if self.is_privileged && (acl.uid, acl.gid) != (0, 0) {
             let (uid, gid) = (Some(Uid::from_raw(acl.uid)), Some(Gid::from_raw(acl.gid)));
             rustix::fs::chownat(staged, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;

@@ -35,8 +35,8 @@ impl Sink for Stager {
         if entry.kind == Kind::Directory {
             return Ok(());
         }
-        if entry.stored > self.free_bytes {
-            let (size, free) = (entry.stored, self.free_bytes);
+        if entry.size > self.free_bytes {
+            let (size, free) = (entry.size, self.free_bytes);
             let text = format!("{} needs {size} bytes, but only {free} are free", shown());
             return Err(io::Error::new(io::ErrorKind::StorageFull, text).into());
         }

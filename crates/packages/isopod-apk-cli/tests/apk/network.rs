@@ -1,0 +1,52 @@
+//! Downloads from a server on loopback that fails in several ways.
+
+use std::collections::HashSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use crate::fixture::Fixture;
+
+#[test]
+fn downloads_are_retried_fall_back_to_mirrors_and_are_cached() {
+    let fixture = Fixture::new();
+    fixture.run("package a 1 usr/a; package b 1 usr/b");
+    let repository = fixture.0.path().join("repo");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("listens");
+    let address = listener.local_addr().expect("has an address");
+    // /empty has only the index. /flaky fails the first request for each file.
+    std::thread::spawn(move || {
+        let mut seen = HashSet::new();
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            let head: Vec<_> = BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            let path = head[0].split(' ').nth(1).expect("a request line");
+            let body = std::fs::read(repository.join(path.rsplit('/').next().expect("a name")))
+                .expect("reads");
+            let (status, sent) = match (path, seen.insert(path.to_owned())) {
+                ("/empty/a-1.apk" | "/empty/b-1.apk", _) => (404, body.len()),
+                ("/flaky/index.adb" | "/flaky/a-1.apk", true) => (503, body.len()),
+                ("/flaky/b-1.apk", true) => (200, body.len() / 2),
+                _ => (200, body.len()),
+            };
+            let head = format!(
+                "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+                body.len()
+            );
+            let _ = stream.write_all(&[head.as_bytes(), &body[..sent]].concat());
+        }
+    });
+    fixture.check(
+        &format!(
+            "printf 'http://{address}/%s/index.adb\\n' empty flaky >root/etc/apk/repositories; mkdir root/etc/apk/cache
+            apk add -q a b; apk del -q a b; apk add --no-network a b; apk cache purge; ls root/etc/apk/cache | cut -c1-8"
+        ),
+        "(1/2) Installing a (1)
+        (2/2) Installing b (1)
+        OK: 8 B in 2 packages
+        APKINDEX
+        APKINDEX",
+    );
+}

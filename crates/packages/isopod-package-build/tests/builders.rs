@@ -1,0 +1,126 @@
+//! The builders from the outside, checked by Debian's `skopeo`, `openssl` and `tar`.
+
+use std::process::Command;
+
+/// `base.tar` and the repository `packages` have BusyBox in the place of both of isopod's programs,
+/// which are large when they are not optimized.
+const PRELUDE: &str = r#"
+exec 2>&1
+isopod() { "$ISOPOD" "$@"; }
+apk() { isopod apk --root root --keys-dir "$PWD/keys" -X "$PWD/packages" "$@"; }
+openssl genrsa -out key 2048 2>/dev/null
+mkdir keys; openssl rsa -in key -pubout -out keys/key.pub 2>/dev/null
+base() { isopod package base --isobox /bin/busybox --apk key --ca-bundle key "$@" 2>/dev/null; }
+"#;
+
+#[track_caller]
+fn check(script: &str, expected: &str) {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", &format!("{PRELUDE}{}", script.replace("\n        ", "\n"))])
+        .current_dir(directory.path());
+    let output = shell.env("ISOPOD", isopod_testkit::isopod()).output().expect("sh runs");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout).trim(),
+        expected.replace("\n        ", "\n").trim()
+    );
+}
+
+#[test]
+fn images_are_reproducible_and_locked() {
+    check(
+        r#"base -o base.tar --out-dir packages --signing-key key; base -o again.tar; cmp base.tar again.tar
+        cat >web.yaml <<'END'
+        contents: {repositories: [./packages], keyring: [keys/key.pub], packages: [/bin/sh, alpine-baselayout]}
+        accounts: {run-as: web, users: [{username: web, uid: 1000}]}
+        entrypoint: {command: httpd -r 'two words'}
+        paths: [{path: /var/run/web, type: directory, uid: 1000, permissions: 0o750}]
+        END
+        isopod image build web.yaml example/web:1 2>/dev/null; sed -n 's/^P://p' web.*.lock
+        isopod image build --locked web.yaml example/web:1 locked.tar 2>/dev/null; cmp web.tar locked.tar
+        isopod image build --locked -p apk-tools web.yaml 2>&1 | grep masked
+        skopeo inspect --config --format '{{.Config.User}} {{index .Config.Entrypoint 2}}' oci-archive:web.tar
+        tar -xOf web.tar "$(tar -xOf web.tar manifest.json | cut -d'"' -f8)" >layer
+        tar -tvf layer run/web bin/ls | awk '{print $1, $2, $6}'; grep -c pkg:apk/isopod sbom-*.json
+        mkdir root; tar -xf layer -C root; apk info 2>/dev/null; apk audit --system
+        echo 'contents: {pakages: []}' >typo.yaml; isopod image build typo.yaml 2>&1 | grep -o 'line 1\|`pakages`'"#,
+        "isobox
+        isopod-baselayout
+            masked in: lock file
+        1000 two words
+        lrwxrwxrwx 0/0 bin/ls
+        drwxr-x--- 1000/0 run/web/
+        2
+        isobox
+        isopod-baselayout
+        line 1
+        `pakages`",
+    );
+}
+
+#[test]
+fn debian_packages_are_converted_and_snapshots_keep_old_versions() {
+    check(
+        r#"deb() {
+            mkdir -p "$1/DEBIAN" "$1/usr/bin" "$1/usr/share/man"; echo "$2" >"$1/usr/bin/$1"; chmod +x "$1/usr/bin/$1"
+            : >"$1/usr/share/man/page"
+            printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: m\nDescription: d\nDepends: %s\n' "$@" >"$1/DEBIAN/control"
+            dpkg-deb --root-owner-group --build "$1" "$1.deb" >/dev/null
+        }
+        convert() { isopod package from-deb --download=false --signing-key key "$@" 2>/dev/null; }
+        deb tool 1:2.0-1 'missing | libone (>= 1), debconf'; deb libone 1.0 libc6; convert tool.deb libone.deb
+        isopod package snapshot packages first
+        deb tool 1:2.0-1+deb12u1 libone; convert tool.deb
+        apk add --initdb cmd:tool; apk info -qL tool
+        rm packages/*/tool-2.0_p1-r0.apk; isopod package index --signing-key key packages 2>/dev/null
+        apk add -X "$PWD/packages/snapshots/first" tool=2.0_p1-r0
+        head -c 200 tool.deb >short.deb; isopod package from-deb short.deb"#,
+        "packages/snapshots/first
+        (1/2) Installing libone (1.0-r0)
+        (2/2) Installing tool (2.0_p1_p12_p1-r0)
+        OK: 20 B in 2 packages
+        usr/bin/tool
+
+        (1/1) Downgrading tool (2.0_p1_p12_p1-r0 -> 2.0_p1-r0)
+        OK: 12 B in 2 packages
+        isopod package: short.deb: the package is truncated",
+    );
+}
+
+#[test]
+fn recipes_build_reproducibly_in_a_container() {
+    if !isopod_testkit::is_root() {
+        return isopod_testkit::skip("recipes_build_reproducibly_in_a_container", "needs root");
+    }
+    check(
+        r#"base -o base.tar --out-dir packages --signing-key key
+        mkdir -p hello source-1; cp /usr/bin/openssl hello/tool; echo manual >source-1/hello.1; tar -cf source.tar source-1
+        cat >hello.yaml <<'END'
+        package: {name: hello, version: 1.10, epoch: 2, copyright: [{license: MIT}]}
+        environment: {contents: {repositories: [./packages], keyring: [keys/key.pub], packages: [busybox]}}
+        var-transforms: [{from: "${{package.version}}", match: '\..*', replace: "", to: major}]
+        pipeline:
+          - {uses: fetch, with: {uri: source.tar, expected-sha256: SUM}}
+          - {if: "${{vars.major}} == '2'", runs: "false"}
+          - runs: |
+              mkdir -p ${{targets.destdir}}/usr/bin ${{targets.destdir}}/usr/share/man/man1
+              cp tool ${{targets.destdir}}/usr/bin/hello${{vars.major}}
+              cp hello.1 ${{targets.destdir}}/usr/share/man/man1/hello.1
+        subpackages: [{name: "${{package.name}}-doc", pipeline: [{uses: split/manpages}]}]
+        END
+        isopod package build hello.yaml 2>&1 | grep -o 'expected SUM'
+        sed -i "s/SUM/'$(sha256sum <source.tar | cut -c1-64)'/" hello.yaml
+        isopod package build hello.yaml --signing-key key --out-dir other 2>log || cat log
+        isopod package build hello.yaml --signing-key key 2>/dev/null; cmp other/*/hello-1*.apk packages/*/hello-1*.apk
+        apk add --initdb hello-doc; apk info -qL hello-doc; apk info -qP hello; apk info -qR hello | grep -c so:libssl"#,
+        "expected SUM
+        (1/1) Installing hello-doc (1.10-r2)
+        OK: 7 B in 1 packages
+        usr/share/man/man1/hello.1
+
+        cmd:hello1=1.10-r2
+
+        1",
+    );
+}
