@@ -11,3 +11,12 @@ if [ "$(cat "$prefix/.packages" 2>/dev/null)" != "$packages" ]; then
     echo "$packages" >"$prefix/.packages"
 fi
 export PATH="$prefix/bin:$PATH"
+
+# Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
+export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"
+if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org" ]; then
+    # shellcheck disable=SC2046
+    micromamba create --yes --quiet --no-deps --prefix "$target/providers" --channel conda-forge \
+        $(printf 'terraform-provider-%s ' archive external local null random time tls)
+    cp -al "$ISOPOD_PROVIDER_MIRROR/registry.terraform.io" "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org"
+fi
