@@ -14,6 +14,7 @@ use super::inputs::{Inputs, Source};
 use super::output::{self, Kind, Output};
 use super::request;
 use crate::args::Parsed;
+use crate::container::Unpack;
 use crate::image::{all_credentials, load_directory, push_image};
 use crate::output::{stderr, stdout};
 use crate::reference::split_tag;
@@ -222,7 +223,6 @@ async fn export_directory(session: &Session, image: &str, path: &str) -> Result<
 fn unpack(archive: &str, directory: &str) -> Result<()> {
     let file = std::fs::File::open(archive).with_context(|| format!("open {archive}"))?;
     std::fs::create_dir_all(directory).with_context(|| format!("create {directory}"))?;
-    tar::Archive::new(file)
-        .unpack(directory)
-        .with_context(|| format!("write the cache to {directory}"))
+    let unpack = Unpack { directory: directory.into(), packed_as: ".".into(), name: ".".into() };
+    unpack.run(file).map(drop).with_context(|| format!("write the cache to {directory}"))
 }

@@ -144,7 +144,8 @@ impl Read for Received {
 }
 
 impl Unpack {
-    fn run(&self, archive: impl Read) -> Result<u64> {
+    /// Unpacks an archive, and returns the bytes of its files.
+    pub(crate) fn run(&self, archive: impl Read) -> Result<u64> {
         let root = File::open(&self.directory)
             .with_context(|| format!("open {}", self.directory.display()))?;
         let policy = Policy {
