@@ -23,6 +23,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-transfer",
         ],
     ),
+    ("infra", &["isopod-client", "isopod-etcd-client"]),
     ("cluster", &["isopod-etcd-client", "isopod-mvcc", "isopod-store"]),
     // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.
     ("images", &["isopod-client", "isopod-dockerfile"]),
