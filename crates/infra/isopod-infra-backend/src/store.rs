@@ -25,6 +25,8 @@ const REMOTE_CHECKPOINT: Duration = Duration::from_secs(20);
 pub struct Store {
     /// The backend.
     pub backend: Box<dyn Backend>,
+    /// The file that receives the previous state before the first write.
+    pub backup: Option<PathBuf>,
     workspace: String,
     encryption: Encryption,
     journal_path: PathBuf,
@@ -54,6 +56,9 @@ impl Store {
         let (journal_path, history_directory) =
             (beside(&path, "journal"), data_directory.join("history").join(workspace));
         Self {
+            backup: backend
+                .local_path(workspace)
+                .map(|path| Path::new(".").join(path).with_added_extension("backup")),
             backend,
             workspace: workspace.into(),
             encryption,
@@ -209,9 +214,8 @@ impl Store {
                 original
             };
             self.remember(self.stored.serial, &original);
-            if let Some(mut backup) = self.backend.local_path(&self.workspace) {
-                backup.as_mut_os_string().push(".backup");
-                files::replace_volatile(&backup, &original, 0o600)
+            if let Some(backup) = &self.backup {
+                files::replace_volatile(backup, &original, 0o600)
                     .map_err(|error| failed("Failed to back up state")(error.into()))?;
             }
         }

@@ -18,7 +18,10 @@ const LOCK: &[Flag] = &[
     switch_on("lock", ' ', "Lock the state"),
     text("lock-timeout", ' ', "Wait this long for the lock").named("DURATION"),
 ];
-const STATE: &[Flag] = &[text("state", ' ', "Use this local state file").named("FILE")];
+const STATE: &[Flag] = &[
+    text("state", ' ', "Use this local state file").named("FILE"),
+    text("backup", ' ', "Keep the previous state in this file, or with - nowhere").named("FILE"),
+];
 const PLANNING: &[Flag] = &[
     boolean("destroy", ' ', "Plan to destroy all objects"),
     boolean("refresh-only", ' ', "Plan only to update the state from the real objects"),
@@ -242,6 +245,14 @@ pub(crate) static ALL: &[Entry] = &[
         |s, _| tools::providers(s),
     ),
     command(
+        &["providers mirror"],
+        "[OPTIONS] DIRECTORY",
+        "Copy the installed providers into a filesystem mirror",
+        Operands::Exactly(1),
+        &[OUTPUT],
+        |s, _| tools::mirror(&s),
+    ),
+    command(
         &["providers schema"],
         "-json",
         "Print the schemas of the providers",
@@ -440,7 +451,7 @@ pub(crate) static ALL: &[Entry] = &[
         },
     ),
     command(
-        &["providers lock", "providers mirror"],
+        &["providers lock"],
         "",
         "Not supported",
         Operands::AtLeast(0),
@@ -448,7 +459,7 @@ pub(crate) static ALL: &[Entry] = &[
         |_, _| {
             fail(
                 "Unsupported command",
-                "isopod does not support providers lock and providers mirror. init records the checksums that a registry signs, which cover all platforms.",
+                "isopod does not support providers lock. init records the checksums that a registry signs, which cover all platforms.",
             )
         },
     ),

@@ -1,6 +1,6 @@
 //! The working directory and the options of one command.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use isopod_command::Parsed;
@@ -127,10 +127,14 @@ impl Session {
     }
 
     pub(crate) fn store(&self, root: &Module) -> Outcome<Store> {
-        Ok(match self.flags.get("state").filter(|path| !path.is_empty()) {
+        let mut store = match self.flags.get("state").filter(|path| !path.is_empty()) {
             Some(path) => self.file_store(path, root)?,
             None => self.store_in(backend::current(self, root)?, &self.workspace, root)?,
-        })
+        };
+        if let Some(path) = self.flags.get("backup").filter(|path| !path.is_empty()) {
+            store.backup = (path != "-").then(|| Path::new(".").join(path));
+        }
+        Ok(store)
     }
 
     /// Locks a store, unless `-lock=false`, and loads its state.

@@ -48,7 +48,7 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
             })
         });
         match value {
-            Ok(value) if !wanted.required && !wanted.optional && !value.is_null() => errors.push(expr.span.error("Invalid Configuration for Read-Only Attribute", format!("The provider decides the value of \"{name}\". Remove it from the configuration."))),
+            Ok(value) if !wanted.required && !wanted.optional && value.is_known() && !value.is_null() => errors.push(expr.span.error("Invalid Configuration for Read-Only Attribute", format!("The provider decides the value of \"{name}\". Remove it from the configuration."))),
             Ok(value) => drop(values.insert(name.clone(), value)),
             Err(error) => errors.push(error),
         }

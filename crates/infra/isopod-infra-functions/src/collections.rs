@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use isopod_infra_values::{Attributes, Marks, Name, Type, Value, convert, json, quote, unify};
+use isopod_infra_values::{
+    Attributes, Marks, Name, Refinement, Type, Value, convert, json, quote, unify,
+};
 use unicode_segmentation::UnicodeSegmentation;
 
 use crate::Mode::{Partial, Raw, Shallow, Strict};
@@ -268,8 +270,16 @@ fn length(call: &Call<'_>) -> Outcome {
         other if has_unknown_size(other) => None,
         other => other.items().map(<[Value]>::len).or(other.attributes().map(Attributes::len)),
     };
+    let at_least = Refinement {
+        not_null: true,
+        minimum: Some(value.is_known().into()),
+        ..Refinement::default()
+    };
     Ok(count
-        .map_or_else(|| Value::unknown_not_null(Type::Number), |count| (count as i64).into())
+        .map_or_else(
+            || Value::Unknown(Type::Number, Some(at_least.into())),
+            |count| (count as i64).into(),
+        )
         .marked(value.marks()))
 }
 

@@ -18,7 +18,7 @@ mod signature;
 
 pub use lock_file::{LOCK_FILE, LockFile, Locked};
 pub use modules::{InstalledModules, ModuleInstaller};
-pub use providers::{ProviderInstaller, find_executable, platform};
+pub use providers::{ProviderInstaller, copy_to_mirror, find_executable, platform};
 pub use settings::CliConfig;
 pub use signature::verify_signature;
 

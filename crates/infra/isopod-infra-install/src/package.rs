@@ -21,8 +21,8 @@ pub(crate) fn sha256(path: &Path) -> io::Result<String> {
     Ok(context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Returns the `h1:` checksum of a directory: the SHA-256 of a sorted list of its files' SHA-256.
-pub(crate) fn directory_hash(directory: &Path) -> io::Result<String> {
+/// Lists the relative paths of all files below a directory, sorted.
+pub(crate) fn file_names(directory: &Path) -> io::Result<Vec<String>> {
     let (mut files, mut pending) = (Vec::new(), vec![String::new()]);
     while let Some(prefix) = pending.pop() {
         for entry in fs::read_dir(directory.join(&prefix))? {
@@ -35,7 +35,12 @@ pub(crate) fn directory_hash(directory: &Path) -> io::Result<String> {
         }
     }
     files.sort();
-    let list = files
+    Ok(files)
+}
+
+/// Returns the `h1:` checksum of a directory: the SHA-256 of a sorted list of its files' SHA-256.
+pub(crate) fn directory_hash(directory: &Path) -> io::Result<String> {
+    let list = file_names(directory)?
         .iter()
         .map(|name| Ok(format!("{}  {name}\n", sha256(&directory.join(name))?)))
         .collect::<io::Result<String>>()?;

@@ -10,7 +10,7 @@ use isopod_infra_model::ProviderSource;
 use serde_json::Value as Json;
 use url::Url;
 
-use crate::package::{directory_hash, sha256, unpack};
+use crate::package::{directory_hash, file_names, sha256, unpack};
 use crate::registry::Network;
 use crate::settings::Origin;
 use crate::{CliConfig, Failure, Locked, verify_signature};
@@ -88,6 +88,33 @@ pub fn find_executable(
         }
     };
     executable_in(&directory, source).ok_or_else(|| missing("has no executable"))
+}
+
+/// Copies an installed provider into the unpacked layout of a filesystem mirror.
+pub fn copy_to_mirror(
+    data_directory: &Path,
+    source: &ProviderSource,
+    locked: &Locked,
+    mirror: &Path,
+) -> Result<()> {
+    let executable = find_executable(data_directory, &CliConfig::default(), source, Some(locked))?;
+    let (installed, target) = (
+        executable.with_file_name(""),
+        package_directory(mirror, &locked.host, source, &locked.version),
+    );
+    // The installed package may be a link into this very mirror.
+    if installed.canonicalize().ok() == target.canonicalize().ok() {
+        return Ok(());
+    }
+    let copied = file_names(&installed).and_then(|names| {
+        names.iter().try_for_each(|name| {
+            fs::create_dir_all(target.join(name).with_file_name(""))?;
+            fs::copy(installed.join(name), target.join(name)).map(drop)
+        })
+    });
+    copied.map_err(|error| {
+        Diagnostic::error("Failed to mirror provider", format!("{}: {error}.", target.display()))
+    })
 }
 
 fn executable_in(directory: &Path, source: &ProviderSource) -> Option<PathBuf> {

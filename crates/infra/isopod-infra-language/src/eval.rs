@@ -309,7 +309,7 @@ fn binary(
                 operand(left, &Type::Number, "left", scope)?,
                 operand(right, &Type::Number, "right", scope)?,
             );
-            let result = numeric(operator, a.as_number(), b.as_number()).ok_or_else(|| {
+            let result = numeric(operator, &a, &b).ok_or_else(|| {
                 fail(
                     whole,
                     scope,
@@ -415,8 +415,11 @@ fn join<'a>(
     if text.ends_with(char::is_alphanumeric) {
         text.pop();
     }
-    Ok(Value::Unknown(Type::String, Some(Arc::new(Refinement { not_null: true, prefix: text })))
-        .marked(marks))
+    Ok(Value::Unknown(
+        Type::String,
+        Some(Arc::new(Refinement { not_null: true, prefix: text, minimum: None })),
+    )
+    .marked(marks))
 }
 
 fn object_key(expr: &Expr, scope: &dyn Scope, marks: &mut Marks) -> Result<Option<Name>> {

@@ -1,6 +1,6 @@
 //! Attribute access, indexing, and the binary operators, on values that may be unknown or marked.
 
-use isopod_infra_values::{Number, Type, Value, convert};
+use isopod_infra_values::{Type, Value, convert};
 
 use crate::{Diagnostic, Result};
 
@@ -110,13 +110,19 @@ pub fn get_index(value: &Value, key: &Value) -> Result<Value> {
 }
 
 /// Applies an arithmetic or ordering operator. Returns `None` where the result is undefined.
-pub(crate) fn numeric(
-    operator: &str,
-    left: Option<&Number>,
-    right: Option<&Number>,
-) -> Option<Value> {
+pub(crate) fn numeric(operator: &str, left: &Value, right: &Value) -> Option<Value> {
     let ordering = operator.starts_with(['<', '>']);
-    let (Some(a), Some(b)) = (left, right) else {
+    let (Some(a), Some(b)) = (left.as_number(), right.as_number()) else {
+        // A lower bound can decide a comparison, as in `length(set) > 0`.
+        match (operator, left.minimum().zip(right.as_number())) {
+            (">" | "<=", Some((least, bound))) if least > *bound => {
+                return Some((operator == ">").into());
+            }
+            (">=" | "<", Some((least, bound))) if least >= *bound => {
+                return Some((operator == ">=").into());
+            }
+            _ => {}
+        }
         return Some(Value::unknown_not_null(if ordering { Type::Bool } else { Type::Number }));
     };
     Some(match operator {

@@ -256,7 +256,7 @@ fn nested_blocks(blocks: &[(String, Diff)], after_attributes: bool, style: Style
     let (mut out, mut previous) = (String::new(), None);
     for (header, diff) in blocks.iter().filter(|(_, diff)| style.shows(diff)) {
         let kind = header.split(' ').next();
-        if kind != previous && (after_attributes || previous.is_some()) {
+        if kind != previous && after_attributes {
             out.push('\n');
         }
         previous = kind;

@@ -209,7 +209,10 @@ fn checks_json(checks: &[CheckResult]) -> Json {
 }
 
 fn planned_values(plan: &Plan, providers: &dyn Providers) -> Json {
-    let resources = plan.changes.iter().filter(|change| !change.after.is_null()).map(|change| {
+    let mut remaining: Vec<&Change> =
+        plan.changes.iter().filter(|change| !change.after.is_null()).collect();
+    remaining.sort_by_cached_key(|change| change.id.address.to_string());
+    let resources = remaining.into_iter().map(|change| {
         let version = schema_of(providers, &change.provider.source, &change.id.address.resource)
             .map_or(0, |schema| schema.version);
         (
@@ -252,7 +255,7 @@ pub fn plan_json(plan: &Plan, config: &Config, providers: &dyn Providers) -> Jso
     let changes = plan.changes.iter().filter(|change| {
         change.id.address.resource.mode == Mode::Managed || change.action != Action::Delete
     });
-    let mut prior = plan.prior_state.clone();
+    let mut prior = State { checks: Vec::new(), ..plan.prior_state.clone() };
     for (name, change) in plan
         .outputs
         .iter()

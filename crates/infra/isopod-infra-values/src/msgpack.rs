@@ -123,6 +123,7 @@ fn read(bytes: &mut &[u8], ty: &Type, depth: usize) -> Option<Value> {
                     Some(Arc::new(Refinement {
                         not_null: true,
                         prefix: prefix.unwrap_or_default().into(),
+                        minimum: None,
                     }))
                 }
                 _ => None,

@@ -42,6 +42,8 @@ pub struct Refinement {
     pub not_null: bool,
     /// The string will begin with this text.
     pub prefix: String,
+    /// The number will be at least this.
+    pub minimum: Option<i64>,
 }
 
 /// A set of marks, which every operation carries from its operands to its result.
@@ -94,7 +96,7 @@ impl Value {
     /// Returns an unknown value that will not be null.
     pub fn unknown_not_null(ty: Type) -> Self {
         let refinement = (ty != Type::Dynamic)
-            .then(|| Arc::new(Refinement { not_null: true, prefix: String::new() }));
+            .then(|| Arc::new(Refinement { not_null: true, ..Refinement::default() }));
         Self::Unknown(ty, refinement)
     }
 
@@ -185,6 +187,14 @@ impl Value {
         match self.bare() {
             Self::Unknown(_, refinement) => !refinement.as_ref().is_some_and(|r| r.not_null),
             other => other.is_null(),
+        }
+    }
+
+    /// Returns the least that an unknown number can turn out to be.
+    pub fn minimum(&self) -> Option<Number> {
+        match self.bare() {
+            Self::Unknown(_, Some(refinement)) => refinement.minimum.map(Number::from),
+            _ => None,
         }
     }
 
@@ -402,7 +412,12 @@ impl Value {
                     .as_ref()
                     .zip(known.as_str())
                     .is_some_and(|(r, text)| !text.starts_with(&r.prefix));
+                let too_small = unknown
+                    .minimum()
+                    .zip(known.as_number())
+                    .is_some_and(|(least, number)| *number < least);
                 (other_prefix
+                    || too_small
                     || (!ty.has_dynamic() && !known.ty().has_dynamic() && *ty != known.ty()))
                 .then_some(false)
             }

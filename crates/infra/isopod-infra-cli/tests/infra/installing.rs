@@ -139,6 +139,15 @@ fn a_network_mirror_fills_the_plugin_cache() {
     project.ok("init");
     std::fs::remove_dir_all(project.path(".terraform")).unwrap();
     assert!(project.ok("init").contains("from the shared cache"));
+    project.ok("providers mirror offline");
+    for directory in [".terraform", "cache"] {
+        std::fs::remove_dir_all(project.path(directory)).unwrap();
+    }
+    assert!(
+        project
+            .ok("init -plugin-dir=offline -lockfile=readonly")
+            .contains("v1.1.0 (unauthenticated)")
+    );
 }
 
 #[test]
