@@ -42,6 +42,8 @@ pub struct Options {
     pub cache_packages: Option<bool>,
     /// The age at which a cached index is fetched again.
     pub cache_max_age: Duration,
+    /// Fetch an index that the cache lacks or that is too old. If not, only the cache is read.
+    pub refresh: bool,
     /// Use the network.
     pub network: bool,
     /// Verify the certificates of HTTPS servers.
@@ -101,6 +103,7 @@ impl Default for Options {
             cache_dir: None,
             cache_packages: None,
             cache_max_age: Duration::from_secs(4 * 3600),
+            refresh: true,
             network: true,
             check_certificate: true,
             timeout: Duration::from_secs(60),

@@ -214,7 +214,11 @@ impl Database<'_> {
             read_index(&read_limited(&mut file, METADATA_LIMIT_BYTES)?, &self.keyring)
         };
         let any_age = std::time::Duration::MAX;
-        if !self.options.network && (self.cache.is_some() || local_path(url).is_none()) {
+        let is_cache_only = match self.cache {
+            Some(_) => !self.options.network || !self.options.refresh,
+            None => !self.options.network && local_path(url).is_none(),
+        };
+        if is_cache_only {
             return outcome("opening from cache", cached(any_age));
         }
         if let Ok(index) =

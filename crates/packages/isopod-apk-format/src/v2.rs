@@ -119,7 +119,9 @@ fn read_files(
         if entry.kind == Kind::HardLink {
             entry.link = checked_path(&entry.link)?;
         }
-        if entry.path.is_empty() {
+        // Hidden files at the top are not content: abuild puts `.dummy` into empty packages.
+        let is_hidden = entry.path.starts_with(b".") && !entry.path.contains(&b'/');
+        if entry.path.is_empty() || (is_hidden && entry.kind != Kind::Directory) {
             continue;
         }
         let stated = reader

@@ -197,6 +197,13 @@ fn paths_that_leave_the_root_are_refused() {
 }
 
 #[test]
+fn the_placeholder_of_an_empty_package_is_no_file() {
+    let bytes = package(false, ".dummy", &[]).1;
+    let manifest = read_package(&mut &bytes[..], Trust::Keys(&Keyring::untrusted()), &mut Discard);
+    assert_eq!(manifest.expect("reads").files, []);
+}
+
+#[test]
 fn indexes_round_trip_and_are_verified() {
     let (key, keyring) = key("RSA");
     let info =

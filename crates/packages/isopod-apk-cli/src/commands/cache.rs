@@ -68,15 +68,13 @@ fn cache(context: &Context<'_>) -> Status {
             "Expected clean, purge, download or sync. See 'apk cache --help'.",
         ));
     }
-    let mut options = Options { write: true, ..context.options()? };
-    if matches!(action, "clean" | "purge") {
-        options.network = false;
-    }
+    let refresh = matches!(action, "download" | "sync");
+    let options = Options { write: true, refresh, ..context.options()? };
     let database = context.open(options)?;
     if action != "download" {
         database.clean_cache(action == "purge" || context.on("purge"))?;
     }
-    if matches!(action, "download" | "sync") {
+    if refresh {
         let mut world = if constraints.is_empty() || context.on("add-dependencies") {
             database.world.clone()
         } else {

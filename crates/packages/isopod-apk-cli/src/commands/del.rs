@@ -26,11 +26,8 @@ pub(super) const DEL: Command = Command {
 };
 
 fn run(context: &Context<'_>) -> Status {
-    // Removal needs no fresh index.
-    let options = isopod_apk_db::Options {
-        cache_max_age: std::time::Duration::MAX,
-        ..context.write_options()?
-    };
+    // After `add --no-cache`, a `del` must not leave an index in the image.
+    let options = isopod_apk_db::Options { refresh: false, ..context.write_options()? };
     let mut database = context.open(options)?;
     let mut request = commit::request(context, &mut database)?;
     let mut names = BTreeSet::new();

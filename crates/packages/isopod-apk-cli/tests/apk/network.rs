@@ -50,3 +50,13 @@ fn downloads_are_retried_fall_back_to_mirrors_and_are_cached() {
         APKINDEX",
     );
 }
+
+#[test]
+fn del_leaves_no_index_behind() {
+    Fixture::new().check(
+        r#"package a 1 usr/a; echo "test:$PWD/repo/index.adb" >root/etc/apk/repositories
+        apk add -q --no-cache a; apk del -qq a; find root/var/cache/apk root/usr -type f 2>/dev/null; apk update"#,
+        "[test:./repo/index.adb]
+        OK: 1 distinct packages available",
+    );
+}

@@ -53,6 +53,9 @@ pub(crate) fn build(
     allow_untrusted: bool,
 ) -> Result<Rootfs, Error> {
     let contents = &config.contents;
+    if contents.packages.is_empty() {
+        return Err(Error::Refused("contents.packages lists no package".to_owned()));
+    }
     let mut key_files = Vec::new();
     for location in &contents.keyring {
         let name = location.rsplit('/').next().unwrap_or(location).replace("%40", "@");

@@ -158,3 +158,11 @@ split/infodir:
 split/locales:
   uses: split/find
   with: {expression: -path ./usr/share/locale}
+
+split/bin:
+  uses: split/find
+  with: {expression: -path ./usr/bin -o -path ./usr/sbin -o -path ./bin -o -path ./sbin}
+
+split/lib:
+  uses: split/find
+  with: {expression: "-name '*.so.*'"}
