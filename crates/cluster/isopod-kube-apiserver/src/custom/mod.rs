@@ -1,0 +1,140 @@
+//! Custom resources: keeps the registry equal to the stored CustomResourceDefinitions.
+
+mod controller;
+mod strategy;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use isopod_base::times::Timestamp;
+use isopod_kube_crd::{Version, has_condition, next_status, version_priority};
+use isopod_kube_schema::format_time;
+use isopod_kube_storage::{Key, Object};
+use serde_json::Value;
+use tokio::sync::{RwLock, RwLockReadGuard};
+
+use crate::call::Call;
+use crate::decode::text;
+use crate::registry::Served;
+use crate::tls::sha256_hex;
+use crate::{ApiError, Result, Server};
+
+/// The kind of a definition.
+pub(crate) const DEFINITION: &str = "CustomResourceDefinition";
+const COLLECTION: &str = "customresourcedefinitions.apiextensions.k8s.io";
+
+/// The definitions that the registry reflects.
+#[derive(Default)]
+pub(crate) struct Definitions {
+    by_name: Mutex<BTreeMap<String, Entry>>,
+    /// Held shared by each create of a custom object, so that cleanup can wait for those under way.
+    creations: RwLock<()>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    stored: Arc<Object>,
+    /// The definition without its schemas, and with the status that it should have.
+    summary: Value,
+    is_status_stale: bool,
+    /// A digest of the `uid` and the spec.
+    digest: String,
+    /// The digest and the accepted names that `versions` was built from.
+    source: Option<(String, Value)>,
+    /// Every version, and whether it is served.
+    versions: Vec<(Arc<Served>, bool)>,
+}
+
+impl Entry {
+    fn new(stored: Arc<Object>, previous: Option<Self>) -> Self {
+        let mut summary = stored.parse();
+        let digest = sha256_hex(format!("{}{}", text(&summary, "uid"), summary["spec"]).as_bytes());
+        summary["spec"]["versions"].take();
+        summary["metadata"]["managedFields"].take();
+        let (source, versions) =
+            previous.map(|entry| (entry.source, entry.versions)).unwrap_or_default();
+        Self { stored, summary, is_status_stale: false, digest, source, versions }
+    }
+
+    /// Builds the versions again if their source changed, which ends their watches.
+    fn update_versions(&mut self) -> bool {
+        let source = Some((self.digest.clone(), self.summary["status"]["acceptedNames"].clone()));
+        if self.source == source {
+            return false;
+        }
+        let is_established = has_condition(&self.summary, "Established");
+        let build = |version: Version| {
+            let is_served = is_established && version.is_served();
+            (Arc::new(strategy::served(&self.summary, version)), is_served)
+        };
+        self.versions = Version::all(&self.stored.parse()).into_iter().map(build).collect();
+        self.source = source;
+        true
+    }
+}
+
+impl Server {
+    /// Updates the registry from the cached definitions. It runs before the statuses are written,
+    /// so a client that sees `Established` finds the resource.
+    pub(crate) fn refresh_custom_resources(&self) {
+        let mut by_name = self.definitions.by_name.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries: Vec<Entry> = (self.storage.all(COLLECTION, "").into_iter())
+            .map(|stored| match by_name.remove(stored.name()) {
+                Some(entry) if entry.stored.revision == stored.revision => entry,
+                previous => Entry::new(stored, previous),
+            })
+            .collect();
+        let (mut has_changed, now) =
+            (!by_name.is_empty(), format_time(Timestamp::now().seconds()).unwrap_or_default());
+        for index in 0..entries.len() {
+            let own = &entries[index].summary;
+            let taken: Vec<_> = (entries.iter().enumerate())
+                .filter(|(other, entry)| {
+                    *other != index && entry.summary["spec"]["group"] == own["spec"]["group"]
+                })
+                .map(|(_, entry)| &entry.summary["status"]["acceptedNames"])
+                .collect();
+            let status = next_status(own, &taken, &now);
+            let entry = &mut entries[index];
+            entry.is_status_stale |= entry.summary["status"] != status;
+            entry.summary["status"] = status;
+            has_changed |= entry.update_versions();
+        }
+        if has_changed {
+            let versions = entries.iter().flat_map(|entry| &entry.versions);
+            let mut served: Vec<_> = versions
+                .filter(|(_, is_served)| *is_served)
+                .map(|(served, _)| Arc::clone(served))
+                .collect();
+            served.sort_by_cached_key(|served| {
+                (served.group.clone(), version_priority(&served.version))
+            });
+            self.registry.set_custom(served);
+        }
+        *by_name =
+            entries.into_iter().map(|entry| (entry.stored.name().to_owned(), entry)).collect();
+    }
+
+    /// Refuses a new custom object whose definition is being deleted. The guard must be held until
+    /// the object is stored; otherwise it could outlive its definition.
+    pub(crate) async fn permit_creation(&self, call: &Call) -> Result<RwLockReadGuard<'_, ()>> {
+        let (served, guard) = (&call.served, self.definitions.creations.read().await);
+        let current = self
+            .storage
+            .get(&Key::new(COLLECTION, "", &served.collection))
+            .ok_or_else(ApiError::no_route)?;
+        let is_terminating = |definition: &Value| !text(definition, "deletionTimestamp").is_empty();
+        let by_name = self.definitions.by_name.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = by_name
+            .get(&served.collection)
+            .filter(|entry| entry.stored.revision == current.revision);
+        if known.map_or_else(
+            || is_terminating(&current.parse()),
+            |entry| is_terminating(&entry.summary),
+        ) {
+            let cause = "create not allowed while custom resource definition is terminating";
+            return Err(ApiError::forbidden(&served.group, &served.plural, &call.name, cause));
+        }
+        Ok(guard)
+    }
+}

@@ -1,0 +1,301 @@
+//! Validation of a CustomResourceDefinition, and the warnings for what is not enforced.
+
+use std::collections::HashSet;
+
+use isopod_kube_kinds::{Resource, names};
+use isopod_kube_schema::{FieldError, FieldPath};
+use serde_json::Value;
+
+use crate::pattern::Patterns;
+use crate::status::{APPROVAL_ANNOTATION, has_condition, is_protected};
+use crate::structural::{any_node, validate_schema};
+use crate::{RULES, formats, items, json_path, member_schema, text};
+
+const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
+const ONE_STORAGE_VERSION: &str = "must have exactly one version marked as storage version";
+
+/// Adds the storage version to `status.storedVersions` of a normalized definition.
+pub fn record_stored_version(definition: &mut Value) {
+    let versions = items(&definition["spec"]["versions"]);
+    let Some(storage) = versions.iter().find(|version| version["storage"] == true) else { return };
+    let mut stored = items(&definition["status"]["storedVersions"]).to_vec();
+    if !stored.contains(&storage["name"]) {
+        stored.push(storage["name"].clone());
+        definition["status"]["storedVersions"] = stored.into();
+    }
+}
+
+/// Validates a normalized and defaulted definition, except for the general rules of metadata.
+pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    if old.is_none_or(|old| old["spec"] != new["spec"]) {
+        identity(new, &mut errors);
+        resource_names(&new["spec"]["names"], &mut errors);
+        versions(&new["spec"], &mut errors);
+        conversion(new, &mut errors);
+    }
+    if let Some(old) = old.filter(|old| has_condition(old, "Established")) {
+        for field in ["spec.scope", "spec.names.kind", "spec.group", "spec.names.plural"] {
+            let value = json_path::field(new, field);
+            if value != json_path::field(old, field) {
+                errors.push(FieldPath::new(field).invalid(value.clone(), "field is immutable"));
+            }
+        }
+    }
+    stored_versions(new, &mut errors);
+    errors
+}
+
+fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
+    let (spec, name) = (&definition["spec"], text(&definition["metadata"]["name"]));
+    let (group, plural, at) =
+        (text(&spec["group"]), text(&spec["names"]["plural"]), FieldPath::new("spec.group"));
+    if name != format!("{plural}.{group}") {
+        errors.push(
+            FieldPath::new("metadata.name")
+                .invalid(name, r#"must be spec.names.plural+"."+spec.group"#),
+        );
+    }
+    // The two resources would share their stored objects.
+    if Resource::all().iter().any(|builtin| builtin.group == group && builtin.plural == plural) {
+        errors.push(
+            FieldPath::new("metadata.name")
+                .invalid(name, "must not be the name of a built-in resource"),
+        );
+    }
+    match names::dns_subdomain(group) {
+        _ if group.is_empty() => errors.push(at.required("")),
+        problems if !problems.is_empty() => errors.push(at.invalid(group, problems.join(","))),
+        _ if !group.contains('.') => {
+            errors.push(at.invalid(group, "should be a domain with at least one dot"))
+        }
+        _ => {}
+    }
+    if is_protected(group) {
+        errors.extend(approval(text(&definition["metadata"]["annotations"][APPROVAL_ANNOTATION])));
+    }
+    one_of(&spec["scope"], &["Cluster", "Namespaced"], &FieldPath::new("spec.scope"), errors);
+    if spec["preserveUnknownFields"] == true {
+        let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
+        errors.push(FieldPath::new("spec.preserveUnknownFields").invalid(true, detail));
+    }
+}
+
+fn approval(annotation: &str) -> Option<FieldError> {
+    let path = FieldPath::new("metadata.annotations").at(APPROVAL_ANNOTATION);
+    let rule = format!("protected groups must have approval annotation {APPROVAL_ANNOTATION:?}");
+    let source = "see https://github.com/kubernetes/enhancements/pull/1111";
+    let forms = r#"with either a URL or a reason starting with "unapproved""#;
+    match annotation {
+        "" => Some(path.required(format!("{rule}, {source}"))),
+        _ if annotation.starts_with("unapproved") || annotation.contains("://") => None,
+        _ => Some(path.invalid(annotation, format!("{rule} {forms}, {source}"))),
+    }
+}
+
+fn one_of(value: &Value, supported: &[&str], path: &FieldPath, errors: &mut Vec<FieldError>) {
+    match text(value) {
+        "" => errors.push(path.required("")),
+        other if !supported.contains(&other) => errors.push(path.not_supported(other, supported)),
+        _ => {}
+    }
+}
+
+fn label(value: &Value, allows_capitals: bool, path: &FieldPath, errors: &mut Vec<FieldError>) {
+    let (checked, prefix) = match allows_capitals {
+        true => (text(value).to_lowercase(), "may have mixed case, but should otherwise match: "),
+        false => (text(value).to_owned(), ""),
+    };
+    let problems = names::dns_1035_label(&checked);
+    if checked.is_empty() {
+        errors.push(path.required(""));
+    } else if !problems.is_empty() {
+        errors.push(path.invalid(value.clone(), format!("{prefix}{}", problems.join(","))));
+    }
+}
+
+fn resource_names(names: &Value, errors: &mut Vec<FieldError>) {
+    let path = FieldPath::new("spec.names");
+    for (field, is_kind) in
+        [("plural", false), ("singular", false), ("kind", true), ("listKind", true)]
+    {
+        label(&names[field], is_kind, &path.child(field), errors);
+    }
+    for field in ["shortNames", "categories"] {
+        for (index, name) in items(&names[field]).iter().enumerate() {
+            label(name, false, &path.child(field).at(index), errors);
+        }
+    }
+    if names["kind"] == names["listKind"] {
+        errors.push(
+            path.child("listKind")
+                .invalid(names["kind"].clone(), "kind and listKind may not be the same"),
+        );
+    }
+}
+
+fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
+    let (versions, list_path, patterns) =
+        (items(&spec["versions"]), FieldPath::new("spec.versions"), Patterns::default());
+    // Kubernetes reports a schema that all versions share once, under its v1beta1 path.
+    let is_shared = versions.iter().all(|version| version["schema"] == versions[0]["schema"]);
+    for (index, version) in versions.iter().enumerate() {
+        let path = list_path.at(index);
+        label(&version["name"], false, &path.child("name"), errors);
+        let schema_path = path.child("schema.openAPIV3Schema");
+        match version["schema"].get("openAPIV3Schema") {
+            None => errors.push(schema_path.required("")),
+            Some(_) if is_shared && index > 0 => {}
+            Some(schema) if is_shared => {
+                errors.extend(validate_schema(
+                    &patterns,
+                    schema,
+                    &FieldPath::new("spec.validation.openAPIV3Schema"),
+                ));
+            }
+            Some(schema) => errors.extend(validate_schema(&patterns, schema, &schema_path)),
+        }
+        if let Some(scale) = version["subresources"].get("scale") {
+            scale_paths(scale, &path.child("subresources.scale"), errors);
+        }
+        columns(version, &path, errors);
+        selectable_fields(version, &path, errors);
+    }
+    let names: Vec<_> = versions.iter().map(|version| text(&version["name"])).collect();
+    if names.iter().collect::<HashSet<_>>().len() < names.len() {
+        errors.push(list_path.invalid(names.clone(), "must contain unique version names"));
+    }
+    if versions.iter().filter(|version| version["storage"] == true).count() != 1 {
+        errors.push(list_path.invalid(names, ONE_STORAGE_VERSION));
+    }
+}
+
+fn scale_paths(scale: &Value, path: &FieldPath, errors: &mut Vec<FieldError>) {
+    for (field, roots, place) in [
+        ("specReplicasPath", &[".spec."][..], ".spec"),
+        ("statusReplicasPath", &[".status."], ".status"),
+        ("labelSelectorPath", &[".spec.", ".status."], "either .spec or .status"),
+    ] {
+        match text(&scale[field]) {
+            "" if field == "labelSelectorPath" => {}
+            "" => errors.push(path.child(field).required("")),
+            value
+                if roots.iter().any(|root| value.starts_with(root))
+                    && value.split('.').count() <= 64 => {}
+            value => errors.push(
+                path.child(field).invalid(value, format!("should be a json path under {place}")),
+            ),
+        }
+    }
+}
+
+fn columns(version: &Value, path: &FieldPath, errors: &mut Vec<FieldError>) {
+    for (index, column) in items(&version["additionalPrinterColumns"]).iter().enumerate() {
+        let path = path.child("additionalPrinterColumns").at(index);
+        if text(&column["name"]).is_empty() {
+            errors.push(path.child("name").required(""));
+        }
+        one_of(&column["type"], &COLUMN_TYPES, &path.child("type"), errors);
+        match text(&column["jsonPath"]) {
+            "" => errors.push(path.child("JSONPath").required("")),
+            value if value.starts_with('.') => {}
+            value => errors.push(
+                path.child("JSONPath").invalid(value, "must be a simple json path starting with ."),
+            ),
+        }
+    }
+}
+
+fn selectable_fields(version: &Value, path: &FieldPath, errors: &mut Vec<FieldError>) {
+    for (index, field) in items(&version["selectableFields"]).iter().enumerate() {
+        let (value, root) = (text(&field["jsonPath"]), &version["schema"]["openAPIV3Schema"]);
+        let schema = value
+            .strip_prefix('.')
+            .and_then(|steps| steps.split('.').try_fold(root, member_schema));
+        let detail = match schema.map(|schema| text(&schema["type"])) {
+            _ if value.starts_with(".metadata") => "must not point to fields in metadata",
+            None => "is an invalid path: does not refer to a valid field",
+            Some("string" | "boolean" | "integer") => continue,
+            Some(_) => {
+                "must point to a field of type string, boolean or integer. \
+                 Enum string fields and strings with formats are allowed."
+            }
+        };
+        errors.push(
+            path.child("selectableFields").at(index).child("jsonPath").invalid(value, detail),
+        );
+    }
+}
+
+fn conversion(definition: &Value, errors: &mut Vec<FieldError>) {
+    let (conversion, path) = (&definition["spec"]["conversion"], FieldPath::new("spec.conversion"));
+    one_of(&conversion["strategy"], &["None", "Webhook"], &path.child("strategy"), errors);
+    let at = path.child("webhookClientConfig");
+    match (conversion["strategy"] == "Webhook", conversion["webhook"]["clientConfig"].is_object()) {
+        (true, false) => errors.push(at.required("required when strategy is set to Webhook")),
+        (false, true) => {
+            errors.push(at.forbidden("should not be set when strategy is not set to Webhook"))
+        }
+        (true, true) if items(&definition["status"]["storedVersions"]).len() > 1 => {
+            let detail = "isopod does not call conversion webhooks, so it cannot read objects of more than one stored version";
+            errors.push(path.child("strategy").forbidden(detail));
+        }
+        _ => {}
+    }
+}
+
+fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
+    let (versions, stored) =
+        (items(&definition["spec"]["versions"]), items(&definition["status"]["storedVersions"]));
+    let path = FieldPath::new("status.storedVersions");
+    for storage in versions
+        .iter()
+        .filter(|version| version["storage"] == true && !stored.contains(&version["name"]))
+    {
+        errors.push(
+            path.invalid(
+                stored,
+                format!("must have the storage version {}", text(&storage["name"])),
+            ),
+        );
+    }
+    for (index, name) in stored.iter().enumerate() {
+        if !versions.iter().any(|version| version["name"] == *name) {
+            let name = text(name);
+            errors.push(path.at(index).invalid(name, format!(
+                "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions \
+                 until a storage migration ensures no data remains persisted in {name} and removes {name} from \
+                 status.storedVersions"
+            )));
+        }
+    }
+}
+
+/// Returns a warning for each part of a definition that is stored but has no effect.
+pub fn definition_warnings(definition: &Value) -> Vec<String> {
+    let (name, spec) = (text(&definition["metadata"]["name"]), &definition["spec"]);
+    let versions = items(&spec["versions"]);
+    let has = |predicate: &dyn Fn(&Value) -> bool| {
+        versions.iter().any(|version| any_node(&version["schema"]["openAPIV3Schema"], predicate))
+    };
+    let mut warnings = Vec::new();
+    if has(&|schema| schema.get(RULES).is_some()) {
+        warnings.push(rules_warning(name));
+    }
+    if spec["conversion"]["strategy"] == "Webhook" && versions.len() > 1 {
+        warnings.push(format!(
+            "isopod does not call conversion webhooks: only the storage version of {name} is served"
+        ));
+    }
+    for format in
+        formats::UNCHECKED.iter().filter(|format| has(&|schema| schema["format"] == **format))
+    {
+        warnings
+            .push(format!("isopod does not check the string format {format:?}, which {name} uses"));
+    }
+    warnings
+}
+
+pub(crate) fn rules_warning(name: &str) -> String {
+    format!("isopod does not evaluate CEL: the {RULES} rules of {name} are not enforced")
+}

@@ -1,0 +1,79 @@
+//! The `format` keyword of strings.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use base64::Engine;
+use isopod_kube_kinds::names;
+use isopod_kube_schema::parse_time;
+
+/// Formats that Kubernetes checks and this crate does not. A definition with one gets a warning.
+pub(crate) const UNCHECKED: &[&str] =
+    &["creditcard", "email", "isbn", "isbn10", "isbn13", "rgbcolor", "ssn"];
+
+/// The units of a duration, and the words that may begin a longer unit such as `minutes`.
+const UNITS: &str = "ns us µs μs ms s m h hr d w wk";
+const UNIT_WORDS: &str = "nano micro milli sec min hour day week";
+
+/// Returns whether the text has the format. Unknown formats accept everything.
+pub(crate) fn matches(format: &str, text: &str) -> bool {
+    match format {
+        "byte" => base64::engine::general_purpose::STANDARD.decode(text).is_ok(),
+        "date" => parse_time(&format!("{text}T00:00:00Z")).is_some(),
+        "date-time" | "datetime" => parse_time(&text.to_ascii_uppercase()).is_some(),
+        "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
+        "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
+        "cidr" => is_cidr(text).unwrap_or(false),
+        "uri" => text.starts_with('/') || has_scheme(text),
+        "uuid" | "uuid3" | "uuid4" | "uuid5" => {
+            let digits = text.replace('-', "");
+            is_hexadecimal(&digits, &[32]) && digits[12..].starts_with(&format["uuid".len()..])
+        }
+        "bsonobjectid" => is_hexadecimal(text, &[24]),
+        "hexcolor" => is_hexadecimal(text.strip_prefix('#').unwrap_or(text), &[3, 6]),
+        "mac" => [(':', 2), ('-', 2), ('.', 4)].into_iter().any(|(separator, width)| {
+            text.split(separator).all(|group| is_hexadecimal(group, &[width]))
+                && [12, 16, 40].contains(&(text.split(separator).count() * width))
+        }),
+        "hostname" => text.len() <= 255 && text.split('.').all(is_host_label),
+        "duration" => {
+            text == "0" || text.split(|c: char| c.is_ascii_digit()).skip(1).any(starts_with_unit)
+        }
+        "k8s-short-name" => names::dns_label(text).is_empty(),
+        "k8s-long-name" => names::dns_subdomain(text).is_empty(),
+        _ => true,
+    }
+}
+
+fn is_cidr(text: &str) -> Option<bool> {
+    let (address, prefix) = text.split_once('/')?;
+    let bits = if address.parse::<IpAddr>().ok()?.is_ipv4() { 32 } else { 128 };
+    Some(prefix.parse::<u8>().ok()? <= bits)
+}
+
+fn has_scheme(text: &str) -> bool {
+    let scheme = text.split_once(':').unwrap_or_default().0;
+    scheme.starts_with(|c: char| c.is_ascii_alphabetic())
+        && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+}
+
+fn is_hexadecimal(text: &str, lengths: &[usize]) -> bool {
+    lengths.contains(&text.len()) && text.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
+fn is_host_label(label: &str) -> bool {
+    (1..=63).contains(&label.len())
+        && label.trim_matches('-') == label
+        && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || !c.is_ascii())
+}
+
+/// Kubernetes accepts any text as a duration in which a number is followed by a unit.
+fn starts_with_unit(text: &str) -> bool {
+    let word = text
+        .trim_start()
+        .split(|c: char| !c.is_alphabetic())
+        .next()
+        .unwrap_or_default()
+        .to_lowercase();
+    UNITS.split(' ').any(|unit| unit == word)
+        || UNIT_WORDS.split(' ').any(|start| word.starts_with(start))
+}

@@ -1,0 +1,64 @@
+//! CustomResourceDefinitions: their validation and status, and the schemas of custom resources.
+//!
+//! Everything here is a pure function on JSON objects. CEL rules are not evaluated and conversion
+//! webhooks are not called; both cause warnings.
+//!
+//! ```
+//! use isopod_kube_crd::Version;
+//! use serde_json::json;
+//!
+//! let schema = json!({"type": "object", "properties": {"size": {"type": "integer", "default": 1}}});
+//! let definition = json!({"spec": {"group": "example.com", "names": {"kind": "Widget"},
+//!     "versions": [{"name": "v1", "storage": true, "schema": {"openAPIV3Schema": schema}}]}});
+//! let mut widget = json!({"typo": true});
+//! let v1 = &Version::all(&definition)[0];
+//! assert_eq!(v1.prune(&mut widget)?, ["typo"]);
+//! v1.set_defaults(&mut widget);
+//! assert_eq!(widget, json!({"size": 1}));
+//! # Ok::<(), isopod_kube_schema::DecodeError>(())
+//! ```
+
+mod columns;
+mod definition;
+mod formats;
+mod json_path;
+mod pattern;
+mod prune;
+mod scale;
+mod status;
+mod structural;
+mod validate;
+mod version;
+
+pub use definition::{definition_warnings, record_stored_version, validate_definition};
+use serde_json::Value;
+pub use status::{CLEANUP_FINALIZER, has_condition, mark_terminating, next_status};
+pub use version::{Version, version_priority};
+
+const EMBEDDED: &str = "x-kubernetes-embedded-resource";
+const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
+const LIST_KEYS: &str = "x-kubernetes-list-map-keys";
+const LIST_TYPE: &str = "x-kubernetes-list-type";
+const MAP_TYPE: &str = "x-kubernetes-map-type";
+const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
+const RULES: &str = "x-kubernetes-validations";
+
+/// Returns a string, or an empty one for any other value.
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Returns a list's elements, or none for any other value.
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns an object's members, or none for any other value.
+fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+/// Returns the schema of an object's member.
+fn member_schema<'a>(schema: &'a Value, name: &str) -> Option<&'a Value> {
+    schema["properties"].get(name).or(schema.get("additionalProperties").filter(|s| s.is_object()))
+}

@@ -1,0 +1,275 @@
+//! Validation of an `openAPIV3Schema`: it must be structural, and its defaults must be valid.
+
+use isopod_kube_schema::{FieldError, FieldPath};
+use serde_json::{Value, json};
+
+use crate::pattern::Patterns;
+use crate::prune::{prune, set_defaults};
+use crate::validate::validate;
+use crate::{
+    EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, items, members, text,
+};
+
+const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
+const UNSUPPORTED: [&str; 7] = [
+    "id",
+    "$schema",
+    "$ref",
+    "additionalItems",
+    "patternProperties",
+    "definitions",
+    "dependencies",
+];
+/// The keywords that may not occur in `allOf`, `anyOf`, `oneOf` and `not`, with their empty state.
+const NOT_IN_BRANCHES: [(&str, &str); 13] = [
+    ("type", "empty"),
+    ("additionalProperties", "undefined"),
+    ("default", "undefined"),
+    ("title", "empty"),
+    ("description", "empty"),
+    ("nullable", "false"),
+    (PRESERVE, "false"),
+    (EMBEDDED, "false"),
+    (INT_OR_STRING, "false"),
+    (LIST_KEYS, "empty"),
+    (LIST_TYPE, "undefined"),
+    (MAP_TYPE, "undefined"),
+    (RULES, "empty"),
+];
+
+/// Validates a normalized schema.
+pub(crate) fn validate_schema(
+    patterns: &Patterns,
+    schema: &Value,
+    path: &FieldPath,
+) -> Vec<FieldError> {
+    let mut checker = Checker { patterns, errors: Vec::new() };
+    checker.root(schema, path);
+    checker.node(schema, path, "at the root");
+    checker.errors
+}
+
+struct Checker<'a> {
+    patterns: &'a Patterns,
+    errors: Vec<FieldError>,
+}
+
+impl Checker<'_> {
+    fn root(&mut self, schema: &Value, path: &FieldPath) {
+        if !matches!(text(&schema["type"]), "" | "object") {
+            self.errors.push(
+                path.child("type").invalid(schema["type"].clone(), "must be object at the root"),
+            );
+        }
+        if schema["nullable"] == true {
+            self.errors
+                .push(path.child("nullable").forbidden("nullable cannot be true at the root"));
+        }
+        if schema.get("additionalProperties").is_some() {
+            self.errors
+                .push(path.child("additionalProperties").forbidden("must not be used at the root"));
+        }
+        let metadata = &schema["properties"]["metadata"];
+        if members(metadata)
+            .any(|(name, _)| !["type", "default", "properties"].contains(&name.as_str()))
+            || members(&metadata["properties"])
+                .any(|(name, _)| name != "name" && name != "generateName")
+        {
+            let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
+            self.errors.push(path.child("properties").at("metadata").forbidden(detail));
+        }
+        for (name, property) in members(&schema["properties"]) {
+            let has_default = |schema: &Value| schema.get("default").is_some();
+            if ["apiVersion", "kind", "metadata"].contains(&name.as_str())
+                && (has_default(property)
+                    || members(&property["properties"]).any(|(_, s)| has_default(s)))
+            {
+                let detail = format!("must not be set in top-level {name}");
+                self.errors
+                    .push(path.child("properties").at(name).child("default").forbidden(detail));
+            }
+        }
+    }
+
+    /// Checks a schema outside of any branch. `place` completes the message for a missing type.
+    fn node(&mut self, schema: &Value, path: &FieldPath, place: &str) {
+        let errors_before = self.errors.len();
+        self.keywords(schema, path);
+        self.node_type(schema, path, place);
+        self.merge_rules(schema, path);
+        let (has_properties, additional) =
+            (schema.get("properties").is_some(), &schema["additionalProperties"]);
+        if has_properties && !additional.is_null() && *additional != true {
+            let detail = "additionalProperties and properties are mutual exclusive";
+            self.errors.push(path.child("additionalProperties").forbidden(detail));
+        }
+        for (name, property) in members(&schema["properties"]) {
+            self.node(property, &path.child("properties").at(name), "for specified object fields");
+        }
+        for (keyword, place) in [
+            ("additionalProperties", "for specified object fields"),
+            ("items", "for specified array items"),
+        ] {
+            if schema[keyword].is_object() {
+                self.node(&schema[keyword], &path.child(keyword), place);
+            }
+        }
+        self.branches(schema, path);
+        if let Some(default) = schema.get("default").filter(|_| self.errors.len() == errors_before)
+        {
+            self.default(schema, default, &path.child("default"));
+        }
+    }
+
+    /// Checks the keywords whose rules are the same in branches.
+    fn keywords(&mut self, schema: &Value, path: &FieldPath) {
+        for keyword in UNSUPPORTED.into_iter().filter(|keyword| schema.get(keyword).is_some()) {
+            self.errors.push(path.child(keyword).forbidden(format!("{keyword} is not supported")));
+        }
+        if schema["uniqueItems"] == true {
+            let detail =
+                "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
+            self.errors.push(path.child("uniqueItems").forbidden(detail));
+        }
+        if schema["items"].is_array() {
+            self.errors.push(
+                path.child("items").forbidden("items must be a schema object and not an array"),
+            );
+        }
+        if schema[PRESERVE] == false {
+            self.errors.push(path.child(PRESERVE).invalid(false, "must be true or undefined"));
+        }
+        if let Some(Err(reason)) =
+            schema["pattern"].as_str().map(|pattern| self.patterns.get(pattern))
+        {
+            let detail = format!("must be a valid regular expression, but isn't: {reason}");
+            self.errors.push(path.child("pattern").invalid(schema["pattern"].clone(), detail));
+        }
+    }
+
+    fn node_type(&mut self, schema: &Value, path: &FieldPath, place: &str) {
+        let (at, is_embedded) = (path.child("type"), schema[EMBEDDED] == true);
+        let embedded = format!("must be object if {EMBEDDED} is true");
+        self.errors.extend(match text(&schema["type"]) {
+            "" if is_embedded => Some(at.required(embedded)),
+            "" if schema[INT_OR_STRING] == true || schema[PRESERVE] == true => None,
+            "" => Some(at.required(format!("must not be empty {place}"))),
+            name if !TYPES.contains(&name) => Some(at.not_supported(name, &TYPES)),
+            name if is_embedded && name != "object" => Some(at.invalid(name, embedded)),
+            "array" if schema["items"].is_null() => {
+                Some(path.child("items").required("must be specified"))
+            }
+            _ => None,
+        });
+        if is_embedded && schema[PRESERVE] != true && schema["properties"].is_null() {
+            let detail = format!("must not be empty if {EMBEDDED} is true without {PRESERVE}");
+            self.errors.push(path.child("properties").required(detail));
+        }
+    }
+
+    /// Checks the extensions that server-side apply reads.
+    fn merge_rules(&mut self, schema: &Value, path: &FieldPath) {
+        for (keyword, needed, values) in [
+            (LIST_TYPE, "array", &["atomic", "set", "map"][..]),
+            (MAP_TYPE, "object", &["atomic", "granular"]),
+        ] {
+            let Some(value) = schema[keyword].as_str() else { continue };
+            if schema["type"] != needed {
+                let detail = format!("must be {needed} if {keyword} is specified");
+                self.errors.push(path.child("type").invalid(text(&schema["type"]), detail));
+            }
+            if !values.contains(&value) {
+                self.errors.push(path.child(keyword).not_supported(value, values));
+            }
+        }
+        let (keys, element) = (items(&schema[LIST_KEYS]), &schema["items"]);
+        match (schema[LIST_TYPE] == "map", keys.is_empty()) {
+            (true, true) => self.errors.push(
+                path.child(LIST_KEYS).required(format!("must not be empty if {LIST_TYPE} is map")),
+            ),
+            (false, false) => self.errors.push(
+                path.child(LIST_TYPE).required(format!("must be map if {LIST_KEYS} is non-empty")),
+            ),
+            _ => {}
+        }
+        if schema[LIST_TYPE] == "set"
+            && element["type"] == "object"
+            && element[MAP_TYPE] != "atomic"
+        {
+            let detail = format!("must be atomic as item of a list with {LIST_TYPE}=set");
+            self.errors.push(
+                path.child("items").child(MAP_TYPE).invalid(element[MAP_TYPE].clone(), detail),
+            );
+        }
+        for key in keys {
+            let (property, at) =
+                (&element["properties"][text(key)], path.child("items.properties").at(text(key)));
+            if property.is_null() {
+                self.errors.push(
+                    path.child(LIST_KEYS)
+                        .invalid(keys, "entries must all be names of item properties"),
+                );
+            } else if matches!(text(&property["type"]), "array" | "object") {
+                let detail = format!("must be a scalar type if parent array's {LIST_TYPE} is map");
+                self.errors.push(at.child("type").invalid(property["type"].clone(), detail));
+            } else if property.get("default").is_none()
+                && !items(&element["required"]).contains(key)
+            {
+                let detail = format!(
+                    "this property is in {LIST_KEYS}, so it must have a default or be a required property"
+                );
+                self.errors.push(at.child("default").required(detail));
+            }
+        }
+    }
+
+    fn branches(&mut self, schema: &Value, path: &FieldPath) {
+        for keyword in ["allOf", "anyOf", "oneOf"] {
+            // This spelling of int-or-string is the one place where a branch may name a type.
+            if keyword == "anyOf"
+                && schema[keyword] == json!([{"type": "integer"}, {"type": "string"}])
+            {
+                continue;
+            }
+            for (index, branch) in items(&schema[keyword]).iter().enumerate() {
+                self.branch(branch, &path.child(keyword).at(index));
+            }
+        }
+        if let Some(branch) = schema.get("not") {
+            self.branch(branch, &path.child("not"));
+        }
+    }
+
+    fn branch(&mut self, schema: &Value, path: &FieldPath) {
+        self.keywords(schema, path);
+        for (keyword, state) in
+            NOT_IN_BRANCHES.into_iter().filter(|(keyword, _)| schema.get(keyword).is_some())
+        {
+            self.errors
+                .push(path.child(keyword).forbidden(format!("must be {state} to be structural")));
+        }
+        for (name, property) in members(&schema["properties"]) {
+            self.branch(property, &path.child("properties").at(name));
+        }
+        if let Some(element) = schema.get("items") {
+            self.branch(element, &path.child("items"));
+        }
+        self.branches(schema, path);
+    }
+
+    fn default(&mut self, schema: &Value, default: &Value, path: &FieldPath) {
+        let mut value = default.clone();
+        if !prune(schema, &mut value, false).is_ok_and(|unknown| unknown.is_empty()) {
+            self.errors.push(path.invalid(default.clone(), "must not have unknown fields"));
+        }
+        set_defaults(schema, &mut value);
+        self.errors.extend(validate(self.patterns, schema, &value, None, path));
+    }
+}
+
+/// Returns whether the schema or one of its descendants satisfies the predicate.
+pub(crate) fn any_node(schema: &Value, predicate: &dyn Fn(&Value) -> bool) -> bool {
+    let properties = members(&schema["properties"]).map(|(_, property)| property);
+    let mut children = properties.chain([&schema["items"], &schema["additionalProperties"]]);
+    schema.is_object() && (predicate(schema) || children.any(|child| any_node(child, predicate)))
+}
