@@ -2,18 +2,14 @@
 //!
 //! Every write calls both phases, again for each retry after a conflict.
 
-use serde_json::Value;
+pub(crate) use isopod_kube_admission::Operation;
+use isopod_kube_admission::{Context, Refusal, Request, Stored};
+use isopod_kube_auth::{Attributes, Cluster};
+use serde_json::{Value, json};
 
 use crate::call::Call;
+use crate::decode::text;
 use crate::{ApiError, Result, Server};
-
-/// The operation that is admitted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Operation {
-    Create,
-    Update,
-    Delete,
-}
 
 impl Server {
     /// Runs mutating admission on a defaulted object, which is null for a deletion. For a
@@ -23,19 +19,17 @@ impl Server {
         &self,
         call: &Call,
         operation: Operation,
-        _object: &mut Value,
-        _old: Option<&Value>,
+        object: &mut Value,
+        old: Option<&Value>,
     ) -> Result<()> {
-        let needs_namespace = operation == Operation::Create && call.served.namespaced;
-        if needs_namespace
-            && self
-                .storage
-                .get(&isopod_kube_storage::Key::new("namespaces", "", &call.namespace))
-                .is_none()
-        {
-            return Err(ApiError::not_found("", "namespaces", &call.namespace));
+        let scope = Scope { server: self, call };
+        let verdict = self.access.admission.mutate(&scope.request(operation, old), object);
+        verdict.map_err(|refusal| report(call, object, refusal))?;
+        // This comes last, so that it sees the rules that will be stored.
+        match operation {
+            Operation::Delete => Ok(()),
+            _ => self.check_escalation(call, object, old),
         }
-        Ok(())
     }
 
     /// Runs validating admission on a valid object, just before it is stored.
@@ -43,18 +37,72 @@ impl Server {
         &self,
         call: &Call,
         operation: Operation,
-        _object: &Value,
-        _old: Option<&Value>,
+        object: &Value,
+        old: Option<&Value>,
     ) -> Result<()> {
-        let is_permanent = matches!(call.name.as_str(), "default" | "kube-system" | "kube-public");
-        if operation == Operation::Delete && call.served.is("Namespace") && is_permanent {
-            return Err(ApiError::forbidden(
-                "",
-                "namespaces",
-                &call.name,
-                "this namespace may not be deleted",
-            ));
-        }
-        Ok(())
+        let scope = Scope { server: self, call };
+        let verdict = self.access.admission.validate(&scope.request(operation, old), object);
+        verdict.map_err(|refusal| report(call, object, refusal))
     }
+}
+
+/// The server during one call, as the plugins see it.
+struct Scope<'a> {
+    server: &'a Server,
+    call: &'a Call,
+}
+
+impl Scope<'_> {
+    fn request<'a>(&'a self, operation: Operation, old: Option<&'a Value>) -> Request<'a> {
+        Request {
+            operation,
+            kind: self.call.served.builtin.map_or("", |resource| resource.kind),
+            subresource: &self.call.subresource,
+            namespace: &self.call.namespace,
+            old: old.unwrap_or(&Value::Null),
+            context: self,
+        }
+    }
+}
+
+impl Context for Scope<'_> {
+    fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Stored<'_>> {
+        Cluster::get(self.server, kind, namespace, name)
+    }
+
+    fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>> {
+        Cluster::list(self.server, kind, namespace)
+    }
+
+    fn is_allowed(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool {
+        let action = Attributes { verb, group, resource, name, ..Attributes::default() };
+        self.server.decide(&self.call.user, &action).allowed
+    }
+
+    fn generate_name(&self, prefix: &str) -> String {
+        crate::verbs::generate_name(prefix)
+    }
+
+    fn warn(&self, text: String) {
+        self.call.warnings.add(text);
+    }
+}
+
+fn report(call: &Call, object: &Value, refusal: Refusal) -> ApiError {
+    let names = [call.name.as_str(), text(object, "name"), text(object, "generateName")];
+    let (served, name) =
+        (&call.served, names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown"));
+    let mut error = ApiError::forbidden(&served.group, &served.plural, name, &refusal.to_string());
+    match refusal {
+        Refusal::Forbidden(_) => {}
+        Refusal::NoNamespace => error = ApiError::not_found("", "namespaces", &call.namespace),
+        Refusal::Invalid(errors) => {
+            error = ApiError::invalid(&served.group, &served.kind, name, &errors)
+        }
+        Refusal::Terminating(namespace) => {
+            error.details["causes"] = json!([{"reason": "NamespaceTerminating", "field": "metadata.namespace",
+                "message": format!("namespace {namespace} is being terminated")}]);
+        }
+    }
+    error
 }

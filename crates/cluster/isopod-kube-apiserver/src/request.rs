@@ -122,7 +122,7 @@ fn non_resource_verb(method: &Method) -> &'static str {
     known.into_iter().find(|verb| method.as_str().eq_ignore_ascii_case(verb)).unwrap_or_default()
 }
 
-fn percent_decode(path: &str) -> Cow<'_, str> {
+pub(crate) fn percent_decode(path: &str) -> Cow<'_, str> {
     if !path.contains('%') {
         return path.into();
     }

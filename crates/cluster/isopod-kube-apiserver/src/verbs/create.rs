@@ -78,14 +78,14 @@ impl Server {
 }
 
 /// Returns a random version 4 UUID.
-fn new_uid() -> String {
+pub(crate) fn new_uid() -> String {
     let bits =
         u128::from_be_bytes(random_bytes()) & !(0xf << 76 | 0x3 << 62) | (0x4 << 76 | 0x2 << 62);
     let hex = format!("{bits:032x}");
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
-fn generate_name(prefix: &str) -> String {
+pub(crate) fn generate_name(prefix: &str) -> String {
     // Without vowels and look-alike digits, a suffix cannot spell a word.
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     let suffix =

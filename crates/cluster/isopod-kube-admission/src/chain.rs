@@ -1,0 +1,104 @@
+//! The table of plugins, and the two phases that run them.
+
+use serde_json::Value;
+
+use crate::{Refusal, Request, Verdict};
+use crate::{
+    certificates, classes, limit_ranger, namespaces, pod_security, scheduling, service_account,
+};
+
+struct Plugin {
+    name: &'static str,
+    mutate: fn(&Request<'_>, &mut Value) -> Verdict,
+    validate: fn(&Request<'_>, &Value) -> Verdict,
+}
+
+const fn plugin(name: &'static str) -> Plugin {
+    Plugin { name, mutate: |_, _| Ok(()), validate: |_, _| Ok(()) }
+}
+
+/// The plugins that are on by default, in upstream's order.
+const PLUGINS: &[Plugin] = &[
+    Plugin { mutate: namespaces::check_lifecycle, ..plugin("NamespaceLifecycle") },
+    Plugin { name: "LimitRanger", mutate: limit_ranger::mutate, validate: limit_ranger::validate },
+    Plugin {
+        name: "ServiceAccount",
+        mutate: service_account::mutate,
+        validate: service_account::validate,
+    },
+    Plugin { mutate: scheduling::taint_new_node, ..plugin("TaintNodesByCondition") },
+    Plugin { validate: pod_security::validate, ..plugin("PodSecurity") },
+    Plugin {
+        name: "Priority",
+        mutate: scheduling::set_priority,
+        validate: scheduling::check_default_priority,
+    },
+    Plugin { mutate: scheduling::add_tolerations, ..plugin("DefaultTolerationSeconds") },
+    Plugin { mutate: classes::set_storage_class, ..plugin("DefaultStorageClass") },
+    Plugin { mutate: classes::protect_storage, ..plugin("StorageObjectInUseProtection") },
+    Plugin { validate: classes::check_resize, ..plugin("PersistentVolumeClaimResize") },
+    Plugin {
+        name: "RuntimeClass",
+        mutate: scheduling::apply_runtime_class,
+        validate: scheduling::check_overhead,
+    },
+    Plugin { validate: certificates::check_approval, ..plugin("CertificateApproval") },
+    Plugin { validate: certificates::check_signing, ..plugin("CertificateSigning") },
+    Plugin { validate: certificates::check_subject, ..plugin("CertificateSubjectRestriction") },
+    Plugin { mutate: classes::set_ingress_class, ..plugin("DefaultIngressClass") },
+];
+
+/// Upstream's default plugins that are missing here, with the kinds that would configure them.
+const MISSING: [(&str, &str); 4] = [
+    ("MutatingAdmissionWebhook", "MutatingWebhookConfiguration"),
+    ("ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"),
+    ("ValidatingAdmissionWebhook", "ValidatingWebhookConfiguration"),
+    ("ResourceQuota", "ResourceQuota"),
+];
+
+/// A plugin that was asked for but does not exist.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("admission plugin {0:?} is not supported; the plugins are {names}",
+    names = PLUGINS.iter().map(|plugin| plugin.name).collect::<Vec<_>>().join(", "))]
+pub struct PluginError(String);
+
+/// The plugins that a server runs.
+pub struct Chain(Vec<&'static Plugin>);
+
+impl Chain {
+    /// Returns the default plugins without the `disabled` ones. All of `enabled` must exist.
+    pub fn new(enabled: &[String], disabled: &[String]) -> Result<Self, PluginError> {
+        if let Some(name) =
+            enabled.iter().find(|name| PLUGINS.iter().all(|plugin| plugin.name != *name))
+        {
+            return Err(PluginError(name.clone()));
+        }
+        Ok(Self(
+            PLUGINS
+                .iter()
+                .filter(|plugin| disabled.iter().all(|name| name != plugin.name))
+                .collect(),
+        ))
+    }
+
+    /// Whether a plugin is in the chain.
+    pub fn runs(&self, name: &str) -> bool {
+        self.0.iter().any(|plugin| plugin.name == name)
+    }
+
+    /// Runs the mutating phase, which comes before the object's validation.
+    pub fn mutate(&self, request: &Request<'_>, object: &mut Value) -> Result<(), Refusal> {
+        self.0.iter().try_for_each(|plugin| (plugin.mutate)(request, object))
+    }
+
+    /// Runs the validating phase on a valid object.
+    pub fn validate(&self, request: &Request<'_>, object: &Value) -> Result<(), Refusal> {
+        self.0.iter().try_for_each(|plugin| (plugin.validate)(request, object))?;
+        if let Some((plugin, kind)) = MISSING.iter().find(|(_, kind)| request.writes(kind)) {
+            request.context.warn(format!(
+                "this {kind} is stored but not enforced: isopod has no {plugin} admission plugin"
+            ));
+        }
+        Ok(())
+    }
+}

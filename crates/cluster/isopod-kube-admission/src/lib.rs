@@ -1,0 +1,155 @@
+//! The built-in Kubernetes admission plugins.
+//!
+//! A [`Chain`] runs them in upstream's order. They take normalized and defaulted objects and leave
+//! them so. This crate knows nothing of HTTP or storage: all else comes through [`Context`].
+//!
+//! ```
+//! use isopod_kube_admission::Chain;
+//!
+//! let chain = Chain::new(&[], &["ServiceAccount".into()])?;
+//! assert!(chain.runs("PodSecurity") && !chain.runs("ServiceAccount"));
+//! assert!(Chain::new(&["Typo".into()], &[]).is_err());
+//! # Ok::<(), isopod_kube_admission::PluginError>(())
+//! ```
+
+mod certificates;
+mod chain;
+mod classes;
+mod limit_ranger;
+mod namespaces;
+mod pod_security;
+mod scheduling;
+mod service_account;
+
+use std::ops::Deref;
+
+use isopod_kube_schema::{FieldError, Quantity};
+use serde_json::{Value, json};
+
+pub use chain::{Chain, PluginError};
+
+/// An object of the cluster, which need not be copied to be read.
+pub type Stored<'a> = Box<dyn Deref<Target = Value> + 'a>;
+
+/// The server, as a plugin sees it during one request.
+pub trait Context {
+    /// Returns a built-in object. `namespace` is empty for a cluster-scoped kind.
+    fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Stored<'_>>;
+
+    /// Returns the built-in objects of a kind in a namespace.
+    fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>>;
+
+    /// Whether the request's user may apply a verb to a cluster-scoped object.
+    fn is_allowed(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool;
+
+    /// Appends a random suffix to a prefix.
+    fn generate_name(&self, prefix: &str) -> String;
+
+    /// Adds a warning to the response.
+    fn warn(&self, text: String);
+}
+
+/// The operation that is admitted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Operation {
+    /// A create.
+    Create,
+    /// An update or a patch.
+    Update,
+    /// A deletion. Its object is null.
+    Delete,
+}
+
+/// A write, apart from the object that is written.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    /// The operation.
+    pub operation: Operation,
+    /// The kind of the resource, not of its subresource; empty for a custom resource.
+    pub kind: &'a str,
+    /// The subresource, or empty.
+    pub subresource: &'a str,
+    /// The namespace; empty for a cluster-scoped resource.
+    pub namespace: &'a str,
+    /// The stored object; null for a create.
+    pub old: &'a Value,
+    /// The server.
+    pub context: &'a dyn Context,
+}
+
+impl Request<'_> {
+    fn creates(&self, kind: &str) -> bool {
+        self.operation == Operation::Create && self.writes(kind)
+    }
+
+    fn updates(&self, kind: &str, subresource: &str) -> bool {
+        self.operation == Operation::Update && self.kind == kind && self.subresource == subresource
+    }
+
+    /// Whether an object of the kind is created or updated, and not through a subresource.
+    fn writes(&self, kind: &str) -> bool {
+        self.operation != Operation::Delete && self.kind == kind && self.subresource.is_empty()
+    }
+}
+
+/// A plugin's refusal of a write.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Refusal {
+    /// A 403 with this cause.
+    #[error("{0}")]
+    Forbidden(String),
+    /// A 404 for the request's namespace.
+    #[error("the namespace does not exist")]
+    NoNamespace,
+    /// A 403 with the cause `NamespaceTerminating`.
+    #[error("unable to create new content in namespace {0} because it is being terminated")]
+    Terminating(String),
+    /// A 422.
+    #[error("the object is invalid")]
+    Invalid(Vec<FieldError>),
+}
+
+type Verdict = Result<(), Refusal>;
+
+fn forbid(cause: impl Into<String>) -> Verdict {
+    Err(Refusal::Forbidden(cause.into()))
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn name(object: &Value) -> &str {
+    text(&object["metadata"]["name"])
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+fn quantity(value: &Value) -> Option<Quantity> {
+    value.as_str()?.parse().ok()
+}
+
+fn push(list: &mut Value, item: Value) {
+    match list.as_array_mut() {
+        Some(list) => list.push(item),
+        None => *list = json!([item]),
+    }
+}
+
+/// Returns all containers of a pod's spec.
+fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
+    ["initContainers", "containers", "ephemeralContainers"]
+        .into_iter()
+        .flat_map(|list| items(&spec[list]))
+}
+
+/// Returns the items of an object's list, without creating the list.
+fn items_mut<'a>(object: &'a mut Value, list: &str) -> &'a mut [Value] {
+    object.get_mut(list).and_then(Value::as_array_mut).map_or(&mut [], Vec::as_mut_slice)
+}

@@ -1,0 +1,168 @@
+//! The default roles and bindings, read from the table in `defaults.txt`.
+//!
+//! ```text
+//! role [NAMESPACE/]NAME [into=ROLE] [aggregates]    a ClusterRole, or with a namespace a Role
+//!   VERBS GROUPS RESOURCES [NAMES]                  a rule; `core` is the group without a name
+//!   VERBS url PATHS                                 a rule for non-resource URLs
+//!   binding NAME [KIND=[NAMESPACE/]NAME]...         a binding; the name `=` is the role's own
+//! ```
+//!
+//! Lists are separated by commas. `READ` and `WRITE` stand for the usual sets of verbs.
+
+use serde_json::{Value, json};
+
+use crate::{RBAC_GROUP, covers, items, text};
+
+const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+
+/// Returns the roles and bindings that every cluster has. Aggregated roles have no rules yet.
+pub fn default_policy() -> Vec<Value> {
+    let (mut roles, mut bindings) = (Vec::new(), Vec::new());
+    for line in include_str!("defaults.txt").lines().filter(|line| !line.starts_with('#')) {
+        match (&line.split_whitespace().collect::<Vec<_>>()[..], roles.last_mut()) {
+            (["role", name, options @ ..], _) => roles.push(role(name, options)),
+            (["binding", name, subjects @ ..], Some(role)) => {
+                bindings.push(binding(role, name, subjects))
+            }
+            (_, Some(role)) => push(&mut role["rules"], parse_rule(line)),
+            (_, None) => unreachable!("the table starts with a role"),
+        }
+    }
+    roles.extend(bindings);
+    roles
+}
+
+/// Restores the default's rules, subjects and labels in a stored role or binding. Additions stay,
+/// and so does everything in an object whose `autoupdate` annotation is `false`.
+pub fn reconcile(stored: &mut Value, default: &Value) {
+    if stored["metadata"]["annotations"][AUTOUPDATE] == "false" {
+        return;
+    }
+    for (label, value) in default["metadata"]["labels"].as_object().into_iter().flatten() {
+        if stored["metadata"]["labels"][label].is_null() {
+            stored["metadata"]["labels"][label] = value.clone();
+        }
+    }
+    if stored["roleRef"] != default["roleRef"] {
+        // The subjects of another role must not gain this one.
+        (stored["roleRef"], stored["subjects"]) = (default["roleRef"].clone(), Value::Null);
+    }
+    for rule in items(&default["rules"]) {
+        if !covers(items(&stored["rules"]), rule) {
+            push(&mut stored["rules"], rule.clone());
+        }
+    }
+    for subject in items(&default["subjects"]) {
+        if !items(&stored["subjects"]).contains(subject) {
+            push(&mut stored["subjects"], subject.clone());
+        }
+    }
+    for selector in items(&default["aggregationRule"]["clusterRoleSelectors"]) {
+        let selectors = &mut stored["aggregationRule"]["clusterRoleSelectors"];
+        if !items(selectors).contains(selector) {
+            push(selectors, selector.clone());
+        }
+    }
+}
+
+fn push(list: &mut Value, item: Value) {
+    match list.as_array_mut() {
+        Some(list) => list.push(item),
+        None => *list = json!([item]),
+    }
+}
+
+fn object(kind: &str, namespace: &str, name: &str) -> Value {
+    let mut object = json!({"apiVersion": format!("{RBAC_GROUP}/v1"), "kind": kind, "metadata": {"name": name,
+        "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}, "annotations": {AUTOUPDATE: "true"}}});
+    if !namespace.is_empty() {
+        object["metadata"]["namespace"] = namespace.into();
+    }
+    object
+}
+
+fn role(name: &str, options: &[&str]) -> Value {
+    let (namespace, name) = name.split_once('/').unwrap_or(("", name));
+    let mut role =
+        object(if namespace.is_empty() { "ClusterRole" } else { "Role" }, namespace, name);
+    let label = |target: &str| format!("{RBAC_GROUP}/aggregate-to-{target}");
+    for option in options {
+        match option.strip_prefix("into=") {
+            Some(target) => role["metadata"]["labels"][label(target)] = "true".into(),
+            None => {
+                role["aggregationRule"] =
+                    json!({"clusterRoleSelectors": [{"matchLabels": {label(name): "true"}}]})
+            }
+        }
+    }
+    role
+}
+
+fn binding(role: &Value, name: &str, subjects: &[&str]) -> Value {
+    let (kind, role_name) = (text(&role["kind"]), text(&role["metadata"]["name"]));
+    let name = if name == "=" { role_name } else { name };
+    let mut binding = object(&format!("{kind}Binding"), text(&role["metadata"]["namespace"]), name);
+    binding["roleRef"] = json!({"apiGroup": RBAC_GROUP, "kind": kind, "name": role_name});
+    for (kind, name) in subjects.iter().filter_map(|subject| subject.split_once('=')) {
+        let subject = match name.split_once('/') {
+            Some((namespace, name)) => json!({"kind": kind, "namespace": namespace, "name": name}),
+            None => json!({"apiGroup": RBAC_GROUP, "kind": kind, "name": name}),
+        };
+        push(&mut binding["subjects"], subject);
+    }
+    binding
+}
+
+pub(crate) fn parse_rule(line: &str) -> Value {
+    let line = line
+        .replace("READ", "get,list,watch")
+        .replace("WRITE", "create,delete,deletecollection,patch,update");
+    let lists: Vec<Vec<&str>> =
+        line.split_whitespace().map(|list| list.split(',').collect()).collect();
+    if lists[1] == ["url"] {
+        return json!({"verbs": lists[0], "nonResourceURLs": lists[2]});
+    }
+    let groups: Vec<_> =
+        lists[1].iter().map(|group| if *group == "core" { "" } else { group }).collect();
+    let mut rule = json!({"verbs": lists[0], "apiGroups": groups, "resources": lists[2]});
+    if let Some(names) = lists.get(3) {
+        rule["resourceNames"] = json!(names);
+    }
+    rule
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Cluster;
+
+    #[test]
+    fn the_table_has_every_object_of_upstream() {
+        let policy = default_policy();
+        let count = |kind: &str| policy.iter().filter(|object| object["kind"] == kind).count();
+        assert_eq!(
+            ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"].map(count),
+            [68, 49, 7, 7]
+        );
+        assert_eq!(policy.iter().map(|object| items(&object["rules"]).len()).sum::<usize>(), 316);
+    }
+
+    #[test]
+    fn reconciling_restores_and_keeps_additions() {
+        let policy = default_policy();
+        for default in &policy {
+            let mut stored = default.clone();
+            reconcile(&mut stored, default);
+            assert_eq!(&stored, default);
+        }
+        let default = policy.get("ClusterRole", "", "system:discovery").unwrap();
+        let mut stored = Value::clone(&default);
+        stored["rules"] = json!([parse_rule("get core pods")]);
+        let mut protected = stored.clone();
+        protected["metadata"]["annotations"][AUTOUPDATE] = "false".into();
+        reconcile(&mut stored, &default);
+        reconcile(&mut protected, &default);
+        assert_eq!(stored["rules"], json!([parse_rule("get core pods"), default["rules"][0]]));
+        assert_eq!(protected["rules"], json!([parse_rule("get core pods")]));
+    }
+}

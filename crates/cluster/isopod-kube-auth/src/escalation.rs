@@ -1,0 +1,156 @@
+//! Escalation prevention: nobody grants a permission that they do not hold.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::rbac::{lists, matches_resource, matches_url};
+use crate::{Rbac, items, texts};
+
+/// The most comparisons of one check. A rule's lists multiply, so a small role can take billions.
+const COMPARISONS_MAX: usize = 20_000_000;
+/// The most permissions that a refusal lists.
+const MISSING_MAX: usize = 1000;
+
+/// The object of a single permission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Target<'a> {
+    Resource { group: &'a str, resource: &'a str, name: Option<&'a str> },
+    Url(&'a str),
+}
+
+impl Rbac<'_> {
+    /// Checks that the user holds all of `rules` in a namespace, or in the cluster if it is empty.
+    /// The error is the cause for a 403.
+    pub fn confirm_held(&self, namespace: &str, rules: &[Value]) -> Result<(), String> {
+        let (held, errors) = self.rules(namespace);
+        let entries = |rule: &Value| {
+            rule.as_object().into_iter().flatten().map(|(_, list)| items(list).len()).sum()
+        };
+        let held_entries: usize = held.iter().map(|rule| -> usize { entries(rule) }).sum();
+        let permissions = rules.iter().map(count).fold(0, usize::saturating_add);
+        if permissions.saturating_mul(held_entries.max(1)) > COMPARISONS_MAX {
+            return Err("the role is too large to check for escalation; split it, or use the escalate or bind verb".into());
+        }
+        let mut missing: BTreeMap<Target<'_>, Vec<&str>> = BTreeMap::new();
+        for (target, verb) in rules.iter().flat_map(|rule| not_held(&held, rule)).take(MISSING_MAX)
+        {
+            missing.entry(target).or_default().push(verb);
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let lines: Vec<_> =
+            missing.iter().map(|(target, verbs)| describe(*target, verbs)).collect();
+        let errors =
+            if errors.is_empty() { errors } else { format!("; resolution errors: [{errors}]") };
+        Err(format!(
+            "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}{errors}",
+            self.user().name,
+            go_list(&self.user().groups),
+            lines.join("\n")
+        ))
+    }
+}
+
+/// Whether the `held` rules allow everything that `rule` allows.
+pub fn covers(held: &[Value], rule: &Value) -> bool {
+    not_held(held, rule).next().is_none()
+}
+
+/// Returns an upper bound of the number of single permissions in a rule.
+fn count(rule: &Value) -> usize {
+    let length = |name: &str| items(&rule[name]).len().max(1);
+    let resources = ["apiGroups", "resources", "resourceNames"]
+        .map(length)
+        .into_iter()
+        .fold(1, usize::saturating_mul);
+    resources.saturating_add(length("nonResourceURLs")).saturating_mul(length("verbs"))
+}
+
+fn not_held<'a>(held: &'a [Value], rule: &'a Value) -> impl Iterator<Item = (Target<'a>, &'a str)> {
+    let any_name = items(&rule["resourceNames"]).is_empty().then_some(None);
+    let resources = texts(&rule["apiGroups"]).flat_map(move |group| {
+        texts(&rule["resources"]).flat_map(move |resource| {
+            let names = texts(&rule["resourceNames"]).map(Some).chain(any_name);
+            names.map(move |name| Target::Resource { group, resource, name })
+        })
+    });
+    resources
+        .chain(texts(&rule["nonResourceURLs"]).map(Target::Url))
+        .flat_map(move |target| texts(&rule["verbs"]).map(move |verb| (target, verb)))
+        .filter(move |(target, verb)| {
+            !held.iter().any(|rule| lists(&rule["verbs"], verb) && includes(rule, *target))
+        })
+}
+
+fn includes(rule: &Value, target: Target<'_>) -> bool {
+    match target {
+        Target::Url(url) => matches_url(rule, url),
+        Target::Resource { group, resource, name } => {
+            let names = &rule["resourceNames"];
+            let (parent, child) = resource.split_once('/').unwrap_or((resource, ""));
+            lists(&rule["apiGroups"], group)
+                && matches_resource(rule, if child.is_empty() { resource } else { parent }, child)
+                && (items(names).is_empty() || texts(names).any(|held| Some(held) == name))
+        }
+    }
+}
+
+fn describe(target: Target<'_>, verbs: &[&str]) -> String {
+    let target = match target {
+        Target::Url(url) => format!("NonResourceURLs:[{url:?}]"),
+        Target::Resource { group, resource, name } => {
+            let name = name.map(|name| format!(", ResourceNames:[{name:?}]")).unwrap_or_default();
+            format!("APIGroups:[{group:?}], Resources:[{resource:?}]{name}")
+        }
+    };
+    format!("{{{target}, Verbs:{}}}", go_list(verbs))
+}
+
+/// Formats strings as Go's `%q` does.
+fn go_list(list: &[impl std::fmt::Debug]) -> String {
+    format!("[{}]", list.iter().map(|entry| format!("{entry:?}")).collect::<Vec<_>>().join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::defaults::parse_rule;
+    use crate::{User, default_policy};
+
+    #[test]
+    fn wildcards_are_covered_only_by_wildcards() {
+        for (held, granted, expected) in [
+            ("get core pods; list core pods", "get,list core pods", true),
+            ("get core pods; list core nodes", "get,list core pods,nodes", false),
+            ("READ core pods", "* core pods", false),
+            ("get core pods", "get * pods", false),
+            ("get core pods", "get core *", false),
+            ("get core pods", "get core pods/log", false),
+            ("get core */log", "get core pods/log", true),
+            ("get core pods/log", "get core */log", false),
+            ("get core pods", "get core pods a", true),
+            ("get core pods a", "get core pods", false),
+            ("get core pods a", "get core pods a,b", false),
+            ("* * *", "get url /a", false),
+            ("get url /a/*", "get url /a/b/*", true),
+            ("get url /a/*", "get url /*", false),
+        ] {
+            let rules: Vec<_> = held.split(';').map(parse_rule).collect();
+            assert_eq!(covers(&rules, &parse_rule(granted)), expected, "{held} / {granted}");
+        }
+    }
+
+    #[test]
+    fn a_huge_product_is_refused_without_being_expanded() {
+        let list: Vec<_> = (0..1000).map(|index| index.to_string()).collect();
+        let rule =
+            json!({"verbs": list, "apiGroups": list, "resources": list, "resourceNames": list});
+        let result =
+            Rbac::new(&default_policy(), &User::authenticated("a", [])).confirm_held("", &[rule]);
+        assert!(result.unwrap_err().contains("too large"));
+    }
+}

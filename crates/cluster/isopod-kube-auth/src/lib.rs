@@ -1,0 +1,72 @@
+//! Kubernetes authentication and authorization: RBAC, the default policy and tokens.
+//!
+//! This crate knows nothing of HTTP or storage. It reads the cluster's objects through [`Cluster`].
+//!
+//! ```
+//! use isopod_kube_auth::{Attributes, Rbac, User, default_policy};
+//!
+//! let (policy, user) = (default_policy(), User::authenticated("system:kube-scheduler", []));
+//! let list = |resource| Attributes { verb: "list", resource, ..Attributes::default() };
+//! assert!(Rbac::new(&policy, &user).authorize(&list("pods")).allowed);
+//! assert!(!Rbac::new(&policy, &user).authorize(&list("secrets")).allowed);
+//! ```
+
+mod defaults;
+mod escalation;
+mod keys;
+mod rbac;
+mod token;
+mod user;
+
+use std::ops::Deref;
+
+use serde_json::Value;
+
+pub use defaults::{default_policy, reconcile};
+pub use escalation::covers;
+pub use keys::{KeyError, KeySet};
+pub use rbac::{Attributes, Decision, Rbac};
+pub use token::{Grant, Issuer, TokenError};
+pub use user::User;
+
+/// The API group of roles and bindings.
+pub const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
+
+/// An object of the cluster, which need not be copied to be read.
+pub type Stored<'a> = Box<dyn Deref<Target = Value> + 'a>;
+
+/// Read access to the built-in objects. `namespace` is empty for a cluster-scoped kind.
+pub trait Cluster {
+    /// Returns one object.
+    fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Stored<'_>>;
+
+    /// Returns the objects of a kind in a namespace.
+    fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>>;
+}
+
+impl Cluster for Vec<Value> {
+    fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Stored<'_>> {
+        self.list(kind, namespace).into_iter().find(|object| object["metadata"]["name"] == name)
+    }
+
+    fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>> {
+        self.iter()
+            .filter(|object| {
+                object["kind"] == kind && text(&object["metadata"]["namespace"]) == namespace
+            })
+            .map(|object| Box::new(object) as Stored<'_>)
+            .collect()
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    items(value).iter().map(text)
+}

@@ -1,0 +1,213 @@
+//! The RBAC authorizer: finds a user's rules, and matches them against a request.
+
+use serde_json::Value;
+
+use crate::{Cluster, RBAC_GROUP, Stored, User, items, text, texts};
+
+/// The action that is authorized: on a resource, or on a non-resource URL if `path` is set.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Attributes<'a> {
+    /// The API verb, or for a URL the HTTP method in lower case.
+    pub verb: &'a str,
+    /// The namespace; empty for the cluster scope.
+    pub namespace: &'a str,
+    /// The API group.
+    pub group: &'a str,
+    /// The resource's plural name.
+    pub resource: &'a str,
+    /// The subresource, or empty.
+    pub subresource: &'a str,
+    /// The object's name, or empty.
+    pub name: &'a str,
+    /// The path of a non-resource URL.
+    pub path: Option<&'a str>,
+}
+
+/// An authorizer's answer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// Whether the action is allowed.
+    pub allowed: bool,
+    /// The binding that allows it, or the roles that are bound but missing. It may be empty.
+    pub reason: String,
+}
+
+/// The permissions of one user.
+pub struct Rbac<'a> {
+    cluster: &'a dyn Cluster,
+    user: &'a User,
+}
+
+impl<'a> Rbac<'a> {
+    /// Returns the view of a user.
+    pub fn new(cluster: &'a dyn Cluster, user: &'a User) -> Self {
+        Self { cluster, user }
+    }
+
+    /// Decides whether some rule allows an action.
+    pub fn authorize(&self, action: &Attributes<'_>) -> Decision {
+        let mut errors = Vec::new();
+        for binding in self.bindings(if action.path.is_some() { "" } else { action.namespace }) {
+            let Some(subject) = self.subject_in(&binding) else { continue };
+            match self.role_of(&binding) {
+                Ok(role) if items(&role["rules"]).iter().any(|rule| allows(rule, action)) => {
+                    return Decision { allowed: true, reason: describe(&binding, subject) };
+                }
+                Ok(_) => {}
+                Err(error) => errors.push(error),
+            }
+        }
+        let reason =
+            if errors.is_empty() { String::new() } else { format!("RBAC: {}", summarize(errors)) };
+        Decision { allowed: false, reason }
+    }
+
+    /// Returns the user's rules in a namespace, and a message about missing roles, or an empty one.
+    pub fn rules(&self, namespace: &str) -> (Vec<Value>, String) {
+        let (mut rules, mut errors) = (Vec::new(), Vec::new());
+        for binding in self.bindings(namespace).filter(|binding| self.subject_in(binding).is_some())
+        {
+            match self.role_of(&binding) {
+                Ok(role) => rules.extend_from_slice(items(&role["rules"])),
+                Err(error) => errors.push(error),
+            }
+        }
+        (rules, summarize(errors))
+    }
+
+    pub(crate) fn user(&self) -> &User {
+        self.user
+    }
+
+    fn bindings(&self, namespace: &str) -> impl Iterator<Item = Stored<'a>> + use<'a> {
+        let local = if namespace.is_empty() {
+            Vec::new()
+        } else {
+            self.cluster.list("RoleBinding", namespace)
+        };
+        self.cluster.list("ClusterRoleBinding", "").into_iter().chain(local)
+    }
+
+    fn subject_in<'b>(&self, binding: &'b Value) -> Option<&'b Value> {
+        items(&binding["subjects"]).iter().find(|subject| {
+            let name = text(&subject["name"]);
+            match text(&subject["kind"]) {
+                "User" => self.user.name == name,
+                "Group" => self.user.groups.iter().any(|group| group == name),
+                "ServiceAccount" => {
+                    self.user.account() == Some((account_namespace(binding, subject), name))
+                }
+                _ => false,
+            }
+        })
+    }
+
+    fn role_of(&self, binding: &Value) -> Result<Stored<'a>, String> {
+        let (kind, name) = (text(&binding["roleRef"]["kind"]), text(&binding["roleRef"]["name"]));
+        let role = match kind {
+            "Role" => self.cluster.get(kind, text(&binding["metadata"]["namespace"]), name),
+            "ClusterRole" => self.cluster.get(kind, "", name),
+            _ => return Err(format!("unsupported role reference kind: {kind:?}")),
+        };
+        role.ok_or_else(|| format!("{}.{RBAC_GROUP} {name:?} not found", kind.to_lowercase()))
+    }
+}
+
+/// Returns a service account's namespace, which defaults to that of the binding.
+fn account_namespace<'a>(binding: &'a Value, subject: &'a Value) -> &'a str {
+    match text(&subject["namespace"]) {
+        "" => text(&binding["metadata"]["namespace"]),
+        namespace => namespace,
+    }
+}
+
+fn allows(rule: &Value, action: &Attributes<'_>) -> bool {
+    if !lists(&rule["verbs"], action.verb) {
+        return false;
+    }
+    if let Some(path) = action.path {
+        return matches_url(rule, path);
+    }
+    let names = &rule["resourceNames"];
+    lists(&rule["apiGroups"], action.group)
+        && matches_resource(rule, action.resource, action.subresource)
+        && (items(names).is_empty() || texts(names).any(|name| name == action.name))
+}
+
+/// Whether a list has an entry, or the wildcard.
+pub(crate) fn lists(list: &Value, wanted: &str) -> bool {
+    texts(list).any(|entry| entry == "*" || entry == wanted)
+}
+
+pub(crate) fn matches_url(rule: &Value, path: &str) -> bool {
+    texts(&rule["nonResourceURLs"]).any(|url| {
+        url == path || (url.ends_with('*') && path.starts_with(url.trim_end_matches('*')))
+    })
+}
+
+pub(crate) fn matches_resource(rule: &Value, resource: &str, subresource: &str) -> bool {
+    texts(&rule["resources"]).any(|entry| match entry.split_once('/') {
+        _ if entry == "*" => true,
+        _ if subresource.is_empty() => entry == resource,
+        Some((parent, child)) => child == subresource && (parent == "*" || parent == resource),
+        None => false,
+    })
+}
+
+fn describe(binding: &Value, subject: &Value) -> String {
+    let label = |object: &Value, name: &Value, namespace: &str| match namespace {
+        "" => format!("{} {name}", text(&object["kind"])),
+        _ => format!("{} {:?}", text(&object["kind"]), format!("{}/{namespace}", text(name))),
+    };
+    let (metadata, role) = (&binding["metadata"], &binding["roleRef"]);
+    let namespace =
+        if subject["kind"] == "ServiceAccount" { account_namespace(binding, subject) } else { "" };
+    format!(
+        "RBAC: allowed by {} of {} to {}",
+        label(binding, &metadata["name"], text(&metadata["namespace"])),
+        label(role, &role["name"], ""),
+        label(subject, &subject["name"], namespace)
+    )
+}
+
+fn summarize(mut errors: Vec<String>) -> String {
+    errors.dedup();
+    if errors.len() > 1 { format!("[{}]", errors.join(", ")) } else { errors.concat() }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rules_match_only_what_they_name() {
+        let rule = |resource: &str, names: &[&str]| json!({"verbs": ["get"], "apiGroups": [""], "resources": [resource], "resourceNames": names});
+        for (rule, resource, subresource, name, expected) in [
+            (rule("pods", &[]), "pods", "", "a", true),
+            (rule("pods", &[]), "pods", "log", "a", false),
+            (rule("pods/log", &[]), "pods", "", "a", false),
+            (rule("pods/log", &[]), "pods", "log", "a", true),
+            (rule("pods/*", &[]), "pods", "log", "a", false),
+            (rule("*/scale", &[]), "x", "scale", "a", true),
+            (rule("*/scale", &[]), "x", "status", "a", false),
+            (rule("*", &[]), "x", "status", "a", true),
+            (rule("pods", &["a"]), "pods", "", "a", true),
+            (rule("pods", &["a"]), "pods", "", "", false),
+            (rule("pods", &["*"]), "pods", "", "a", false),
+            (json!({"verbs": ["*"], "nonResourceURLs": ["*"]}), "pods", "", "a", false),
+        ] {
+            let action =
+                Attributes { verb: "get", resource, subresource, name, ..Attributes::default() };
+            assert_eq!(allows(&rule, &action), expected, "{rule} {action:?}");
+            assert!(!allows(&rule, &Attributes { verb: "delete", ..action }));
+            assert!(!allows(&rule, &Attributes { group: "apps", ..action }));
+        }
+        let rule = json!({"verbs": ["get"], "nonResourceURLs": ["/a", "/b/*"]});
+        for (path, expected) in [("/a", true), ("/a/b", false), ("/b", false), ("/b/c/d", true)] {
+            let action = Attributes { verb: "get", path: Some(path), ..Attributes::default() };
+            assert_eq!(allows(&rule, &action), expected, "{path}");
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Service account tokens: their claims, and the checks that end a token with its objects.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use isopod_kube_schema::parse_time;
+use serde_json::{Value, json};
+
+use crate::{Cluster, KeySet, User, text, texts};
+
+/// The allowance for clock skew, and for a pod that is shutting down.
+const LEEWAY_S: i64 = 60;
+/// The issuer of the tokens that kube-controller-manager writes into Secrets.
+const LEGACY_ISSUER: &str = "kubernetes/serviceaccount";
+
+/// The reason for which a token is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TokenError {
+    /// The token is malformed, or was not issued by this cluster.
+    #[error("invalid bearer token")]
+    Invalid,
+    /// The token has expired.
+    #[error("[invalid bearer token, service account token has expired]")]
+    Expired,
+    /// The token's validity has not begun.
+    #[error("[invalid bearer token, service account token is not valid yet]")]
+    NotYetValid,
+    /// The service account or the bound object was deleted or replaced.
+    #[error("[invalid bearer token, service account token has been invalidated]")]
+    Invalidated,
+    /// The token is meant for somebody else. The fields are its audiences, and the accepted ones.
+    #[error(
+        "[invalid bearer token, token audiences {0:?} is invalid for the target audiences {1:?}]"
+    )]
+    Audience(Vec<String>, Vec<String>),
+}
+
+/// The content of a new token.
+#[derive(Debug, Clone, Copy)]
+pub struct Grant<'a> {
+    /// The token's unique id.
+    pub id: &'a str,
+    /// The ServiceAccount.
+    pub account: &'a Value,
+    /// The Pod, Secret or Node that the token is bound to. A Pod is followed by its Node.
+    pub bound: &'a [Value],
+    /// The services that may accept the token.
+    pub audiences: &'a [String],
+    /// The time of issue, in seconds since the Unix epoch.
+    pub issued_s: i64,
+    /// The time of expiry.
+    pub expires_s: i64,
+}
+
+/// The issuer and verifier of tokens.
+pub struct Issuer {
+    /// The `iss` claim, which is also the API server's own audience.
+    pub name: String,
+    /// The keys.
+    pub keys: KeySet,
+}
+
+impl Issuer {
+    /// Returns a signed token; `None` if signing failed.
+    pub fn issue(&self, grant: &Grant<'_>) -> Option<String> {
+        let (namespace, name) = (
+            text(&grant.account["metadata"]["namespace"]),
+            text(&grant.account["metadata"]["name"]),
+        );
+        let mut private = json!({"namespace": namespace});
+        for object in grant.bound.iter().chain([grant.account]) {
+            let metadata = &object["metadata"];
+            private[text(&object["kind"]).to_lowercase()] =
+                json!({"name": metadata["name"], "uid": text(&metadata["uid"])});
+        }
+        self.keys.sign(&json!({"iss": self.name, "sub": User::service_account(namespace, name).name,
+            "aud": grant.audiences, "iat": grant.issued_s, "nbf": grant.issued_s, "exp": grant.expires_s,
+            "jti": grant.id, "kubernetes.io": private}))
+    }
+
+    /// Returns a token's user, and those of `audiences` that it is valid for. Without any, it must
+    /// be valid for the API server.
+    pub fn authenticate(
+        &self,
+        cluster: &dyn Cluster,
+        token: &str,
+        audiences: &[String],
+        now_s: i64,
+    ) -> Result<(User, Vec<String>), TokenError> {
+        let claims = self.keys.verify(token).ok_or(TokenError::Invalid)?;
+        let own = std::slice::from_ref(&self.name);
+        let (user, granted) = match text(&claims["iss"]) {
+            LEGACY_ISSUER => {
+                (legacy_user(cluster, &claims, token).ok_or(TokenError::Invalidated)?, own.to_vec())
+            }
+            issuer if issuer == self.name => (
+                bound_user(cluster, &claims, now_s)?,
+                texts(&claims["aud"]).map(str::to_owned).collect(),
+            ),
+            _ => return Err(TokenError::Invalid),
+        };
+        let accepted = if audiences.is_empty() { own } else { audiences };
+        let common: Vec<_> =
+            granted.iter().filter(|audience| accepted.contains(audience)).cloned().collect();
+        if common.is_empty() {
+            return Err(TokenError::Audience(granted, accepted.to_vec()));
+        }
+        Ok((user, common))
+    }
+}
+
+fn bound_user(cluster: &dyn Cluster, claims: &Value, now_s: i64) -> Result<User, TokenError> {
+    if claims["exp"].as_i64().ok_or(TokenError::Invalid)? < now_s - LEEWAY_S {
+        return Err(TokenError::Expired);
+    }
+    if claims["nbf"].as_i64() > Some(now_s + LEEWAY_S) {
+        return Err(TokenError::NotYetValid);
+    }
+    let private = &claims["kubernetes.io"];
+    let (namespace, account) = (text(&private["namespace"]), &private["serviceaccount"]);
+    let exists = |kind: &str, namespace: &str, reference: &Value| {
+        cluster.get(kind, namespace, text(&reference["name"])).is_some_and(|object| {
+            let deleted_s = parse_time(text(&object["metadata"]["deletionTimestamp"]));
+            object["metadata"]["uid"] == reference["uid"]
+                && deleted_s.is_none_or(|(deleted_s, _)| deleted_s >= now_s - LEEWAY_S)
+        })
+    };
+    // A pod's token names its node only for information.
+    let bound = [("Pod", namespace, "pod"), ("Secret", namespace, "secret"), ("Node", "", "node")];
+    let bound = bound.into_iter().find(|(.., claim)| !private[claim].is_null());
+    if !exists("ServiceAccount", namespace, account)
+        || bound.is_some_and(|(kind, namespace, claim)| !exists(kind, namespace, &private[claim]))
+    {
+        return Err(TokenError::Invalidated);
+    }
+    let mut user = User {
+        uid: text(&account["uid"]).into(),
+        ..User::service_account(namespace, text(&account["name"]))
+    };
+    let mut add = |key: &str, value: String| {
+        user.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value])
+    };
+    add("credential-id", format!("JTI={}", text(&claims["jti"])));
+    for (claim, field) in [("pod", "name"), ("pod", "uid"), ("node", "name"), ("node", "uid")] {
+        if let Some(value) = private[claim][field].as_str().filter(|value| !value.is_empty()) {
+            add(&format!("{claim}-{field}"), value.into());
+        }
+    }
+    Ok(user)
+}
+
+/// Returns the user of a token without expiry, which lasts as long as its Secret holds it.
+fn legacy_user(cluster: &dyn Cluster, claims: &Value, token: &str) -> Option<User> {
+    let claim = |name: &str| text(&claims[format!("kubernetes.io/serviceaccount/{name}")]);
+    let (namespace, name, uid) =
+        (claim("namespace"), claim("service-account.name"), claim("service-account.uid"));
+    let secret = cluster.get("Secret", namespace, claim("secret.name"))?;
+    let account = cluster.get("ServiceAccount", namespace, name)?;
+    let is_valid = secret["data"]["token"] == BASE64_STANDARD.encode(token)
+        && secret["metadata"]["labels"]["kubernetes.io/legacy-token-invalid-since"].is_null()
+        && account["metadata"]["uid"] == uid
+        && [&secret, &account]
+            .iter()
+            .all(|object| object["metadata"]["deletionTimestamp"].is_null());
+    is_valid.then(|| User { uid: uid.into(), ..User::service_account(namespace, name) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn object(kind: &str, uid: &str) -> Value {
+        json!({"kind": kind, "metadata": {"namespace": "n", "name": "a", "uid": uid}})
+    }
+
+    fn issuer() -> Issuer {
+        Issuer { name: "api".into(), keys: KeySet::generate().unwrap() }
+    }
+
+    #[test]
+    fn a_token_ends_with_its_time_and_its_objects() {
+        let (issuer, account, pod) = (issuer(), object("ServiceAccount", "1"), object("Pod", "2"));
+        let (bound, audiences) = (std::slice::from_ref(&pod), &["api".into()]);
+        let grant = Grant {
+            id: "id",
+            account: &account,
+            bound,
+            audiences,
+            issued_s: 1000,
+            expires_s: 2000,
+        };
+        let token = issuer.issue(&grant).unwrap();
+        let mut deleted = pod.clone();
+        deleted["metadata"]["deletionTimestamp"] = "1970-01-01T00:20:00Z".into();
+        for (objects, now_s, expected) in [
+            (vec![&account, &pod], 1000, None),
+            (vec![&account, &pod], 2060, None),
+            (vec![&account, &pod], 2061, Some(TokenError::Expired)),
+            (vec![&account, &pod], 939, Some(TokenError::NotYetValid)),
+            (vec![&account, &deleted], 1260, None),
+            (vec![&account, &deleted], 1261, Some(TokenError::Invalidated)),
+            (vec![&account], 1000, Some(TokenError::Invalidated)),
+            (vec![&account, &object("Pod", "3")], 1000, Some(TokenError::Invalidated)),
+            (vec![&object("ServiceAccount", "3"), &pod], 1000, Some(TokenError::Invalidated)),
+        ] {
+            let cluster: Vec<_> = objects.into_iter().cloned().collect();
+            assert_eq!(
+                issuer.authenticate(&cluster, &token, &[], now_s).err(),
+                expected,
+                "{cluster:?} at {now_s}"
+            );
+        }
+        let renamed = Issuer { name: "other".into(), ..issuer };
+        assert_eq!(
+            renamed.authenticate(&vec![account, pod], &token, audiences, 1000),
+            Err(TokenError::Invalid)
+        );
+    }
+
+    #[test]
+    fn a_legacy_token_needs_its_secret() {
+        let (issuer, mut claims) = (issuer(), json!({"iss": LEGACY_ISSUER}));
+        for (name, value) in [
+            ("namespace", "n"),
+            ("secret.name", "a"),
+            ("service-account.name", "a"),
+            ("service-account.uid", "1"),
+        ] {
+            claims[format!("kubernetes.io/serviceaccount/{name}")] = value.into();
+        }
+        let token = issuer.keys.sign(&claims).unwrap();
+        let mut cluster = vec![object("ServiceAccount", "1"), object("Secret", "2")];
+        assert_eq!(issuer.authenticate(&cluster, &token, &[], 0), Err(TokenError::Invalidated));
+        cluster[1]["data"]["token"] = BASE64_STANDARD.encode(&token).into();
+        assert_eq!(
+            issuer.authenticate(&cluster, &token, &[], 0).unwrap().0.name,
+            "system:serviceaccount:n:a"
+        );
+    }
+}
