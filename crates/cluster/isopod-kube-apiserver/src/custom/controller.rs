@@ -69,9 +69,8 @@ impl Server {
         drop(self.definitions.creations.write().await);
         self.storage.sync().await?;
         let objects = || self.storage.all(entry.stored.name(), "");
-        let version =
-            entry.versions.iter().find(|(_, is_served)| *is_served).or(entry.versions.first());
-        if let Some((served, _)) = version {
+        // Any other version would prune the objects that finalizers keep.
+        if let Some((served, _)) = entry.versions.first() {
             let call = Call::internal(Arc::clone(served), "", "");
             self.delete_all(&call, &objects(), &DeleteOptions::default()).await?;
         }

@@ -41,7 +41,7 @@ struct Entry {
     digest: String,
     /// The digest and the accepted names that `versions` was built from.
     source: Option<(String, Value)>,
-    /// Every version, and whether it is served.
+    /// Every version, and whether it is served. The storage version is first.
     versions: Vec<(Arc<Served>, bool)>,
 }
 
@@ -67,7 +67,9 @@ impl Entry {
             let is_served = is_established && version.is_served();
             (Arc::new(strategy::served(&self.summary, version)), is_served)
         };
-        self.versions = Version::all(&self.stored.parse()).into_iter().map(build).collect();
+        let mut versions = Version::all(&self.stored.parse());
+        versions.sort_by_key(|version| !version.is_storage());
+        self.versions = versions.into_iter().map(build).collect();
         self.source = source;
         true
     }
