@@ -4,7 +4,7 @@ use isopod_kube_schema::{FieldError, FieldPath};
 use serde_json::{Value, json};
 
 use crate::pattern::Patterns;
-use crate::prune::{prune, set_defaults};
+use crate::prune::prune;
 use crate::validate::validate;
 use crate::{
     EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, items, members, text,
@@ -262,7 +262,6 @@ impl Checker<'_> {
         if !prune(schema, &mut value, false).is_ok_and(|unknown| unknown.is_empty()) {
             self.errors.push(path.invalid(default.clone(), "must not have unknown fields"));
         }
-        set_defaults(schema, &mut value);
         self.errors.extend(validate(self.patterns, schema, &value, None, path));
     }
 }
