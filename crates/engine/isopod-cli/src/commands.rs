@@ -58,7 +58,7 @@ const GROUPS: &[Group] = &[
     Group { name: "container", summary: "Manage containers" },
     Group { name: "image", summary: "Manage images" },
     Group { name: "network", summary: "Manage networks" },
-    Group { name: "socket", summary: "Manage restricted API sockets" },
+    Group { name: "socket", summary: "Manage limited API sockets" },
     Group { name: "system", summary: "Manage the engine" },
     Group { name: "volume", summary: "Manage volumes" },
 ];

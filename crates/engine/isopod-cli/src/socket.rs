@@ -41,7 +41,10 @@ static CREATE: Command = Command {
     summary: "Create an API socket with limited permissions",
     details: "Everything that --allow does not grant is denied. Prints the socket's path.",
     examples: &[
-        ("socket create watch --allow containers:list,read", "For a monitor"),
+        (
+            "socket create watch --allow containers:list,read",
+            "Create a read-only socket for monitoring",
+        ),
         (
             "socket create ci --label team=ci --allow containers:list,read,create,start,attach,remove \
              --allow images:list,read,pull,unlabelled",

@@ -18,7 +18,7 @@ pub(crate) const FDISK: Applet = Applet::new(
     "[-u] DISK\n   \
      or: fdisk -l [DISK]...\n\n\
      Edit or list MBR and GPT partition tables (command m shows help)\n\n\
-     \t-l\tList the superblock\n\
+     \t-l\tList the partition tables\n\
      \t-u\tUse sectors as units (always on)",
 )
 .at(Place::Sbin);

@@ -22,7 +22,7 @@ pub(super) static SHOW: Command = Command {
     usage: "[OPTIONS] [FILE...]",
     summary: "Show the purpose and expiry of certificates",
     examples: &[
-        ("cert show", "This machine's own"),
+        ("cert show", "Show the engine's certificates"),
         ("cert show -o json /etc/isopod/tls/server-cert.pem", "Show one certificate as JSON"),
     ],
     flags: &[DIRECTORY_FLAGS, CLIENT_FLAGS, &FORMAT],

@@ -116,7 +116,7 @@ pub(super) static WAIT: Command = Command {
     names: &["compose wait"],
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Wait until services exit, and return their exit code",
-    examples: &[("compose wait tests", "Exit as the service does")],
+    examples: &[("compose wait tests", "Wait for a service and return its exit code")],
     flags: &[&[boolean("down-project", ' ', "Take the project down afterwards")], PROJECT],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(wait(session, flags)),

@@ -27,7 +27,7 @@ pub(super) static DISK_USAGE: Command = Command {
     names: &["system df", "df"],
     usage: "[OPTIONS]",
     summary: "Show disk usage",
-    examples: &[("df", "Show sums"), ("df -v", "Show every image, container and volume")],
+    examples: &[("df", "Show the totals"), ("df -v", "Show every image, container and volume")],
     flags: &[FLAGS, &FORMAT],
     operands: Operands::None,
     complete: Names::Files,

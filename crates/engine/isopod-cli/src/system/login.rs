@@ -36,7 +36,7 @@ pub(super) static LOGOUT: Command = Command {
     names: &["logout"],
     usage: "[SERVER]",
     summary: "Log out from a registry",
-    examples: &[("logout localhost:5000", "Forget them")],
+    examples: &[("logout localhost:5000", "Remove the stored credentials")],
     operands: Operands::AtMost(1),
     complete: Names::Files,
     run: |session, flags| Box::pin(logout(session, flags)),

@@ -24,7 +24,10 @@ pub(super) static VERSION: Command = Command {
     names: &["version"],
     usage: "[OPTIONS]",
     summary: "Show client and engine versions",
-    examples: &[("version", "Show both"), ("version -f '{{.Server.Version}}'", "Show one")],
+    examples: &[
+        ("version", "Show the client and server versions"),
+        ("version -f '{{.Server.Version}}'", "Show only the server version"),
+    ],
     flags: &[FLAGS],
     operands: Operands::None,
     complete: Names::Files,
