@@ -127,7 +127,8 @@ impl Encryption {
                 return Ok((stored, !self.is_active()));
             }
             return Err(failed(
-                "The file is not encrypted. To encrypt it, add a fallback with the unencrypted method for one run.",
+                "The file is not encrypted. To encrypt it, add a fallback with the unencrypted \
+                 method for one run.",
             ));
         }
         if self.0.is_empty() {
@@ -140,7 +141,12 @@ impl Encryption {
             .iter()
             .enumerate()
             .find_map(|(index, method)| Some((method.as_ref()?.open(&envelope)?, index == 0)));
-        opened.ok_or_else(|| failed("None of the configured methods can decrypt the file. Check the passphrase and the name of the key provider."))
+        opened.ok_or_else(|| {
+            failed(
+                "None of the configured methods can decrypt the file. Check the passphrase and \
+                 the name of the key provider.",
+            )
+        })
     }
 }
 
@@ -257,7 +263,11 @@ fn method(block: &Block, providers: &[Block], scope: &dyn Scope) -> Result<Optio
         || !(MIN_ITERATIONS..=MAX_ITERATIONS.into()).contains(&iterations)
         || !(1..=256).contains(&salt_length)
     {
-        return Err(provider.span.error("Invalid encryption configuration", "The passphrase needs at least 16 characters, iterations must be at least 200000, and salt_length at most 256."));
+        return Err(provider.span.error(
+            "Invalid encryption configuration",
+            "The passphrase needs at least 16 characters, iterations must be at least 200000, and \
+             salt_length at most 256.",
+        ));
     }
     let parameters = Parameters {
         salt: BASE64.encode(&random_bytes::<256>()[..salt_length as usize]),

@@ -120,9 +120,9 @@ fn kubeconfig(path: &Path, context: Option<&str>) -> Result<Access, Failure> {
         named("user", context["user"].as_str()).unwrap_or(&Json::Null),
     );
     if !user["exec"].is_null() {
-        return Err(
-            "credential plugins (exec) in a kubeconfig are not supported; set token instead".into(),
-        );
+        return Err("credential plugins (exec) in a kubeconfig are not supported; set token \
+                    instead"
+            .into());
     }
     let pem = |entry: &Json, name: &str| match entry[format!("{name}-data")].as_str() {
         Some(data) => String::from_utf8(BASE64.decode(data).ok()?).ok(),

@@ -115,7 +115,8 @@ pub fn open(kind: &str, config: &Value) -> Result<Box<dyn Backend>> {
             return Err(Diagnostic::error(
                 "Unsupported backend type",
                 format!(
-                    "isopod does not support the \"{kind}\" backend. It supports local, http, s3, kubernetes and etcdv3."
+                    "isopod does not support the \"{kind}\" backend. It supports local, http, s3, \
+                     kubernetes and etcdv3."
                 ),
             ));
         }

@@ -133,7 +133,10 @@ impl Backend for Local {
     }
 
     fn unlock(&self, _: &str, _: &LockInfo) -> Result<(), Failure> {
-        let (path, file) = self.locked().take().ok_or("a local state cannot be unlocked by another process; the lock ends with the process that holds it")?;
+        let (path, file) = self.locked().take().ok_or(
+            "a local state cannot be unlocked by another process; the lock ends with the process \
+             that holds it",
+        )?;
         fs::remove_file(beside(&path, "lock.info")).ok();
         if file.metadata()?.len() == 0 {
             fs::remove_file(&path).ok();

@@ -107,7 +107,10 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
     );
     let credentials = credentials(settings);
     settings.done();
-    let credentials = credentials.ok_or("no credentials were found in access_key and secret_key, the AWS_* variables or the shared credentials file; SSO, roles and instance profiles are not supported")?;
+    let credentials = credentials.ok_or(
+        "no credentials were found in access_key and secret_key, the AWS_* variables or the \
+         shared credentials file; SSO, roles and instance profiles are not supported",
+    )?;
     Ok(Box::new(S3 {
         http,
         region,
@@ -203,7 +206,8 @@ impl S3 {
             .and_then(|(_, rest)| rest.split_once('/'))
             .ok_or("the endpoint is not a URL")?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let time = isopod_base::times::Timestamp::now().rfc3339().replace(['-', ':'], "");
+        let time =
+            isopod_infra_model::timestamp(std::time::SystemTime::now()).replace(['-', ':'], "");
         let mut headers: BTreeMap<&str, String> = extra
             .iter()
             .cloned()

@@ -95,7 +95,10 @@ impl Store {
                 return Err(Diagnostic::error(
                     "Error acquiring the state lock",
                     format!(
-                        "Lock Info:\n  ID:        {id}\n  Path:      {path}\n  Operation: {operation}\n  Who:       {who}\n  Version:   {version}\n  Created:   {created}\n\nAnother run holds the lock. Wait for it with -lock-timeout, or, if that run has died, release the lock with force-unlock."
+                        "Lock Info:\n  ID:        {id}\n  Path:      {path}\n  Operation: \
+                         {operation}\n  Who:       {who}\n  Version:   {version}\n  Created:   \
+                         {created}\n\nAnother run holds the lock. Wait for it with -lock-timeout, \
+                         or, if that run has died, release the lock with force-unlock."
                     ),
                 ));
             }
@@ -142,7 +145,15 @@ impl Store {
             .collect();
         let kept = self.journal_path.with_extension("journal-conflicts");
         if !conflicts.is_empty() {
-            warnings.push(Diagnostic::warning("Results of an interrupted apply were superseded", format!("Another run changed the state after an apply was interrupted. For these instances the state is kept, and the interrupted apply's records go to {}:{}", kept.display(), conflicts.concat())));
+            warnings.push(Diagnostic::warning(
+                "Results of an interrupted apply were superseded",
+                format!(
+                    "Another run changed the state after an apply was interrupted. For these \
+                     instances the state is kept, and the interrupted apply's records go to {}:{}",
+                    kept.display(),
+                    conflicts.concat()
+                ),
+            ));
         }
         warnings.extend(in_flight_warning(&recovered.in_flight));
         if self.lock.is_some() {
@@ -261,7 +272,8 @@ impl Store {
         });
         if let Err(error) = self.save(&mut state) {
             let detail = format!(
-                "{}\n\nThe results are safe in {}. The next plan or apply in this directory saves them.",
+                "{}\n\nThe results are safe in {}. The next plan or apply in this directory saves \
+                 them.",
                 error.detail,
                 self.journal_path.display()
             );
@@ -363,5 +375,14 @@ impl Drop for Store {
 fn in_flight_warning(in_flight: &BTreeMap<ObjectId, String>) -> Option<Diagnostic> {
     let list: String =
         in_flight.iter().map(|(id, operation)| format!("\n  - {id} ({operation})")).collect();
-    (!list.is_empty()).then(|| Diagnostic::warning("Operations were in flight when an apply was interrupted", format!("The provider never confirmed these operations, which may or may not have taken effect:{list}\n\nIf an object was created, import it or delete it before you apply again.")))
+    (!list.is_empty()).then(|| {
+        Diagnostic::warning(
+            "Operations were in flight when an apply was interrupted",
+            format!(
+                "The provider never confirmed these operations, which may or may not have taken \
+                 effect:{list}\n\nIf an object was created, import it or delete it before you \
+                 apply again."
+            ),
+        )
+    })
 }

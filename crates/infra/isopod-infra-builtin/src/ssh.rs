@@ -131,7 +131,10 @@ impl<'a> Connection<'a> {
         )?;
         let checking = if own("host_key").is_some() { "yes" } else { "no" };
         let mut entry = format!(
-            "Host {alias}\nHostName {host}\nPort {port}\nUser {user}\nHostKeyAlias {alias}\nUserKnownHostsFile {known_hosts}\nStrictHostKeyChecking {checking}\nLogLevel ERROR\nConnectTimeout 15\nServerAliveInterval 15\nNumberOfPasswordPrompts 1\n"
+            "Host {alias}\nHostName {host}\nPort {port}\nUser {user}\nHostKeyAlias \
+             {alias}\nUserKnownHostsFile {known_hosts}\nStrictHostKeyChecking \
+             {checking}\nLogLevel ERROR\nConnectTimeout 15\nServerAliveInterval \
+             15\nNumberOfPasswordPrompts 1\n"
         );
         entry += &format!(
             "ControlMaster auto\nControlPersist 30\nControlPath \"{}/{alias}.socket\"\n",

@@ -103,7 +103,8 @@ pub(crate) fn current(session: &Session, root: &Module) -> Outcome<Box<dyn Backe
         (Some(declared), Some(recorded)) if recorded.satisfies(&declared) => Ok(recorded.open()?),
         _ => fail(
             format!("Backend initialization required, please run \"{} init\"", session.program),
-            "The backend block is new or has changed. Run init with -migrate-state to copy the state to the new backend, or with -reconfigure to leave it where it is.",
+            "The backend block is new or has changed. Run init with -migrate-state to copy the \
+             state to the new backend, or with -reconfigure to leave it where it is.",
         ),
     }
 }
@@ -138,7 +139,9 @@ pub(crate) fn initialize(session: &Session, root: &Module) -> Outcome<()> {
     if changed && recorded.is_some() && !flags.on("migrate-state") && !flags.on("force-copy") {
         return fail(
             "Backend configuration changed",
-            "A change in the backend configuration has been detected, which may require migrating existing state.\n\nTo copy the state, run init -migrate-state. To store the new configuration with no changes to the state, run init -reconfigure.",
+            "A change in the backend configuration has been detected, which may require migrating \
+             existing state.\n\nTo copy the state, run init -migrate-state. To store the new \
+             configuration with no changes to the state, run init -reconfigure.",
         );
     }
     if changed {
@@ -209,7 +212,8 @@ fn migrate(
             "\n  The new backend already has a state, which would be overwritten."
         };
         let question = format!(
-            "Do you want to copy the state of workspace \"{workspace}\" from the \"{}\" backend to the \"{}\" backend?{warning}",
+            "Do you want to copy the state of workspace \"{workspace}\" from the \"{}\" backend \
+             to the \"{}\" backend?{warning}",
             old.kind, new.kind
         );
         if !session.flags.on("force-copy") && !session.ui.confirm(&question)? {

@@ -446,7 +446,8 @@ pub(crate) static ALL: &[Entry] = &[
         |_, _| {
             fail(
                 "Unsupported command",
-                "isopod does not support login and logout. Put the token in TF_TOKEN_<host> or in a credentials block of the CLI configuration.",
+                "isopod does not support login and logout. Put the token in TF_TOKEN_<host> or in \
+                 a credentials block of the CLI configuration.",
             )
         },
     ),
@@ -459,7 +460,8 @@ pub(crate) static ALL: &[Entry] = &[
         |_, _| {
             fail(
                 "Unsupported command",
-                "isopod does not support providers lock. init records the checksums that a registry signs, which cover all platforms.",
+                "isopod does not support providers lock. init records the checksums that a \
+                 registry signs, which cover all platforms.",
             )
         },
     ),

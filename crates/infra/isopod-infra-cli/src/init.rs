@@ -12,7 +12,10 @@ pub(crate) fn init(mut session: Session) -> Outcome {
     let root = session.root()?;
     let (flags, ui, mut settings) = (&session.flags, &session.ui, CliConfig::load()?);
     if root.sources.is_empty() {
-        ui.line("Initialized in an empty directory!\n\nThe directory has no configuration files. Create a file that ends in .tf to begin.");
+        ui.line(
+            "Initialized in an empty directory!\n\nThe directory has no configuration files. \
+             Create a file that ends in .tf to begin.",
+        );
         return Ok(0);
     }
     let mut state = State::default();
@@ -34,7 +37,12 @@ pub(crate) fn init(mut session: Session) -> Outcome {
     }
     ui.line("\nInitializing provider plugins...");
     install_providers(&session, &config, &state, &settings)?;
-    ui.line(&format!("\nOpenTofu has been successfully initialized!\n\nRun \"{} plan\" to see the changes that the configuration calls for. Run init\nagain whenever you change modules, providers or the backend.", session.program));
+    ui.line(&format!(
+        "\nOpenTofu has been successfully initialized!\n\nRun \"{} plan\" to see the changes that \
+         the configuration calls for. Run init\nagain whenever you change modules, providers or \
+         the backend.",
+        session.program
+    ));
     Ok(0)
 }
 
@@ -100,7 +108,8 @@ fn install_providers(
         "" => {
             new.write()?;
             say(&format!(
-                "\nThe provider selections are recorded in {LOCK_FILE}. Keep this file in\nversion control, so that init makes the same selections everywhere."
+                "\nThe provider selections are recorded in {LOCK_FILE}. Keep this file \
+                 in\nversion control, so that init makes the same selections everywhere."
             ));
         }
         "readonly"

@@ -139,17 +139,34 @@ fn fail<T>(summary: impl Into<String>, detail: impl Into<String>) -> Outcome<T> 
 fn handle_interrupts() {
     static ONCE: std::sync::Once = std::sync::Once::new();
     ONCE.call_once(|| {
-        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_io().build() else { return };
-        let Ok((mut interrupt, mut terminate)) = runtime.block_on(async { signal(SignalKind::interrupt()).and_then(|first| Ok((first, signal(SignalKind::terminate())?))) }) else { return };
-        std::thread::spawn(move || runtime.block_on(async {
-            loop {
-                tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
-                if INTERRUPTED.swap(true, Ordering::Relaxed) { break; }
-                ui::to_stderr("\nInterrupt received. Waiting for the running operations; interrupt again to exit at once.\n");
-                std::thread::spawn(providers::stop_all);
-            }
-            ui::to_stderr("\nTwo interrupts received. Exiting; the next run names the operations that were in flight.\n");
-            std::process::exit(1)
-        }));
+        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_io().build() else {
+            return;
+        };
+        let Ok((mut interrupt, mut terminate)) = runtime.block_on(async {
+            signal(SignalKind::interrupt())
+                .and_then(|first| Ok((first, signal(SignalKind::terminate())?)))
+        }) else {
+            return;
+        };
+        std::thread::spawn(move || {
+            runtime.block_on(async {
+                loop {
+                    tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
+                    if INTERRUPTED.swap(true, Ordering::Relaxed) {
+                        break;
+                    }
+                    ui::to_stderr(
+                        "\nInterrupt received. Waiting for the running operations; interrupt \
+                         again to exit at once.\n",
+                    );
+                    std::thread::spawn(providers::stop_all);
+                }
+                ui::to_stderr(
+                    "\nTwo interrupts received. Exiting; the next run names the operations that \
+                     were in flight.\n",
+                );
+                std::process::exit(1)
+            })
+        });
     });
 }

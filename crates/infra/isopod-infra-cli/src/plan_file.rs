@@ -113,7 +113,11 @@ impl PlanFile {
         };
         let mut bytes = std::fs::read(path).map_err(|error| failed(&error))?;
         if bytes.starts_with(b"PK") {
-            return Err(failed(&"It was saved by OpenTofu or Terraform, whose plan files are private to them. Plan again").into());
+            return Err(failed(
+                &"It was saved by OpenTofu or Terraform, whose plan files are private to them. \
+                  Plan again",
+            )
+            .into());
         }
         session.collect_inputs()?;
         if !bytes.starts_with(HEADER) {
@@ -160,7 +164,8 @@ impl PlanFile {
                 return fail(
                     "Mismatch between input and plan variable value",
                     format!(
-                        "The saved plan has another value for the variable \"{}\". Only ephemeral variables can be set when it is applied.",
+                        "The saved plan has another value for the variable \"{}\". Only ephemeral \
+                         variables can be set when it is applied.",
                         variable.name
                     ),
                 );
@@ -191,13 +196,15 @@ impl PlanFile {
         if self.providers != versions(lock) {
             return fail(
                 "Inconsistent dependency lock file",
-                "The plan was made with other provider versions than the lock file now selects. Plan again.",
+                "The plan was made with other provider versions than the lock file now selects. \
+                 Plan again.",
             );
         }
         if self.base != (state.lineage.clone(), state.serial) {
             return fail(
                 "Saved plan is stale",
-                "The given plan file can no longer be applied because the state was changed by another operation after the plan was created.",
+                "The given plan file can no longer be applied because the state was changed by \
+                 another operation after the plan was created.",
             );
         }
         Ok(())

@@ -76,12 +76,25 @@ impl Installed {
             .clone();
         cell.get_or_init(|| {
             let locked = self.lock.providers.get(source);
-            if let Some((locked, wanted)) = locked.zip(self.required.get(source)).filter(|(locked, wanted)| !wanted.to_string().is_empty() && !wanted.allow(&locked.version)) {
-                return Err(Diagnostic::error("Inconsistent dependency lock file", format!("The locked version {} of {source} does not match the constraint \"{wanted}\". To select another version, run:\n  isopod infra init -upgrade", locked.version)));
+            if let Some((locked, wanted)) =
+                locked.zip(self.required.get(source)).filter(|(locked, wanted)| {
+                    !wanted.to_string().is_empty() && !wanted.allow(&locked.version)
+                })
+            {
+                return Err(Diagnostic::error(
+                    "Inconsistent dependency lock file",
+                    format!(
+                        "The locked version {} of {source} does not match the constraint \
+                         \"{wanted}\". To select another version, run:\n  isopod infra init \
+                         -upgrade",
+                        locked.version
+                    ),
+                ));
             }
             let executable = find_executable(&self.data_directory, &self.settings, source, locked)?;
             Ok(Shared { plugin: launch(&executable, None)?, executable, taken: Arc::default() })
-        }).clone()
+        })
+        .clone()
     }
 
     /// Starts the given providers side by side, and fails once for each that cannot start.

@@ -61,7 +61,8 @@ impl Run {
         if self.config.module.sources.is_empty() && mode == PlanMode::Normal {
             return fail(
                 "No configuration files",
-                "Planning requires configuration to be present, because without it everything would be destroyed. To destroy everything, use the -destroy option.",
+                "Planning requires configuration to be present, because without it everything \
+                 would be destroyed. To destroy everything, use the -destroy option.",
             );
         }
         let targets = |name| {
@@ -106,7 +107,7 @@ impl Run {
             excludes,
             replace,
             variables,
-            timestamp: isopod_base::times::Timestamp::now().rfc3339(),
+            timestamp: isopod_infra_model::timestamp(std::time::SystemTime::now()),
         })
     }
 
@@ -119,7 +120,11 @@ impl Run {
         let (plan, mut diagnostics) = self.plan(options)?;
         let ui = &self.session.ui;
         if !plan.options.targets.is_empty() || !plan.options.excludes.is_empty() {
-            diagnostics.push(Diagnostic::warning("Resource targeting is in effect", "With -target or -exclude, the plan may not hold all the changes that the configuration calls for."));
+            diagnostics.push(Diagnostic::warning(
+                "Resource targeting is in effect",
+                "With -target or -exclude, the plan may not hold all the changes that the \
+                 configuration calls for.",
+            ));
         }
         if !ui.json {
             ui.changes(&plan_text(&plan, &self.providers, ui.width));
@@ -261,7 +266,12 @@ pub(crate) fn plan(mut session: Session) -> Outcome {
         PlanFile::new(plan, &run.config, &run.state, &session.workspace, &run.providers.lock)
             .write(path, &session.encryption(&run.config.module, "plan")?)?;
         if has_changes && !session.ui.json {
-            session.ui.line(&format!("\n{}\n\nSaved the plan to: {path}\n\nTo perform exactly these actions, run the following command to apply:\n    {} apply \"{path}\"", "─".repeat(session.ui.width - 1), session.program));
+            session.ui.line(&format!(
+                "\n{}\n\nSaved the plan to: {path}\n\nTo perform exactly these actions, run the \
+                 following command to apply:\n    {} apply \"{path}\"",
+                "─".repeat(session.ui.width - 1),
+                session.program
+            ));
         }
     }
     run.store.unlock()?;
@@ -291,7 +301,9 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
             return fail(
                 "Instances are never known",
                 format!(
-                    "The count, for_each or enabled that {target} depends on is still unknown after all other changes were applied. It cannot depend on functions such as timestamp() or uuid()."
+                    "The count, for_each or enabled that {target} depends on is still unknown \
+                     after all other changes were applied. It cannot depend on functions such as \
+                     timestamp() or uuid()."
                 ),
             );
         }
@@ -338,7 +350,13 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
     let (counts, deferred) = (Counts::of(&saved.plan), saved.plan.deferred.len());
     run.execute(saved.plan)?;
     if deferred > 0 {
-        run.session.ui.diagnostic(&Diagnostic::warning("Deferred resources remain", format!("{deferred} resource blocks were not part of the saved plan. Plan and apply again to create them.")));
+        run.session.ui.diagnostic(&Diagnostic::warning(
+            "Deferred resources remain",
+            format!(
+                "{deferred} resource blocks were not part of the saved plan. Plan and apply again \
+                 to create them."
+            ),
+        ));
     }
     run.finish(counts, false)
 }
@@ -385,13 +403,17 @@ pub(crate) fn import(mut session: Session) -> Outcome {
         return fail(
             "Cannot import",
             format!(
-                "The instances of {} are not known yet. Apply what its count or for_each depends on first.",
+                "The instances of {} are not known yet. Apply what its count or for_each depends \
+                 on first.",
                 address.without_keys()
             ),
         );
     };
     run.state.set(object_id, Some(object.clone()));
     run.store.save(&mut run.state)?;
-    run.session.ui.line("\nImport successful!\n\nThe resources that were imported are shown above. These resources are now in\nyour state and will henceforth be managed with it.\n");
+    run.session.ui.line(
+        "\nImport successful!\n\nThe resources that were imported are shown above. These \
+         resources are now in\nyour state and will henceforth be managed with it.\n",
+    );
     Ok(0)
 }

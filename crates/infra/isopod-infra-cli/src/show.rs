@@ -99,7 +99,8 @@ pub(crate) fn output(mut session: Session) -> Outcome {
             let Some(output) = state.outputs.get(name.as_str()) else {
                 return fail(
                     format!("Output \"{name}\" not found"),
-                    "The output could not be found in the state. If you have just added it to the configuration, apply first.",
+                    "The output could not be found in the state. If you have just added it to the \
+                     configuration, apply first.",
                 );
             };
             match convert(&output.value, &Type::String).ok().as_ref().and_then(|text| text.as_str())
@@ -109,7 +110,8 @@ pub(crate) fn output(mut session: Session) -> Outcome {
                     return fail(
                         "Unsupported value for raw output",
                         format!(
-                            "The -raw option only supports strings, numbers, and boolean values, but output value \"{name}\" is {}.",
+                            "The -raw option only supports strings, numbers, and boolean values, \
+                             but output value \"{name}\" is {}.",
                             output.value.ty().describe()
                         ),
                     );

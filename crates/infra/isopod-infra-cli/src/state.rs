@@ -41,7 +41,8 @@ fn matching(state: &State, addresses: &[String]) -> Outcome<Vec<ObjectId>> {
         return fail(
             "Invalid target address",
             format!(
-                "No object in the state matches {target}. To see the available instances, use \"state list\"."
+                "No object in the state matches {target}. To see the available instances, use \
+                 \"state list\"."
             ),
         );
     }
@@ -60,7 +61,8 @@ pub(crate) fn list(mut session: Session) -> Outcome {
     if state.serial == 0 && state.objects.is_empty() && state.lineage.is_empty() {
         return fail(
             "No state file was found",
-            "State management commands require a state. Run this command in a directory where a configuration has been applied, or use -state.",
+            "State management commands require a state. Run this command in a directory where a \
+             configuration has been applied, or use -state.",
         );
     }
     let has_id = |id: &ObjectId| {
@@ -84,7 +86,8 @@ pub(crate) fn show(mut session: Session) -> Outcome {
     let Some(object) = state.objects.get(&id) else {
         return fail(
             "No instance found for the given address",
-            "This command requires the address of one instance. To see the available instances, use \"state list\".",
+            "This command requires the address of one instance. To see the available instances, \
+             use \"state list\".",
         );
     };
     let providers = session.providers(&Config::default())?;
@@ -123,7 +126,8 @@ pub(crate) fn rename(mut session: Session) -> Outcome {
             return fail(
                 "Invalid state move request",
                 format!(
-                    "Cannot move {from} to {to}: both must be modules, or resources of the same type."
+                    "Cannot move {from} to {to}: both must be modules, or resources of the same \
+                     type."
                 ),
             );
         }
@@ -146,10 +150,18 @@ pub(crate) fn rename(mut session: Session) -> Outcome {
         }
         moves.iter().for_each(|(old, ..)| state.set(old.clone(), None));
         let place = |state: &mut State| {
-            moves.iter().try_for_each(|(_, new, object)| match state.objects.insert(new.clone(), object.clone()) {
-            Some(_) => fail("Invalid target address", format!("Cannot move to {new}: there is already a resource instance at that address.")),
-            None => Ok(()),
-        })
+            moves.iter().try_for_each(|(_, new, object)| {
+                match state.objects.insert(new.clone(), object.clone()) {
+                    Some(_) => fail(
+                        "Invalid target address",
+                        format!(
+                            "Cannot move to {new}: there is already a resource instance at that \
+                             address."
+                        ),
+                    ),
+                    None => Ok(()),
+                }
+            })
         };
         let dry = session.flags.on("dry-run");
         if let Some(path) = session
@@ -278,7 +290,8 @@ pub(crate) fn taint(session: Session, tainted: bool) -> Outcome {
         let id = ObjectId::from(session.flags.operands[0].parse::<Address>()?);
         match state.objects.get_mut(&id).filter(|_| id.address.resource.mode == Mode::Managed) {
             None if session.flags.on("allow-missing") => Ok(format!(
-                "Resource instance {id} was not found, but this is not an error because -allow-missing was set.\n"
+                "Resource instance {id} was not found, but this is not an error because \
+                 -allow-missing was set.\n"
             )),
             None => fail(
                 "No such resource instance",
@@ -289,7 +302,8 @@ pub(crate) fn taint(session: Session, tainted: bool) -> Outcome {
             Some(object) if !tainted && !object.tainted => fail(
                 "Resource instance is not tainted",
                 format!(
-                    "Resource instance {id} is not currently tainted, and so it cannot be untainted."
+                    "Resource instance {id} is not currently tainted, and so it cannot be \
+                     untainted."
                 ),
             ),
             Some(object) => {
@@ -305,7 +319,14 @@ pub(crate) fn taint(session: Session, tainted: bool) -> Outcome {
 
 pub(crate) fn force_unlock(mut session: Session) -> Outcome {
     let store = session.root().and_then(|root| session.store(&root))?;
-    if !session.flags.on("force") && !session.ui.confirm("Do you really want to force-unlock?\n  A run that still holds the lock could corrupt the state.")? { return Ok(1); }
+    if !session.flags.on("force")
+        && !session.ui.confirm(
+            "Do you really want to force-unlock?\n  A run that still holds the lock could corrupt \
+             the state.",
+        )?
+    {
+        return Ok(1);
+    }
     store.force_unlock(&session.flags.operands[0])?;
     session.ui.line("The state has been successfully unlocked!");
     Ok(0)
@@ -317,21 +338,26 @@ fn version(store: &Store, serial: &str) -> Outcome<State> {
         .into_iter()
         .find(|(kept, _)| kept.to_string() == serial)
         .and_then(|(_, path)| std::fs::read(path).ok());
-    Ok(store.decode(bytes.ok_or_else(|| Diagnostic::error("No such version of the state", format!("The history has no serial {serial}. To see the kept versions, use \"state history\".")))?)?.0)
+    Ok(store
+        .decode(bytes.ok_or_else(|| {
+            Diagnostic::error(
+                "No such version of the state",
+                format!(
+                    "The history has no serial {serial}. To see the kept versions, use \"state \
+                     history\"."
+                ),
+            )
+        })?)?
+        .0)
 }
 
 pub(crate) fn history(mut session: Session) -> Outcome {
     let store = session.root().and_then(|root| session.store(&root))?;
     let (mut rows, mut text) = (Vec::new(), format!("{:<8} {:<22} INSTANCES\n", "SERIAL", "SAVED"));
     for (serial, path) in store.history() {
-        let age = path
-            .metadata()
-            .and_then(|metadata| metadata.modified())
-            .ok()
-            .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
-            .unwrap_or_default();
+        let modified = path.metadata().and_then(|metadata| metadata.modified());
         let (saved, instances) = (
-            isopod_base::times::Timestamp::from_nanos(age.as_nanos() as i128).rfc3339(),
+            modified.map(isopod_infra_model::timestamp).unwrap_or_default(),
             version(&store, &serial.to_string())?.objects.len(),
         );
         text += &format!("{serial:<8} {saved:<22} {instances}\n");
@@ -371,7 +397,12 @@ pub(crate) fn restore(session: Session) -> Outcome {
         }
         if !session.flags.on("auto-approve") {
             session.ui.changes(&difference(session, state, &old)?);
-            if !session.ui.confirm("Do you want to restore this version?\n  Only the state changes; no object is created or destroyed.")? { return fail("Restore cancelled", "The state is unchanged."); }
+            if !session.ui.confirm(
+                "Do you want to restore this version?\n  Only the state changes; no object is \
+                 created or destroyed.",
+            )? {
+                return fail("Restore cancelled", "The state is unchanged.");
+            }
         }
         *state = old;
         Ok(format!("Restored the state of serial {}.\n", state.serial))

@@ -370,7 +370,7 @@ impl Runner<'_> {
         let (inputs, mut options) = (
             self.inputs(run)?,
             PlanOptions {
-                timestamp: isopod_base::times::Timestamp::now().rfc3339(),
+                timestamp: isopod_infra_model::timestamp(std::time::SystemTime::now()),
                 ..run.options.clone()
             },
         );
@@ -491,11 +491,27 @@ fn parse_reference(variable: &str) -> Option<Expr> {
 
 fn check(assertion: &Condition, scope: &dyn Scope) -> Result<()> {
     let condition = &assertion.condition;
-    let error = match evaluate_as(condition, &Type::Bool, "Invalid condition result", scope)?.as_bool() {
-        Some(true) => return Ok(()),
-        Some(false) => condition.span.error("Test assertion failed", match evaluate_as(&assertion.error_message, &Type::String, "Invalid error message", scope)? { Value::String(text) => text.to_string(), _ => "The error message is sensitive or not known.".into() }),
-        None => condition.span.error("Unknown condition run", "The condition depends on values that are known only after apply. Use command = apply for this run."),
-    };
+    let error =
+        match evaluate_as(condition, &Type::Bool, "Invalid condition result", scope)?.as_bool() {
+            Some(true) => return Ok(()),
+            Some(false) => condition.span.error(
+                "Test assertion failed",
+                match evaluate_as(
+                    &assertion.error_message,
+                    &Type::String,
+                    "Invalid error message",
+                    scope,
+                )? {
+                    Value::String(text) => text.to_string(),
+                    _ => "The error message is sensitive or not known.".into(),
+                },
+            ),
+            None => condition.span.error(
+                "Unknown condition run",
+                "The condition depends on values that are known only after apply. Use command = \
+                 apply for this run.",
+            ),
+        };
     Err(error.with_values(describe_references(condition, scope)))
 }
 

@@ -33,7 +33,12 @@ pub(crate) fn validate(mut session: Session) -> Outcome {
         return Ok(i32::from(errors > 0));
     }
     session.ui.check(diagnostics)?;
-    session.ui.line(if warnings == 0 { "Success! The configuration is valid." } else { "Success! The configuration is valid, but there were some validation warnings as shown above." });
+    session.ui.line(if warnings == 0 {
+        "Success! The configuration is valid."
+    } else {
+        "Success! The configuration is valid, but there were some validation warnings as shown \
+         above."
+    });
     Ok(0)
 }
 

@@ -217,7 +217,8 @@ impl Ui {
             Some(answer) => Ok(answer.trim() == "yes"),
             None => fail(
                 "No confirmation",
-                "The operation needs approval, and no answer could be read. Use -auto-approve (or -force, -force-copy) to go on without asking.",
+                "The operation needs approval, and no answer could be read. Use -auto-approve (or \
+                 -force, -force-copy) to go on without asking.",
             ),
         }
     }

@@ -48,7 +48,8 @@ impl Inputs {
                 _ => {
                     return fail(
                         "Invalid -var option",
-                        "A -var option is a variable name and a value separated by an equals sign, like -var=\"key=value\".",
+                        "A -var option is a variable name and a value separated by an equals \
+                         sign, like -var=\"key=value\".",
                     );
                 }
             }
@@ -134,8 +135,21 @@ impl Inputs {
         let (mut values, mut diagnostics) = (BTreeMap::new(), Vec::new());
         for (name, input) in self.0.iter().filter(|(name, _)| !root.variables.contains_key(*name)) {
             diagnostics.extend(match input {
-                Input::Argument(_) => Some(Diagnostic::error("Value for undeclared variable", format!("A variable named \"{name}\" was assigned on the command line, but the root module does not declare a variable of that name."))),
-                Input::File(expr) => Some(Diagnostic::warning("Value for undeclared variable", format!("The root module does not declare a variable named \"{name}\" but a value was found in file \"{}\".", expr.span.file()))),
+                Input::Argument(_) => Some(Diagnostic::error(
+                    "Value for undeclared variable",
+                    format!(
+                        "A variable named \"{name}\" was assigned on the command line, but the \
+                         root module does not declare a variable of that name."
+                    ),
+                )),
+                Input::File(expr) => Some(Diagnostic::warning(
+                    "Value for undeclared variable",
+                    format!(
+                        "The root module does not declare a variable named \"{name}\" but a value \
+                         was found in file \"{}\".",
+                        expr.span.file()
+                    ),
+                )),
                 _ => None,
             });
         }
@@ -157,7 +171,14 @@ impl Inputs {
                 self.0.insert(name.clone(), Input::Argument(answer));
             }
             match self.value(variable)? {
-                None if variable.default.is_none() => diagnostics.push(variable.span.error("No value for required variable", format!("The root module input variable \"{name}\" is not set, and has no default value. Use a -var or -var-file command line argument to provide a value for this variable."))),
+                None if variable.default.is_none() => diagnostics.push(variable.span.error(
+                    "No value for required variable",
+                    format!(
+                        "The root module input variable \"{name}\" is not set, and has no default \
+                         value. Use a -var or -var-file command line argument to provide a value \
+                         for this variable."
+                    ),
+                )),
                 value => values.extend(value.map(|value| (name.clone(), value))),
             }
         }

@@ -15,7 +15,8 @@ pub(crate) fn check_name(name: &str) -> Outcome<()> {
         fail(
             "Invalid workspace name",
             format!(
-                "The name \"{name}\" is not allowed. It must contain only URL safe characters, and no path separators."
+                "The name \"{name}\" is not allowed. It must contain only URL safe characters, \
+                 and no path separators."
             ),
         )
     }
@@ -97,7 +98,8 @@ pub(crate) fn delete(mut session: Session) -> Outcome {
         return fail(
             "Workspace is not empty",
             format!(
-                "Workspace \"{name}\" is still tracking resource instances. Destroy them first, or use -force to lose track of them."
+                "Workspace \"{name}\" is still tracking resource instances. Destroy them first, \
+                 or use -force to lose track of them."
             ),
         );
     }

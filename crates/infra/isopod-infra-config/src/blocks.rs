@@ -190,7 +190,14 @@ fn unquoted(expr: &Expr) -> Expr {
 }
 
 fn traversal(expr: &Expr) -> Result<Traversal> {
-    unquoted(expr).as_traversal().ok_or_else(|| expr.span.error("Invalid expression", "A single static variable reference is required: only attribute access and indexing with constant keys. No calculations, function calls, template expressions, etc are allowed here."))
+    unquoted(expr).as_traversal().ok_or_else(|| {
+        expr.span.error(
+            "Invalid expression",
+            "A single static variable reference is required: only attribute access and indexing \
+             with constant keys. No calculations, function calls, template expressions, etc are \
+             allowed here.",
+        )
+    })
 }
 
 fn list<T>(body: &mut Body, name: &str, item: impl Fn(&Expr) -> Result<T>) -> Result<Vec<T>> {
@@ -211,11 +218,21 @@ fn only_block(body: &mut Body, kind: &str) -> Result<Body> {
 
 /// Takes the blocks of a kind and decodes them as conditions.
 pub fn conditions(body: &mut Body, kind: &str) -> Result<Vec<Condition>> {
-    body.take_blocks(kind).into_iter().map(|Block { span, mut body, .. }| {
-        let (condition, error_message) = (required(&mut body, "condition")?, required(&mut body, "error_message")?);
-        if condition.references().is_empty() { return Err(condition.span.error(format!("Invalid {kind} expression"), "The condition expression must refer to at least one object from elsewhere in the configuration, or else its result would not be checking anything.")); }
-        body.finish().map(|()| Condition { span, condition, error_message })
-    }).collect()
+    body.take_blocks(kind)
+        .into_iter()
+        .map(|Block { span, mut body, .. }| {
+            let (condition, error_message) =
+                (required(&mut body, "condition")?, required(&mut body, "error_message")?);
+            if condition.references().is_empty() {
+                return Err(condition.span.error(
+                    format!("Invalid {kind} expression"),
+                    "The condition expression must refer to at least one object from elsewhere in \
+                     the configuration, or else its result would not be checking anything.",
+                ));
+            }
+            body.finish().map(|()| Condition { span, condition, error_message })
+        })
+        .collect()
 }
 
 /// Moves the contents of the `_` block, which may use reserved names, into the body.
@@ -233,8 +250,15 @@ impl Repetition {
             (Some(expr), None, None) => Ok(Self::Count(expr)),
             (None, Some(expr), None) => Ok(Self::ForEach(expr)),
             (None, None, Some(expr)) => Ok(Self::Enabled(expr)),
-            (_, Some(expr), None) => Err(expr.span.error("Invalid combination of \"count\" and \"for_each\"", "The \"count\" and \"for_each\" meta-arguments are mutually-exclusive, only one should be used to be explicit about the number of resources to be created.")),
-            (.., Some(expr)) => Err(expr.span.error("Invalid combination of \"enabled\" with \"count\" or \"for_each\"", "Only one of these meta-arguments can be used in a block.")),
+            (_, Some(expr), None) => Err(expr.span.error(
+                "Invalid combination of \"count\" and \"for_each\"",
+                "The \"count\" and \"for_each\" meta-arguments are mutually-exclusive, only one \
+                 should be used to be explicit about the number of resources to be created.",
+            )),
+            (.., Some(expr)) => Err(expr.span.error(
+                "Invalid combination of \"enabled\" with \"count\" or \"for_each\"",
+                "Only one of these meta-arguments can be used in a block.",
+            )),
         }
     }
 
@@ -261,7 +285,13 @@ impl Variable {
         ]
         .contains(&&*name)
         {
-            return Err(span.error("Invalid variable name", format!("The variable name \"{name}\" is reserved due to its special meaning inside module blocks.")));
+            return Err(span.error(
+                "Invalid variable name",
+                format!(
+                    "The variable name \"{name}\" is reserved due to its special meaning inside \
+                     module blocks."
+                ),
+            ));
         }
         let body = &mut block.body.with_blocks(&[("validation", 0)])?;
         let ty = body
@@ -273,11 +303,26 @@ impl Variable {
             })
             .transpose()?;
         let nullable = flag(body, "nullable")?.unwrap_or(true);
-        let default = body.take("default").map(|expr| {
-            let invalid = |detail: String| expr.span.error("Invalid default value for variable", detail);
-            let value = convert(&evaluate(&expr, &Constants)?, ty.as_ref().unwrap_or(&Type::Dynamic)).map_err(|error| invalid(format!("This default value is not compatible with the variable's type constraint: {error}.")))?;
-            if value.is_null() && !nullable { Err(invalid("A null default value is not valid when nullable=false.".into())) } else { Ok(value) }
-        }).transpose()?;
+        let default = body
+            .take("default")
+            .map(|expr| {
+                let invalid =
+                    |detail: String| expr.span.error("Invalid default value for variable", detail);
+                let value =
+                    convert(&evaluate(&expr, &Constants)?, ty.as_ref().unwrap_or(&Type::Dynamic))
+                        .map_err(|error| {
+                        invalid(format!(
+                            "This default value is not compatible with the variable's type \
+                             constraint: {error}."
+                        ))
+                    })?;
+                if value.is_null() && !nullable {
+                    Err(invalid("A null default value is not valid when nullable=false.".into()))
+                } else {
+                    Ok(value)
+                }
+            })
+            .transpose()?;
         let variable = Self {
             name,
             span,
@@ -316,8 +361,14 @@ impl ProviderRef {
     pub fn decode(expr: &Expr) -> Result<Self> {
         match &dotted(&unquoted(expr)).unwrap_or_default()[..] {
             [(name, None)] => Ok(Self { name: name.clone(), alias: None, key: None }),
-            [(name, None), (alias, key)] => Ok(Self { name: name.clone(), alias: Some(alias.clone()), key: key.clone() }),
-            _ => Err(expr.span.error("Invalid provider configuration reference", "A provider name is required, optionally followed by a period and a configuration alias.")),
+            [(name, None), (alias, key)] => {
+                Ok(Self { name: name.clone(), alias: Some(alias.clone()), key: key.clone() })
+            }
+            _ => Err(expr.span.error(
+                "Invalid provider configuration reference",
+                "A provider name is required, optionally followed by a period and a configuration \
+                 alias.",
+            )),
         }
     }
 }
@@ -419,23 +470,62 @@ fn ignored_paths(expr: &Expr) -> Result<Vec<Path>> {
 
 fn provisioners(resource: &mut Body) -> Result<Vec<Provisioner>> {
     let shared = only_block(resource, "connection")?;
-    resource.take_blocks("provisioner").into_iter().map(|block| {
-        let mut body = block.body.with_blocks(&[("connection", 0), ("_", 0)])?;
-        let mut choice = |name: &str, no: &str, yes: &str| body.take(name).map_or(Ok(false), |expr| match unquoted(&expr).as_keyword() {
-            Some(word) if *word == *no || *word == *yes => Ok(*word == *yes),
-            _ => Err(expr.span.error(format!("Invalid \"{name}\" keyword"), format!("The \"{name}\" argument requires one of the following keywords: {no} or {yes}."))),
-        });
-        let (on_destroy, continue_on_failure) = (choice("when", "create", "destroy")?, choice("on_failure", "fail", "continue")?);
-        let mut connection = only_block(&mut body, "connection")?;
-        let inherited: Vec<_> = shared.attributes.iter().filter(|attribute| connection.get(&attribute.name).is_none()).cloned().collect();
-        connection.attributes.extend(inherited);
-        let mut references = body.attributes.iter().chain(&connection.attributes).flat_map(|attribute| attribute.expr.references());
-        if let Some(reference) = references.find(|r| on_destroy && !["self", "count", "path", "terraform", "tofu"].contains(&&*r.root) && r.prefix(1) != "each.key") {
-            return Err(reference.span.error("Invalid reference from destroy provisioner", "Destroy-time provisioners and their connection configurations may only reference attributes of the related resource, via 'self', 'count.index', or 'each.key'."));
-        }
-        let connection = Some(connection).filter(|connection| !connection.attributes.is_empty());
-        Ok(Provisioner { kind: block.labels[0].clone(), span: block.span, body: unescaped(body)?, on_destroy, continue_on_failure, connection })
-    }).collect()
+    resource
+        .take_blocks("provisioner")
+        .into_iter()
+        .map(|block| {
+            let mut body = block.body.with_blocks(&[("connection", 0), ("_", 0)])?;
+            let mut choice = |name: &str, no: &str, yes: &str| {
+                body.take(name).map_or(Ok(false), |expr| match unquoted(&expr).as_keyword() {
+                    Some(word) if *word == *no || *word == *yes => Ok(*word == *yes),
+                    _ => Err(expr.span.error(
+                        format!("Invalid \"{name}\" keyword"),
+                        format!(
+                            "The \"{name}\" argument requires one of the following keywords: {no} \
+                             or {yes}."
+                        ),
+                    )),
+                })
+            };
+            let (on_destroy, continue_on_failure) =
+                (choice("when", "create", "destroy")?, choice("on_failure", "fail", "continue")?);
+            let mut connection = only_block(&mut body, "connection")?;
+            let inherited: Vec<_> = shared
+                .attributes
+                .iter()
+                .filter(|attribute| connection.get(&attribute.name).is_none())
+                .cloned()
+                .collect();
+            connection.attributes.extend(inherited);
+            let mut references = body
+                .attributes
+                .iter()
+                .chain(&connection.attributes)
+                .flat_map(|attribute| attribute.expr.references());
+            if let Some(reference) = references.find(|r| {
+                on_destroy
+                    && !["self", "count", "path", "terraform", "tofu"].contains(&&*r.root)
+                    && r.prefix(1) != "each.key"
+            }) {
+                return Err(reference.span.error(
+                    "Invalid reference from destroy provisioner",
+                    "Destroy-time provisioners and their connection configurations may only \
+                     reference attributes of the related resource, via 'self', 'count.index', or \
+                     'each.key'.",
+                ));
+            }
+            let connection =
+                Some(connection).filter(|connection| !connection.attributes.is_empty());
+            Ok(Provisioner {
+                kind: block.labels[0].clone(),
+                span: block.span,
+                body: unescaped(body)?,
+                on_destroy,
+                continue_on_failure,
+                connection,
+            })
+        })
+        .collect()
 }
 
 impl ModuleCall {
@@ -494,7 +584,11 @@ impl Moved {
     pub(crate) fn decode(Block { span, mut body, .. }: Block) -> Result<Self> {
         let (from, to) = (target(&mut body, "from")?, target(&mut body, "to")?);
         if from.resource.is_some() != to.resource.is_some() {
-            return Err(span.error("Invalid \"moved\" addresses", "The \"from\" and \"to\" addresses must either both refer to resources or both refer to modules."));
+            return Err(span.error(
+                "Invalid \"moved\" addresses",
+                "The \"from\" and \"to\" addresses must either both refer to resources or both \
+                 refer to modules.",
+            ));
         }
         body.finish().map(|()| Self { span, from, to })
     }
@@ -509,7 +603,11 @@ impl Removed {
         ])?;
         let (from, mut lifecycle) = (target(body, "from")?, only_block(body, "lifecycle")?);
         if from != from.without_keys() {
-            return Err(block.span.error("Instance keys not allowed", "A removed block applies to all instances of a resource or module, so its address must not have instance keys."));
+            return Err(block.span.error(
+                "Instance keys not allowed",
+                "A removed block applies to all instances of a resource or module, so its address \
+                 must not have instance keys.",
+            ));
         }
         let removed = Self {
             span: block.span,

@@ -155,7 +155,13 @@ impl Module {
 
     fn add(&mut self, block: Block) -> Result<()> {
         if let Some(label) = block.labels.iter().find(|label| !is_identifier(label)) {
-            return Err(block.span.error(format!("Invalid {} name", block.kind), format!("\"{label}\" is not valid. A name must start with a letter or underscore and may contain only letters, digits, underscores, and dashes.")));
+            return Err(block.span.error(
+                format!("Invalid {} name", block.kind),
+                format!(
+                    "\"{label}\" is not valid. A name must start with a letter or underscore and \
+                     may contain only letters, digits, underscores, and dashes."
+                ),
+            ));
         }
         let name = block.labels.first().cloned().unwrap_or_default();
         match &*block.kind.clone() {
@@ -210,8 +216,22 @@ impl Module {
     fn add_locals(&mut self, mut body: Body, overrides: bool) -> Result<()> {
         for attribute in std::mem::take(&mut body.attributes) {
             match (self.locals.insert(attribute.name.clone(), attribute.expr), overrides) {
-                (Some(first), false) => return Err(attribute.span.error("Duplicate local value definition", format!("A local value named \"{}\" was already defined at {}. Local value names must be unique within a module.", attribute.name, first.span))),
-                (None, true) => return Err(attribute.span.error("Missing base local value definition to override", format!("There is no local value named \"{}\".", attribute.name))),
+                (Some(first), false) => {
+                    return Err(attribute.span.error(
+                        "Duplicate local value definition",
+                        format!(
+                            "A local value named \"{}\" was already defined at {}. Local value \
+                             names must be unique within a module.",
+                            attribute.name, first.span
+                        ),
+                    ));
+                }
+                (None, true) => {
+                    return Err(attribute.span.error(
+                        "Missing base local value definition to override",
+                        format!("There is no local value named \"{}\".", attribute.name),
+                    ));
+                }
                 _ => {}
             }
         }
@@ -223,7 +243,14 @@ impl Module {
         if let Some(expr) = body.take("required_version") {
             let allowed = constraints(&expr)?;
             if !Version::parse(LANGUAGE_VERSION).is_some_and(|version| allowed.allow(&version)) {
-                return Err(expr.span.error("Unsupported OpenTofu Core version", format!("This configuration does not support version {LANGUAGE_VERSION} of the OpenTofu language, which isopod implements. To proceed, update this version constraint.")));
+                return Err(expr.span.error(
+                    "Unsupported OpenTofu Core version",
+                    format!(
+                        "This configuration does not support version {LANGUAGE_VERSION} of the \
+                         OpenTofu language, which isopod implements. To proceed, update this \
+                         version constraint."
+                    ),
+                ));
             }
         }
         body.take("language");
@@ -250,7 +277,11 @@ impl Module {
             }
         }
         if let Some(cloud) = body.take_blocks("cloud").pop() {
-            return Err(cloud.span.error("Unsupported backend type", "isopod does not support the cloud block. Use a backend block of type local, http, s3, kubernetes or etcdv3."));
+            return Err(cloud.span.error(
+                "Unsupported backend type",
+                "isopod does not support the cloud block. Use a backend block of type local, \
+                 http, s3, kubernetes or etcdv3.",
+            ));
         }
         for backend in body.take_blocks("backend") {
             let span = backend.span.clone();
@@ -277,7 +308,8 @@ fn duplicate(kind: &str, span: &Span, first: &Span) -> Diagnostic {
     span.error(
         format!("Duplicate {kind} configuration"),
         format!(
-            "The same {kind} was already declared at {first}. Names must be unique within a module."
+            "The same {kind} was already declared at {first}. Names must be unique within a \
+             module."
         ),
     )
 }
@@ -313,8 +345,18 @@ fn requirement(name: &str, expr: &Expr) -> Result<Requirement> {
         match evaluate(key, &Constants)?.as_str() {
             Some("source") => address = constant_text(value)?,
             Some("version") => version = constraints(value)?,
-            Some("configuration_aliases") => for item in value.as_list()? { aliases.extend(ProviderRef::decode(item)?.alias); },
-            _ => return Err(key.span.error("Invalid required_providers object", "required_providers objects can only contain \"version\", \"source\" and \"configuration_aliases\" attributes.")),
+            Some("configuration_aliases") => {
+                for item in value.as_list()? {
+                    aliases.extend(ProviderRef::decode(item)?.alias);
+                }
+            }
+            _ => {
+                return Err(key.span.error(
+                    "Invalid required_providers object",
+                    "required_providers objects can only contain \"version\", \"source\" and \
+                     \"configuration_aliases\" attributes.",
+                ));
+            }
         }
     }
     Ok(Requirement { source: source(&address)?, version, aliases })
@@ -339,10 +381,21 @@ impl Merged {
         let is_default_provider = &*block.kind == "provider" && alias.is_empty();
         let key = (block.kind.clone(), block.labels.clone(), alias);
         match (self.positions.get(&key).filter(|_| !block.labels.is_empty()), overrides) {
-            (Some(first), false) => return Err(duplicate(&block.kind, &block.span, &self.blocks[*first].span)),
+            (Some(first), false) => {
+                return Err(duplicate(&block.kind, &block.span, &self.blocks[*first].span));
+            }
             (Some(base), true) => merge(&mut self.blocks[*base].body, block.body)?,
-            (None, true) if !is_default_provider => return Err(block.span.error(format!("Missing {} to override", block.kind), "An override file can only override a block that is defined in a primary configuration file.")),
-            (None, _) => { self.positions.insert(key, self.blocks.len()); self.blocks.push(block); }
+            (None, true) if !is_default_provider => {
+                return Err(block.span.error(
+                    format!("Missing {} to override", block.kind),
+                    "An override file can only override a block that is defined in a primary \
+                     configuration file.",
+                ));
+            }
+            (None, _) => {
+                self.positions.insert(key, self.blocks.len());
+                self.blocks.push(block);
+            }
         }
         Ok(())
     }

@@ -244,7 +244,11 @@ fn check_call(call: &ModuleCall, child: &Module, repeated: bool) -> Result<(), D
         )
     }));
     if repeated && child.providers.iter().any(|block| block.body.finish().is_err()) {
-        errors.push(call.span.error("Module is incompatible with count, for_each, and depends_on", "This module has its own provider configuration. Move that to the root module and pass it in with the providers argument."));
+        errors.push(call.span.error(
+            "Module is incompatible with count, for_each, and depends_on",
+            "This module has its own provider configuration. Move that to the root module and \
+             pass it in with the providers argument.",
+        ));
     }
     errors.extend(child.imports.iter().map(|import| {
         import.span.error(

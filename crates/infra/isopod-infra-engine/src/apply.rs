@@ -13,7 +13,7 @@ use isopod_infra_model::{
     Action, Change, ChangeRequest, Diagnostics, Key, Mode, Object, ObjectId, PlanMode,
     ProviderAddress, Snapshot, random_uuid,
 };
-use isopod_infra_values::{Marks, Value, format_path};
+use isopod_infra_values::{Marks, Step, Value, format_path};
 
 use crate::destroy::StoredGraph;
 use crate::graph::Item;
@@ -139,10 +139,23 @@ impl<'a> Walk<'a> {
                 let handle = self.handle_for(node, job, &block.resource)?;
                 let config = self.configuration(block, &handle, &scope)?;
                 match change.filter(|change| change.action != Action::Read) {
-                    _ if !config.is_wholly_known() && block.resource.mode == Mode::Ephemeral => Value::UNKNOWN.marked(Marks::EPHEMERAL),
-                    _ if !config.is_wholly_known() => return Err(Diagnostic::error("Configuration contains unknown value", format!("The arguments of {id} depend on something that this plan does not create.")).into()),
+                    _ if !config.is_wholly_known() && block.resource.mode == Mode::Ephemeral => {
+                        Value::UNKNOWN.marked(Marks::EPHEMERAL)
+                    }
+                    _ if !config.is_wholly_known() => {
+                        return Err(Diagnostic::error(
+                            "Configuration contains unknown value",
+                            format!(
+                                "The arguments of {id} depend on something that this plan does \
+                                 not create."
+                            ),
+                        )
+                        .into());
+                    }
                     None => self.read(node, block, &handle, &id, &config)?,
-                    Some(change) => self.create_or_update(node, block, &handle, &change, &config, &scope)?,
+                    Some(change) => {
+                        self.create_or_update(node, block, &handle, &change, &config, &scope)?
+                    }
                 }
             }
         };
@@ -167,16 +180,7 @@ impl<'a> Walk<'a> {
         };
         let diff = self.diff(block, handle, &id.address, &prior, config, None)?;
         let (before, planned) = (prior.value.deep_unmarked(), diff.planned.value.deep_unmarked());
-        let inconsistent = |summary: &str, path: &[_]| {
-            Diagnostic::error(
-                summary,
-                format!(
-                    "For {id}, {} produced a value for {} that differs from the planned one. This is a bug in the provider, or a function such as file() returned another result than during the plan.",
-                    handle.address,
-                    format_path(path)
-                ),
-            )
-        };
+        let inconsistent = |summary, path: &[_]| inconsistent(summary, id, handle, path);
         let replaced = diff.action.is_replace().then(|| diff.replace_paths.concat());
         if let Some(path) = replaced.or_else(|| {
             inconsistency(&change.after.deep_unmarked(), &planned).filter(|_| !diff.legacy)
@@ -216,7 +220,15 @@ impl<'a> Walk<'a> {
             );
         }
         if outcome.is_ok() && !result.value.is_wholly_known() {
-            outcome = Err(Diagnostic::error("Provider returned invalid result object after apply", format!("{} left values of {id} unknown. They are stored as null. This is a bug in the provider.", handle.address)).into());
+            outcome = Err(Diagnostic::error(
+                "Provider returned invalid result object after apply",
+                format!(
+                    "{} left values of {id} unknown. They are stored as null. This is a bug in \
+                     the provider.",
+                    handle.address
+                ),
+            )
+            .into());
         }
         let provisioners: Vec<&Provisioner> = block
             .provisioners
@@ -443,6 +455,18 @@ impl<'a> Walk<'a> {
         objects.into_iter().for_each(|(id, object)| state.set(id, object));
         Ok(recorded?)
     }
+}
+
+fn inconsistent(summary: &str, id: &ObjectId, handle: &Handle, path: &[Step]) -> Diagnostic {
+    let (provider, path) = (&handle.address, format_path(path));
+    Diagnostic::error(
+        summary,
+        format!(
+            "For {id}, {provider} produced a value for {path} that differs from the planned one. \
+             This is a bug in the provider, or a function such as file() returned another result \
+             than during the plan."
+        ),
+    )
 }
 
 impl Work for Apply<'_> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use isopod_infra_language::{
-    Bindings, Block, Body, Result, Scope, describe_references, evaluate, suggest,
+    Attribute, Bindings, Block, Body, Result, Scope, describe_references, evaluate, suggest,
 };
 use isopod_infra_model::{AttributeSchema, Diagnostics, NestedSchema, Nesting, Schema};
 use isopod_infra_values::{Attributes, Marks, Name, Type, Value, convert};
@@ -24,32 +24,8 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
     };
     let (mut values, mut errors) = (Attributes::new(), Vec::new());
     for attribute in &body.attributes {
-        let (name, expr) = (&attribute.name, &attribute.expr);
-        let Some((name, wanted)) = schema.attributes.get_key_value(name) else {
-            let hint = if schema.blocks.contains_key(name) {
-                format!(" Did you mean to define a block of type \"{name}\"?")
-            } else {
-                suggest(name, schema.attributes.keys())
-            };
-            errors.push(attribute.span.error(
-                "Unsupported argument",
-                format!("An argument named \"{name}\" is not expected here.{hint}"),
-            ));
-            continue;
-        };
-        let value = evaluate(expr, scope).and_then(|value| {
-            convert(&value, &constraint(wanted)).map_err(|error| {
-                expr.span
-                    .error(
-                        "Incorrect attribute value type",
-                        format!("Inappropriate value for attribute \"{name}\": {error}."),
-                    )
-                    .with_values(describe_references(expr, scope))
-            })
-        });
-        match value {
-            Ok(value) if !wanted.required && !wanted.optional && value.is_known() && !value.is_null() => errors.push(expr.span.error("Invalid Configuration for Read-Only Attribute", format!("The provider decides the value of \"{name}\". Remove it from the configuration."))),
-            Ok(value) => drop(values.insert(name.clone(), value)),
+        match decode_attribute(attribute, schema, scope) {
+            Ok((name, value)) => drop(values.insert(name.clone(), value)),
             Err(error) => errors.push(error),
         }
     }
@@ -82,7 +58,8 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
             None => {
                 let hint = if schema.attributes.contains_key(name) {
                     format!(
-                        " Did you mean to define argument \"{name}\"? If so, use the equals sign to assign it a value."
+                        " Did you mean to define argument \"{name}\"? If so, use the equals sign \
+                         to assign it a value."
                     )
                 } else {
                     suggest(name, schema.blocks.keys())
@@ -111,6 +88,38 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
         values.entry(name.clone()).or_insert_with(|| Value::Null(attribute.ty.clone()));
     }
     if errors.is_empty() { Ok(Value::Object(values.into())) } else { Err(errors) }
+}
+
+/// Returns an attribute's value with the schema's copy of its name, which all instances share.
+fn decode_attribute<'a>(
+    Attribute { name, span, expr }: &Attribute,
+    schema: &'a Schema,
+    scope: &dyn Scope,
+) -> Result<(&'a Name, Value)> {
+    let Some((name, wanted)) = schema.attributes.get_key_value(name) else {
+        let hint = if schema.blocks.contains_key(name) {
+            format!(" Did you mean to define a block of type \"{name}\"?")
+        } else {
+            suggest(name, schema.attributes.keys())
+        };
+        return Err(span.error(
+            "Unsupported argument",
+            format!("An argument named \"{name}\" is not expected here.{hint}"),
+        ));
+    };
+    let value = convert(&evaluate(expr, scope)?, &constraint(wanted)).map_err(|error| {
+        let detail = format!("Inappropriate value for attribute \"{name}\": {error}.");
+        expr.span
+            .error("Incorrect attribute value type", detail)
+            .with_values(describe_references(expr, scope))
+    })?;
+    if !wanted.required && !wanted.optional && value.is_known() && !value.is_null() {
+        let detail = format!(
+            "The provider decides the value of \"{name}\". Remove it from the configuration."
+        );
+        return Err(expr.span.error("Invalid Configuration for Read-Only Attribute", detail));
+    }
+    Ok((name, value))
 }
 
 /// Returns the type of an attribute in which nested attributes that are not required may be left out.

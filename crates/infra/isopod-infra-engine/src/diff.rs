@@ -36,7 +36,8 @@ impl Walk<'_> {
                 handle.schema.without_write_only(&config).marked_paths(Marks::EPHEMERAL).first()
         {
             let detail = format!(
-                "The attribute {} is stored in the state, so it cannot take an ephemeral value. Only write-only attributes can.",
+                "The attribute {} is stored in the state, so it cannot take an ephemeral value. \
+                 Only write-only attributes can.",
                 format_path(path)
             );
             return Err(locate(&block.body, path)

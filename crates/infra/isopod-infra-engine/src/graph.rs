@@ -386,10 +386,20 @@ impl<'a> Graph<'a> {
     pub(crate) fn resolve(&self, module: usize, traversal: &Traversal) -> Result<Referent> {
         let (module, root) = (&self.modules[module], &*traversal.root);
         let name = |index| {
-            traversal.name(index).ok_or_else(|| traversal.span.error("Invalid reference", match root {
-            "var" | "local" | "module" | "data" | "ephemeral" => format!("The \"{root}\" object cannot be accessed directly. Instead, access one of its attributes."),
-            _ => "A reference to a resource type must be followed by at least one attribute access, specifying the resource name.".into(),
-        }))
+            traversal.name(index).ok_or_else(|| {
+                traversal.span.error(
+                    "Invalid reference",
+                    match root {
+                        "var" | "local" | "module" | "data" | "ephemeral" => format!(
+                            "The \"{root}\" object cannot be accessed directly. Instead, access \
+                             one of its attributes."
+                        ),
+                        _ => "A reference to a resource type must be followed by at least one \
+                              attribute access, specifying the resource name."
+                            .into(),
+                    },
+                )
+            })
         };
         let (key, steps) = match root {
             "count" | "each" | "self" | "path" | "terraform" | "tofu" => {
@@ -482,7 +492,8 @@ impl<'a> Graph<'a> {
         Err(Diagnostic::error(
             "Provider configuration not present",
             format!(
-                "There is no configuration of the provider {} with the alias \"{}\". Add a provider block, or pass one in the module's providers argument.",
+                "There is no configuration of the provider {} with the alias \"{}\". Add a \
+                 provider block, or pass one in the module's providers argument.",
                 source.short(),
                 alias.unwrap_or_default()
             ),

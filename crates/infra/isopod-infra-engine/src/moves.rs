@@ -71,7 +71,16 @@ pub(crate) fn apply(
     let mut statements = HashMap::<&str, Vec<Statement<'_>>>::new();
     for module in config.descendants() {
         for moved in &module.module.moved {
-            diagnostics.extend(still_declared(module, &moved.from, &moved.to).then(|| moved.span.error("Moved object still exists", format!("This statement declares a move from {}, but that is still declared in the configuration.", moved.from))));
+            diagnostics.extend(still_declared(module, &moved.from, &moved.to).then(|| {
+                moved.span.error(
+                    "Moved object still exists",
+                    format!(
+                        "This statement declares a move from {}, but that is still declared in \
+                         the configuration.",
+                        moved.from
+                    ),
+                )
+            }));
             let name = moved.from.resource.as_ref().map(|(resource, _)| &resource.name).or(moved
                 .from
                 .module
@@ -86,7 +95,16 @@ pub(crate) fn apply(
             });
         }
         for removed in &module.module.removed {
-            diagnostics.extend(is_declared(module, &removed.from).then(|| removed.span.error("Removed block still exists", format!("This statement declares a removal of {}, but that is still declared in the configuration.", removed.from))));
+            diagnostics.extend(is_declared(module, &removed.from).then(|| {
+                removed.span.error(
+                    "Removed block still exists",
+                    format!(
+                        "This statement declares a removal of {}, but that is still declared in \
+                         the configuration.",
+                        removed.from
+                    ),
+                )
+            }));
         }
     }
     let mut moves = Vec::new();

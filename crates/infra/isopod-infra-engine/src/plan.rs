@@ -243,9 +243,20 @@ impl Walk<'_> {
             return Ok(Value::Null(schema.ty.clone()).into());
         };
         let previous_address = self.moves.get(&id.address).cloned();
-        let upgraded = match previous_address.as_ref().map(|address| &address.resource.kind).filter(|old| *old != kind) {
+        let upgraded = match previous_address
+            .as_ref()
+            .map(|address| &address.resource.kind)
+            .filter(|old| *old != kind)
+        {
             Some(old) => handle.provider.move_from(kind, old, &stored),
-            None if stored.schema_version > schema.version => Err(Diagnostic::error("Resource instance managed by newer provider version", format!("The current state of {id} was created by a newer provider version than is currently selected. Upgrade the provider to work with this state."))).into(),
+            None if stored.schema_version > schema.version => Err(Diagnostic::error(
+                "Resource instance managed by newer provider version",
+                format!(
+                    "The current state of {id} was created by a newer provider version than is \
+                     currently selected. Upgrade the provider to work with this state."
+                ),
+            ))
+            .into(),
             None => handle.provider.upgrade(kind, &stored),
         };
         let mut upgraded = self.accept(upgraded, id, None)?.object;
@@ -334,7 +345,14 @@ impl Walk<'_> {
             self.accept(handle.provider.read(kind, &imported), id, None)?.object
         };
         if current.value.is_null() {
-            return Err(Diagnostic::error("Cannot import non-existent remote object", format!("While attempting to import an existing object to {id}, the provider detected that no object exists with the given id.")).into());
+            return Err(Diagnostic::error(
+                "Cannot import non-existent remote object",
+                format!(
+                    "While attempting to import an existing object to {id}, the provider detected \
+                     that no object exists with the given id."
+                ),
+            )
+            .into());
         }
         current.value = handle.schema.mark_sensitive(&current.value);
         lock(&self.state).set(
@@ -353,7 +371,11 @@ impl Walk<'_> {
     ) -> Result<bool, Diagnostics> {
         for expr in &block.replace_triggered_by {
             let invalid = || {
-                expr.span.error("Invalid replace_triggered_by expression", "Only references to managed resources, their instances and their attributes are allowed here.")
+                expr.span.error(
+                    "Invalid replace_triggered_by expression",
+                    "Only references to managed resources, their instances and their attributes \
+                     are allowed here.",
+                )
             };
             let root = *expr.references().first().ok_or_else(invalid)?;
             let Referent::Node(node, used) = self.graph.resolve(job.module.module, root)? else {
@@ -540,5 +562,13 @@ pub(crate) fn check_prevent_destroy(
     {
         return Ok(());
     }
-    Err(block.span.error("Instance cannot be destroyed", format!("Resource {id} has lifecycle.prevent_destroy set, but the plan calls for this resource to be destroyed. To avoid this error and continue with the plan, either disable lifecycle.prevent_destroy or reduce the scope of the plan using the -target flag.")))
+    Err(block.span.error(
+        "Instance cannot be destroyed",
+        format!(
+            "Resource {id} has lifecycle.prevent_destroy set, but the plan calls for this \
+             resource to be destroyed. To avoid this error and continue with the plan, either \
+             disable lifecycle.prevent_destroy or reduce the scope of the plan using the -target \
+             flag."
+        ),
+    ))
 }

@@ -134,7 +134,16 @@ impl Walk<'_> {
         if let Some(provider) = self.context.providers.stand_in(&address.source, instance) {
             return Ok(Handle { address, provider, schema });
         }
-        let slot = lock(&self.providers).get(&address).cloned().ok_or_else(|| Diagnostic::error("Provider configuration not present", format!("To work with {resource} its provider configuration {address} is required, but it is not in the configuration. Add it, and remove it only after its resources are destroyed.")))?;
+        let slot = lock(&self.providers).get(&address).cloned().ok_or_else(|| {
+            Diagnostic::error(
+                "Provider configuration not present",
+                format!(
+                    "To work with {resource} its provider configuration {address} is required, \
+                     but it is not in the configuration. Add it, and remove it only after its \
+                     resources are destroyed."
+                ),
+            )
+        })?;
         // The first user reports a failure to start; the others fail without a word.
         let running = slot.running.get_or_init(|| {
             self.start_provider(&address, &slot)

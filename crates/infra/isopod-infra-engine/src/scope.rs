@@ -122,19 +122,23 @@ impl Scope for ModuleScope<'_> {
                 )),
                 ("count", _) => invalid(
                     "Reference to \"count\" in non-counted context",
-                    "The \"count\" object can only be used in \"module\", \"resource\", and \"data\" blocks, and only when the \"count\" argument is set.",
+                    "The \"count\" object can only be used in \"module\", \"resource\", and \
+                     \"data\" blocks, and only when the \"count\" argument is set.",
                 ),
                 ("each", _) => invalid(
                     "Reference to \"each\" in context without for_each",
-                    "The \"each\" object can be used only in \"module\" or \"resource\" blocks, and only when the \"for_each\" argument is set.",
+                    "The \"each\" object can be used only in \"module\" or \"resource\" blocks, \
+                     and only when the \"for_each\" argument is set.",
                 ),
                 ("self", _) => invalid(
                     "Invalid \"self\" reference",
-                    "The \"self\" object is not available in this context. This object can be used only in resource provisioner, connection, and postcondition blocks.",
+                    "The \"self\" object is not available in this context. This object can be \
+                     used only in resource provisioner, connection, and postcondition blocks.",
                 ),
                 (root, _) => invalid(
                     &format!("Invalid \"{root}\" attribute"),
-                    "The valid references are path.module, path.root, path.cwd and terraform.workspace.",
+                    "The valid references are path.module, path.root, path.cwd and \
+                     terraform.workspace.",
                 ),
             },
         }

@@ -275,7 +275,16 @@ impl<'a> Walk<'a> {
         if let Some(message) = variable.deprecated.as_ref().filter(|_| {
             self.phase == Phase::Plan && given.as_ref().is_some_and(|value| !value.is_null())
         }) {
-            self.report(Diagnostic::warning("Variable marked as deprecated by the module author", format!("Variable \"{name}\" is marked as deprecated with the following message:\n{message}")).at(span));
+            self.report(
+                Diagnostic::warning(
+                    "Variable marked as deprecated by the module author",
+                    format!(
+                        "Variable \"{name}\" is marked as deprecated with the following \
+                         message:\n{message}"
+                    ),
+                )
+                .at(span),
+            );
         }
         let value = given
             .filter(|value| variable.nullable || !value.is_null())
@@ -322,14 +331,31 @@ impl<'a> Walk<'a> {
         let value = evaluate(&output.value, &scope)?;
         let marks = value.deep_marks();
         if (is_root && output.ephemeral) || (marks.has(Marks::EPHEMERAL) && !output.ephemeral) {
-            return Err(output.span.error("Output does not allow ephemeral value", "Only an output of a child module that has ephemeral = true can hold an ephemeral value.").into());
+            return Err(output
+                .span
+                .error(
+                    "Output does not allow ephemeral value",
+                    "Only an output of a child module that has ephemeral = true can hold an \
+                     ephemeral value.",
+                )
+                .into());
         }
         if is_root
             && marks.has(Marks::SENSITIVE)
             && !output.sensitive
             && self.phase != Phase::Validate
         {
-            return Err(output.span.error("Output refers to sensitive values", "To reduce the risk of accidentally exporting sensitive data that was intended to be only internal, any root module output containing sensitive data must be explicitly marked as sensitive.\n\nIf you do intend to export this data, annotate the output value as sensitive by adding the following argument:\n    sensitive = true").into());
+            return Err(output
+                .span
+                .error(
+                    "Output refers to sensitive values",
+                    "To reduce the risk of accidentally exporting sensitive data that was \
+                     intended to be only internal, any root module output containing sensitive \
+                     data must be explicitly marked as sensitive.\n\nIf you do intend to export \
+                     this data, annotate the output value as sensitive by adding the following \
+                     argument:\n    sensitive = true",
+                )
+                .into());
         }
         let value = if is_root { value.deep_unmarked() } else { value }
             .marked(declared_marks(output.sensitive, output.ephemeral));
@@ -346,7 +372,18 @@ impl<'a> Walk<'a> {
             let scope = Bindings(&outer, &instance.binding);
             let mut parts = Vec::new();
             for (name, key) in &import.to {
-                let key = key.as_ref().map(|expr| Key::from_value(&evaluate(expr, &scope)?).ok_or_else(|| expr.span.error("Invalid import address", "An instance key must be a string or number that is known during the plan."))).transpose()?;
+                let key = key
+                    .as_ref()
+                    .map(|expr| {
+                        Key::from_value(&evaluate(expr, &scope)?).ok_or_else(|| {
+                            expr.span.error(
+                                "Invalid import address",
+                                "An instance key must be a string or number that is known during \
+                                 the plan.",
+                            )
+                        })
+                    })
+                    .transpose()?;
                 parts.push((name.clone(), key.unwrap_or_default()));
             }
             let address = Target::from_parts(&parts)
@@ -360,7 +397,15 @@ impl<'a> Walk<'a> {
             let Value::String(id) =
                 evaluate_as(&import.id, &Type::String, "Invalid import id argument", &scope)?
             else {
-                return Err(import.id.span.error("Invalid import id argument", "The import ID must be known during the plan, and neither null nor sensitive.").into());
+                return Err(import
+                    .id
+                    .span
+                    .error(
+                        "Invalid import id argument",
+                        "The import ID must be known during the plan, and neither null nor \
+                         sensitive.",
+                    )
+                    .into());
             };
             if lock(&self.imports)
                 .insert(address.clone(), (id.to_string(), import.span.clone()))

@@ -85,13 +85,26 @@ fn expand(path: &str) -> Outcome<String> {
 
 fn read(call: &Call<'_>) -> Outcome<Vec<u8>> {
     std::fs::read(expand(call.text(0))?).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => bad(0, format!("no file exists at {}; this function works only with files that are distributed as part of the configuration source code", quote(call.text(0)))),
+        ErrorKind::NotFound => bad(
+            0,
+            format!(
+                "no file exists at {}; this function works only with files that are distributed \
+                 as part of the configuration source code",
+                quote(call.text(0))
+            ),
+        ),
         _ => bad(0, format!("cannot read {}: {error}", quote(call.text(0)))),
     })
 }
 
 fn read_text(call: &Call<'_>) -> Outcome<String> {
-    Ok(String::from_utf8(read(call)?).map_err(|_| format!("contents of {} are not valid UTF-8; use the filebase64 function to obtain the Base64 encoded contents", quote(call.text(0))))?)
+    Ok(String::from_utf8(read(call)?).map_err(|_| {
+        format!(
+            "contents of {} are not valid UTF-8; use the filebase64 function to obtain the Base64 \
+             encoded contents",
+            quote(call.text(0))
+        )
+    })?)
 }
 
 fn file_set(call: &Call<'_>) -> Outcome {

@@ -90,7 +90,9 @@ fn range(call: &Call<'_>) -> Outcome {
     let mut items = Vec::new();
     while end.cmp(&next) as i64 == direction {
         if items.len() == MAX_RANGE {
-            return Err("more than 1024 values were generated; either decrease the difference between start and end or use a smaller step".into());
+            return Err("more than 1024 values were generated; either decrease the difference \
+                        between start and end or use a smaller step"
+                .into());
         }
         items.push(next.clone().into());
         next = next.plus(&step).ok_or("the result is not a number")?;

@@ -32,9 +32,29 @@ pub(crate) const TABLE: &[Entry] = &[
 fn to(call: &Call<'_>, ty: &Type) -> Outcome {
     let value = &call.args[0];
     convert(value, ty).map_err(|_| match (value.as_str(), ty) {
-        (Some(text), Type::Number) => bad(0, format!("cannot convert {} to number; given string must be a decimal representation of a number", quote(text))),
-        (Some(text), Type::Bool) => bad(0, format!("cannot convert {} to bool; only the strings \"true\" or \"false\" are allowed", quote(text))),
-        _ => bad(0, format!("cannot convert {} to {}", value.ty().describe(), ty.describe().replace("dynamic", "any single type"))),
+        (Some(text), Type::Number) => bad(
+            0,
+            format!(
+                "cannot convert {} to number; given string must be a decimal representation of a \
+                 number",
+                quote(text)
+            ),
+        ),
+        (Some(text), Type::Bool) => bad(
+            0,
+            format!(
+                "cannot convert {} to bool; only the strings \"true\" or \"false\" are allowed",
+                quote(text)
+            ),
+        ),
+        _ => bad(
+            0,
+            format!(
+                "cannot convert {} to {}",
+                value.ty().describe(),
+                ty.describe().replace("dynamic", "any single type")
+            ),
+        ),
     })
 }
 

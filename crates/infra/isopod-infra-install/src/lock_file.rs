@@ -74,7 +74,8 @@ impl LockFile {
     /// Writes the lock file of the current directory.
     pub fn write(&self) -> Result<()> {
         let mut text = String::from(
-            "# This file is maintained automatically by \"tofu init\".\n# Manual edits may be lost in future updates.\n",
+            "# This file is maintained automatically by \"tofu init\".\n# Manual edits may be \
+             lost in future updates.\n",
         );
         for (source, Locked { host, version, constraints, hashes }) in &self.providers {
             let [_, namespace, name] = source.parts();

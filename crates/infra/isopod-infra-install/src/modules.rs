@@ -67,7 +67,13 @@ impl Loader for InstalledModules {
     fn locate(&self, request: &ModuleRequest<'_>) -> Result<String> {
         let found =
             request.local.clone().or_else(|| self.find(request).map(|record| record.dir.clone()));
-        found.ok_or_else(|| Diagnostic::error("Module not installed", "This module is not yet installed, or its source or version has changed. Run \"isopod infra init\" to install all modules required by this configuration."))
+        found.ok_or_else(|| {
+            Diagnostic::error(
+                "Module not installed",
+                "This module is not yet installed, or its source or version has changed. Run \
+                 \"isopod infra init\" to install all modules required by this configuration.",
+            )
+        })
     }
 }
 
@@ -253,7 +259,10 @@ impl<'a> ModuleInstaller<'a> {
         let header = response.header("x-terraform-get").map(str::to_owned);
         let body: serde_json::Value =
             serde_json::from_slice(&response.bytes(1 << 20)?).unwrap_or_default();
-        let location = body["location"].as_str().map(str::to_owned).or(header).ok_or("the address is not a zip or tar.gz archive, and the server named no other in X-Terraform-Get")?;
+        let location = body["location"].as_str().map(str::to_owned).or(header).ok_or(
+            "the address is not a zip or tar.gz archive, and the server named no other in \
+             X-Terraform-Get",
+        )?;
         let location = if ["/", "./", "../"].iter().any(|prefix| location.starts_with(prefix)) {
             url.join(&location)?.into()
         } else {
@@ -273,7 +282,12 @@ impl<'a> ModuleInstaller<'a> {
             .split_once("::")
             .filter(|(method, _)| !method.contains('/'))
             .unwrap_or(("", &package));
-        let mut url = Url::parse(address).map_err(|_| format!("\"{source}\" is not a valid source address; a relative path must start with ./ or ../"))?;
+        let mut url = Url::parse(address).map_err(|_| {
+            format!(
+                "\"{source}\" is not a valid source address; a relative path must start with ./ \
+                 or ../"
+            )
+        })?;
         let mut option = |name: &str| {
             let (taken, kept): (Vec<_>, Vec<_>) =
                 url.query_pairs().into_owned().partition(|(key, _)| key == name);
@@ -294,17 +308,36 @@ impl<'a> ModuleInstaller<'a> {
         match (method, url.scheme()) {
             ("git", _) => clone(&url, reference.as_deref(), shallow.as_deref(), target)?,
             ("" | "file", "file") if is_archive => unpack(Path::new(url.path()), target)?,
-            ("" | "file", "file") => std::os::unix::fs::symlink(url.to_file_path().map_err(|()| "invalid path")?, target)?,
+            ("" | "file", "file") => std::os::unix::fs::symlink(
+                url.to_file_path().map_err(|()| "invalid path")?,
+                target,
+            )?,
             ("" | "http" | "https", "http" | "https") if is_archive => {
                 let archive = self.network.download(&url)?;
-                if checksum.is_some_and(|wanted| Some(wanted) != sha256(archive.path()).ok().map(|sum| format!("sha256:{sum}"))) { return Err("the archive does not match its checksum, which must be sha256".into()); }
+                if checksum.is_some_and(|wanted| {
+                    Some(wanted) != sha256(archive.path()).ok().map(|sum| format!("sha256:{sum}"))
+                }) {
+                    return Err(
+                        "the archive does not match its checksum, which must be sha256".into()
+                    );
+                }
                 unpack(archive.path(), target)?;
             }
             ("" | "http" | "https", "http" | "https") if depth < MAX_REDIRECTIONS => {
                 url.query_pairs_mut().append_pair("terraform-get", "1");
-                return Ok(join_path(&self.fetch(&self.redirection(&url, false)?, target, depth + 1)?, &directory));
+                return Ok(join_path(
+                    &self.fetch(&self.redirection(&url, false)?, target, depth + 1)?,
+                    &directory,
+                ));
             }
-            (method, scheme) => return Err(format!("isopod does not support module sources of the kind \"{}\"; it supports paths, git, HTTP archives and registries", if method.is_empty() { scheme } else { method }).into()),
+            (method, scheme) => {
+                return Err(format!(
+                    "isopod does not support module sources of the kind \"{}\"; it supports \
+                     paths, git, HTTP archives and registries",
+                    if method.is_empty() { scheme } else { method }
+                )
+                .into());
+            }
         }
         Ok(directory)
     }

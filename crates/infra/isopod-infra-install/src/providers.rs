@@ -55,7 +55,8 @@ pub fn find_executable(
         Diagnostic::error(
             "Required plugins are not installed",
             format!(
-                "The provider {source} {why}. To install the providers of this configuration, run:\n  isopod infra init"
+                "The provider {source} {why}. To install the providers of this configuration, \
+                 run:\n  isopod infra init"
             ),
         )
     };
@@ -65,7 +66,8 @@ pub fn find_executable(
             return Err(Diagnostic::error(
                 "Inconsistent dependency lock file",
                 format!(
-                    "The provider {source} is required by this configuration but no version is selected. To select one, run:\n  isopod infra init"
+                    "The provider {source} is required by this configuration but no version is \
+                     selected. To select one, run:\n  isopod infra init"
                 ),
             ));
         }
@@ -191,7 +193,8 @@ impl<'a> ProviderInstaller<'a> {
         if let Some(pinned) = pinned {
             if !constraints.allow(&pinned.version) {
                 return Err(unavailable(format!(
-                    "locked provider {source} {} does not match configured version constraint {wanted}; must use init -upgrade to allow selection of new versions",
+                    "locked provider {source} {} does not match configured version constraint \
+                     {wanted}; must use init -upgrade to allow selection of new versions",
                     pinned.version
                 )));
             }
@@ -322,7 +325,8 @@ impl<'a> ProviderInstaller<'a> {
         offer: &Offer<'_>,
         entry: &mut Locked,
     ) -> Result<String, Failure> {
-        const MISMATCH: &str = "the package does not match any of the checksums previously recorded in the dependency lock file";
+        const MISMATCH: &str = "the package does not match any of the checksums previously \
+                                recorded in the dependency lock file";
         let target = package_directory(&self.target, &entry.host, source, &offer.version);
         let cached = self
             .config
@@ -382,7 +386,13 @@ impl<'a> ProviderInstaller<'a> {
         match origin {
             Origin::Directory(root) => {
                 let archive = tempfile::NamedTempFile::new()?;
-                fs::copy(root.join(format!("{host}/{namespace}/{name}/terraform-provider-{name}_{version}_{platform}.zip")), archive.path())?;
+                fs::copy(
+                    root.join(format!(
+                        "{host}/{namespace}/{name}/terraform-provider-{name}_{version}_{platform}.\
+                         zip"
+                    )),
+                    archive.path(),
+                )?;
                 Ok(Download { archive, hashes: BTreeSet::new(), trust: "unauthenticated".into() })
             }
             Origin::NetworkMirror(base) => {

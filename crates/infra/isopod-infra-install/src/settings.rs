@@ -167,7 +167,13 @@ impl CliConfig {
                                 .map(|url| Origin::NetworkMirror(url.trim_end_matches('/').into())),
                             _ => None,
                         };
-                        let origin = origin.ok_or_else(|| block.span.error("Unsupported provider installation method", "isopod supports direct, filesystem_mirror with a path, network_mirror with a url, and dev_overrides."))?;
+                        let origin = origin.ok_or_else(|| {
+                            block.span.error(
+                                "Unsupported provider installation method",
+                                "isopod supports direct, filesystem_mirror with a path, \
+                                 network_mirror with a url, and dev_overrides.",
+                            )
+                        })?;
                         let patterns = |name| {
                             value(&block.body, name).map(|list| {
                                 list.children()

@@ -26,7 +26,9 @@ pub fn verify_signature(message: &[u8], signature: &[u8], keyring: &[u8]) -> Res
     if valid {
         Ok(())
     } else {
-        Err("the signature of the checksums is not valid for any of the provider's keys (RSA and Ed25519 with SHA-2 are supported)".into())
+        Err("the signature of the checksums is not valid for any of the provider's keys (RSA and \
+             Ed25519 with SHA-2 are supported)"
+            .into())
     }
 }
 

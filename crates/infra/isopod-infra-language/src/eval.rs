@@ -521,7 +521,14 @@ fn iterate(
         };
         if !each.group && groups.contains_key(&key) {
             let shown = if marks == Marks::NONE { quote(&key) } else { "(sensitive value)".into() };
-            return Err(key_expr.span.error("Duplicate object key", format!("Two different items produced the key {shown} in this 'for' expression. If duplicates are expected, use the ellipsis (...) after the value expression to enable grouping by key.")));
+            return Err(key_expr.span.error(
+                "Duplicate object key",
+                format!(
+                    "Two different items produced the key {shown} in this 'for' expression. If \
+                     duplicates are expected, use the ellipsis (...) after the value expression \
+                     to enable grouping by key."
+                ),
+            ));
         }
         groups.entry(key).or_default().push(evaluate(&each.value, &scope)?);
     }
@@ -658,7 +665,8 @@ fn first_success(whole: &Expr, arguments: &[Expr], scope: &dyn Scope) -> Result<
         scope,
         "Error in function call",
         format!(
-            "Call to function \"try\" failed: no expression succeeded:{reasons}\n\nAt least one expression must produce a successful result."
+            "Call to function \"try\" failed: no expression succeeded:{reasons}\n\nAt least one \
+             expression must produce a successful result."
         ),
     ))
 }

@@ -34,7 +34,9 @@ pub fn get_attribute(value: &Value, name: &str) -> Result<Value> {
             }
             Type::List(element) if element.is_mapping() => {
                 return Err(unsupported(&format!(
-                    "Can't access attributes on a list of objects. Did you mean to access attribute \"{name}\" for a specific element of the list, or across all elements of the list?"
+                    "Can't access attributes on a list of objects. Did you mean to access \
+                     attribute \"{name}\" for a specific element of the list, or across all \
+                     elements of the list?"
                 )));
             }
             ty if ty.is_primitive() => {
@@ -77,7 +79,9 @@ pub fn get_index(value: &Value, key: &Value) -> Result<Value> {
         }
         Value::Set(..) | Value::Unknown(Type::Set(_), _) => {
             return Err(invalid(
-                "Elements of a set are identified only by their value and don't have any separate index or key to select with, so it's only possible to perform operations across all elements of the set.",
+                "Elements of a set are identified only by their value and don't have any separate \
+                 index or key to select with, so it's only possible to perform operations across \
+                 all elements of the set.",
             ));
         }
         _ => return Err(invalid("This value does not have any indices.")),
@@ -100,13 +104,22 @@ pub fn get_index(value: &Value, key: &Value) -> Result<Value> {
             other.items().zip(position).and_then(|(items, index)| items.get(index)).cloned()
         }
     };
-    found.map(|found| found.marked(marks)).ok_or_else(|| absent(match (value.items(), key.as_number()) {
-        (_, Some(index)) if index.signum() < 0 => ": a negative number is not a valid index for a sequence",
-        (_, Some(index)) if index.to_integer().is_none() => ": indexing a sequence requires a whole number, but the given index has a fractional part",
-        (Some([]), _) => ": the collection has no elements",
-        (Some(_), _) => ": the given index is greater than or equal to the length of the collection",
-        _ => "",
-    }))
+    found.map(|found| found.marked(marks)).ok_or_else(|| {
+        absent(match (value.items(), key.as_number()) {
+            (_, Some(index)) if index.signum() < 0 => {
+                ": a negative number is not a valid index for a sequence"
+            }
+            (_, Some(index)) if index.to_integer().is_none() => {
+                ": indexing a sequence requires a whole number, but the given index has a \
+                 fractional part"
+            }
+            (Some([]), _) => ": the collection has no elements",
+            (Some(_), _) => {
+                ": the given index is greater than or equal to the length of the collection"
+            }
+            _ => "",
+        })
+    })
 }
 
 /// Applies an arithmetic or ordering operator. Returns `None` where the result is undefined.

@@ -189,7 +189,13 @@ impl<'a> Parser<'a> {
             let start = self.skip();
             match &open {
                 Some(_) if self.eat("}") => return Ok(body),
-                Some(open) if self.rest().is_empty() => return Err(open.error("Unclosed configuration block", "There is no closing brace for this block before the end of the file. This may be caused by incorrect brace nesting elsewhere in this file.")),
+                Some(open) if self.rest().is_empty() => {
+                    return Err(open.error(
+                        "Unclosed configuration block",
+                        "There is no closing brace for this block before the end of the file. \
+                         This may be caused by incorrect brace nesting elsewhere in this file.",
+                    ));
+                }
                 None if self.rest().is_empty() => return Ok(body),
                 _ => {}
             }
@@ -203,7 +209,13 @@ impl<'a> Parser<'a> {
             let is_attribute = self.eat("=");
             if is_attribute {
                 if !names.insert(name) {
-                    return Err(span.error("Attribute redefined", format!("The argument \"{name}\" was already set. Each argument may be set only once.")));
+                    return Err(span.error(
+                        "Attribute redefined",
+                        format!(
+                            "The argument \"{name}\" was already set. Each argument may be set \
+                             only once."
+                        ),
+                    ));
                 }
                 body.attributes.push(Attribute {
                     name: name.into(),
@@ -216,7 +228,11 @@ impl<'a> Parser<'a> {
             self.skip();
             if single_line {
                 if !is_attribute || !self.rest().starts_with('}') {
-                    return Err(self.error("Invalid single-argument block definition", "A single-line block can hold only one argument, and must end with a closing brace on the same line."));
+                    return Err(self.error(
+                        "Invalid single-argument block definition",
+                        "A single-line block can hold only one argument, and must end with a \
+                         closing brace on the same line.",
+                    ));
                 }
             } else if !self.rest().is_empty() && !self.eat("\n") {
                 return Err(if is_attribute {
@@ -249,10 +265,18 @@ impl<'a> Parser<'a> {
                 };
                 labels.push(text.clone());
             } else if labels.is_empty() {
-                return Err(self.span(start).error("Argument or block definition required", "An argument or block definition is required here. To set an argument, use the equals sign \"=\" to introduce the argument value."));
+                return Err(self.span(start).error(
+                    "Argument or block definition required",
+                    "An argument or block definition is required here. To set an argument, use \
+                     the equals sign \"=\" to introduce the argument value.",
+                ));
             } else {
                 self.skip();
-                return Err(self.error("Invalid block definition", "A block definition must have block content delimited by \"{\" and \"}\", starting on the same line as the block header."));
+                return Err(self.error(
+                    "Invalid block definition",
+                    "A block definition must have block content delimited by \"{\" and \"}\", \
+                     starting on the same line as the block header.",
+                ));
             }
         }
         let span = self.span(start);
@@ -291,7 +315,12 @@ impl<'a> Parser<'a> {
         }
         self.nested(self.multiline, |parser| {
             let yes = parser.expression()?;
-            parser.expect(":", "Missing false expression in conditional", "The conditional operator (...?...:...) requires a false expression, delimited by a colon.")?;
+            parser.expect(
+                ":",
+                "Missing false expression in conditional",
+                "The conditional operator (...?...:...) requires a false expression, delimited by \
+                 a colon.",
+            )?;
             let no = parser.expression()?;
             Ok(parser.node(start, ExprKind::Conditional(condition, yes, no)))
         })
@@ -339,7 +368,12 @@ impl<'a> Parser<'a> {
             self.descend()?;
             if self.eat("*") {
                 if !dot {
-                    self.expect("]", "Missing close bracket on splat index", "The * for a full splat operator must be immediately followed by a closing bracket (\"]\").")?;
+                    self.expect(
+                        "]",
+                        "Missing close bracket on splat index",
+                        "The * for a full splat operator must be immediately followed by a \
+                         closing bracket (\"]\").",
+                    )?;
                 }
                 let each = self.steps(step, self.node(step, ExprKind::SplatItem), dot)?;
                 expr = self.node(start, ExprKind::Splat(expr, each));
@@ -501,7 +535,12 @@ impl<'a> Parser<'a> {
         while !self.eat(close) {
             items.push(self.expression()?);
             if close == ")" && self.eat("...") {
-                self.expect(close, "Missing closing parenthesis", "An expanded function argument (with ...) must be immediately followed by closing parentheses.")?;
+                self.expect(
+                    close,
+                    "Missing closing parenthesis",
+                    "An expanded function argument (with ...) must be immediately followed by \
+                     closing parentheses.",
+                )?;
                 return Ok((items, true));
             }
             if !self.peek().starts_with(close) {

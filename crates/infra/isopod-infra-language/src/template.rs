@@ -59,9 +59,20 @@ impl Parser<'_> {
                 text.truncate(text.trim_end().len());
             }
             tokens.push(self.nested(true, |parser| {
-                let token = if directive { parser.directive()? } else { Token::Interpolation(parser.expression()?) };
+                let token = if directive {
+                    parser.directive()?
+                } else {
+                    Token::Interpolation(parser.expression()?)
+                };
                 strip_next = parser.eat("~");
-                parser.expect("}", "Extra characters after interpolation expression", "Expected a closing brace to end the template sequence. To write a literal \"${\", double the dollar sign: \"$${\".").map(|()| token)
+                parser
+                    .expect(
+                        "}",
+                        "Extra characters after interpolation expression",
+                        "Expected a closing brace to end the template sequence. To write a \
+                         literal \"${\", double the dollar sign: \"$${\".",
+                    )
+                    .map(|()| token)
             })?);
         }
         if matches!(delimiter, Delimiter::Heredoc { flush: true, .. }) {
@@ -104,12 +115,21 @@ impl Parser<'_> {
                 '%' if self.eat_raw("%%{") => text.push_str("%{"),
                 '$' | '%' if self.rest()[1..].starts_with('{') => break,
                 '"' if quoted => break,
-                '\n' if quoted => return Err(self.error("Invalid multi-line string", "Quoted strings may not be split over multiple lines. To produce a multi-line string, either use the \\n escape to represent a newline character or use the \"heredoc\" multi-line template syntax.")),
+                '\n' if quoted => {
+                    return Err(self.error(
+                        "Invalid multi-line string",
+                        "Quoted strings may not be split over multiple lines. To produce a \
+                         multi-line string, either use the \\n escape to represent a newline \
+                         character or use the \"heredoc\" multi-line template syntax.",
+                    ));
+                }
                 '\\' if quoted => text.push(self.escape()?),
                 _ => {
                     self.at += c.len_utf8();
                     text.push(c);
-                    if c == '\n' { break; }
+                    if c == '\n' {
+                        break;
+                    }
                 }
             }
         }
@@ -133,7 +153,13 @@ impl Parser<'_> {
             Some(b'U') => code(10),
             _ => None,
         };
-        let (c, length) = decoded.ok_or_else(|| self.error("Invalid escape sequence", "A backslash must be followed by n, r, t, \", \\, u and four hexadecimal digits, or U and eight."))?;
+        let (c, length) = decoded.ok_or_else(|| {
+            self.error(
+                "Invalid escape sequence",
+                "A backslash must be followed by n, r, t, \", \\, u and four hexadecimal digits, \
+                 or U and eight.",
+            )
+        })?;
         self.at += length;
         Ok(c)
     }

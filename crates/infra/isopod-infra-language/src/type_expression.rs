@@ -26,7 +26,8 @@ pub fn type_constraint(expr: &Expr) -> Result<Type> {
     }
     let ExprKind::Call { name, arguments, .. } = &*native.kind else {
         return Err(invalid(
-            "A type specification is either a primitive type keyword (bool, number, string) or a complex type constructor call, like list(string).",
+            "A type specification is either a primitive type keyword (bool, number, string) or a \
+             complex type constructor call, like list(string).",
         ));
     };
     match (&**name, &arguments[..]) {
@@ -38,7 +39,8 @@ pub fn type_constraint(expr: &Expr) -> Result<Type> {
         )),
         ("object", [attributes]) => object_type(attributes),
         ("optional", _) => Err(invalid(
-            "Keyword \"optional\" is valid only as a modifier for object type attributes, with a type and at most a default.",
+            "Keyword \"optional\" is valid only as a modifier for object type attributes, with a \
+             type and at most a default.",
         )),
         _ => Err(invalid(&format!(
             "\"{name}\" is not a type constructor that takes these arguments."

@@ -125,7 +125,13 @@ impl Target {
                 _ => valid = false,
             }
         }
-        valid.then(|| Self::from_parts(&parts)).flatten().ok_or_else(|| traversal.span.error("Invalid address", "An address names a module, as in module.NAME, or a resource, as in TYPE.NAME, each with an optional instance key."))
+        valid.then(|| Self::from_parts(&parts)).flatten().ok_or_else(|| {
+            traversal.span.error(
+                "Invalid address",
+                "An address names a module, as in module.NAME, or a resource, as in TYPE.NAME, \
+                 each with an optional instance key.",
+            )
+        })
     }
 
     /// Reads names, each with the key that follows it, as an address.
@@ -191,7 +197,16 @@ impl FromStr for Target {
         let traversal = parse_expression(&Source::new("<address>", text))
             .ok()
             .and_then(|expr| expr.as_traversal());
-        traversal.and_then(|traversal| Self::from_traversal(&traversal).ok()).ok_or_else(|| Diagnostic::error("Invalid address", format!("{} is not the address of a module or resource, such as module.net or aws_vpc.main[0].", quote(text))))
+        traversal.and_then(|traversal| Self::from_traversal(&traversal).ok()).ok_or_else(|| {
+            Diagnostic::error(
+                "Invalid address",
+                format!(
+                    "{} is not the address of a module or resource, such as module.net or \
+                     aws_vpc.main[0].",
+                    quote(text)
+                ),
+            )
+        })
     }
 }
 

@@ -34,3 +34,9 @@ pub fn random_uuid() -> String {
     let hex = isopod_base::id::full();
     [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &hex[range]).join("-")
 }
+
+/// Formats a time in RFC 3339, in UTC and whole seconds.
+pub fn timestamp(time: std::time::SystemTime) -> String {
+    let seconds = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs();
+    isopod_base::times::Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000).rfc3339()
+}

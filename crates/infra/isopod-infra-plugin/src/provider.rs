@@ -138,7 +138,15 @@ fn decode(value: Option<wire::Dynamic>, ty: &Type) -> Result<Value> {
         value if !value.json.is_empty() => json::decode(&String::from_utf8_lossy(&value.json), ty),
         _ => Ok(Value::Null(ty.clone())),
     };
-    decoded.map_err(|error| Diagnostic::error("Provider produced invalid object", format!("The provider's answer does not fit its schema: {error}. This is a bug in the provider.")))
+    decoded.map_err(|error| {
+        Diagnostic::error(
+            "Provider produced invalid object",
+            format!(
+                "The provider's answer does not fit its schema: {error}. This is a bug in the \
+                 provider."
+            ),
+        )
+    })
 }
 
 fn path(path: wire::AttributePath) -> Vec<Step> {

@@ -175,7 +175,7 @@ impl Diff {
         align(&old, &new, |a, b| a == b, |_, _| false).into_iter().map(line).collect()
     }
 
-    pub(crate) fn warning(&self, style: Style) -> String {
+    fn warning(&self, style: Style) -> String {
         let Kind::Sensitive { before, after, same } = self.kind else { return String::new() };
         if before == after || self.action != Action::Update {
             return String::new();
@@ -185,11 +185,13 @@ impl Diff {
         let margin = &margin[2.min(margin.len())..];
         if after {
             format!(
-                "{margin}# Warning: this attribute value will be marked as sensitive and will not\n{margin}# display in UI output after applying this change.{unchanged}\n"
+                "{margin}# Warning: this attribute value will be marked as sensitive and will \
+                 not\n{margin}# display in UI output after applying this change.{unchanged}\n"
             )
         } else {
             format!(
-                "{margin}# Warning: this attribute value will no longer be marked as sensitive\n{margin}# after applying this change.{unchanged}\n"
+                "{margin}# Warning: this attribute value will no longer be marked as \
+                 sensitive\n{margin}# after applying this change.{unchanged}\n"
             )
         }
     }
@@ -263,7 +265,8 @@ fn nested_blocks(blocks: &[(String, Diff)], after_attributes: bool, style: Style
         let margin = style.inner().margin(Action::NoOp);
         let body = match diff.kind {
             Kind::Sensitive { .. } => format!(
-                "{{\n{0}# At least one attribute in this block is (or was) sensitive,\n{0}# so its contents will not be displayed.\n{1}}}",
+                "{{\n{0}# At least one attribute in this block is (or was) sensitive,\n{0}# so \
+                 its contents will not be displayed.\n{1}}}",
                 &margin[2..],
                 style.margin(Action::NoOp)
             ),

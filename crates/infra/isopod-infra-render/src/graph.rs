@@ -23,7 +23,8 @@ pub fn dot(dependencies: &Dependencies) -> String {
         targets.iter().map(move |to| format!("  {} -> {};\n", quote(from), quote(to)))
     });
     format!(
-        "digraph G {{\n  rankdir = \"RL\";\n  node [shape = rect, fontname = \"sans-serif\"];\n{}}}\n",
+        "digraph G {{\n  rankdir = \"RL\";\n  node [shape = rect, fontname = \
+         \"sans-serif\"];\n{}}}\n",
         nodes.chain(edges).collect::<String>()
     )
 }
@@ -60,7 +61,8 @@ pub fn svg(dependencies: &Dependencies, plan: &Plan) -> String {
             let (start, from_y, y) =
                 (from_x + box_width, from_y + BOX_HEIGHT / 2, y + BOX_HEIGHT / 2);
             body += &format!(
-                "<path d=\"M{start} {from_y}C{} {from_y} {} {y} {x} {y}\" fill=\"none\" stroke=\"#8c959f\"/>\n",
+                "<path d=\"M{start} {from_y}C{} {from_y} {} {y} {x} {y}\" fill=\"none\" \
+                 stroke=\"#8c959f\"/>\n",
                 start + GAP / 2,
                 x.saturating_sub(GAP / 2)
             );
@@ -96,7 +98,9 @@ pub fn svg(dependencies: &Dependencies, plan: &Plan) -> String {
         };
         let (fill, left) = (present.first().map_or("#f0f2f4", |(.., colour)| colour), x + 12);
         body += &format!(
-            "<rect x=\"{x}\" y=\"{y}\" width=\"{box_width}\" height=\"{BOX_HEIGHT}\" rx=\"6\" fill=\"{fill}\" stroke=\"#57606a\"/>\n<text x=\"{left}\" y=\"{}\">{}</text><text x=\"{left}\" y=\"{}\" fill=\"#57606a\">{summary}</text>\n",
+            "<rect x=\"{x}\" y=\"{y}\" width=\"{box_width}\" height=\"{BOX_HEIGHT}\" rx=\"6\" \
+             fill=\"{fill}\" stroke=\"#57606a\"/>\n<text x=\"{left}\" y=\"{}\">{}</text><text \
+             x=\"{left}\" y=\"{}\" fill=\"#57606a\">{summary}</text>\n",
             y + 18,
             name.replace('&', "&amp;").replace('<', "&lt;"),
             y + 36
@@ -106,7 +110,9 @@ pub fn svg(dependencies: &Dependencies, plan: &Plan) -> String {
         (width.max(x + box_width + 16), height.max(y + ROW_HEIGHT))
     });
     format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" font-family=\"monospace\" font-size=\"13\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n{body}</svg>\n"
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
+         font-family=\"monospace\" font-size=\"13\">\n<rect width=\"100%\" height=\"100%\" \
+         fill=\"white\"/>\n{body}</svg>\n"
     )
 }
 

@@ -78,16 +78,21 @@ pub fn plan_text(plan: &Plan, providers: &dyn Providers, width: usize) -> String
     if !drift.is_empty() {
         out += "\nNote: Objects have changed outside of OpenTofu\n";
         out += &paragraph(
-            "OpenTofu detected the following changes made outside of OpenTofu since the last \"tofu apply\" which may have affected this plan:",
+            "OpenTofu detected the following changes made outside of OpenTofu since the last \
+             \"tofu apply\" which may have affected this plan:",
         );
         out.extend(
             drift.iter().map(|change| format!("\n{}", change_text(change, providers, true))),
         );
         out += "\n";
         out += &paragraph(if refresh_only {
-            "This is a refresh-only plan, so OpenTofu will not take any actions to undo these. If you were expecting these changes then you can apply this plan to record the updated values in the OpenTofu state without changing any remote objects."
+            "This is a refresh-only plan, so OpenTofu will not take any actions to undo these. If \
+             you were expecting these changes then you can apply this plan to record the updated \
+             values in the OpenTofu state without changing any remote objects."
         } else {
-            "Unless you have made equivalent changes to your configuration, or ignored the relevant attributes using ignore_changes, the following plan may include actions to undo or respond to these changes."
+            "Unless you have made equivalent changes to your configuration, or ignored the \
+             relevant attributes using ignore_changes, the following plan may include actions to \
+             undo or respond to these changes."
         });
         if !refresh_only {
             out += &format!("\n{}\n", "─".repeat(width - 1));
@@ -101,7 +106,8 @@ pub fn plan_text(plan: &Plan, providers: &dyn Providers, width: usize) -> String
         .collect();
     if !legend.is_empty() {
         out += &(paragraph(
-            "OpenTofu used the selected providers to generate the following execution plan. Resource actions are indicated with the following symbols:",
+            "OpenTofu used the selected providers to generate the following execution plan. \
+             Resource actions are indicated with the following symbols:",
         ) + &legend);
     }
     if !changes.is_empty() {
@@ -120,21 +126,39 @@ pub fn plan_text(plan: &Plan, providers: &dyn Providers, width: usize) -> String
         out += &format!("\nChanges to Outputs:\n{outputs}");
         if changes.is_empty() && !plan.errored {
             out += &paragraph(
-                "You can apply this plan to save these new output values to the OpenTofu state, without changing any real infrastructure.",
+                "You can apply this plan to save these new output values to the OpenTofu state, \
+                 without changing any real infrastructure.",
             );
         }
     }
     if !plan.deferred.is_empty() {
         out += &paragraph(
-            "The instances of these resources depend on values that are known only after apply. They will be planned in a further round:",
+            "The instances of these resources depend on values that are known only after apply. \
+             They will be planned in a further round:",
         );
         out.extend(plan.deferred.iter().map(|target| format!("  ? {target}\n")));
     } else if out.is_empty() {
         let (headline, detail) = match plan.options.mode {
-            _ if plan.errored => return "\nPlanning failed. OpenTofu encountered an error while generating this plan.\n\n".into(),
-            PlanMode::Normal => ("Your infrastructure matches the configuration.", "OpenTofu has compared your real infrastructure against your configuration and found no differences, so no changes are needed."),
-            PlanMode::Destroy => ("No objects need to be destroyed.", "Either you have not created any objects yet or the existing objects were already deleted outside of OpenTofu."),
-            PlanMode::RefreshOnly => ("Your infrastructure still matches the configuration.", "OpenTofu has checked that the real remote objects still match the result of your most recent changes, and found no differences."),
+            _ if plan.errored => {
+                return "\nPlanning failed. OpenTofu encountered an error while generating this \
+                        plan.\n\n"
+                    .into();
+            }
+            PlanMode::Normal => (
+                "Your infrastructure matches the configuration.",
+                "OpenTofu has compared your real infrastructure against your configuration and \
+                 found no differences, so no changes are needed.",
+            ),
+            PlanMode::Destroy => (
+                "No objects need to be destroyed.",
+                "Either you have not created any objects yet or the existing objects were already \
+                 deleted outside of OpenTofu.",
+            ),
+            PlanMode::RefreshOnly => (
+                "Your infrastructure still matches the configuration.",
+                "OpenTofu has checked that the real remote objects still match the result of your \
+                 most recent changes, and found no differences.",
+            ),
         };
         out = format!("\nNo changes. {headline}\n{}", paragraph(detail));
     }
@@ -164,12 +188,7 @@ fn output_changes(plan: &Plan) -> String {
     let line = |(name, change): (&Name, &isopod_infra_model::OutputChange)| {
         let (diff, style) =
             (Pair::new(&change.before, &change.after, &[]).value(true), Style::default());
-        format!(
-            "{}{}{name:width$} = {}\n",
-            diff.warning(style),
-            style.margin(diff.action),
-            diff.text(style)
-        )
+        format!("{}{name:width$} = {}\n", style.margin(diff.action), diff.text(style))
     };
     plan.outputs.iter().filter(|(_, change)| change.action != Action::NoOp).map(line).collect()
 }

@@ -11,7 +11,8 @@ fn chain(signal: &str, at: usize, when: &str) -> String {
             .checked_sub(1)
             .map_or("0".into(), |previous| format!("terraform_data.r{previous}.id"));
         let provisioner = format!(
-            "provisioner \"local-exec\" {{\nwhen = {when}\ncommand = \"[ -e sent ] || {{ touch sent; kill -{signal} $PPID; sleep 2; }}\"\n}}\n"
+            "provisioner \"local-exec\" {{\nwhen = {when}\ncommand = \"[ -e sent ] || {{ touch \
+             sent; kill -{signal} $PPID; sleep 2; }}\"\n}}\n"
         );
         format!(
             "resource \"terraform_data\" \"r{index}\" {{\ninput = {input}\n{}}}\n",
@@ -88,7 +89,8 @@ fn the_lock_holds_while_the_state_file_is_replaced() {
     let nested =
         format!("sleep 2; '{}' infra plan 2>nested; true", isopod_testkit::isopod().display());
     let project = Project::with(&format!(
-        "resource \"terraform_data\" \"a\" {{\nprovisioner \"local-exec\" {{ command = \"{nested}\" }}\n}}\n"
+        "resource \"terraform_data\" \"a\" {{\nprovisioner \"local-exec\" {{ command = \
+         \"{nested}\" }}\n}}\n"
     ));
     project.ok("apply -auto-approve");
     assert!(project.read("nested").contains("Error acquiring the state lock"));

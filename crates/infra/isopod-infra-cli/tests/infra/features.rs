@@ -66,6 +66,15 @@ fn earlier_states_can_be_compared_and_restored() {
 }
 
 #[test]
+fn the_time_of_a_plan_has_whole_seconds() {
+    assert!(
+        Project::with("output \"o\" { value = length(plantimestamp()) }")
+            .ok("plan")
+            .contains("+ o = 20\n")
+    );
+}
+
+#[test]
 fn a_plan_is_drawn_as_svg() {
     let picture = Project::with(&format!(
         "{COUNTED}resource \"terraform_data\" \"b\" {{ input = terraform_data.a }}\n"
@@ -107,7 +116,8 @@ fn sensitive_values_stay_out_of_output_and_errors() {
         "provisioner \"local-exec\" { command = \"echo ${var.s}; false\" }",
     ] {
         let project = Project::with(&format!(
-            "variable \"s\" {{ sensitive = true }}\nresource \"terraform_data\" \"a\" {{\n{body}\n}}\n"
+            "variable \"s\" {{ sensitive = true }}\nresource \"terraform_data\" \"a\" \
+             {{\n{body}\n}}\n"
         ));
         let output = project.run("apply -auto-approve -var s=needle");
         let text = output.stdout + &output.stderr;
@@ -139,7 +149,13 @@ fn the_http_backend_migrates_locks_and_survives_an_outage() {
     });
     let project = Project::with(COUNTED);
     project.ok("apply -auto-approve");
-    project.write("backend.tf", format!("terraform {{\nbackend \"http\" {{\nlock_address = \"{url}\"\nunlock_address = \"{url}\"\n}}\n}}\n"));
+    project.write(
+        "backend.tf",
+        format!(
+            "terraform {{\nbackend \"http\" {{\nlock_address = \"{url}\"\nunlock_address = \
+             \"{url}\"\n}}\n}}\n"
+        ),
+    );
     project.fails("plan", "Backend initialization required");
     project.ok(&format!("init -force-copy -backend-config=address={url}"));
     project.ok("plan -detailed-exitcode");
@@ -214,7 +230,15 @@ fn test_files_run_in_order_and_clean_up() {
     "#,
     );
     let output = project.run("test");
-    assert!(output.stdout.ends_with("\"first\"... pass\n  run \"invalid\"... pass\n  run \"second\"... fail\n\nFailure! 2 passed, 1 failed.\n"), "{}{}", output.stdout, output.stderr);
+    assert!(
+        output.stdout.ends_with(
+            "\"first\"... pass\n  run \"invalid\"... pass\n  run \"second\"... fail\n\nFailure! 2 \
+             passed, 1 failed.\n"
+        ),
+        "{}{}",
+        output.stdout,
+        output.stderr
+    );
     assert!(
         output.code == 1
             && output.stderr.contains("It is 2.")
@@ -225,7 +249,8 @@ fn test_files_run_in_order_and_clean_up() {
 #[test]
 fn tests_can_override_resources_and_mock_providers() {
     let project = Project::with(
-        "resource \"isopod_volume\" \"a\" { name = \"a\" }\nresource \"isopod_volume\" \"b\" { name = \"b\" }\n",
+        "resource \"isopod_volume\" \"a\" { name = \"a\" }\nresource \"isopod_volume\" \"b\" { \
+         name = \"b\" }\n",
     );
     project.write("call.tf", "module \"m\" { source = \"./m\" }\n");
     project.write("m/main.tf", "output \"o\" { value = file(\"missing\") }\n");
@@ -281,12 +306,17 @@ fn the_kubernetes_backend_keeps_a_secret_and_a_lease() {
         (200, Vec::new())
     });
     let project = Project::with(&format!(
-        "{COUNTED}terraform {{\nbackend \"kubernetes\" {{\nhost = \"{url}\"\nsecret_suffix = \"x\"\n}}\n}}\n"
+        "{COUNTED}terraform {{\nbackend \"kubernetes\" {{\nhost = \"{url}\"\nsecret_suffix = \
+         \"x\"\n}}\n}}\n"
     ));
     for arguments in ["init", "apply -auto-approve", "plan -detailed-exitcode"] {
         project.ok(arguments);
     }
-    assert!(objects.lock().unwrap()["/api/v1/namespaces/default/secrets/tfstate-default-x"]["data"]["tfstate"].is_string());
+    assert!(
+        objects.lock().unwrap()["/api/v1/namespaces/default/secrets/tfstate-default-x"]["data"]
+            ["tfstate"]
+            .is_string()
+    );
     objects
         .lock()
         .unwrap()

@@ -137,7 +137,20 @@ pub(crate) fn serve(
                 (vec![0; length.unwrap_or(0)], head[0].split(' ').collect::<Vec<_>>());
             reader.read_exact(&mut body).unwrap();
             let (status, body) = answer(words[0], words[1], body);
-            (&stream).write_all(&[format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", body.len()).into_bytes(), body].concat()).ok();
+            (&stream)
+                .write_all(
+                    &[
+                        format!(
+                            "HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: \
+                             close\r\n\r\n",
+                            body.len()
+                        )
+                        .into_bytes(),
+                        body,
+                    ]
+                    .concat(),
+                )
+                .ok();
         }
     });
     url

@@ -11,7 +11,8 @@ use serde_json::json;
 
 use crate::fixture::{Project, serve};
 
-const REQUIRES: &str = "terraform {\nrequired_providers {\ndemo = { source = \"example.test/acme/demo\", version = \"~> 1.0\" }\n}\n}\n";
+const REQUIRES: &str = "terraform {\nrequired_providers {\ndemo = { source = \
+                        \"example.test/acme/demo\", version = \"~> 1.0\" }\n}\n}\n";
 
 struct Site {
     url: String,
@@ -40,7 +41,14 @@ impl Site {
 
     fn project(&self, configuration: &str) -> Project {
         let project = Project::with(configuration);
-        project.write("cli.tfrc", format!("host \"example.test\" {{\nservices = {{ \"providers.v1\" = \"{0}/p/\", \"modules.v1\" = \"{0}/m/\" }}\n}}\n", self.url));
+        project.write(
+            "cli.tfrc",
+            format!(
+                "host \"example.test\" {{\nservices = {{ \"providers.v1\" = \"{0}/p/\", \
+                 \"modules.v1\" = \"{0}/m/\" }}\n}}\n",
+                self.url
+            ),
+        );
         project
     }
 }
@@ -127,7 +135,14 @@ fn a_registry_provider_needs_its_signature_and_checksums() {
 #[test]
 fn a_network_mirror_fills_the_plugin_cache() {
     let (site, project) = (Site::new(), Project::with(REQUIRES));
-    project.write("cli.tfrc", format!("plugin_cache_dir = \"$HOME/cache\"\nprovider_installation {{\nnetwork_mirror {{ url = \"{}/\" }}\n}}\n", site.url));
+    project.write(
+        "cli.tfrc",
+        format!(
+            "plugin_cache_dir = \"$HOME/cache\"\nprovider_installation {{\nnetwork_mirror {{ url \
+             = \"{}/\" }}\n}}\n",
+            site.url
+        ),
+    );
     site.put("/example.test/acme/demo/index.json", r#"{"versions": {"1.1.0": {}}}"#);
     site.put(
         "/example.test/acme/demo/1.1.0.json",
@@ -158,7 +173,9 @@ fn modules_come_from_registries_archives_and_git() {
     site.put("/net.zip", archive("sub/main.tf", "output \"o\" { value = \"zip\" }"));
     let project = site.project("");
     project.write("repository/main.tf", "output \"o\" { value = \"git\" }");
-    let script = "git init -q && git add . && git -c user.name=t -c user.email=t@example.test commit -qm first && git tag v1 && git rm -q main.tf && git -c user.name=t -c user.email=t@example.test commit -qm second";
+    let script = "git init -q && git add . && git -c user.name=t -c user.email=t@example.test \
+                  commit -qm first && git tag v1 && git rm -q main.tf && git -c user.name=t -c \
+                  user.email=t@example.test commit -qm second";
     assert!(
         std::process::Command::new("sh")
             .args(["-c", script])
