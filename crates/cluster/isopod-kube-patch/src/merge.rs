@@ -60,7 +60,7 @@ fn merge_list(list: Node<'_>, live: Vec<Value>, config: &[Value]) -> Vec<Value> 
     for (position, item) in live.into_iter().enumerate() {
         match node.step_of(&keys, &item) {
             step if configured.contains(&step) => {
-                drop(shared.entry(step).or_insert((position, item)))
+                shared.entry(step).or_insert((position, item));
             }
             _ => others.push((position, item)),
         }
