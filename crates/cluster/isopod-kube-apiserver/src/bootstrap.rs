@@ -1,6 +1,7 @@
 //! The objects that every cluster has.
 
 use futures_util::future::try_join_all;
+use isopod_kube_kinds::Resource;
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -33,8 +34,63 @@ impl Server {
                 "spec": {"cidrs": ranges}}),
         ];
         try_join_all(objects.map(|object| self.ensure(object))).await?;
+        try_join_all(self.local_api_services().into_iter().map(|object| self.ensure(object)))
+            .await?;
+        self.mark_ready("ServiceCIDR", "Ready", "", "Kubernetes default Service CIDR is ready")
+            .await?;
+        self.mark_ready(
+            "APIService",
+            "Available",
+            "Local",
+            "Local APIServices are always available",
+        )
+        .await?;
         try_join_all(self.current_objects().into_iter().map(|object| self.replace(object))).await?;
         Ok(())
+    }
+
+    /// Returns an APIService for each built-in version, with priorities in the order of discovery.
+    fn local_api_services(&self) -> Vec<Value> {
+        let all = self.registry.all();
+        let mut versions: Vec<_> = all.iter().filter_map(|served| served.builtin).collect();
+        versions.dedup_by_key(|resource| resource.api_version);
+        versions.retain(|resource| resource.group != "apiregistration.k8s.io");
+        let service = |(index, resource): (usize, &&Resource)| {
+            json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
+                "metadata": {"name": format!("{}.{}", resource.version, resource.group),
+                    "labels": {"kube-aggregator.kubernetes.io/automanaged": "onstart"}},
+                "spec": {"group": resource.group, "version": resource.version,
+                    "groupPriorityMinimum": 18000 - 100 * index, "versionPriority": 15}})
+        };
+        versions.iter().enumerate().map(service).collect()
+    }
+
+    /// Gives a true condition to the server's own objects of a kind, if they have none.
+    async fn mark_ready(
+        &self,
+        kind: &str,
+        condition: &str,
+        reason: &str,
+        message: &str,
+    ) -> Result<()> {
+        let served = self.registry.builtin(kind);
+        let is_pending = |object: &Value| {
+            let is_local = object["spec"]["service"].is_null()
+                && (kind == "APIService" || text(object, "name") == "kubernetes");
+            is_local && object["status"]["conditions"].is_null()
+        };
+        let objects = self.storage.all(&served.collection, "");
+        let pending = objects.iter().filter(|object| is_pending(&object.parse()));
+        let calls: Vec<_> =
+            pending.map(|object| Call::internal(served.clone(), "", object.name())).collect();
+        let edits = calls.iter().map(|call| {
+            self.edit(call, move |object| {
+                object["status"]["conditions"] = json!([{"type": condition, "status": "True",
+                    "reason": reason, "message": message, "lastTransitionTime": call.now}]);
+                Ok(())
+            })
+        });
+        try_join_all(edits).await.map(drop)
     }
 
     /// Creates the system namespaces and the Service `kubernetes`, if they are missing.
@@ -71,7 +127,7 @@ impl Server {
         objects
     }
 
-    fn call_for(&self, object: &Value) -> Call {
+    pub(crate) fn call_for(&self, object: &Value) -> Call {
         let served = self.registry.builtin(object["kind"].as_str().unwrap_or_default());
         Call::internal(served, text(object, "namespace"), text(object, "name"))
     }

@@ -35,6 +35,17 @@ impl Input {
         }
     }
 
+    /// Describes the first repeated key of a YAML body.
+    fn duplicate_yaml_key(&self) -> Option<String> {
+        let text =
+            std::str::from_utf8(&self.bytes).ok().filter(|_| self.media_type.ends_with("yaml"))?;
+        if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
+            return None;
+        }
+        let strict = isopod_yaml::Options { allow_duplicate_keys: false, ..yaml_options() };
+        isopod_yaml::parse_with(text, &strict).err().map(|error| format!("yaml: {error}"))
+    }
+
     /// Parses the first YAML document. Most clients send JSON under this type.
     pub(crate) fn parse_yaml(&self) -> Result<Value> {
         if let Ok(value) = serde_json::from_slice(&self.bytes) {
@@ -44,9 +55,18 @@ impl Input {
             ApiError::bad_request(format!("error decoding YAML: {error}"))
         };
         let text = std::str::from_utf8(&self.bytes).map_err(|error| fail(&error))?;
-        let documents = isopod_yaml::parse_with(text, &isopod_yaml::Options::kubernetes());
+        let documents = isopod_yaml::parse_with(text, &yaml_options());
         let first = documents.map_err(|error| fail(&error))?.into_iter().next().unwrap_or_default();
         first.to_json().map_err(|error| fail(&error))
+    }
+}
+
+/// Returns the limits that keep a YAML body about as costly as the largest JSON one.
+fn yaml_options() -> isopod_yaml::Options {
+    isopod_yaml::Options {
+        max_depth: isopod_kube_schema::DEPTH_MAX,
+        max_alias_bytes: 16 << 20,
+        ..isopod_yaml::Options::kubernetes()
     }
 }
 
@@ -86,6 +106,9 @@ impl Call {
                 found if found == expected => {}
                 found if (found.is_null() || found == "") && self.message().is_some() => {
                     object[name] = expected.into()
+                }
+                _ if self.served.builtin.is_some() => {
+                    return Err(wrong_kind(object, api_version, kind));
                 }
                 found => {
                     let found = found.as_str().unwrap_or_default();
@@ -168,6 +191,7 @@ impl Call {
         let duplicates = duplicate_fields(&input.bytes)
             .into_iter()
             .map(|path| format!("duplicate field {path:?}"));
+        let duplicates = duplicates.chain(input.duplicate_yaml_key());
         let problems: Vec<_> = unknown
             .iter()
             .map(|path| format!("unknown field {path:?}"))
@@ -203,6 +227,19 @@ impl Call {
         }
         Ok(())
     }
+}
+
+fn wrong_kind(object: &Value, api_version: &str, kind: &str) -> ApiError {
+    let found_version = object["apiVersion"].as_str().unwrap_or(api_version);
+    let found_kind = object["kind"].as_str().unwrap_or(kind);
+    let cause = match Message::of_kind(found_version, found_kind) {
+        Some(_) => "unknown conversion".to_owned(),
+        None => format!("no kind {found_kind:?} is registered for version {found_version:?}"),
+    };
+    let version = found_version.rsplit('/').next().unwrap_or_default();
+    ApiError::bad_request(format!(
+        "{found_kind} in version {version:?} cannot be handled as a {kind}: {cause}"
+    ))
 }
 
 /// Returns a string of an object's metadata, or an empty one.

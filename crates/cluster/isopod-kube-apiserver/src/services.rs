@@ -163,6 +163,10 @@ impl Allocator<'_> {
         if ips.is_empty() && spec["clusterIP"].is_string() {
             ips.push(spec["clusterIP"].clone());
         }
+        if !ips.is_empty() && spec["clusterIP"].is_null() {
+            let detail = "must be empty when `clusterIP` is not specified";
+            return Err(self.invalid(FieldPath::new("spec.clusterIPs").invalid(ips, detail)));
+        }
         let is_headless = ips.first().is_some_and(|ip| ip == "None");
         let is_unbound = is_headless && spec["selector"].is_null();
         if spec["ipFamilyPolicy"].is_null() {
@@ -174,13 +178,9 @@ impl Allocator<'_> {
         let families = self.families(spec, old, &given, is_unbound)?;
         // Validation reports what is not an address.
         if parsed.is_some() {
-            ips.truncate(
-                if spec["ipFamilyPolicy"] == "SingleStack" && old["clusterIPs"] == json!(ips) {
-                    1
-                } else {
-                    ips.len()
-                },
-            );
+            if spec["ipFamilyPolicy"] == "SingleStack" && old["clusterIPs"] == json!(ips) {
+                ips.truncate(1);
+            }
             for (index, family) in families.iter().enumerate() {
                 let Some(range) = self.range(family) else { continue };
                 match given.get(index) {
@@ -241,6 +241,14 @@ impl Allocator<'_> {
         let is_missing =
             |family: &Value| (family == "IPv4" || family == "IPv6") && self.range(family).is_none();
         match families.iter().position(is_missing) {
+            Some(index) if spec["ipFamilies"].get(index).is_none() => {
+                let detail = format!(
+                    "{} is not configured on this cluster",
+                    families[index].as_str().unwrap_or_default()
+                );
+                let ips: Value = ips.iter().map(ToString::to_string).collect();
+                Err(self.invalid(FieldPath::new("spec.clusterIPs").at(index).invalid(ips, detail)))
+            }
             Some(index) => {
                 let path = FieldPath::new("spec.ipFamilies").at(index);
                 Err(self.invalid(

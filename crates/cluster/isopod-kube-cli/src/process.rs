@@ -12,6 +12,8 @@ use isopod_http::listener::Listener;
 use isopod_kube_apiserver::{Config, Server, ServiceRange, Tls};
 use isopod_kube_storage::{Remote, RemoteOptions, RemoteTls, Storage};
 
+/// Parsers and merges recurse as deep as an object nests. Only touched pages take memory.
+const STACK_BYTES: usize = 16 << 20;
 const DATASTORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the server's future on a multi-threaded runtime, with logging.
@@ -21,7 +23,8 @@ pub(crate) fn run(is_verbose: bool, server: impl Future<Output = Result<()>>) ->
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).ok();
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(server)
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.thread_stack_size(STACK_BYTES).enable_all().build()?.block_on(server)
 }
 
 pub(crate) fn listen(address: SocketAddr) -> Result<Listener> {

@@ -78,7 +78,12 @@ impl Storage {
 
     /// Waits until the cache has every write that any server acknowledged before the call.
     pub async fn sync(&self) -> Result<()> {
-        self.wait_for(self.mirror.backend.revision().await?).await
+        let (cached, current) = (self.revision(), self.mirror.backend.revision().await?);
+        if current < cached {
+            let cause = "its revision went back, as after a restore; restart this server";
+            return Err(StorageError::Unavailable(cause.into()));
+        }
+        self.wait_for(current).await
     }
 
     /// Waits, for a limited time, until the cache has reached a revision.

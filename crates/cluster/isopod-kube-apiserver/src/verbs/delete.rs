@@ -134,8 +134,7 @@ impl Server {
                 let stays = has_finalizers(call, &marked)
                     || marked["metadata"]["deletionGracePeriodSeconds"].as_i64() > Some(0);
                 // A pod is marked even if it goes at once, so that watchers see why it went.
-                let is_marked = !old["metadata"]["deletionTimestamp"].is_null();
-                if stays || !is_marked {
+                if stays || !is_released(call, &marked, &old) {
                     let Some(saved) = self.save(call, marked, Some((&stored, &old)), None).await?
                     else {
                         continue;
@@ -186,6 +185,9 @@ impl Server {
 fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
     let mut object = old.clone();
     set_policy_finalizer(call, &mut object, options);
+    if call.served.is(crate::custom::DEFINITION) && text(old, "deletionTimestamp").is_empty() {
+        isopod_kube_crd::mark_terminating(&mut object, &call.now);
+    }
     let grace_s =
         call.served.builtin.and_then(|resource| resource.grace_period(old, options.grace_period_s));
     if grace_s.is_none() && !has_finalizers(call, &object) {

@@ -15,14 +15,19 @@ use std::sync::Arc;
 use isopod_kube_storage::{Object, Revision, StorageError, Write};
 use serde_json::Value;
 
-use self::delete::DeleteOptions;
+pub(crate) use self::create::{generate_name, new_uid};
+pub(crate) use self::delete::DeleteOptions;
 pub(crate) use self::patch::Change;
 use crate::admission::Operation;
 use crate::call::Call;
 use crate::decode::{Input, text};
 use crate::encode::{Encoder, Response};
 use crate::request::RequestInfo;
-use crate::{ApiError, Result, Server, services};
+use crate::{ApiError, Result, Server, notices, services};
+
+/// The deepest object that is stored, with its `managedFields`. The margin to the JSON parser's
+/// limit of 128 keeps it readable inside a list or a review.
+const STORED_DEPTH_MAX: usize = 120;
 
 impl Server {
     pub(crate) async fn dispatch(
@@ -33,6 +38,9 @@ impl Server {
         encoder: Encoder,
     ) -> Result<Response> {
         let (query, is_stored) = (&info.query, call.served.verbs.contains(&"watch"));
+        if let Some(warning) = notices::deprecation(&call.served) {
+            call.warnings.add(warning);
+        }
         Ok(match (info.verb, call.subresource.as_str()) {
             (_, stream @ ("attach" | "exec" | "log" | "portforward" | "proxy")) => {
                 return Err(ApiError::not_implemented(&format!("the {stream} subresource")));
@@ -123,7 +131,14 @@ impl Server {
         self.validate(call, &object, old_value)?;
         let operation = if old.is_some() { Operation::Update } else { Operation::Create };
         self.admit(call, operation, &object, old_value).await?;
+        let _permit = match served.builtin.is_none() && old.is_none() {
+            true => Some(self.permit_creation(call).await?),
+            false => None,
+        };
         let stored = self.save(call, object, old, allocated_at).await;
+        if served.is(crate::custom::DEFINITION) {
+            self.refresh_custom_resources();
+        }
         drop(allocation);
         stored
     }
@@ -140,6 +155,9 @@ impl Server {
             ));
         }
         if call.subresource.is_empty() {
+            if let Some(warning) = notices::no_effect(served, object) {
+                call.warnings.add(warning);
+            }
             served
                 .strategy
                 .warnings(object, old)
@@ -163,6 +181,11 @@ impl Server {
         let is_released = old.is_some_and(|(_, old)| delete::is_released(call, &object, old));
         let is_unchanged = old.is_some_and(|(_, old)| update::keep_if_equivalent(&mut object, old));
         call.served.strategy.write_stored(&mut object);
+        if exceeds_depth(&object, STORED_DEPTH_MAX) {
+            return Err(ApiError::bad_request(format!(
+                "the object is nested deeper than {STORED_DEPTH_MAX} levels"
+            )));
+        }
         let write =
             Write { collection_unchanged_since, ..Write::new(&key, expected, &call.user.name) };
         let detached = || Arc::new(Object::detached(&key.path, expected, &object));
@@ -179,5 +202,17 @@ impl Server {
             Err(StorageError::Conflict) => Ok(None),
             result => Ok(Some(result?)),
         }
+    }
+}
+
+fn exceeds_depth(value: &Value, limit: usize) -> bool {
+    match value {
+        Value::Array(items) => {
+            limit == 0 || items.iter().any(|item| exceeds_depth(item, limit - 1))
+        }
+        Value::Object(members) => {
+            limit == 0 || members.values().any(|member| exceeds_depth(member, limit - 1))
+        }
+        _ => false,
     }
 }

@@ -5,7 +5,7 @@ use isopod_kube_schema::{FieldPath, Message};
 use serde_json::{Value, json};
 
 use crate::call::Call;
-use crate::decode::{Input, unsupported_media_type};
+use crate::decode::{Input, text, unsupported_media_type};
 use crate::registry::Served;
 use crate::request::Query;
 use crate::{ApiError, Result};
@@ -100,7 +100,8 @@ pub(super) fn applied(call: &Call, old: &Value, config: &Value, force: bool) -> 
     }
     call.field_manager().apply(old, config, force, canonical).map_err(|error| match error {
         PatchError::Schema(cause) => {
-            let (served, name) = (&call.served, format!("{}/{}", call.namespace, call.name));
+            let served = &call.served;
+            let name = format!("{}/{}", text(config, "namespace"), text(config, "name"));
             let kind = format!("{}/{}, Kind={}", served.group, served.version, served.kind);
             ApiError::new(
                 500,

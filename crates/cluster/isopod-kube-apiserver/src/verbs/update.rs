@@ -35,6 +35,9 @@ impl Server {
             call.check_identity(&mut new)?;
             let needs_version = matches!(change, Change::Replace(_))
                 && !call.served.builtin.is_some_and(|resource| resource.unconditional_update);
+            if !matches!(change, Change::Replace(_)) {
+                check_patched_uid(call, &new, &old)?;
+            }
             check_preconditions(call, &new, &old, needs_version)?;
             prepare(call, &mut new, &old);
             if let Some(result) = self.finish(call, new, Some((&stored, &old))).await? {
@@ -65,10 +68,12 @@ impl Server {
         };
         self.authorize(&call.user, &creation).await?;
         let mut object = change.apply_to(call, &call.empty_object())?;
-        if let uid = text(&object, "uid")
-            && !uid.is_empty()
-        {
-            return Err(call.conflict(&format!("uid mismatch: the provided object specified UID {uid}, and no existing object was found")));
+        let uid = text(&object, "uid");
+        if !uid.is_empty() {
+            return Err(call.conflict(&format!(
+                "uid mismatch: the provided object specified UID {uid}, \
+                 and no existing object was found"
+            )));
         }
         set_metadata(&mut object, "resourceVersion", Value::Null);
         match change {
@@ -76,6 +81,16 @@ impl Server {
             _ => self.create(call, object).await,
         }
     }
+}
+
+/// In a patch, unlike in a replacement, another `uid` is an invalid change and no conflict.
+fn check_patched_uid(call: &Call, new: &Value, old: &Value) -> Result<()> {
+    let uid = text(new, "uid");
+    if uid.is_empty() || uid == text(old, "uid") {
+        return Ok(());
+    }
+    let error = FieldPath::new("metadata.uid").invalid(uid, "field is immutable");
+    Err(ApiError::invalid(&call.served.group, &call.served.kind, &call.name, &[error]))
 }
 
 /// Checks the `uid` and `resourceVersion` that the client sent.

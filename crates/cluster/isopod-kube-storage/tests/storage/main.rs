@@ -1,0 +1,4 @@
+//! The backends' conformance suite, and the cache above them.
+
+mod cache;
+mod conformance;
