@@ -72,52 +72,30 @@ use Kind::{List, Switch, Value};
 /// Flags that every command takes, before and after its name.
 pub(crate) const GLOBAL: &[Flag] = &[
     flag("debug", Switch, "enable debug logging"),
-    flag("log", Value, "set the log file to write logs to (default is '/dev/stderr')"),
-    flag(
-        "log-format",
-        Value,
-        "set the log format ('text' (default), or 'json') (default: \"text\")",
-    ),
-    flag(
-        "root",
-        Value,
-        "root directory for storage of container state (this should be located in tmpfs)",
-    ),
+    flag("log", Value, "write the log to this file (default: standard error)"),
+    flag("log-format", Value, "log format: text or json (default: \"text\")"),
+    flag("root", Value, "directory that holds container state, preferably on a tmpfs"),
     flag(
         "systemd-cgroup",
         Switch,
-        "enable systemd cgroup support, expects cgroupsPath to be of form \"slice:prefix:name\" for e.g. \"system.slice:isopod:434234\"",
+        "manage cgroups through systemd; cgroupsPath is then \"slice:prefix:name\", such as \"system.slice:isopod:434234\"",
     ),
     flag(
         "rootless",
         Value,
-        "ignore cgroup permission errors ('true', 'false', or 'auto') (default: \"auto\")",
+        "tolerate cgroups that cannot be written: true, false or auto (default: \"auto\")",
     ),
     hidden("criu", Value),
 ];
 
-const BUNDLE: Flag = short(
-    "bundle",
-    "b",
-    Value,
-    "path to the root of the bundle directory, defaults to the current directory",
-);
-const CONSOLE_SOCKET: Flag = flag(
-    "console-socket",
-    Value,
-    "path to an AF_UNIX socket which will receive a file descriptor referencing the master end of the console's pseudoterminal",
-);
-const PIDFD_SOCKET: Flag = flag(
-    "pidfd-socket",
-    Value,
-    "path to an AF_UNIX socket which will receive a file descriptor referencing the process",
-);
-const PID_FILE: Flag = flag("pid-file", Value, "specify the file to write the process id to");
-const NO_PIVOT: Flag = flag(
-    "no-pivot",
-    Switch,
-    "do not use pivot root to jail process inside rootfs.  This should be used whenever the rootfs is on top of a ramdisk",
-);
+const BUNDLE: Flag =
+    short("bundle", "b", Value, "bundle directory (default: the working directory)");
+const CONSOLE_SOCKET: Flag = flag("console-socket", Value, "Unix socket to send the pty master to");
+const PIDFD_SOCKET: Flag =
+    flag("pidfd-socket", Value, "Unix socket to send a pidfd of the process to");
+const PID_FILE: Flag = flag("pid-file", Value, "write the PID of the process to this file");
+const NO_PIVOT: Flag =
+    flag("no-pivot", Switch, "enter the rootfs without pivot_root, which fails on an initramfs");
 const NO_NEW_KEYRING: Flag = flag(
     "no-new-keyring",
     Switch,
@@ -126,11 +104,11 @@ const NO_NEW_KEYRING: Flag = flag(
 const PRESERVE_FDS: Flag = flag(
     "preserve-fds",
     Value,
-    "Pass N additional file descriptors to the container (stdio + $LISTEN_FDS + N in total) (default: 0)",
+    "let the container inherit N more descriptors after stdio and $LISTEN_FDS (default: 0)",
 );
 const DETACH: Flag = short("detach", "d", Switch, "detach from the container's process");
 const FORMAT: Flag =
-    short("format", "f", Value, "select one of: table or json (default: \"table\")");
+    short("format", "f", Value, "output format: table or json (default: \"table\")");
 
 const CREATE_FLAGS: &[Flag] =
     &[BUNDLE, CONSOLE_SOCKET, PIDFD_SOCKET, PID_FILE, NO_PIVOT, NO_NEW_KEYRING, PRESERVE_FDS];
@@ -140,13 +118,9 @@ const RUN_FLAGS: &[Flag] = &[
     CONSOLE_SOCKET,
     PIDFD_SOCKET,
     DETACH,
-    flag("keep", Switch, "do not delete the container after it exits"),
+    flag("keep", Switch, "keep the container once its process has exited"),
     PID_FILE,
-    flag(
-        "no-subreaper",
-        Switch,
-        "disable the use of the subreaper used to reap reparented processes",
-    ),
+    flag("no-subreaper", Switch, "do not become a subreaper for orphaned processes"),
     NO_PIVOT,
     NO_NEW_KEYRING,
     PRESERVE_FDS,
@@ -155,7 +129,7 @@ const RUN_FLAGS: &[Flag] = &[
 const EXEC_FLAGS: &[Flag] = &[
     CONSOLE_SOCKET,
     PIDFD_SOCKET,
-    flag("cwd", Value, "current working directory in the container"),
+    flag("cwd", Value, "working directory of the process"),
     short("env", "e", List, "set environment variables"),
     short("tty", "t", Switch, "allocate a pseudo-TTY"),
     short("user", "u", Value, "UID (format: <uid>[:<gid>])"),
@@ -163,21 +137,13 @@ const EXEC_FLAGS: &[Flag] = &[
     short("process", "p", Value, "path to the process.json"),
     DETACH,
     PID_FILE,
-    flag(
-        "process-label",
-        Value,
-        "set the asm process label for the process commonly used with selinux",
-    ),
-    flag("apparmor", Value, "set the apparmor profile for the process"),
-    flag("no-new-privs", Switch, "set the no new privileges value for the process"),
-    short("cap", "c", List, "add a capability to the bounding set for the process"),
+    flag("process-label", Value, "SELinux label of the process"),
+    flag("apparmor", Value, "AppArmor profile of the process"),
+    flag("no-new-privs", Switch, "set no_new_privs on the process"),
+    short("cap", "c", List, "grant the process this capability"),
     PRESERVE_FDS,
-    flag(
-        "cgroup",
-        List,
-        "run the process in an (existing) sub-cgroup(s). Format is [<controller>:]<cgroup>.",
-    ),
-    flag("ignore-paused", Switch, "allow exec in a paused container"),
+    flag("cgroup", List, "existing sub-cgroup to join, as [<controller>:]<cgroup>"),
+    flag("ignore-paused", Switch, "proceed even if the container is paused"),
     hidden("no-subreaper", Switch),
 ];
 
@@ -186,62 +152,34 @@ const UPDATE_FLAGS: &[Flag] = &[
         "resources",
         "r",
         Value,
-        "path to the file containing the resources to update (the JSON of linux.resources) or '-' to read from the standard input; all other options are then ignored",
+        "read the limits as linux.resources JSON from this file ('-': standard input), ignoring all other options",
     ),
-    flag(
-        "blkio-weight",
-        Value,
-        "Specifies per cgroup weight, range is from 10 to 1000 (default: 0)",
-    ),
-    flag(
-        "cpu-period",
-        Value,
-        "CPU CFS period to be used for hardcapping (in usecs). 0 to use system default",
-    ),
-    flag(
-        "cpu-quota",
-        Value,
-        "CPU CFS hardcap limit (in usecs). Allowed cpu time in a given period",
-    ),
-    flag(
-        "cpu-burst",
-        Value,
-        "CPU CFS hardcap burst limit (in usecs). Allowed accumulated cpu time additionally for burst a given period",
-    ),
-    flag("cpu-share", Value, "CPU shares (relative weight vs. other containers)"),
-    flag(
-        "cpu-rt-period",
-        Value,
-        "CPU realtime period to be used for hardcapping (in usecs). 0 to use system default",
-    ),
-    flag(
-        "cpu-rt-runtime",
-        Value,
-        "CPU realtime hardcap limit (in usecs). Allowed cpu time in a given period",
-    ),
+    flag("blkio-weight", Value, "relative block I/O weight, 10 to 1000 (default: 0)"),
+    flag("cpu-period", Value, "CFS period in microseconds (0: the system default)"),
+    flag("cpu-quota", Value, "CPU time per CFS period, in microseconds"),
+    flag("cpu-burst", Value, "unused quota that may be saved up for bursts, in microseconds"),
+    flag("cpu-share", Value, "relative CPU weight, in shares"),
+    flag("cpu-rt-period", Value, "real-time period in microseconds (0: the system default)"),
+    flag("cpu-rt-runtime", Value, "real-time CPU time per period, in microseconds"),
     flag("cpuset-cpus", Value, "CPU(s) to use"),
     flag("cpuset-mems", Value, "Memory node(s) to use"),
     hidden("kernel-memory", Value),
     hidden("kernel-memory-tcp", Value),
     flag("memory", Value, "Memory limit (in bytes)"),
-    flag("cpu-idle", Value, "set cgroup SCHED_IDLE or not, 0: default behavior, 1: SCHED_IDLE"),
-    flag("memory-reservation", Value, "Memory reservation or soft_limit (in bytes)"),
-    flag(
-        "memory-swap",
-        Value,
-        "Total memory usage (memory + swap); set '-1' to enable unlimited swap",
-    ),
-    flag("pids-limit", Value, "Maximum number of pids allowed in the container (default: 0)"),
-    flag("l3-cache-schema", Value, "The string of Intel RDT/CAT L3 cache schema"),
-    flag("mem-bw-schema", Value, "The string of Intel RDT/MBA memory bandwidth schema"),
+    flag("cpu-idle", Value, "1 schedules the cgroup as SCHED_IDLE, 0 normally"),
+    flag("memory-reservation", Value, "soft memory limit in bytes"),
+    flag("memory-swap", Value, "limit on memory plus swap (-1: unlimited swap)"),
+    flag("pids-limit", Value, "limit on the number of tasks (default: 0)"),
+    flag("l3-cache-schema", Value, "L3 cache allocation schema (Intel RDT/CAT)"),
+    flag("mem-bw-schema", Value, "memory bandwidth allocation schema (Intel RDT/MBA)"),
 ];
 
 /// Flags of `checkpoint` and `restore`, which are refused whatever they say.
 const CHECKPOINT_FLAGS: &[Flag] = &[
-    flag("image-path", Value, "path for saving criu image files"),
-    flag("work-path", Value, "path for saving work files and logs"),
-    flag("parent-path", Value, "path for previous criu image files in pre-dump"),
-    flag("leave-running", Switch, "leave the process running after checkpointing"),
+    flag("image-path", Value, "directory of the CRIU images"),
+    flag("work-path", Value, "directory for CRIU's logs and temporary files"),
+    flag("parent-path", Value, "directory of the images of an earlier pre-dump"),
+    flag("leave-running", Switch, "do not stop the container after the checkpoint"),
     flag("tcp-established", Switch, "allow open tcp connections"),
     hidden("tcp-skip-in-flight", Switch),
     hidden("link-remap", Switch),
@@ -295,15 +233,10 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "delete",
-        summary: "delete any resources held by the container often used with detached container",
+        summary: "remove a container and free its resources",
         arguments: ID,
         description: "",
-        flags: &[short(
-            "force",
-            "f",
-            Switch,
-            "Forcibly deletes the container if it is still running (uses SIGKILL)",
-        )],
+        flags: &[short("force", "f", Switch, "kill a running container with SIGKILL first")],
         count: Count::Exactly(1),
         stops_after_id: false,
         enters_container: false,
@@ -311,12 +244,12 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "events",
-        summary: "display container events such as OOM notifications, cpu, memory, and IO usage statistics",
+        summary: "stream a container's OOM events and resource usage",
         arguments: ID,
         description: "Prints one line of JSON for each event, and statistics at every --interval.",
         flags: &[
-            flag("interval", Value, "set the stats collection interval (default: 5s)"),
-            flag("stats", Switch, "display the container's stats then exit"),
+            flag("interval", Value, "time between statistics (default: 5s)"),
+            flag("stats", Switch, "print the statistics once"),
         ],
         count: Count::Exactly(1),
         stops_after_id: false,
@@ -325,7 +258,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "exec",
-        summary: "execute new process inside the container",
+        summary: "run another process in a container",
         arguments: "<container-id> <command> [command options]  || -p process.json <container-id>",
         description: "",
         flags: EXEC_FLAGS,
@@ -336,15 +269,10 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "kill",
-        summary: "kill sends the specified signal (default: SIGTERM) to the container's init process",
+        summary: "signal a container's init process (default: SIGTERM)",
         arguments: "<container-id> [signal]",
         description: "",
-        flags: &[short(
-            "all",
-            "a",
-            Switch,
-            "send the specified signal to all processes inside the container",
-        )],
+        flags: &[short("all", "a", Switch, "signal every process of the container")],
         count: Count::Between(1, 2),
         stops_after_id: false,
         enters_container: false,
@@ -363,7 +291,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "pause",
-        summary: "pause suspends all processes inside the container",
+        summary: "freeze a container's processes",
         arguments: ID,
         description: "",
         flags: &[],
@@ -374,7 +302,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "ps",
-        summary: "ps displays the processes running inside a container",
+        summary: "list a container's processes",
         arguments: "<container-id> [ps options]",
         description: "",
         flags: &[FORMAT],
@@ -385,7 +313,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "restore",
-        summary: "restore a container from a previous checkpoint",
+        summary: "restore a checkpointed container",
         arguments: ID,
         description: "Not supported: the command exists so that callers get a clear error.",
         flags: CHECKPOINT_FLAGS,
@@ -396,7 +324,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "resume",
-        summary: "resumes all processes that have been previously paused",
+        summary: "thaw a paused container",
         arguments: ID,
         description: "",
         flags: &[],
@@ -422,8 +350,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         arguments: "",
         description: "Writes a file \"config.json\" to start from: a shell in a root filesystem \"rootfs\",\nread-only, with a terminal and few privileges.",
         flags: &[
-            short("bundle", "b", Value, "path to the root of the bundle directory"),
-            flag("rootless", Switch, "generate a configuration for a rootless container"),
+            short("bundle", "b", Value, "bundle directory"),
+            flag("rootless", Switch, "write a configuration that needs no root privileges"),
         ],
         count: Count::Exactly(0),
         stops_after_id: false,
@@ -432,7 +360,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "start",
-        summary: "executes the user defined process in a created container",
+        summary: "start the process of a created container",
         arguments: ID,
         description: "",
         flags: &[],
@@ -443,7 +371,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "state",
-        summary: "output the state of a container",
+        summary: "print a container's state as JSON",
         arguments: ID,
         description: "",
         flags: &[],

@@ -67,7 +67,7 @@ fn program() -> String {
     for command in COMMANDS {
         line(&mut text, command.name, 12, command.summary);
     }
-    line(&mut text, "help, h", 12, "Shows a list of commands or help for one command");
+    line(&mut text, "help, h", 12, "show help for the program or a command");
     text.push_str("\nGLOBAL OPTIONS:\n");
     flags(&mut text, GLOBAL);
     line(&mut text, "--help, -h", width(GLOBAL), "show help");

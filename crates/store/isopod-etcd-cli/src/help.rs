@@ -107,7 +107,7 @@ fn options(mut flags: Vec<&'static Flag>, helped: &str) -> Vec<(String, &'static
             Kind::List => format!("=[{default}]"),
             Kind::Number | Kind::Duration => format!("={default}"),
         };
-        let help = if flag.name == "help" { "help for this" } else { flag.help };
+        let help = if flag.name == "help" { "show this help" } else { flag.help };
         (format!("  {short}--{}{value}", flag.name), help)
     };
     flags.into_iter().map(line).collect()

@@ -10,7 +10,7 @@ pub(crate) const ADDGROUP: Applet = Applet::new(
     "addgroup",
     addgroup,
     "[-g GID] [-S] [USER] GROUP\n\n\
-     Add a group or add a user to a group\n\n\
+     Create GROUP, or make USER a member of it\n\n\
      \t-g GID\tGroup ID\n\
      \t-S\tCreate a system group\n\
      \t--root DIR\tOperate on the system mounted at DIR",

@@ -13,7 +13,7 @@ pub(crate) const ADDUSER: Applet = Applet::new(
     "adduser",
     adduser,
     "[OPTIONS] USER [GROUP]\n\n\
-     Create a new user, or add USER to GROUP\n\n\
+     Create a user account, or make USER a member of GROUP\n\n\
      \t-h DIR\tHome directory\n\
      \t-g GECOS\tGECOS field\n\
      \t-s SHELL\tLogin shell\n\

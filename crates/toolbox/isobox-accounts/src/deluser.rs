@@ -21,7 +21,7 @@ pub(crate) const DELGROUP: Applet = Applet::new(
     "delgroup",
     delgroup,
     "[USER] GROUP\n\n\
-     Delete group GROUP from the system or user USER from group GROUP\n\n\
+     Remove GROUP, or only USER's membership in it\n\n\
      \t--root DIR\tOperate on the system mounted at DIR",
 )
 .at(Place::UsrSbin);

@@ -23,19 +23,19 @@ pub(crate) const GETTY: Applet = Applet::new(
     "getty",
     getty,
     "[OPTIONS] BAUD_RATE[,BAUD_RATE]... TTY [TERMTYPE]\n\n\
-    Open TTY, prompt for login name, then invoke /bin/login\n\n\
+    Ask for a user name on TTY and pass it to /bin/login\n\n\
     \t-h\tEnable hardware RTS/CTS flow control\n\
-    \t-L\tSet CLOCAL (ignore Carrier Detect state)\n\
-    \t-m\tGet baud rate from modem's CONNECT status message\n\
+    \t-L\tLocal line: do not require carrier detect (CLOCAL)\n\
+    \t-m\tUse the speed that the modem reports after CONNECT\n\
     \t-n\tDon't prompt for login name\n\
-    \t-w\tWait for CR or LF before sending /etc/issue\n\
+    \t-w\tPrint /etc/issue only after a CR or LF arrives\n\
     \t-i\tDon't display /etc/issue\n\
     \t-f ISSUE_FILE\tDisplay ISSUE_FILE instead of /etc/issue\n\
     \t-l LOGIN\tInvoke LOGIN instead of /bin/login\n\
-    \t-t SEC\tTerminate after SEC if no login name is read\n\
+    \t-t SEC\tExit if nobody enters a name within SEC seconds\n\
     \t-I INITSTR\tSend INITSTR before anything else\n\
-    \t-H HOST\tLog HOST into the utmp file as the hostname\n\n\
-    BAUD_RATE of 0 leaves it unchanged",
+    \t-H HOST\tHost name for the utmp record\n\n\
+    With BAUD_RATE 0 the line keeps its speed",
 )
 .at(Place::Sbin);
 

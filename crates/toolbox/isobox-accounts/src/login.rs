@@ -16,7 +16,7 @@ pub(crate) const LOGIN: Applet = Applet::new(
     "login",
     login,
     "[-p] [-h HOST] [[-f] USER]\n\n\
-     Begin a new session on the system\n\n\
+     Authenticate a user and start their shell\n\n\
      \t-f\tDon't authenticate (user already authenticated)\n\
      \t-h HOST\tRemote host name, for network logins\n\
      \t-p\tPreserve environment\n\n\

@@ -11,7 +11,7 @@ use crate::{prompt, session};
 pub(crate) const PASSWD: Applet = Applet::new(
     "passwd",
     passwd,
-    "[-a METHOD] [-dlu] [USER]\n\nChange USER's password (default: current user)\n\n\
+    "[-a METHOD] [-dlu] [USER]\n\nSet the password of USER, or your own\n\n\
     \t-a METHOD\tsha512 (default), sha256, md5, des\n\
     \t-d\tSet the password to ''\n\t-l\tLock (disable) the account\n\
     \t-u\tUnlock (enable) the account",

@@ -12,7 +12,7 @@ pub(crate) const SU: Applet = Applet::new(
     Run a shell as USER (default: root)\n\n\
     \t-,-l\tClear the environment, go to the home directory, run a login shell\n\
     \t-p,-m\tKeep $HOME, $SHELL, $USER, $LOGNAME\n\
-    \t-c COMMAND\tCommand to pass to 'sh -c'\n\
+    \t-c COMMAND\tRun this command with 'sh -c'\n\
     \t-s SHELL\tShell to use instead of the user's",
 )
 .at(Place::Bin)

@@ -10,7 +10,7 @@ use crate::session::{self, Check};
 pub(crate) const VLOCK: Applet = Applet::new(
     "vlock",
     vlock,
-    "[-a]\n\nLock a terminal. A password is required to unlock.\n\n\t-a\tLock all virtual consoles",
+    "[-a]\n\nLock a terminal until the password is entered\n\n\t-a\tLock all virtual consoles",
 )
 .privileged();
 /// `nologin`

@@ -22,7 +22,7 @@ pub(crate) const EXPR: Applet = Applet::new(
      \tsubstr S POS LEN\n\
      \tindex S CHARS\n\
      \tlength S\n\
-     \tquote WORD\tWORD as a string, even if it is an operator\n\
+     \tquote WORD\tWORD taken literally, never as an operator\n\
      \t( EXPRESSION )\n\n\
      Exit status: 1 if the value is empty or 0, 2 if EXPRESSION is invalid",
 )

@@ -11,7 +11,7 @@ pub(crate) const NL: Applet = Applet::new(
     nl,
     "[-p] [-b|-h|-f STYLE] [-d CC] [-i N] [-l N] [-n FORMAT] [-s STR] [-v N] [-w N] [FILE]...\n\n\
      Number lines\n\n\
-     \t-b STYLE\tBody numbering: a all, t nonempty, n none, pREGEX matching lines\n\
+     \t-b STYLE\tBody lines to number: a (all), t (nonempty), n (none), pREGEX (matches)\n\
      \t-h, -f STYLE\tHeader and footer numbering (default n)\n\
      \t-d CC\tSection delimiter (default \\:)\n\
      \t-i N\tIncrement (default 1)\n\

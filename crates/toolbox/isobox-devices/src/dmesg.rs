@@ -11,7 +11,7 @@ pub(crate) const DMESG: Applet = Applet::new(
     "dmesg",
     dmesg,
     "[-cCrTtwx] [-n LEVEL] [-l LEVEL,...] [-s BYTES]\n\n\
-     Print or control the kernel ring buffer\n\n\
+     Show or manage the kernel log buffer\n\n\
      \t-c\tClear the buffer after printing\n\
      \t-C\tClear the buffer\n\
      \t-n LEVEL\tSet the console log level (1 to 8)\n\

@@ -97,7 +97,7 @@ pub(crate) const SWAPON: Applet = Applet::new(
     "[-aesv] [-p PRIORITY] [-d[POLICY]] [DEVICE]...\n\n\
      Enable swap on DEVICEs, or list swap areas\n\n\
      \t-a\tEnable all swap entries of /etc/fstab\n\
-     \t-e\tSkip devices that do not exist\n\
+     \t-e\tIgnore missing devices\n\
      \t-p N\tPriority; the highest is used first\n\
      \t-d\tDiscard at activation (-donce), freed pages (-dpages), or both\n\
      \t-s\tList swap areas",

@@ -26,22 +26,22 @@ pub(crate) const DIFF: Applet = Applet::new(
      \t-c,-C N\tContext output\n\
      \t--normal\tNormal diff format\n\
      \t-q\tOutput only whether files differ\n\
-     \t-s\tReport when two files are the same\n\
+     \t-s\tAlso report identical files\n\
      \t-a\tTreat all files as text\n\
-     \t-b\tIgnore changes in the amount of whitespace\n\
+     \t-b\tTreat all runs of whitespace as equal\n\
      \t-w\tIgnore all whitespace\n\
-     \t-B\tIgnore changes whose lines are all blank\n\
+     \t-B\tIgnore added and removed blank lines\n\
      \t-i\tIgnore case differences\n\
      \t--strip-trailing-cr\tIgnore carriage returns at the end of lines\n\
      \t-d\tFind a minimal diff\n\
      \t-r\tRecurse\n\
      \t-N\tTreat absent files as empty\n\
-     \t-S FILE\tStart with FILE when comparing directories\n\
+     \t-S FILE\tIn a directory comparison, skip names before FILE\n\
      \t-x PATTERN\tExclude files that match PATTERN\n\
      \t-L LABEL\tUse LABEL instead of the file's name\n\
      \t-p\tShow which C function a change is in\n\
      \t-T\tPrefix lines with a tab, so that tabs align\n\
-     \t-t\tExpand tabs to spaces in output",
+     \t-t\tPrint tabs as spaces",
 )
 .fails_with(2);
 

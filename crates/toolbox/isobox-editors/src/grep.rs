@@ -14,15 +14,15 @@ pub(crate) const GREP: Applet = Applet::new(
     grep,
     "[-HhnlLoqvsrRiwFEPxcz] [-m N] [-A|B|C N] { PATTERN | -e PATTERN... | -f FILE... } \
      [FILE]...\n\n\
-     Search for PATTERN in FILEs (or stdin)\n\n\
+     Print the lines of FILEs (or stdin) that match PATTERN\n\n\
      \t-H\tAdd 'filename:' prefix\n\
      \t-h\tDo not add 'filename:' prefix\n\
      \t-n\tAdd 'line_no:' prefix\n\
      \t-b\tAdd byte offset prefix\n\
-     \t-l\tShow only names of files that match\n\
-     \t-L\tShow only names of files that don't match\n\
-     \t-c\tShow only count of matching lines\n\
-     \t-o\tShow only the matching part of line\n\
+     \t-l\tList the files with a match\n\
+     \t-L\tList the files without a match\n\
+     \t-c\tPrint the number of matching lines instead\n\
+     \t-o\tPrint each match, not its whole line\n\
      \t-q\tPrint nothing; exit with 0 on a match, 1 otherwise\n\
      \t-v\tSelect non-matching lines\n\
      \t-s\tSuppress open and read errors\n\
@@ -31,16 +31,16 @@ pub(crate) const GREP: Applet = Applet::new(
      \t-i\tIgnore case\n\
      \t-w\tMatch whole words only\n\
      \t-x\tMatch whole lines only\n\
-     \t-F\tPATTERN is a literal (not regexp)\n\
+     \t-F\tTreat PATTERN as a fixed string\n\
      \t-E\tPATTERN is an extended regexp\n\
      \t-P\tPATTERN is a Perl regexp\n\
      \t-z\tNUL terminated input\n\
      \t-Z\tEnd file names with NUL\n\
      \t-I\tSkip binary files\n\
-     \t-m N\tMatch up to N times per file\n\
-     \t-A N\tPrint N lines of trailing context\n\
-     \t-B N\tPrint N lines of leading context\n\
-     \t-C N\tSame as '-A N -B N'\n\
+     \t-m N\tStop reading a file after N matching lines\n\
+     \t-A N\tAlso print N lines after each match\n\
+     \t-B N\tAlso print N lines before each match\n\
+     \t-C N\tAlso print N lines before and after each match\n\
      \t-e PTRN\tPattern to match\n\
      \t-f FILE\tRead pattern from file\n\
      \t--include GLOB, --exclude GLOB, --exclude-dir GLOB\n\

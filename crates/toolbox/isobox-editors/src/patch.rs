@@ -21,12 +21,12 @@ pub(crate) const PATCH: Applet = Applet::new(
     "[-RNEbls] [-p N] [-F N] [-i DIFF] [-d DIR] [-o FILE] [-r FILE] [--dry-run]\n\
      \t[ORIGFILE [PATCHFILE]]\n\n\
      Apply a unified, context or normal diff\n\n\
-     \t-p N\tStrip N leading components from file names\n\
+     \t-p N\tDrop the first N components of each path\n\
      \t-i DIFF\tRead DIFF instead of stdin\n\
      \t-d DIR\tChange to DIR first\n\
      \t-R\tReverse patch\n\
      \t-N\tIgnore already applied patches\n\
-     \t-E\tRemove output files if they become empty\n\
+     \t-E\tDelete files that are empty after patching\n\
      \t-F N\tMaximum fuzz factor (default 2)\n\
      \t-l\tIgnore changes in whitespace\n\
      \t-b\tBack up the original as FILE.orig\n\

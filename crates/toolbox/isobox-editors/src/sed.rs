@@ -31,7 +31,7 @@ pub(crate) const SED: Applet = Applet::new(
      \t-f FILE\tAdd the contents of FILE to the script\n\
      \t-i[SFX]\tEdit files in place\n\
      \t\tWith SFX, keep a backup with that suffix\n\
-     \t-n\tSuppress automatic printing of pattern space\n\
+     \t-n\tPrint only what the script prints explicitly\n\
      \t-r,-E\tUse extended regex syntax\n\
      \t-s\tTreat files separately, not as one stream\n\
      \t-u\tUnbuffered output\n\

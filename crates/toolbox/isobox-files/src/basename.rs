@@ -9,7 +9,7 @@ pub(crate) const BASENAME: Applet = Applet::new(
     "basename",
     basename,
     "FILE [SUFFIX] | -a FILE... | -s SUFFIX FILE...\n\n\
-     Strip directory path and SUFFIX from FILE\n\n\
+     Print the last component of FILE, without SUFFIX\n\n\
      \t-a\tAll arguments are FILEs\n\
      \t-s SUFFIX\tRemove SUFFIX (implies -a)\n\
      \t-z\tEnd each name with NUL, not newline",

@@ -22,7 +22,7 @@ pub(crate) const LN: Applet = Applet::new(
      \t-r\tMake symlinks relative to their location\n\
      \t-b, -S SUF\tBack up existing destinations (default suffix ~)\n\
      \t-t DIR\tTarget directory\n\
-     \t-T\tTreat LINK as a file, not a directory\n\
+     \t-T\tNever create the link inside a directory named LINK\n\
      \t-L, -P\tFollow, do not follow (default) TARGETs that are symlinks\n\
      \t-v\tVerbose",
 )

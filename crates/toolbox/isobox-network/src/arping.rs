@@ -26,7 +26,7 @@ pub(crate) const ARPING: Applet = Applet::new(
      \t-D\tDuplicate address detection: exit with 1 if DST_IP replies\n\
      \t-U\tSend gratuitous ARP requests\n\
      \t-A\tSend gratuitous ARP replies\n\
-     \t-c N\tStop after sending N ARP requests\n\
+     \t-c N\tSend at most N requests\n\
      \t-w TIMEOUT\tSeconds to wait for ARP replies\n\
      \t-I IFACE\tInterface to use (eth0)\n\
      \t-s SRC_IP\tSender IP address",

@@ -220,8 +220,8 @@ pub(crate) const IFENSLAVE: Applet = Applet::new(
     "[-cdf] MASTER_IFACE SLAVE_IFACE...\n\n\
      Attach interfaces to a bonding device\n\n\
      \t-c\tChange active slave\n\
-     \t-d\tRemove slave interface from bonding device\n\
-     \t-f\tForce, even if interface is not Ethernet",
+     \t-d\tDetach a slave from the bond\n\
+     \t-f\tSkip the check for an Ethernet interface",
 )
 .at(Place::Sbin);
 

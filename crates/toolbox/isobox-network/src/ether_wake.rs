@@ -18,7 +18,7 @@ pub(crate) const ETHER_WAKE: Applet = Applet::new(
      MAC is an Ethernet address, or a host name listed in /etc/ethers.\n\n\
      \t-b\tBroadcast the packet\n\
      \t-i IFACE\tInterface to use (default eth0)\n\
-     \t-p PASSWORD\tAppend four or six byte PASSWORD to the packet",
+     \t-p PASSWORD\tSecureOn password (4 or 6 bytes)",
 )
 .at(Place::UsrSbin);
 

@@ -23,9 +23,9 @@ use config::{Builtin, Entry, Task};
 pub(crate) const INETD: Applet = Applet::new(
     "inetd",
     inetd,
-    "[-fe] [-q N] [-R N] [CONFFILE]\n\nListen for network connections and launch programs\n\n\
+    "[-fe] [-q N] [-R N] [CONFFILE]\n\nStart network services on demand\n\n\
     \t-f\tRun in foreground\n\t-e\tLog to stderr\n\t-q N\tSocket listen queue (default 128)\n\
-    \t-R N\tPause services after N connects/min (default 0 - disabled)\n\
+    \t-R N\tSuspend a service above N connections a minute (default 0: no limit)\n\
     \tDefault CONFFILE is /etc/inetd.conf",
 )
 .at(Place::UsrSbin);

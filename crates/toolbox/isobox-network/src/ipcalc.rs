@@ -11,7 +11,7 @@ pub(crate) const IPCALC: Applet = Applet::new(
     "ipcalc",
     ipcalc,
     "[-bnmphs] ADDRESS[/PREFIX] [NETMASK]\n\n\
-    Calculate and display network settings from IP address\n\n\
+    Derive network parameters from an IP address\n\n\
     \t-b\tBroadcast address\n\t-n\tNetwork address\n\t-m\tDefault netmask for IP\n\
     \t-p\tPrefix for IP/NETMASK\n\t-h\tResolved host name\n\t-s\tNo error messages",
 )

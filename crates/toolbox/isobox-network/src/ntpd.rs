@@ -23,12 +23,12 @@ pub(crate) const NTPD: Applet = Applet::new(
     "[-dnqNwl] [-I IFACE] [-S PROG] [-p PEER]...\n\nNTP client/server\n\n\
     \t-d[d]\tVerbose\n\t-n\tRun in foreground\n\t-q\tQuit after clock is set\n\
     \t-N\tRun at high priority\n\
-    \t-w\tDo not set time (only query peers), implies -n\n\
-    \t-S PROG\tRun PROG after stepping time, stratum change, and every 11 min\n\
-    \t-p PEER\tObtain time from PEER (may be repeated)\n\
-    \t\tIf -p is not given, 'server HOST' lines from /etc/ntp.conf are used\n\
-    \t-l\tAlso run as server on port 123\n\
-    \t-I IFACE\tBind server to IFACE, implies -l",
+    \t-w\tQuery only, leaving the clock alone (implies -n)\n\
+    \t-S PROG\tRun PROG on a clock step or new stratum, and at 11-minute intervals\n\
+    \t-p PEER\tNTP server to query (repeatable)\n\
+    \t\tDefault: the 'server HOST' entries in /etc/ntp.conf\n\
+    \t-l\tServe NTP clients too (port 123)\n\
+    \t-I IFACE\tServe only on IFACE (implies -l)",
 )
 .at(Place::UsrSbin);
 

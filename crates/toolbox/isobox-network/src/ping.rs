@@ -16,12 +16,12 @@ const USAGE: &str = "[OPTIONS] HOST\n\n\
     Send ICMP ECHO_REQUESTs to HOST\n\n\
     \t-4,-6\tForce IPv4 or IPv6\n\
     \t-c CNT\tSend only CNT pings\n\
-    \t-s SIZE\tSend SIZE data bytes in packets (56)\n\
+    \t-s SIZE\tPayload size in bytes (default 56)\n\
     \t-i SECS\tInterval (1)\n\
     \t-A\tAdaptive: send the next request as soon as a reply arrives\n\
     \t-t TTL\tSet the TTL (hop limit)\n\
     \t-I IFACE/IP\tSource interface or address\n\
-    \t-W SEC\tSeconds to wait for the first response (10) after all -c CNT packets are sent\n\
+    \t-W SEC\tTimeout for a first reply once -c CNT packets are out (default 10)\n\
     \t-w SEC\tSeconds until ping exits\n\
     \t-q\tPrint only the header and the summary\n\
     \t-p HEXBYTE\tPayload pattern";

@@ -11,7 +11,7 @@ use crate::connection::{port, resolve_one, services};
 pub(crate) const PSCAN: Applet = Applet::new(
     "pscan",
     pscan,
-    "[-cb] [-p MIN_PORT] [-P MAX_PORT] [-t TIMEOUT] HOST\n\nScan HOST, print all open ports\n\n\
+    "[-cb] [-p MIN_PORT] [-P MAX_PORT] [-t TIMEOUT] HOST\n\nList the open TCP ports of HOST\n\n\
     \t-c\tShow closed ports too\n\t-b\tShow blocked ports too\n\
     \t-p PORT\tScan from this port (1)\n\t-P PORT\tScan up to this port (1024)\n\
     \t-t MSEC\tTimeout (5000)",

@@ -12,7 +12,7 @@ use crate::connection::{dial, failed, port};
 pub(crate) const RDATE: Applet = Applet::new(
     "rdate",
     rdate,
-    "[-s/-p] HOST[:PORT]\n\nSet and print time from HOST using RFC 868\n\n\
+    "[-s/-p] HOST[:PORT]\n\nGet the time from HOST (RFC 868), print it and set the clock\n\n\
     \t-s\tOnly set system time\n\t-p\tOnly print time",
 )
 .at(Place::UsrSbin);

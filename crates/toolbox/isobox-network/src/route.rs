@@ -16,7 +16,7 @@ pub(crate) const ROUTE: Applet = Applet::new(
     route,
     "[-ne] [-A inet[6]] [{add|del} [-net|-host] TARGET [netmask MASK]\n\
      \t[gw GATEWAY] [metric N] [mss BYTES] [window BYTES] [reject] [IFACE]]\n\n\
-     Show or edit kernel routing tables\n\n\
+     List, add or delete IP routes\n\n\
      \t-n\tDon't resolve names\n\
      \t-e\tExtended information\n\
      \t-A inet[6]\tSelect address family",

@@ -27,7 +27,7 @@ const USAGE: &str = "[-hEv] [-c N] [-C N[:MSG]] [-b N] [-u USER] [-l NAME] IP PO
     \t\tand are closed\n\
     \t-E\tDon't set up environment\n\
     \t-h\tLook up peer's hostname\n\
-    \t-l NAME\tLocal hostname (else look up local hostname)\n\
+    \t-l NAME\tLocal host name to use instead of a lookup\n\
     \t-v\tVerbose";
 
 /// `tcpsvd`

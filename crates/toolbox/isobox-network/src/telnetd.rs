@@ -25,8 +25,8 @@ pub(crate) const TELNETD: Applet = Applet::new(
      Telnet server\n\n\
      \t-l LOGIN\tExec LOGIN on connect\n\
      \t-f ISSUE_FILE\tDisplay ISSUE_FILE instead of /etc/issue\n\
-     \t-K\tClose connection as soon as login exits\n\
-     \t-p PORT\tPort to listen on. Default 23\n\
+     \t-K\tDisconnect when the login program ends\n\
+     \t-p PORT\tTCP port (default 23)\n\
      \t-b ADDR[:PORT]\tAddress to bind to\n\
      \t-F\tRun in foreground\n\
      \t-i\tInetd mode",

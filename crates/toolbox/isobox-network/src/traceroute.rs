@@ -20,7 +20,7 @@ const USAGE: &str = "[-46FIlnrv] [-f 1ST_TTL] [-m MAXTTL] [-q PROBES] [-p PORT]\
     Trace the route to HOST\n\n\
     \t-4,-6\tForce IPv4 or IPv6\n\
     \t-F\tDon't fragment\n\
-    \t-I\tSend ICMP ECHO instead of UDP datagrams\n\
+    \t-I\tProbe with ICMP echo requests, not UDP\n\
     \t-l\tShow the TTL of each reply\n\
     \t-n\tShow numeric addresses\n\
     \t-r\tBypass the routing table\n\

@@ -19,7 +19,7 @@ pub(crate) const ACPID: Applet = Applet::new(
     "[-df] [-c CONFDIR] [-l LOGFILE] [-a ACTIONFILE] [-M MAPFILE] [-e PROC_EVENT_FILE] [-p \
      PIDFILE]\n\n\
      Run handlers for ACPI events\n\n\
-     \t-d\tLog to stderr, not log file (implies -f)\n\
+     \t-d\tSend the log to stderr (implies -f)\n\
      \t-f\tRun in foreground\n\
      \t-c DIR\tConfig directory [/etc/acpi]\n\
      \t-e FILE\t/proc event file [/dev/input/event*]\n\
@@ -27,7 +27,7 @@ pub(crate) const ACPID: Applet = Applet::new(
      \t-p FILE\tPid file [/var/run/acpid.pid]\n\
      \t-a FILE\tAction file [/etc/acpid.conf]\n\
      \t-M FILE\tMap file [/etc/acpi.map]\n\n\
-     Accept and ignore compatibility options -g -m -s -S -v",
+     The options -g, -m, -s, -S and -v have no effect",
 )
 .at(Place::Sbin);
 

@@ -15,17 +15,17 @@ pub(crate) const INOTIFYD: Applet = Applet::new(
     "inotifyd",
     inotifyd,
     "PROG FILE1[:MASK]...\n\nRun PROG on filesystem changes.\n\
-    When a filesystem event matching MASK occurs on FILEn,\n\
-    PROG ACTUAL_EVENTS FILEn [SUBFILE] is run.\nIf PROG is -, events are sent to stdout.\n\
+    Each event on FILEn that MASK selects runs\n\
+    PROG EVENTS FILEn [SUBFILE].\nWith - as PROG, events are printed instead.\n\
     Events:\n\
     \ta\tFile is accessed\n\tc\tFile is modified\n\te\tMetadata changed\n\
     \tw\tWritable file is closed\n\t0\tUnwritable file is closed\n\tr\tFile is opened\n\
     \tD\tFile is deleted\n\tM\tFile is moved\n\tu\tBacking fs is unmounted\n\
     \to\tEvent queue overflowed\n\tx\tFile can't be watched anymore\n\
     If watching a directory:\n\
-    \ty\tSubfile is moved into dir\n\tm\tSubfile is moved out of dir\n\
-    \tn\tSubfile is created\n\td\tSubfile is deleted\n\n\
-    inotifyd waits for PROG to exit.\nWhen x event happens for all FILEs, inotifyd exits.",
+    \ty\tEntry moved in\n\tm\tEntry moved out\n\
+    \tn\tEntry created\n\td\tEntry deleted\n\n\
+    Only one PROG runs at a time.\ninotifyd ends once every FILE has reported x.",
 )
 .at(Place::Sbin);
 

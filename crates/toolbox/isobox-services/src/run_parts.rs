@@ -12,13 +12,13 @@ pub(crate) const RUN_PARTS: Applet = Applet::new(
     run_parts,
     "[-a ARG]... [-u UMASK] [--reverse] [--test] [--exit-on-error] [--list] DIRECTORY\n\n\
      Run the executable files in DIRECTORY\n\n\
-     \t-a ARG\tPass ARG as argument to scripts\n\
+     \t-a ARG\tAdd ARG to each script's arguments\n\
      \t-u UMASK\tSet UMASK before running scripts\n\
      \t-v\tVerbose\n\
      \t--reverse\tReverse execution order\n\
      \t--test\tDry run\n\
-     \t--exit-on-error\tExit if a script exits with non-zero\n\
-     \t--list\tPrint names of matching files even if they are not executable",
+     \t--exit-on-error\tStop at the first script that fails\n\
+     \t--list\tList matching files, executable or not",
 )
 .at(Place::Bin);
 

@@ -22,34 +22,34 @@ pub(crate) const START_STOP_DAEMON: Applet = Applet::new(
     "start-stop-daemon",
     start_stop_daemon,
     "-S|-K|-T [OPTIONS] [-- ARGS]\n\n\
-     Search for matching processes, and then\n\
-     -S: start a process unless a matching process is found\n\
+     Start, stop or query a daemon\n\
+     -S: start it if no process matches\n\
      -K: stop all matching processes\n\
      -T: report status: 0 running, 1 not running but the pidfile exists, 3 not running\n\n\
      Process matching:\n\
      \t-u USERNAME|UID\tMatch only this user's processes\n\
      \t-n NAME\tMatch processes with NAME in /proc/PID/stat\n\
      \t-x EXECUTABLE\tMatch processes with this program\n\
-     \t-p FILE\tMatch a process with PID from FILE\n\
+     \t-p FILE\tMatch the PID stored in FILE\n\
      \t--pid PID, --ppid PID\tMatch this process, or its children\n\
      \tAll specified conditions must match\n\
      -S only:\n\
      \t-x EXECUTABLE\tProgram to run\n\
      \t-a NAME\tZeroth argument\n\
      \t-b\tBackground\n\
-     \t-O FILE\tAppend stdout and stderr to FILE\n\
+     \t-O FILE\tRedirect stdout and stderr to FILE, appending\n\
      \t-N N\tChange nice level\n\
      \t-c USER[:[GRP]]\tChange user/group\n\
      \t-r DIR\tChange root to DIR\n\
      \t-d DIR\tChange to DIR\n\
      \t-k MASK\tSet umask\n\
-     \t-m\tWrite PID to pidfile specified by -p\n\
+     \t-m\tCreate the pidfile named with -p\n\
      -K only:\n\
      \t-s SIG\tSignal to send\n\
-     \t-t\tMatch only, exit with 0 if found\n\
+     \t-t\tDry run: exit status 0 if a process matches\n\
      \t-R TIME|SIG/TIME/...\tWait for the process to exit, escalating through the signals\n\
      Other:\n\
-     \t-o\tExit with status 0 if nothing is done\n\
+     \t-o\tSucceed even if there was nothing to do\n\
      \t-v\tVerbose\n\
      \t-q\tQuiet",
 )

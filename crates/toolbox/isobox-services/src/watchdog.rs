@@ -14,10 +14,10 @@ use crate::daemon::{self, Events, PidFile};
 pub(crate) const WATCHDOG: Applet = Applet::new(
     "watchdog",
     watchdog,
-    "[-t N[ms]] [-T N[ms]] [-F] DEV\n\nPeriodically write to watchdog device DEV\n\n\
-    \t-T N\tReboot after N seconds if not reset (default 60)\n\
+    "[-t N[ms]] [-T N[ms]] [-F] DEV\n\nSend keepalives to the watchdog timer DEV\n\n\
+    \t-T N\tTimeout in seconds until a reboot (default 60)\n\
     \t-t N\tReset every N seconds (default: half of -T)\n\t-F\tRun in foreground\n\n\
-    Use 500ms to specify period in milliseconds",
+    N takes the suffix ms for milliseconds: 500ms",
 )
 .at(Place::Sbin);
 

@@ -11,8 +11,7 @@ use isopod_sys::spawn::{self, Fork, fork};
 use rustix::fs::{Mode, OFlags};
 
 /// `chvt`
-pub(crate) const CHVT: Applet =
-    Applet::new("chvt", chvt, "N\n\nChange the foreground virtual terminal to /dev/ttyN");
+pub(crate) const CHVT: Applet = Applet::new("chvt", chvt, "N\n\nSwitch to virtual terminal N");
 /// `deallocvt`
 pub(crate) const DEALLOCVT: Applet =
     Applet::new("deallocvt", deallocvt, "[N]\n\nDeallocate unused virtual terminal /dev/ttyN");
@@ -22,23 +21,23 @@ pub(crate) const FGCONSOLE: Applet = Applet::new("fgconsole", fgconsole, "\n\nGe
 pub(crate) const OPENVT: Applet = Applet::new(
     "openvt",
     openvt,
-    "[-c N] [-sw] [PROG ARGS]\n\nStart PROG on a new virtual terminal\n\n\
+    "[-c N] [-sw] [PROG ARGS]\n\nRun PROG on an unused virtual terminal\n\n\
     \t-c N\tUse specified VT\n\t-s\tSwitch to the VT\n\t-w\tWait for PROG to exit",
 );
 /// `setconsole`
 pub(crate) const SETCONSOLE: Applet = Applet::new(
     "setconsole",
     setconsole,
-    "[-r] [DEVICE]\n\nMake writes to /dev/console appear on DEVICE (default: /dev/tty).\n\
-    Does not redirect kernel log output or reads from /dev/console.\n\n\
-    \t-r\tReset: writes to /dev/console go to kernel log tty(s)",
+    "[-r] [DEVICE]\n\nRedirect /dev/console output to DEVICE (default /dev/tty).\n\
+    Console input and kernel messages are unaffected.\n\n\
+    \t-r\tUndo the redirection",
 )
 .at(Place::Sbin);
 /// `setlogcons`
 pub(crate) const SETLOGCONS: Applet = Applet::new(
     "setlogcons",
     setlogcons,
-    "[N]\n\nPin kernel output to VT console N. Default:0 (do not pin)",
+    "[N]\n\nSend kernel messages to virtual terminal N (default 0: the active one)",
 )
 .at(Place::UsrSbin);
 /// `beep`

@@ -12,9 +12,12 @@ use rustix::fs::{Mode, OFlags};
 use crate::console;
 
 /// `loadfont`
-pub(crate) const LOADFONT: Applet =
-    Applet::new("loadfont", loadfont, "< font\n\nLoad a console font from stdin")
-        .at(Place::UsrSbin);
+pub(crate) const LOADFONT: Applet = Applet::new(
+    "loadfont",
+    loadfont,
+    "< font\n\nSet the console font to the one on standard input",
+)
+.at(Place::UsrSbin);
 /// `setfont`
 pub(crate) const SETFONT: Applet = Applet::new(
     "setfont",

@@ -15,21 +15,21 @@ use crate::console;
 pub(crate) const LOADKMAP: Applet = Applet::new(
     "loadkmap",
     loadkmap,
-    "< keymap\n\nLoad a binary keyboard translation table from stdin",
+    "< keymap\n\nSet the console keymap from a binary keymap on stdin",
 )
 .at(Place::Sbin);
 /// `dumpkmap`
 pub(crate) const DUMPKMAP: Applet = Applet::new(
     "dumpkmap",
     dumpkmap,
-    "> keymap\n\nPrint a binary keyboard translation table to stdout",
+    "> keymap\n\nWrite the console keymap to stdout in binary form",
 )
 .at(Place::Bin);
 /// `kbd_mode`
 pub(crate) const KBD_MODE: Applet = Applet::new(
     "kbd_mode",
     kbd_mode,
-    "[-a|k|s|u] [-C TTY]\n\nReport or set VT console keyboard mode\n\n\
+    "[-a|k|s|u] [-C TTY]\n\nShow or change the mode of the console keyboard\n\n\
     \t-a\tDefault (ASCII)\n\t-k\tMedium-raw (keycode)\n\t-s\tRaw (scancode)\n\
     \t-u\tUnicode (utf-8)\n\t-C TTY\tAffect TTY",
 )
@@ -39,15 +39,15 @@ pub(crate) const SETKEYCODES: Applet = Applet::new(
     "setkeycodes",
     setkeycodes,
     "{ SCANCODE KEYCODE }...\n\nModify kernel's scancode-to-keycode map,\n\
-    allowing unusual keyboards to generate usable keycodes.\n\n\
-    SCANCODE is either xx or e0xx (hexadecimal), KEYCODE is decimal.",
+    for keys that the kernel does not recognize.\n\n\
+    Give SCANCODE in hex (xx or e0xx) and KEYCODE in decimal.",
 );
 /// `showkey`
 pub(crate) const SHOWKEY: Applet = Applet::new(
     "showkey",
     showkey,
     "[-a | -k | -s]\n\nShow keys pressed\n\n\
-    \t-a\tDisplay decimal/octal/hex values of the keys\n\
+    \t-a\tShow character codes in decimal, octal and hex\n\
     \t-k\tDisplay interpreted keycodes (default)\n\t-s\tDisplay raw scan-codes",
 );
 

@@ -12,7 +12,7 @@ pub(crate) const KILL: Applet = Applet::new(
     "kill",
     kill,
     "[-l [NUMBER|NAME]...] [-s SIGNAL|-SIGNAL] PID...\n\n\
-     Send a signal (default TERM) to processes; -PID selects a process group\n\n\
+     Signal processes (with TERM by default); -PID selects a process group\n\n\
      \t-l\tList signals, or convert between a signal's name and number",
 )
 .at(Place::Bin);

@@ -11,7 +11,7 @@ pub(crate) const LAST: Applet = Applet::new(
     "[-W] [-f FILE] [-n COUNT]\n\n\
      Show recent logins\n\n\
      \t-W\tDo not truncate host names\n\
-     \t-f FILE\tRead from FILE instead of /var/log/wtmp\n\
+     \t-f FILE\tLogin records to read (default /var/log/wtmp)\n\
      \t-n COUNT\tShow at most COUNT lines",
 );
 

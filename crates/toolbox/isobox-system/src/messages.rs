@@ -14,15 +14,15 @@ pub(crate) const WALL: Applet = Applet::new(
     "wall",
     wall,
     "[-n] [FILE]\n\n\
-     Write content of FILE or stdin to all logged-in users\n\n\
+     Broadcast FILE (or stdin) to every user's terminal\n\n\
      \t-n\tDo not print the banner",
 );
 /// `mesg`
 pub(crate) const MESG: Applet = Applet::new(
     "mesg",
     mesg,
-    "[y|n]\n\nControl write access to your terminal\n\
-    \ty\tAllow write access to your terminal\n\tn\tDisallow write access to your terminal",
+    "[y|n]\n\nSet whether other users can send messages to your terminal\n\
+    \ty\tAccept messages\n\tn\tRefuse messages",
 )
 .in_process();
 

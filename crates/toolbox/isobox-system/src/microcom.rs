@@ -13,12 +13,12 @@ pub(crate) const MICROCOM: Applet = Applet::new(
     "microcom",
     microcom,
     "[-d DELAY_MS] [-t TIMEOUT_MS ] [-s SPEED] [-X] TTY\n\n\
-    Copy bytes from stdin to TTY and from TTY to stdout\n\n\
-    \t-d DELAY\tWait up to DELAY ms for TTY output before sending\n\
-    \t\tevery next byte to it\n\
-    \t-t TIMEOUT\tExit if both stdin and TTY are silent for TIMEOUT ms\n\
+    Connect stdin and stdout to the serial line TTY\n\n\
+    \t-d DELAY\tPause between input bytes, until TTY answers\n\
+    \t\tor DELAY ms have passed\n\
+    \t-t TIMEOUT\tQuit after TIMEOUT ms without data in either direction\n\
     \t-s SPEED\tSet serial line to SPEED\n\
-    \t-X\tDisable special meaning of NUL and Ctrl-X from stdin",
+    \t-X\tPass NUL and Ctrl-X through like other input",
 );
 
 const SPEC: Spec = Spec::new("Xs:d:t:", "");

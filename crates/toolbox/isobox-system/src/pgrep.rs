@@ -39,7 +39,7 @@ pub(crate) const PKILL: Applet = Applet::new(
     "pkill",
     pgrep,
     "[-SIGNAL] [-fxivnoce] [-P PID] [-u USER] [-g PGID] [-s SID] [-t TTY] [PATTERN]\n\n\
-     Send a signal (default: TERM) to processes whose name matches a regular expression\n\n\
+     Signal processes whose name matches a regular expression (default: TERM)\n\n\
      \t-e\tPrint each process that is signaled\n\
      \t-f\tMatch against the full command line\n\
      \t-x\tRequire an exact match\n\
@@ -277,7 +277,7 @@ pub(crate) const KILLALL5: Applet = Applet::new(
     "killall5",
     killall5,
     "[-l] [-SIGNAL] [-o PID]...\n\n\
-     Send a signal (default TERM) to all processes outside the current session\n\n\
+     Signal all processes outside the current session (default: TERM)\n\n\
      \t-l\tList signals\n\
      \t-o PID\tOmit PID",
 )
@@ -341,7 +341,7 @@ pub(crate) const KILLALL: Applet = Applet::new(
     "killall",
     killall,
     "[-lq] [-SIGNAL|-s SIGNAL] NAME...\n\n\
-     Send a signal (default: TERM) to processes by name\n\n\
+     Signal processes by name (default: TERM)\n\n\
      \t-l\tList signals\n\
      \t-q\tDo not report missing processes",
 );

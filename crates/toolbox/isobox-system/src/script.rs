@@ -24,13 +24,13 @@ pub(crate) const SCRIPT: Applet = Applet::new(
      \t-c PROG\tRun PROG, not shell\n\
      \t-e\tReturn the exit status of PROG\n\
      \t-q\tQuiet\n\
-     \t-t[FILE]\tSend timing to stderr or FILE",
+     \t-t[FILE]\tRecord timing data in FILE (default stderr)",
 );
 /// `scriptreplay`
 pub(crate) const SCRIPTREPLAY: Applet = Applet::new(
     "scriptreplay",
     scriptreplay,
-    "TIMINGFILE [TYPESCRIPT [DIVISOR]]\n\nPlay back typescripts, using timing information",
+    "TIMINGFILE [TYPESCRIPT [DIVISOR]]\n\nReplay a recorded terminal session at its original pace",
 );
 
 const SPEC: Spec =

@@ -15,10 +15,10 @@ use crate::stty_modes::{CONTROL, Combination, INPUT, LOCAL, MODES, Mode as Setti
 pub(crate) const STTY: Applet = Applet::new(
     "stty",
     stty,
-    "[-a|g] [-F DEVICE] [SETTING]...\n\nWithout arguments, prints baud rate, line discipline,\n\
-    and deviations from stty sane\n\n\
+    "[-a|g] [-F DEVICE] [SETTING]...\n\nChange terminal settings. By default, show the speed, the line discipline\n\
+    and what differs from 'stty sane'\n\n\
     \t-F DEVICE\tOpen device instead of stdin\n\
-    \t-a\tPrint all current settings in human-readable form\n\
+    \t-a\tShow every setting in readable form\n\
     \t-g\tPrint in stty-readable form\n\
     \t[SETTING]\tsane, raw, cooked, [-]echo, rows N, cols N, intr ^C, a speed and more",
 )

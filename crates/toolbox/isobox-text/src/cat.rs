@@ -11,7 +11,7 @@ pub(crate) const CAT: Applet = Applet::new(
      \t-n\tNumber output lines\n\
      \t-b\tNumber nonempty lines\n\
      \t-s\tSqueeze repeated empty lines\n\
-     \t-v\tShow nonprinting characters as ^x or M-x\n\
+     \t-v\tUse ^x and M-x notation for unprintable bytes\n\
      \t-t\t...and tabs as ^I\n\
      \t-e\t...and end lines with $\n\
      \t-T\tShow tabs as ^I\n\

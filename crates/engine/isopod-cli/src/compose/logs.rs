@@ -29,7 +29,7 @@ static FLAGS: &[Flag] = &[
     boolean("follow", 'f', "Follow the log output"),
     text("since", ' ', "Show lines since a timestamp or relative time"),
     text("until", ' ', "Show lines before a timestamp or relative time"),
-    text("tail", 'n', "Number of lines to show from the end of each log").default("all"),
+    text("tail", 'n', "Show only this many of the last lines of each log").default("all"),
     typed("index", ' ', "int", "Replica number of the container"),
     boolean("timestamps", 't', "Show timestamps"),
     boolean("no-log-prefix", ' ', "Do not prefix lines with the container's name"),

@@ -21,7 +21,7 @@ static EXEC_FLAGS: &[Flag] = &[
     boolean("tty", 't', "Ignored: a TTY is allocated when run from a terminal"),
     list("env", 'e', "Environment variable: NAME=VALUE"),
     boolean("no-tty", 'T', "Do not allocate a TTY"),
-    boolean("privileged", ' ', "Give extended privileges to the command"),
+    boolean("privileged", ' ', "Run the command in privileged mode"),
     text("user", 'u', "User: NAME|UID[:GROUP|GID]"),
     text("workdir", 'w', "Working directory"),
 ];

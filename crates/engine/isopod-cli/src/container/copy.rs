@@ -30,7 +30,7 @@ static FLAGS: &[Flag] = &[
 pub(super) static COPY: Command = Command {
     names: &["container cp", "cp"],
     usage: "[OPTIONS] CONTAINER:SRC_PATH DEST_PATH|-\n[OPTIONS] SRC_PATH|- CONTAINER:DEST_PATH",
-    summary: "Copy files between a container and the local filesystem",
+    summary: "Copy files into or out of a container",
     details: "With - as the source, a tar archive is read from standard input and unpacked in a \
               directory of\nthe container; with - as the destination, one is written to standard \
               output.\nDIR/. means the contents of a directory.",

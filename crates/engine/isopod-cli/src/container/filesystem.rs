@@ -54,7 +54,7 @@ pub(super) static COMMIT: Command = Command {
 pub(super) static EXPORT: Command = Command {
     names: &["container export", "export"],
     usage: "[OPTIONS] CONTAINER",
-    summary: "Export a container's filesystem as a tar archive",
+    summary: "Write a container's files to a tar archive",
     examples: &[("export -o web.tar web", "Export to a file")],
     flags: &[EXPORT_FLAGS],
     operands: Operands::Exactly(1),

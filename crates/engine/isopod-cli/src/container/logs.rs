@@ -19,7 +19,7 @@ static FLAGS: &[Flag] = &[
     boolean("details", ' ', "Show the attributes selected by log options"),
     boolean("follow", 'f', "Follow the log output"),
     text("since", ' ', "Show logs since a timestamp (2013-01-02T13:23:37Z) or duration (42m)"),
-    text("tail", 'n', "Number of lines to show from the end").default("all"),
+    text("tail", 'n', "Show only this many of the last lines").default("all"),
     boolean("timestamps", 't', "Show timestamps"),
     text("until", ' ', "Show logs before a timestamp or duration"),
 ];

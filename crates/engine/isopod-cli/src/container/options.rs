@@ -35,7 +35,7 @@ pub(super) static LIMITS: &[Flag] = &[
 pub(super) static OPTIONS: &[Flag] = &[
     list("add-host", ' ', "Add a line to /etc/hosts (HOST:IP)").check(check::extra_host),
     list("annotation", ' ', "Annotation for the OCI runtime (KEY=VALUE)").named("map"),
-    list("attach", 'a', "Attach to STDIN, STDOUT or STDERR").check(check::attach),
+    list("attach", 'a', "Standard stream to attach: STDIN, STDOUT or STDERR").check(check::attach),
     list("blkio-weight-device", ' ', "Block I/O weight of a device (PATH:WEIGHT)")
         .check(check::weight_device),
     list("cap-add", ' ', "Add a Linux capability"),
@@ -63,7 +63,7 @@ pub(super) static OPTIONS: &[Flag] = &[
     list("env", 'e', "Set an environment variable (NAME=VALUE, or NAME to inherit it)")
         .check(check::env),
     list("env-file", ' ', "Read environment variables from a file"),
-    list("expose", ' ', "Expose a port or a range of ports"),
+    list("expose", ' ', "Port or port range to expose"),
     text("gpus", ' ', "GPUs to add ('all', a number, or device=ID)").named("gpu-request"),
     list("group-add", ' ', "Add a supplementary group"),
     text("health-cmd", ' ', "Health check command"),

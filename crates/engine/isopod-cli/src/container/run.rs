@@ -30,7 +30,7 @@ static RUN_FLAGS: &[Flag] = &[
 pub(super) static RUN: Command = Command {
     names: &["container run", "run"],
     usage: "[OPTIONS] IMAGE [COMMAND] [ARG...]",
-    summary: "Create and run a new container from an image",
+    summary: "Create a container from an image and start it",
     details: "The exit code is that of the command; 125 if the container cannot be created, 126 if \
               its command\ncannot be run, 127 if there is no such command.",
     examples: &[

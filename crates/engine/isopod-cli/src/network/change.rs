@@ -43,7 +43,7 @@ static PRUNE_FLAGS: &[Flag] = &[
 pub(super) static CONNECT: Command = Command {
     names: &["network connect"],
     usage: "[OPTIONS] NETWORK CONTAINER",
-    summary: "Connect a container to a network",
+    summary: "Attach a container to a network",
     examples: &[("network connect --alias db backend postgres", "Connect with an alias")],
     flags: &[CONNECT_FLAGS],
     operands: Operands::Exactly(2),
@@ -55,7 +55,7 @@ pub(super) static CONNECT: Command = Command {
 pub(super) static DISCONNECT: Command = Command {
     names: &["network disconnect"],
     usage: "[OPTIONS] NETWORK CONTAINER",
-    summary: "Disconnect a container from a network",
+    summary: "Detach a container from a network",
     examples: &[("network disconnect backend postgres", "Disconnect postgres")],
     flags: &[DISCONNECT_FLAGS],
     operands: Operands::Exactly(2),

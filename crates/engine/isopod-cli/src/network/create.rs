@@ -18,7 +18,7 @@ static FLAGS: &[Flag] = &[
     list("aux-address", ' ', "Reserve an address, NAME=ADDRESS").named("map"),
     text("driver", 'd', "Driver: bridge or macvlan").default("bridge"),
     list("gateway", ' ', "Gateway address for a subnet").named("strings"),
-    boolean("internal", ' ', "Restrict external access to the network"),
+    boolean("internal", ' ', "Isolate the network from external networks"),
     list("ip-range", ' ', "Allocate container addresses from this sub-range").named("strings"),
     text("ipam-driver", ' ', "IPAM driver").default("default"),
     list("ipam-opt", ' ', "IPAM driver option").named("map"),

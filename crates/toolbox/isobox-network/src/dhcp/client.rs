@@ -29,27 +29,27 @@ pub(crate) const UDHCPC: Applet = Applet::new(
      \t[-oC] [-r IP] [-V VENDOR] [-F NAME] [-x OPT:VAL]... [-O OPT]...\n\n\
      DHCP client\n\n\
      \t-i IFACE\tInterface to use (default eth0)\n\
-     \t-s PROG\tRun PROG at DHCP events (default /etc/udhcpc/default.script)\n\
+     \t-s PROG\tEvent script (default /etc/udhcpc/default.script)\n\
      \t-p FILE\tCreate pidfile\n\
      \t-B\tRequest broadcast replies\n\
-     \t-t N\tSend up to N discover packets (default 3)\n\
+     \t-t N\tNumber of DHCPDISCOVER attempts (default 3)\n\
      \t-T SEC\tPause between packets (default 3)\n\
-     \t-A SEC\tWait if lease is not obtained (default 20)\n\
-     \t-b\tBackground if lease is not obtained\n\
-     \t-n\tExit if lease is not obtained\n\
+     \t-A SEC\tDelay before retrying after failure (default 20)\n\
+     \t-b\tOn failure, keep trying in the background\n\
+     \t-n\tOn failure to get a lease, exit\n\
      \t-q\tExit after obtaining lease\n\
      \t-R\tRelease IP on exit\n\
      \t-f\tRun in foreground\n\
      \t-S\tLog to syslog too\n\
-     \t-a[MSEC]\tValidate offered address with ARP ping\n\
+     \t-a[MSEC]\tUse ARP to check that the address is free\n\
      \t-r IP\tRequest this IP address\n\
-     \t-o\tDon't request any options (unless -O is given)\n\
-     \t-O OPT\tRequest option OPT from server (cumulative)\n\
-     \t-x OPT:VAL\tInclude option OPT in sent packets (cumulative):\n\
+     \t-o\tRequest only the options named with -O\n\
+     \t-O OPT\tAdd OPT to the requested options (repeatable)\n\
+     \t-x OPT:VAL\tSend option OPT with value VAL (repeatable):\n\
      \t\t-x hostname:web1, -x lease:7200, -x 0x3d:01020000000001\n\
-     \t-F NAME\tAsk server to update DNS mapping for NAME\n\
+     \t-F NAME\tHave the server register NAME in DNS\n\
      \t-V VENDOR\tVendor identifier (default 'udhcp VERSION')\n\
-     \t-C\tDon't send MAC as client identifier\n\
+     \t-C\tOmit the default client ID (the MAC address)\n\
      Signals:\n\
      \tUSR1\tRenew lease\n\
      \tUSR2\tRelease lease",

@@ -26,20 +26,20 @@ pub(crate) const UDHCPC6: Applet = Applet::new(
      DHCPv6 client\n\n\
      \t-i IFACE\tInterface to use (default eth0)\n\
      \t-p FILE\tCreate pidfile\n\
-     \t-s PROG\tRun PROG at DHCP events (default /etc/udhcpc/default6.script)\n\
+     \t-s PROG\tEvent script (default /etc/udhcpc/default6.script)\n\
      \t-t N\tSend up to N solicit packets (default 3)\n\
      \t-T SEC\tPause between packets (default 3)\n\
-     \t-A SEC\tWait if lease is not obtained (default 20)\n\
-     \t-b\tBackground if lease is not obtained\n\
-     \t-n\tExit if lease is not obtained\n\
+     \t-A SEC\tDelay before retrying after failure (default 20)\n\
+     \t-b\tOn failure, keep trying in the background\n\
+     \t-n\tOn failure to get a lease, exit\n\
      \t-q\tExit after obtaining lease\n\
      \t-R\tRelease IP on exit\n\
      \t-f\tRun in foreground\n\
      \t-l\tSend an information request instead of soliciting an address\n\
-     \t-r IPv6\tRequest this address ('no' to not request any IP)\n\
+     \t-r IPv6\tPreferred address, or 'no' to request none\n\
      \t-d\tRequest prefix\n\
-     \t-o\tDon't request any options (unless -O is given)\n\
-     \t-O OPT\tRequest option OPT from server (cumulative)\n\
+     \t-o\tRequest only the options named with -O\n\
+     \t-O OPT\tAdd OPT to the requested options (repeatable)\n\
      Signals:\n\
      \tUSR1\tRenew lease\n\
      \tUSR2\tRelease lease",

@@ -73,7 +73,7 @@ pub(crate) fn save(file: &Path, leases: &[Lease]) -> Result<()> {
 pub(crate) const DUMPLEASES: Applet = Applet::new(
     "dumpleases",
     dumpleases,
-    "[-r|-a] [-d] [-f LEASEFILE]\n\nDisplay DHCP leases granted by udhcpd\n\n\
+    "[-r|-a] [-d] [-f LEASEFILE]\n\nList the leases in udhcpd's lease file\n\n\
     \t-f FILE\tLease file\n\t-r\tShow remaining time\n\t-a\tShow expiration time\n\
     \t-d\tShow time in seconds",
 );

@@ -19,8 +19,8 @@ pub(crate) const DHCPRELAY: Applet = Applet::new(
     "dhcprelay",
     dhcprelay,
     "CLIENT_IFACE[,CLIENT_IFACE2]... SERVER_IFACE [SERVER_IP]\n\n\
-    Relay DHCP requests between clients and server.\n\
-    Without SERVER_IP, requests are broadcast on SERVER_IFACE.",
+    DHCP relay agent.\n\
+    It broadcasts on SERVER_IFACE unless SERVER_IP is given.",
 )
 .at(Place::UsrSbin);
 

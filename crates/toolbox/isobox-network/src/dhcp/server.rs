@@ -27,7 +27,7 @@ pub(crate) const UDHCPD: Applet = Applet::new(
     udhcpd,
     "[-fS] [-I ADDR] [-a MSEC] [CONFFILE]\n\nDHCP server\n\n\
     \t-f\tRun in foreground\n\t-S\tLog to syslog too\n\t-I ADDR\tLocal address\n\
-    \t-a MSEC\tTimeout for ARP ping (default 2000)\n\
+    \t-a MSEC\tTime to wait for an ARP reply (default 2000)\n\
     Signals:\n\tUSR1\tUpdate lease file",
 )
 .at(Place::UsrSbin);

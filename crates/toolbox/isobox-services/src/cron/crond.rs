@@ -29,7 +29,7 @@ pub(crate) const CROND: Applet = Applet::new(
      \t-b\tRun in background (default)\n\
      \t-S\tLog to syslog (default)\n\
      \t-L FILE\tLog to FILE\n\
-     \t-l N\tSet log level. Most verbose 0, default 8\n\
+     \t-l N\tLog level (default 8; 0 logs the most)\n\
      \t-d N\tSame, and log to stderr\n\
      \t-c DIR\tCrontab directory. Default: /var/spool/cron/crontabs",
 )

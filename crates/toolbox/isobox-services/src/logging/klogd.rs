@@ -16,7 +16,7 @@ pub(crate) const KLOGD: Applet = Applet::new(
     "klogd",
     klogd,
     "[-c N] [-n]\n\nLog kernel messages to syslog\n\n\
-    \t-c N\tPrint to console messages more urgent than prio N (1-8)\n\t-n\tRun in foreground",
+    \t-c N\tConsole log level (1-8): show priorities below N\n\t-n\tRun in foreground",
 )
 .at(Place::Sbin);
 

@@ -12,10 +12,10 @@ pub(crate) const LOGGER: Applet = Applet::new(
     "logger",
     logger,
     "[-is] [-t TAG] [-p PRIO] [-f FILE] [MESSAGE]\n\n\
-     Write MESSAGE (or stdin) to syslog\n\n\
-     \t-s\tLog to stderr as well as the system log\n\
+     Send MESSAGE, or standard input, to the system log\n\n\
+     \t-s\tCopy the message to stderr\n\
      \t-i\tLog the PID\n\
-     \t-t TAG\tLog using the specified tag (defaults to user name)\n\
+     \t-t TAG\tMessage tag (default: the user name)\n\
      \t-p PRIO\tPriority (number or FACILITY.LEVEL pair)\n\
      \t-f FILE\tLog the lines of FILE",
 );

@@ -9,8 +9,8 @@ use isopod_sys::shared_log::SharedLog;
 pub(crate) const LOGREAD: Applet = Applet::new(
     "logread",
     logread,
-    "[-fF]\n\nShow messages in syslogd's circular buffer\n\n\
-    \t-f\tOutput data as log grows\n\t-F\tSame as -f, but dump buffer first",
+    "[-fF]\n\nPrint the in-memory log of syslogd\n\n\
+    \t-f\tOutput data as log grows\n\t-F\tPrint the existing messages, then follow",
 )
 .at(Place::Sbin);
 

@@ -27,16 +27,16 @@ pub(crate) const SYSLOGD: Applet = Applet::new(
     syslogd,
     "[OPTIONS]\n\nSystem logging utility\n\n\
     \t-n\tRun in foreground\n\
-    \t-R HOST[:PORT]\tLog to HOST:PORT (default PORT:514)\n\
-    \t-L\tLog locally and via network (default is network only if -R)\n\
-    \t-C[size_kb]\tLog to shared mem buffer (use logread to read it)\n\
-    \t-K\tLog to kernel printk buffer (use dmesg to read it)\n\
-    \t-O FILE\tLog to FILE (default: /var/log/messages, stdout if -)\n\
-    \t-s SIZE\tMax size (KB) before rotation (default 200KB, 0=off)\n\
-    \t-b N\tN rotated logs to keep (default 1, max 99, 0=purge)\n\
-    \t-l N\tLog only messages more urgent than prio N (1-8)\n\
+    \t-R HOST[:PORT]\tForward to HOST:PORT (default port 514)\n\
+    \t-L\tWith -R, keep logging locally too\n\
+    \t-C[size_kb]\tKeep the log in shared memory, for logread\n\
+    \t-K\tWrite to the kernel log, for dmesg\n\
+    \t-O FILE\tLog file, - for stdout (default /var/log/messages)\n\
+    \t-s SIZE\tRotate at this size in KB (default 200, 0: never)\n\
+    \t-b N\tNumber of old logs (default 1, at most 99, 0: none)\n\
+    \t-l N\tLog level (1-8): keep priorities below N\n\
     \t-S\tSmaller output\n\t-t\tStrip client-generated timestamps\n\t-D\tDrop duplicates\n\
-    \t-f FILE\tUse FILE as config (default:/etc/syslog.conf)",
+    \t-f FILE\tConfiguration file (default /etc/syslog.conf)",
 )
 .at(Place::Sbin);
 

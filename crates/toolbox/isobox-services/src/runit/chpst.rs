@@ -15,14 +15,14 @@ pub(crate) const CHPST: Applet = Applet::new(
     chpst,
     "[-vP012] [-u USER[:GRP]] [-U USER[:GRP]] [-e DIR]\n\
     \t[-/ DIR] [-b NAME] [-C DIR] [-n NICE] [-m BYTES] [-d BYTES] [-o N]\n\
-    \t[-p N] [-f BYTES] [-c BYTES] PROG ARGS\n\nChange the process state, run PROG\n\n\
-    \t-u USER[:GRP]\tSet uid and gid\n\t-U USER[:GRP]\tSet $UID and $GID in environment\n\
-    \t-e DIR\tSet environment variables as specified by files\n\
-    \t\tin DIR: file=1st_line_of_file\n\
+    \t[-p N] [-f BYTES] [-c BYTES] PROG ARGS\n\nRun PROG with a different user, environment or limits\n\n\
+    \t-u USER[:GRP]\tSet uid and gid\n\t-U USER[:GRP]\tExport their IDs as $UID and $GID\n\
+    \t-e DIR\tLoad environment variables from the files\n\
+    \t\tin DIR (name: file name, value: first line)\n\
     \t-/ DIR\tChroot to DIR\n\t-C DIR\tChange to DIR\n\t-b NAME\tZeroth argument\n\
     \t-n NICE\tAdd NICE to nice value\n\
-    \t-m BYTES\tSame as -d BYTES -s BYTES -l BYTES\n\t-d BYTES\tLimit data segment\n\
-    \t-o N\tLimit number of open files per process\n\t-p N\tLimit number of processes per uid\n\
+    \t-m BYTES\tSet -d, -s and -l to BYTES\n\t-d BYTES\tLimit data segment\n\
+    \t-o N\tMaximum open files\n\t-p N\tMaximum processes of the user\n\
     \t-f BYTES\tLimit output file sizes\n\t-c BYTES\tLimit core file size\n\t-v\tVerbose\n\
     \t-P\tCreate new process group\n\t-0\tClose stdin\n\t-1\tClose stdout\n\t-2\tClose stderr",
 )
@@ -33,37 +33,37 @@ pub(crate) const SOFTLIMIT: Applet = Applet::new(
     chpst,
     "[-a BYTES] [-m BYTES] [-d BYTES] [-s BYTES] [-l BYTES]\n\
     \t[-f BYTES] [-c BYTES] [-r BYTES] [-o N] [-p N] [-t N]\n\tPROG ARGS\n\n\
-    Set soft resource limits, then run PROG\n\n\
-    \t-a BYTES\tLimit total size of all segments\n\
-    \t-m BYTES\tSame as -d BYTES -s BYTES -l BYTES -a BYTES\n\
+    Run PROG under soft resource limits\n\n\
+    \t-a BYTES\tMaximum address space\n\
+    \t-m BYTES\tSet -d, -s, -l and -a to BYTES\n\
     \t-d BYTES\tLimit data segment\n\t-s BYTES\tLimit stack segment\n\
-    \t-l BYTES\tLimit locked memory size\n\t-o N\tLimit number of open files per process\n\
-    \t-p N\tLimit number of processes per uid\n\t-f BYTES\tLimit output file sizes\n\
+    \t-l BYTES\tLimit locked memory size\n\t-o N\tMaximum open files\n\
+    \t-p N\tMaximum processes of the user\n\t-f BYTES\tLimit output file sizes\n\
     \t-c BYTES\tLimit core file size\n\t-r BYTES\tLimit resident set size\n\
-    \t-t N\tLimit CPU time, process receives a SIGXCPU after N seconds",
+    \t-t N\tMaximum CPU time in seconds, then SIGXCPU",
 )
 .fails_with(100);
 /// `envdir`
 pub(crate) const ENVDIR: Applet = Applet::new(
     "envdir",
     with_first,
-    "DIR PROG ARGS\n\nSet various environment variables as specified by files\n\
-    in the directory DIR, run PROG",
+    "DIR PROG ARGS\n\nRun PROG with environment variables loaded\n\
+    from the files in DIR",
 )
 .fails_with(111);
 /// `envuidgid`
 pub(crate) const ENVUIDGID: Applet = Applet::new(
     "envuidgid",
     with_first,
-    "USER PROG ARGS\n\nSet $UID to USER's uid and $GID to USER's gid, run PROG",
+    "USER PROG ARGS\n\nRun PROG with USER's IDs exported as $UID and $GID",
 )
 .fails_with(111);
 /// `setuidgid`
 pub(crate) const SETUIDGID: Applet = Applet::new(
     "setuidgid",
     with_first,
-    "USER PROG ARGS\n\nSet uid and gid to USER's uid and gid, drop supplementary group ids,\n\
-    run PROG",
+    "USER PROG ARGS\n\nRun PROG with the uid and gid of USER\n\
+    and no supplementary groups",
 )
 .fails_with(111);
 

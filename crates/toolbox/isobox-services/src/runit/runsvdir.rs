@@ -14,8 +14,8 @@ use crate::daemon::{self, Events};
 pub(crate) const RUNSVDIR: Applet = Applet::new(
     "runsvdir",
     runsvdir,
-    "[-P] [-s SCRIPT] DIR\n\nStart a runsv process for each subdirectory. If it exits, restart it.\n\n\
-    \t-P\tPut each runsv in a new session\n\t-s SCRIPT\tRun SCRIPT <signo> after signal is processed",
+    "[-P] [-s SCRIPT] DIR\n\nKeep one runsv running for every subdirectory\n\n\
+    \t-P\tGive every runsv its own session\n\t-s SCRIPT\tAfter handling a signal, run SCRIPT with its number",
 );
 
 const SPEC: Spec = Spec::new("Ps:", "");

@@ -18,17 +18,17 @@ pub(crate) const SV: Applet = Applet::new(
     "sv",
     sv,
     "[-v] [-w SEC] CMD SERVICE_DIR...\n\n\
-     Control services monitored by runsv supervisor.\n\
-     Commands (only first character is enough):\n\n\
+     Send a command to runsv services.\n\
+     Commands (the first letter suffices):\n\n\
      status: query service status\n\
-     up: if service isn't running, start it. If service stops, restart it\n\
-     once: like 'up', but if service stops, don't restart it\n\
-     down: send TERM and CONT signals. If ./run exits, start ./finish\n\
-     \tif it exists. After it stops, don't restart service\n\
-     exit: send TERM and CONT signals to service and log service. If they exit,\n\
+     up: start the service and keep it running\n\
+     once: start the service without restarting it later\n\
+     down: stop the service (TERM, then CONT) and leave it stopped;\n\
+     \t./finish, if present, runs after ./run ends\n\
+     exit: stop the service and its logger (TERM, then CONT); after that\n\
      \trunsv exits too\n\
-     pause, cont, hup, alarm, interrupt, quit, 1, 2, term, kill: send\n\
-     STOP, CONT, HUP, ALRM, INT, QUIT, USR1, USR2, TERM, KILL signal to service\n\
+     pause, cont, hup, alarm, interrupt, quit, 1, 2, term, kill: signal the\n\
+     service (pause is STOP, 1 and 2 are USR1 and USR2)\n\
      start, stop, restart, shutdown, check, try-restart, force-stop, force-restart,\n\
      force-reload, force-shutdown: send the command and wait for it to take effect",
 )
@@ -37,20 +37,20 @@ pub(crate) const SV: Applet = Applet::new(
 pub(crate) const SVC: Applet = Applet::new(
     "svc",
     svc,
-    "[-udopchaitkx] SERVICE_DIR...\n\nControl services monitored by runsv supervisor\n\n\
-    \t-u\tIf service is not running, start it; restart if it stops\n\
-    \t-d\tIf service is running, send TERM+CONT signals; do not restart it\n\
-    \t-o\tOnce: if service is not running, start it; do not restart it\n\
-    \t-pchaitk\tSend STOP, CONT, HUP, ALRM, INT, TERM, KILL signal to service\n\
-    \t-x\tExit: runsv will exit as soon as the service is down",
+    "[-udopchaitkx] SERVICE_DIR...\n\nSend commands to runsv services\n\n\
+    \t-u\tUp: start the service and keep it running\n\
+    \t-d\tDown: stop it (TERM, then CONT) and leave it stopped\n\
+    \t-o\tOnce: start it without restarting it later\n\
+    \t-pchaitk\tSignal it: p STOP, c CONT, h HUP, a ALRM, i INT, t TERM, k KILL\n\
+    \t-x\tEnd runsv once the service has stopped",
 );
 /// `svok`
 pub(crate) const SVOK: Applet = Applet::new(
     "svok",
     svok,
-    "SERVICE_DIR\n\nCheck whether runsv supervisor is running.\n\
-    Exit code is 0 if it does, 100 if it does not,\n\
-    111 (with error message) if SERVICE_DIR does not exist.",
+    "SERVICE_DIR\n\nTest for a runsv that supervises SERVICE_DIR.\n\
+    Exit status: 0 supervised, 100 not supervised,\n\
+    111 SERVICE_DIR is missing (also prints an error).",
 )
 .fails_with(111);
 

@@ -20,21 +20,21 @@ pub(crate) const SVLOGD: Applet = Applet::new(
     "svlogd",
     svlogd,
     "[-tttv] [-r C] [-R CHARS] [-l MATCHLEN] [-b BUFLEN] DIR...\n\n\
-     Read log data from stdin and write to rotated log files in DIRs\n\n\
+     Append standard input to a rotating log in each DIR\n\n\
      \t-r C\tReplace non-printable characters with C\n\
-     \t-R CHARS\tAlso replace CHARS with C (default _)\n\
+     \t-R CHARS\tMore characters to replace with C (default _)\n\
      \t-t\tTimestamp with @tai64n\n\
      \t-tt\tTimestamp with yyyy-mm-dd_hh:mm:ss.sssss\n\
      \t-ttt\tTimestamp with yyyy-mm-ddThh:mm:ss.sssss\n\
      \t-v\tVerbose\n\n\
      DIR/config file modifies behavior:\n\
-     sSIZE - when to rotate logs (default 1000000, 0 disables)\n\
-     nNUM - number of files to retain\n\
+     sSIZE - rotate at SIZE bytes (default 1000000, 0: never)\n\
+     nNUM - keep at most NUM old logs\n\
      NNUM - min number files to retain\n\
      tSEC - rotate the log after SEC seconds\n\
-     !PROG - process rotated log with PROG\n\
-     +,-PATTERN - (de)select line for logging\n\
-     E,ePATTERN - (de)select line for stderr",
+     !PROG - filter each rotated log through PROG\n\
+     +,-PATTERN - include, exclude matching lines in the log\n\
+     E,ePATTERN - select which lines are copied to stderr",
 );
 
 const SPEC: Spec = Spec::new("r:R:l:b:tv", "");
