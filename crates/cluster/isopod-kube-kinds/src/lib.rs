@@ -17,6 +17,7 @@ mod defaults;
 mod fields;
 mod metadata;
 pub mod names;
+mod pod_strategy;
 mod resource;
 mod scale;
 mod selector;

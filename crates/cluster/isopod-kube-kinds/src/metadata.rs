@@ -76,11 +76,9 @@ fn owner_references(references: &Value, path: &FieldPath) -> Vec<FieldError> {
     let owners = references.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut errors = Vec::new();
     for owner in owners {
-        for (field, noun) in
-            [("apiVersion", "version"), ("kind", "kind"), ("name", "name"), ("uid", "uid")]
-        {
+        for (field, noun) in [("apiVersion", "version "), ("kind", ""), ("name", ""), ("uid", "")] {
             if owner[field].as_str().unwrap_or_default().is_empty() {
-                errors.push(path.child(field).invalid("", format!("{noun} must not be empty")));
+                errors.push(path.child(field).invalid("", format!("{noun}must not be empty")));
             }
         }
     }

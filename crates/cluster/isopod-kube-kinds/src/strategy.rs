@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::Resource;
+use crate::defaults::{fill, items};
 
 /// Kinds whose `metadata.generation` counts the changes outside `metadata` and `status`.
 const GENERATIONS: &str = "Pod PodTemplate ReplicationController Deployment ReplicaSet StatefulSet \
@@ -13,6 +14,9 @@ const GENERATIONS: &str = "Pod PodTemplate ReplicationController Deployment Repl
 
 /// Metadata that a write to a subresource leaves as it is.
 const KEPT_METADATA: [&str; 2] = ["ownerReferences", "deletionTimestamp"];
+
+/// The annotation in which a DaemonSet counts the changes to its template.
+const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 impl Resource {
     fn has_status(&self) -> bool {
@@ -31,6 +35,11 @@ impl Resource {
             object["status"] = match self.kind {
                 "Pod" => initial_pod_status(&object["spec"], now),
                 "Namespace" => json!({"phase": "Active"}),
+                "CustomResourceDefinition" => initial_definition_status(&object["spec"]),
+                "APIService" if object["spec"]["service"].is_null() => json!({"conditions": [{
+                    "type": "Available", "status": "True", "reason": "Local", "lastTransitionTime": now,
+                    "message": "Local APIServices are always available",
+                }]}),
                 "PersistentVolumeClaim" => json!({"phase": "Pending"}),
                 "PersistentVolume" => json!({"phase": "Pending", "lastPhaseTransitionTime": now}),
                 _ => json!({}),
@@ -42,9 +51,29 @@ impl Resource {
         match self.kind {
             "Namespace" => add_kubernetes_finalizer(&mut object["spec"]["finalizers"]),
             "Job" => generate_job_selector(object),
+            "Pod" => crate::pod_strategy::prepare_create(object),
+            "PersistentVolumeClaim" => mirror_data_source(&mut object["spec"]),
+            "DaemonSet" if template_generation(object) < 1 => {
+                object["metadata"]["annotations"][TEMPLATE_GENERATION] = "1".into();
+            }
             _ => {}
         }
+        self.prepare_write(object);
         self.renormalize(object);
+    }
+
+    /// Makes the changes that creates and updates share.
+    fn prepare_write(&self, object: &mut Value) {
+        match self.kind {
+            "ServiceAccount" => items(object, "secrets")
+                .for_each(|secret| *secret = json!({"name": secret["name"]})),
+            // This follows the generated labels, which a job without labels of its own gets too.
+            "Job" => {
+                let labels = object["spec"]["template"]["metadata"]["labels"].clone();
+                fill(&mut object["metadata"], "labels", labels);
+            }
+            _ => {}
+        }
     }
 
     /// Prepares a defaulted update of `old` through a subresource, or through the object itself if
@@ -58,6 +87,16 @@ impl Resource {
                 if self.kind == "Namespace" || self.kind == "CertificateSigningRequest" {
                     new["spec"] = old["spec"].clone();
                 }
+                if self.kind == "PersistentVolumeClaim" {
+                    mirror_data_source(&mut new["spec"]);
+                }
+                if self.kind == "DaemonSet" {
+                    let step = i64::from(new["spec"]["template"] != old["spec"]["template"]);
+                    let generation = template_generation(old).saturating_add(step);
+                    new["metadata"]["annotations"][TEMPLATE_GENERATION] =
+                        generation.to_string().into();
+                }
+                self.prepare_write(new);
             }
             "finalize" => new["status"] = old["status"].clone(),
             "ephemeralcontainers" => {
@@ -71,6 +110,9 @@ impl Resource {
                     new["status"]["certificate"] = old["status"]["certificate"].clone();
                 }
                 new["spec"] = old["spec"].clone();
+                if self.kind == "Pod" {
+                    fill(&mut new["status"], "qosClass", old["status"]["qosClass"].clone());
+                }
                 let labels = (self.kind == "Deployment").then_some("labels");
                 for name in KEPT_METADATA.into_iter().chain(labels) {
                     new["metadata"][name] = old["metadata"][name].clone();
@@ -79,7 +121,10 @@ impl Resource {
         }
         new["metadata"]["generation"] = old["metadata"]["generation"].clone();
         self.renormalize(new);
-        if self.has_generation() && self.changes_generation(new, old) {
+        // A CSIDriver starts without a generation, and a PriorityClass keeps its first.
+        let counts =
+            self.kind == "CSIDriver" || (self.has_generation() && self.kind != "PriorityClass");
+        if counts && self.changes_generation(new, old) {
             let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
             new["metadata"]["generation"] = generation.saturating_add(1).into();
         }
@@ -153,6 +198,34 @@ fn resize(new: &mut Value, old: &Value) {
     }
 }
 
+fn template_generation(daemon_set: &Value) -> i64 {
+    let text = daemon_set["metadata"]["annotations"][TEMPLATE_GENERATION].as_str();
+    text.and_then(|text| text.parse().ok()).unwrap_or(0)
+}
+
+/// Fills in `dataSource` from `dataSourceRef`, or the reverse.
+fn mirror_data_source(spec: &mut Value) {
+    let source = &spec["dataSource"];
+    let is_known = match source["apiGroup"].as_str().unwrap_or_default() {
+        "" => source["kind"] == "PersistentVolumeClaim",
+        group => group == "snapshot.storage.k8s.io" && source["kind"] == "VolumeSnapshot",
+    };
+    // The older field ignores other kinds of sources.
+    if !is_known && spec["dataSourceRef"].is_null() {
+        spec["dataSource"] = Value::Null;
+    }
+    fill(spec, "dataSourceRef", spec["dataSource"].clone());
+    if spec["dataSourceRef"]["namespace"].is_null() {
+        fill(spec, "dataSource", spec["dataSourceRef"].clone());
+    }
+}
+
+fn initial_definition_status(spec: &Value) -> Value {
+    let stored =
+        spec["versions"].as_array().into_iter().flatten().find(|own| own["storage"] == true);
+    json!({"storedVersions": stored.map(|version| [&version["name"]])})
+}
+
 fn initial_pod_status(spec: &Value, now: &str) -> Value {
     let mut status = json!({"phase": "Pending", "qosClass": qos_class(spec)});
     if !spec["schedulingGates"].is_null() {
@@ -214,9 +287,8 @@ fn generate_job_selector(job: &mut Value) {
         (UID_LABEL, &uid),
     ];
     for (key, value) in generated {
-        crate::defaults::fill(labels, key, value.clone());
+        fill(labels, key, value.clone());
     }
-    let labels = labels.clone();
-    crate::defaults::fill(&mut job["spec"]["selector"]["matchLabels"], UID_LABEL, uid);
-    crate::defaults::fill(&mut job["metadata"], "labels", labels);
+
+    fill(&mut job["spec"]["selector"]["matchLabels"], UID_LABEL, uid);
 }

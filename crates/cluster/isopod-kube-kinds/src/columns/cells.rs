@@ -6,6 +6,7 @@ use super::age;
 use crate::LabelSelector;
 
 pub(super) const NONE: &str = "<none>";
+pub(super) const UNSET: &str = "<unset>";
 
 /// The rule that fills a cell. Paths are JSON pointers.
 #[derive(Clone, Copy)]
@@ -13,6 +14,7 @@ pub(super) enum Cell {
     /// A value, and the text for an absent one.
     Text(&'static str, &'static str),
     Number(&'static str),
+    Flag(&'static str),
     /// The number of entries of these lists or maps.
     Count(&'static [&'static str]),
     /// Two numbers: `1/3`.
@@ -23,6 +25,8 @@ pub(super) enum Cell {
     /// A structured selector or a map of labels.
     Selector(&'static str),
     Computed(fn(&Value, i64) -> String),
+    /// A computed cell that need not be a string.
+    Json(fn(&Value) -> Value),
 }
 
 impl Cell {
@@ -42,17 +46,18 @@ impl Cell {
             Self::Each(path, field) => {
                 join(list(at(object, path)).iter().map(|item| text(&item[field]))).into()
             }
-            Self::Selector(path) => {
-                let own = at(object, path);
-                let is_labels =
-                    own.as_object().is_some_and(|map| map.values().all(Value::is_string));
-                let selector =
-                    if is_labels { &serde_json::json!({"matchLabels": own}) } else { own };
-                or(LabelSelector::from_json(selector).unwrap_or_default().to_string(), NONE).into()
-            }
+            Self::Selector(path) => or(selector(at(object, path)), NONE).into(),
+            Self::Flag(path) => (at(object, path) == true).into(),
+            Self::Json(compute) => compute(object),
             Self::Computed(compute) => compute(object, now_seconds).into(),
         }
     }
+}
+
+pub(super) fn selector(own: &Value) -> String {
+    let is_labels = own.as_object().is_some_and(|map| map.values().all(Value::is_string));
+    let selector = if is_labels { &serde_json::json!({"matchLabels": own}) } else { own };
+    LabelSelector::from_json(selector).unwrap_or_default().to_string()
 }
 
 pub(super) fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
@@ -71,11 +76,11 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
-fn or(text: String, absent: &str) -> String {
+pub(super) fn or(text: String, absent: &str) -> String {
     if text.is_empty() { absent.to_owned() } else { text }
 }
 
-fn join(parts: impl Iterator<Item = String>) -> String {
+pub(super) fn join(parts: impl Iterator<Item = String>) -> String {
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
 }
 
@@ -109,10 +114,6 @@ pub(super) fn service_ports(service: &Value, _: i64) -> String {
     or(join(list(&service["spec"]["ports"]).iter().map(port)), NONE)
 }
 
-pub(super) fn ingress_hosts(ingress: &Value, _: i64) -> String {
-    or(join(list(&ingress["spec"]["rules"]).iter().map(|rule| text(&rule["host"]))), "*")
-}
-
 pub(super) fn ingress_ports(ingress: &Value, _: i64) -> String {
     if ingress["spec"]["tls"].is_null() { "80" } else { "80, 443" }.to_owned()
 }
@@ -128,13 +129,13 @@ pub(super) fn node_status(node: &Value, _: i64) -> String {
 }
 
 pub(super) fn node_roles(node: &Value, _: i64) -> String {
-    let keys = node["metadata"]["labels"].as_object().into_iter().flat_map(|labels| labels.keys());
-    or(
-        join(
-            keys.filter_map(|key| key.strip_prefix("node-role.kubernetes.io/")).map(str::to_owned),
-        ),
-        NONE,
-    )
+    let labels = &node["metadata"]["labels"];
+    let keys = labels.as_object().into_iter().flat_map(|labels| labels.keys());
+    let roles: std::collections::BTreeSet<&str> = keys
+        .filter_map(|key| key.strip_prefix("node-role.kubernetes.io/"))
+        .chain(labels["kubernetes.io/role"].as_str())
+        .collect();
+    or(join(roles.into_iter().map(str::to_owned)), NONE)
 }
 
 pub(super) fn node_address(node: &Value, kind: &str) -> String {
@@ -149,6 +150,19 @@ pub(super) fn job_status(job: &Value, _: i64) -> String {
     status.or(["Suspended", "FailureTarget"].into_iter().find(is)).unwrap_or("Running").to_owned()
 }
 
+pub(super) fn job_completions(job: &Value, _: i64) -> String {
+    let succeeded = job["status"]["succeeded"].as_i64().unwrap_or(0);
+    match (job["spec"]["completions"].as_i64(), job["spec"]["parallelism"].as_i64()) {
+        (None, Some(parallelism @ 2..)) => format!("{succeeded}/1 of {parallelism}"),
+        (completions, _) => format!("{succeeded}/{}", completions.unwrap_or(1)),
+    }
+}
+
+/// Returns a cell that stays empty until the claim names its volume.
+pub(super) fn once_bound(claim: &Value, cell: String) -> String {
+    if claim["spec"]["volumeName"].is_null() { String::new() } else { cell }
+}
+
 pub(super) fn job_duration(job: &Value, now: i64) -> String {
     let end = job["status"]["completionTime"].as_str().and_then(isopod_kube_schema::parse_time);
     job["status"]
@@ -159,6 +173,12 @@ pub(super) fn job_duration(job: &Value, now: i64) -> String {
 pub(super) fn phase(object: &Value, _: i64) -> String {
     let is_deleted = object["metadata"].get("deletionTimestamp").is_some();
     if is_deleted { "Terminating".to_owned() } else { text(&object["status"]["phase"]) }
+}
+
+pub(super) fn storage_class(object: &Value, _: i64) -> String {
+    let annotation =
+        object["metadata"]["annotations"].get("volume.beta.kubernetes.io/storage-class");
+    text(annotation.unwrap_or(&object["spec"]["storageClassName"]))
 }
 
 pub(super) fn access_modes(modes: &Value) -> String {
@@ -195,5 +215,6 @@ pub(super) fn last_seen(event: &Value, now: i64) -> String {
 
 pub(super) fn event_object(event: &Value, _: i64) -> String {
     let object = &event["involvedObject"];
-    format!("{}/{}", text(&object["kind"]).to_lowercase(), text(&object["name"]))
+    let name = object.get("name").map(|name| format!("/{}", text(name)));
+    text(&object["kind"]).to_lowercase() + &name.unwrap_or_default()
 }

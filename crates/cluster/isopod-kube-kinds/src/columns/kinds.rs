@@ -1,23 +1,25 @@
-//! The columns of each kind. A header that begins with `+` is wide, and one that ends with `#` is
-//! an integer.
+//! The columns of workloads, networking and volumes.
+//!
+//! A header that begins with `+` is wide. One that ends with `#` is declared as an integer, with
+//! `?` as a boolean and with `@` as a date. As in Kubernetes, the cells need not be of that type.
 
-use super::cells::Cell::{self, Age, Computed, Count, Each, Number, Ratio, Selector, Text};
-use super::cells::{self, NONE};
-use super::pod;
+use super::cells::Cell::{self, Age, Computed, Count, Each, Flag, Number, Ratio, Selector, Text};
+use super::cells::{self, NONE, UNSET};
+use super::{cluster_kinds, pod, summaries};
 use crate::Resource;
 
 pub(super) type Definition = (&'static str, Cell);
 
-const NAME: Definition = ("Name", Text("/metadata/name", ""));
-const AGE: Definition = ("Age", Age("/metadata/creationTimestamp"));
+pub(super) const NAME: Definition = ("Name", Text("/metadata/name", ""));
+pub(super) const AGE: Definition = ("Age", Age("/metadata/creationTimestamp"));
 const CONTAINERS: Definition = ("+Containers", Each("/spec/template/spec/containers", "name"));
 const IMAGES: Definition = ("+Images", Each("/spec/template/spec/containers", "image"));
 const SELECTOR: Definition = ("+Selector", Selector("/spec/selector"));
 const READY: Definition = ("Ready", Ratio("/status/readyReplicas", "/spec/replicas"));
-const STORAGE_CLASS: Definition = ("StorageClass", Text("/spec/storageClassName", ""));
+const STORAGE_CLASS: Definition = ("StorageClass", Computed(cells::storage_class));
 const ATTRIBUTES: Definition =
-    ("VolumeAttributesClass", Text("/spec/volumeAttributesClassName", "<unset>"));
-const VOLUME_MODE: Definition = ("+VolumeMode", Text("/spec/volumeMode", "<unset>"));
+    ("VolumeAttributesClass", Text("/spec/volumeAttributesClassName", UNSET));
+const VOLUME_MODE: Definition = ("+VolumeMode", Text("/spec/volumeMode", UNSET));
 
 /// Blank-separated kinds, and their columns.
 const KINDS: &[(&str, &[Definition])] = &[
@@ -32,6 +34,7 @@ const KINDS: &[(&str, &[Definition])] = &[
             ("+IP", Text("/status/podIP", NONE)),
             ("+Node", Text("/spec/nodeName", NONE)),
             ("+Nominated Node", Text("/status/nominatedNodeName", NONE)),
+            ("+Readiness Gates", Computed(pod::readiness_gates)),
         ],
     ),
     (
@@ -39,8 +42,8 @@ const KINDS: &[(&str, &[Definition])] = &[
         &[
             NAME,
             READY,
-            ("Up-to-date#", Number("/status/updatedReplicas")),
-            ("Available#", Number("/status/availableReplicas")),
+            ("Up-to-date", Number("/status/updatedReplicas")),
+            ("Available", Number("/status/availableReplicas")),
             AGE,
             CONTAINERS,
             IMAGES,
@@ -82,7 +85,7 @@ const KINDS: &[(&str, &[Definition])] = &[
         &[
             NAME,
             ("Status", Computed(cells::job_status)),
-            ("Completions", Ratio("/status/succeeded", "/spec/completions")),
+            ("Completions", Computed(cells::job_completions)),
             ("Duration", Computed(cells::job_duration)),
             AGE,
             CONTAINERS,
@@ -97,7 +100,7 @@ const KINDS: &[(&str, &[Definition])] = &[
             ("Schedule", Text("/spec/schedule", "")),
             ("Timezone", Text("/spec/timeZone", NONE)),
             (
-                "Suspend",
+                "Suspend?",
                 Computed(|job, _| {
                     if job["spec"]["suspend"] == true { "True" } else { "False" }.to_owned()
                 }),
@@ -127,7 +130,7 @@ const KINDS: &[(&str, &[Definition])] = &[
         &[
             NAME,
             ("Class", Text("/spec/ingressClassName", NONE)),
-            ("Hosts", Computed(cells::ingress_hosts)),
+            ("Hosts", Computed(summaries::ingress_hosts)),
             ("Address", Computed(cells::load_balancer_addresses)),
             ("Ports", Computed(cells::ingress_ports)),
             AGE,
@@ -150,9 +153,9 @@ const KINDS: &[(&str, &[Definition])] = &[
         ],
     ),
     ("Namespace", &[NAME, ("Status", Text("/status/phase", "")), AGE]),
-    ("ConfigMap", &[NAME, ("Data#", Count(&["/data", "/binaryData"])), AGE]),
-    ("Secret", &[NAME, ("Type", Text("/type", "")), ("Data#", Count(&["/data"])), AGE]),
-    ("ServiceAccount", &[NAME, ("Secrets#", Count(&["/secrets"])), AGE]),
+    ("ConfigMap", &[NAME, ("Data", Count(&["/data", "/binaryData"])), AGE]),
+    ("Secret", &[NAME, ("Type", Text("/type", "")), ("Data", Count(&["/data"])), AGE]),
+    ("ServiceAccount", &[NAME, ("Secrets", Count(&["/secrets"])), AGE]),
     ("Lease", &[NAME, ("Holder", Text("/spec/holderIdentity", "")), AGE]),
     (
         "PersistentVolumeClaim",
@@ -160,10 +163,20 @@ const KINDS: &[(&str, &[Definition])] = &[
             NAME,
             ("Status", Computed(cells::phase)),
             ("Volume", Text("/spec/volumeName", "")),
-            ("Capacity", Text("/status/capacity/storage", "")),
+            (
+                "Capacity",
+                Computed(|claim, _| {
+                    cells::once_bound(
+                        claim,
+                        cells::or(cells::text(&claim["status"]["capacity"]["storage"]), "0"),
+                    )
+                }),
+            ),
             (
                 "Access Modes",
-                Computed(|claim, _| cells::access_modes(&claim["status"]["accessModes"])),
+                Computed(|claim, _| {
+                    cells::once_bound(claim, cells::access_modes(&claim["status"]["accessModes"]))
+                }),
             ),
             STORAGE_CLASS,
             ATTRIBUTES,
@@ -196,11 +209,11 @@ const KINDS: &[(&str, &[Definition])] = &[
     (
         "StorageClass",
         &[
-            NAME,
+            ("Name", Computed(summaries::storage_class_name)),
             ("Provisioner", Text("/provisioner", "")),
             ("ReclaimPolicy", Text("/reclaimPolicy", "")),
             ("VolumeBindingMode", Text("/volumeBindingMode", "")),
-            ("AllowVolumeExpansion", Text("/allowVolumeExpansion", "false")),
+            ("AllowVolumeExpansion", Flag("/allowVolumeExpansion")),
             AGE,
         ],
     ),
@@ -215,45 +228,53 @@ const KINDS: &[(&str, &[Definition])] = &[
         ],
     ),
     (
-        "PriorityClass",
+        "PodTemplate",
         &[
             NAME,
-            ("Value#", Number("/value")),
-            ("Global-Default", Text("/globalDefault", "false")),
-            AGE,
-            ("PreemptionPolicy", Text("/preemptionPolicy", "")),
+            ("Containers", Each("/template/spec/containers", "name")),
+            ("Images", Each("/template/spec/containers", "image")),
+            ("Pod Labels", Selector("/template/metadata/labels")),
         ],
     ),
     (
-        "Role ClusterRole CustomResourceDefinition",
-        &[NAME, ("Created At", Text("/metadata/creationTimestamp", ""))],
-    ),
-    (
-        "RoleBinding ClusterRoleBinding",
+        "ControllerRevision",
         &[
             NAME,
-            ("Role", Computed(|binding, _| cells::reference(&binding["roleRef"], "kind"))),
+            ("Controller", Computed(summaries::revision_controller)),
+            ("Revision", Number("/revision")),
             AGE,
         ],
     ),
     (
-        "Event",
+        "HorizontalPodAutoscaler",
         &[
-            ("Last Seen", Computed(cells::last_seen)),
-            ("Type", Text("/type", "")),
-            ("Reason", Text("/reason", "")),
-            ("Object", Computed(cells::event_object)),
-            ("Message", Text("/message", "")),
-            ("+Name", Text("/metadata/name", "")),
+            NAME,
+            (
+                "Reference",
+                Computed(|own, _| cells::reference(&own["spec"]["scaleTargetRef"], "kind")),
+            ),
+            ("Targets", Computed(summaries::autoscaler_targets)),
+            ("MinPods", Text("/spec/minReplicas", UNSET)),
+            ("MaxPods", Number("/spec/maxReplicas")),
+            ("Replicas", Number("/status/currentReplicas")),
+            AGE,
+        ],
+    ),
+    ("Endpoints", &[NAME, ("Endpoints", Computed(summaries::endpoints)), AGE]),
+    (
+        "EndpointSlice",
+        &[
+            NAME,
+            ("AddressType", Text("/addressType", "")),
+            ("Ports", Computed(summaries::slice_ports)),
+            ("Endpoints", Computed(summaries::slice_addresses)),
+            AGE,
         ],
     ),
 ];
 
 pub(super) fn definitions(resource: &Resource) -> &'static [Definition] {
-    // The definitions read the stored version's fields.
-    let is_stored = resource.api_version == resource.storage().api_version;
-    let own = KINDS
-        .iter()
-        .find(|(kinds, _)| is_stored && kinds.split(' ').any(|kind| kind == resource.kind));
+    let mut all = KINDS.iter().chain(cluster_kinds::KINDS);
+    let own = all.find(|(kinds, _)| kinds.split(' ').any(|kind| kind == resource.kind));
     own.map_or(&[NAME, AGE], |(_, definitions)| definitions)
 }

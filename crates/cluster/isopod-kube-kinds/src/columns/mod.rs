@@ -1,8 +1,10 @@
 //! The columns that `kubectl get` shows.
 
 mod cells;
+mod cluster_kinds;
 mod kinds;
 mod pod;
+mod summaries;
 
 use serde_json::Value;
 
@@ -25,11 +27,16 @@ impl Resource {
     /// Returns the columns of its Table. A kind without columns of its own shows name and age.
     pub fn columns(&self) -> Vec<Column> {
         let column = |(header, _): &kinds::Definition| {
-            let name = header.trim_matches(['#', '+']);
+            let name = header.trim_matches(['#', '?', '@', '+']);
             Column {
                 name,
-                cell_type: if header.ends_with('#') { "integer" } else { "string" },
-                format: if name == "Name" { "name" } else { "" },
+                cell_type: match header.chars().last() {
+                    Some('#') => "integer",
+                    Some('?') => "boolean",
+                    Some('@') => "date",
+                    _ => "string",
+                },
+                format: if name == "Name" || name == "Attacher" { "name" } else { "" },
                 priority: i32::from(header.starts_with('+')),
             }
         };
@@ -38,7 +45,12 @@ impl Resource {
 
     /// Returns an object's row, with one cell for each of [`Self::columns`].
     pub fn cells(&self, object: &Value, now_seconds: i64) -> Vec<Value> {
-        kinds::definitions(self).iter().map(|(_, cell)| cell.render(object, now_seconds)).collect()
+        // The definitions read the stored version's fields.
+        let mut object = std::borrow::Cow::Borrowed(object);
+        if self.api_version != self.storage().api_version {
+            self.to_storage(object.to_mut());
+        }
+        kinds::definitions(self).iter().map(|(_, cell)| cell.render(&object, now_seconds)).collect()
     }
 }
 
@@ -47,6 +59,11 @@ type Unit = (i64, char);
 
 /// Returns the time since a timestamp as kubectl shows it: `45s`, `3m20s`, `5d`.
 pub fn age(timestamp: &Value, now_seconds: i64) -> String {
+    let then = timestamp.as_str().and_then(isopod_kube_schema::parse_time);
+    then.map_or("<unknown>".to_owned(), |(then, _)| duration(now_seconds - then))
+}
+
+fn duration(seconds: i64) -> String {
     const MINUTE: i64 = 60;
     const HOUR: i64 = 60 * MINUTE;
     const DAY: i64 = 24 * HOUR;
@@ -63,10 +80,7 @@ pub fn age(timestamp: &Value, now_seconds: i64) -> String {
         (8 * YEAR, (YEAR, 'y'), Some((DAY, 'd'))),
         (i64::MAX, (YEAR, 'y'), None),
     ];
-    let Some((then, _)) = timestamp.as_str().and_then(isopod_kube_schema::parse_time) else {
-        return "<unknown>".to_owned();
-    };
-    let seconds = match now_seconds - then {
+    let seconds = match seconds {
         ..-1 => return "<invalid>".to_owned(),
         seconds => seconds.max(0),
     };

@@ -1,9 +1,9 @@
-//! The Ready, Status and Restarts columns of pods.
+//! The computed columns of pods.
 
 use serde_json::Value;
 
 use super::age;
-use super::cells::{condition, list, text};
+use super::cells::{NONE, condition, list, text};
 
 fn is_sidecar(pod: &Value, name: &Value) -> bool {
     list(&pod["spec"]["initContainers"])
@@ -27,8 +27,14 @@ pub(super) fn ready(pod: &Value, _: i64) -> String {
 }
 
 pub(super) fn restarts(pod: &Value, now: i64) -> String {
-    let count: i64 = long_running(pod).filter_map(|status| status["restartCount"].as_i64()).sum();
-    let ends = long_running(pod).map(|status| &status["lastState"]["terminated"]["finishedAt"]);
+    let init = list(&pod["status"]["initContainerStatuses"]);
+    let counted: Vec<&Value> = if status(pod, now).starts_with("Init:") {
+        init.iter().collect()
+    } else {
+        long_running(pod).collect()
+    };
+    let count: i64 = counted.iter().filter_map(|status| status["restartCount"].as_i64()).sum();
+    let ends = counted.iter().map(|status| &status["lastState"]["terminated"]["finishedAt"]);
     match ends.filter(|end| end.is_string() && count > 0).max_by_key(|end| end.as_str()) {
         Some(last) => format!("{count} ({} ago)", age(last, now)),
         None => count.to_string(),
@@ -79,4 +85,10 @@ pub(super) fn status(pod: &Value, _: i64) -> String {
         None if is_gated => "SchedulingGated".to_owned(),
         None => text(own.get("reason").unwrap_or(&own["phase"])),
     }
+}
+
+pub(super) fn readiness_gates(pod: &Value, _: i64) -> String {
+    let gates = list(&pod["spec"]["readinessGates"]);
+    let open = gates.iter().filter(|gate| condition(pod, &text(&gate["conditionType"])) == "True");
+    if gates.is_empty() { NONE.to_owned() } else { format!("{}/{}", open.count(), gates.len()) }
 }

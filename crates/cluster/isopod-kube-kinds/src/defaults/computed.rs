@@ -2,7 +2,7 @@
 //! defaults of the types inside it.
 
 use base64::Engine;
-use isopod_kube_schema::Message;
+use isopod_kube_schema::{Message, Quantity};
 use serde_json::{Map, Value, json};
 
 use super::fill;
@@ -14,7 +14,25 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
             // `serviceAccount` is the deprecated name of the same field.
             fill(object, "serviceAccountName", object["serviceAccount"].clone());
             object["serviceAccount"] = object["serviceAccountName"].clone();
+            // Only sidecars have a restart policy: the feature gate for the others is off by default.
+            items(object, "containers").for_each(|own| own["restartPolicy"] = Value::Null);
+            for own in
+                items(object, "initContainers").filter(|own| own["restartPolicy"] != "Always")
+            {
+                own["restartPolicy"] = Value::Null;
+            }
         }
+        ("core.v1", "PodStatus") => mirror_first(object, "podIP", "podIPs", Some("ip")),
+        ("core.v1", "NodeSpec") => mirror_first(object, "podCIDR", "podCIDRs", None),
+        ("core.v1", "Service") if object["spec"]["type"] == "LoadBalancer" => {
+            for entry in items(&mut object["status"]["loadBalancer"], "ingress")
+                .filter(|entry| entry["ip"].is_string())
+            {
+                fill(entry, "ipMode", "VIP");
+            }
+        }
+        // The feature gate of this field is off by default.
+        ("apps.v1", "RollingUpdateStatefulSetStrategy") => object["maxUnavailable"] = Value::Null,
         ("core.v1", "Container" | "EphemeralContainer") => {
             fill(
                 object,
@@ -84,8 +102,22 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
     }
 }
 
-fn items<'a>(object: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+pub(crate) fn items<'a>(
+    object: &'a mut Value,
+    name: &str,
+) -> impl Iterator<Item = &'a mut Value> + use<'a> {
     object.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Keeps a list equal to the older field for its first element, which wins if they differ.
+/// `member` names the value's place in an element that is an object.
+fn mirror_first(object: &mut Value, single: &str, list: &str, member: Option<&str>) {
+    let first = member.map_or(&object[list][0], |name| &object[list][0][name]).clone();
+    fill(object, single, first.clone());
+    let own = object[single].clone();
+    if own != first {
+        object[list] = json!([member.map_or(own.clone(), |name| json!({name: own}))]);
+    }
 }
 
 /// Copies the entries of the map `from` that the map `to` lacks.
@@ -98,6 +130,9 @@ fn fill_entries(object: &mut Value, to: &str, from: &str) {
 /// These apply to pods only, not to templates.
 fn pod(spec: &mut Value) {
     fill(spec, "enableServiceLinks", true);
+    if spec["terminationGracePeriodSeconds"].as_i64().is_some_and(i64::is_negative) {
+        spec["terminationGracePeriodSeconds"] = 1.into();
+    }
     let uses_host_network = spec["hostNetwork"] == true;
     for list in ["containers", "initContainers"] {
         for container in items(spec, list) {
@@ -107,6 +142,36 @@ fn pod(spec: &mut Value) {
             }
         }
     }
+    if !spec["resources"]["limits"].is_null() {
+        for name in ["cpu", "memory"] {
+            let request = total_request(spec, name)
+                .map_or(spec["resources"]["limits"][name].clone(), |total| {
+                    total.to_string().into()
+                });
+            if !request.is_null() {
+                fill(&mut spec["resources"]["requests"], name, request);
+            }
+        }
+    }
+}
+
+/// Returns the most of a resource that a pod's containers request at one time.
+fn total_request(spec: &Value, name: &str) -> Option<Quantity> {
+    let list = |list: &str| spec[list].as_array().into_iter().flatten();
+    let request =
+        |own: &Value| own["resources"]["requests"][name].as_str()?.parse::<Quantity>().ok();
+    let (mut running, mut peak) = (None, None);
+    for (container, stays) in list("initContainers")
+        .map(|own| (own, own["restartPolicy"] == "Always"))
+        .chain(list("containers").map(|own| (own, true)))
+    {
+        let total = running.into_iter().chain(request(container)).reduce(|sum, own| sum + own);
+        peak = peak.max(total);
+        if stays {
+            running = total;
+        }
+    }
+    peak
 }
 
 fn pull_policy(image: &str) -> &'static str {
@@ -159,8 +224,6 @@ fn service(spec: &mut Value) {
 
 /// These apply to jobs only, not to a CronJob's template.
 fn job(job: &mut Value) {
-    let labels = job["spec"]["template"]["metadata"]["labels"].clone();
-    fill(&mut job["metadata"], "labels", labels);
     let spec = &mut job["spec"];
     if spec["parallelism"].is_null() {
         fill(spec, "completions", 1);

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use isopod_kube_schema::{Message, Quantity, Shape, Type};
 use serde_json::Value;
 
-pub(crate) use computed::autoscaler;
+pub(crate) use computed::{autoscaler, items};
 
 use crate::Resource;
 

@@ -2,22 +2,25 @@
 
 use std::collections::HashSet;
 
+use isopod_kube_schema::Reason;
 use serde_json::Value;
 
 use super::cursor::Cursor;
+use super::{security, volume};
 use crate::names;
 
 pub(super) const PROTOCOLS: &str = "SCTP TCP UDP";
 
-pub(super) fn validate(container: &Cursor<'_>, volumes: &HashSet<&Value>) {
+pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashSet<&Value>) {
     container.get("name").required_name(names::dns_label);
     container.require_all(&["image"]);
     container.get("terminationMessagePolicy").one_of("File FallbackToLogsOnError");
     ports(&container.get("ports"));
     container.get("env").items().for_each(|variable| environment(&variable));
     for source in container.get("envFrom").items() {
+        source.get("prefix").name(names::environment_variable);
         match source.set_fields(&["prefix"])[..] {
-            [kind] => source.get(kind).get("name").required_name(names::dns_subdomain),
+            [kind] => source.get(kind).get("name").required_name(source_name),
             [] => source.report([container
                 .path
                 .child("envFrom")
@@ -31,12 +34,54 @@ pub(super) fn validate(container: &Cursor<'_>, volumes: &HashSet<&Value>) {
     mounts(container, volumes);
     container.get("imagePullPolicy").one_of("Always IfNotPresent Never");
     resources(&container.get("resources"));
-    container.find("securityContext").inspect(security_context);
+    claims(container, pod);
+    let policies = container.get("resizePolicy");
+    for policy in policies.items() {
+        policy.get("resourceName").moved(policies.path.clone()).one_of("cpu memory");
+        policy
+            .get("restartPolicy")
+            .moved(policies.path.clone())
+            .one_of("NotRequired RestartContainer");
+    }
+    security::context(&container.get("securityContext"));
+    let grace_seconds = pod.get("terminationGracePeriodSeconds").int();
     for hook in ["lifecycle.postStart", "lifecycle.preStop"] {
-        container.find(hook).inspect(|hook| handler(hook, &[]));
+        let Some(hook) = container.find(hook) else { continue };
+        handler(&hook, &[]);
+        if let Some(seconds) = hook.find("sleep.seconds") {
+            let detail = format!(
+                "must be non-negative and less than terminationGracePeriodSeconds ({grace_seconds})"
+            );
+            seconds.moved(hook.path.child("sleep")).within(0..=grace_seconds, &detail);
+        }
     }
     for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
         container.find(name).inspect(|own| probe(own, name != "readinessProbe"));
+    }
+}
+
+/// Checks the name in an `envFrom`, which Kubernetes treats as a prefix: it may end with a dash.
+fn source_name(name: &str) -> Vec<String> {
+    names::dns_subdomain(
+        &name.strip_suffix('-').map_or(name.to_owned(), |start| format!("{start}a")),
+    )
+}
+
+fn claims(container: &Cursor<'_>, pod: &Cursor<'_>) {
+    let mut known: Vec<&str> =
+        pod.get("resourceClaims").items().map(|own| own.get("name").text()).collect();
+    known.sort_unstable();
+    for claim in container.get("resources.claims").items() {
+        let name = claim.get("name").text();
+        if known.binary_search(&name).is_err() {
+            let list = if known.is_empty() {
+                " which is empty".to_owned()
+            } else {
+                format!(": {}", known.join(", "))
+            };
+            let detail = format!("must be one of the names in pod.spec.resourceClaims{list}");
+            return claim.report([claim.path.error(Reason::NotFound, detail).with_value(name)]);
+        }
     }
 }
 
@@ -74,7 +119,11 @@ fn environment(variable: &Cursor<'_>) {
             reference.get("key").required_name(names::data_key);
         }
     }
-    from.find("fieldRef").inspect(|reference| reference.require_all(&["fieldPath"]));
+    volume::references(
+        &from,
+        "metadata.name metadata.namespace metadata.uid spec.nodeName \
+         spec.serviceAccountName status.hostIP status.hostIPs status.podIP status.podIPs",
+    );
     match from.set_fields(&[]).len() {
         0 => fail(
             "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`",
@@ -88,6 +137,11 @@ fn environment(variable: &Cursor<'_>) {
 }
 
 fn mounts(container: &Cursor<'_>, volumes: &HashSet<&Value>) {
+    for device in container.get("volumeDevices").items() {
+        let name = device.get("name");
+        device.require_all(&["name", "devicePath"]);
+        name.report((!volumes.contains(name.value)).then(|| name.path.not_found(name.text())));
+    }
     let mut paths = HashSet::new();
     for mount in container.get("volumeMounts").items() {
         let (name, path) = (mount.get("name"), mount.get("mountPath"));
@@ -145,7 +199,18 @@ pub(super) fn resources(resources: &Cursor<'_>) {
                 fail("must be a standard resource for containers");
             }
             amount.non_negative();
+            if name.contains('/') && !name.contains("kubernetes.io/") {
+                amount.whole();
+            }
         }
+    }
+    let all = [resources.get("limits").set_fields(&[]), resources.get("requests").set_fields(&[])]
+        .concat();
+    if all.iter().any(|name| name.starts_with("hugepages-"))
+        && !all.contains(&"cpu")
+        && !all.contains(&"memory")
+    {
+        resources.forbidden("HugePages require cpu or memory");
     }
     let (requests, limits) = (resources.get("requests"), resources.get("limits"));
     for (name, request) in requests.entries() {
@@ -180,6 +245,12 @@ fn handler(handler: &Cursor<'_>, settings: &[&str]) {
         "httpGet" | "tcpSocket" => {
             port_or_name(&action.get("port"));
             action.get("scheme").one_of("HTTP HTTPS");
+            let headers = action.get("httpHeaders");
+            for name in headers.items().map(|header| header.get("name").text()) {
+                if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+                    headers.invalid_as(name, "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', regex used for validation is '[-A-Za-z0-9]+')");
+                }
+            }
         }
         "grpc" => action.get("port").port(),
         _ => {}
@@ -189,7 +260,7 @@ fn handler(handler: &Cursor<'_>, settings: &[&str]) {
         .for_each(|other| handler.get(other).forbidden("may not specify more than 1 handler type"));
 }
 
-fn probe(probe: &Cursor<'_>, needs_one_success: bool) {
+fn probe(probe: &Cursor<'_>, may_restart: bool) {
     const SETTINGS: [&str; 6] = [
         "initialDelaySeconds",
         "timeoutSeconds",
@@ -199,29 +270,17 @@ fn probe(probe: &Cursor<'_>, needs_one_success: bool) {
         "terminationGracePeriodSeconds",
     ];
     handler(probe, &SETTINGS);
-    SETTINGS.iter().for_each(|name| probe.get(name).non_negative());
-    if needs_one_success && probe.get("successThreshold").int() != 1 {
-        probe.get("successThreshold").invalid("must be 1");
-    }
-}
-
-/// Checks the fields that a pod's and a container's security context share, and a container's own.
-pub(super) fn security_context(context: &Cursor<'_>) {
-    for name in ["fsGroup", "runAsUser", "runAsGroup"] {
-        context.get(name).between(0, i64::from(i32::MAX));
-    }
-    if let Some(profile) = context.find("seccompProfile") {
-        profile.get("type").one_of("Localhost RuntimeDefault Unconfined");
-        match (profile.get("type").text(), profile.get("localhostProfile")) {
-            ("Localhost", file) if file.value.is_null() => {
-                file.missing("must be set when seccomp type is Localhost")
-            }
-            (_, file) => descending_path(&file),
+    SETTINGS
+        .iter()
+        .filter(|name| !name.starts_with("termination"))
+        .for_each(|name| probe.get(name).non_negative());
+    if let Some(seconds) = probe.find("terminationGracePeriodSeconds") {
+        seconds.within(1.., "must be greater than 0");
+        if !may_restart {
+            seconds.invalid("must not be set for readinessProbes");
         }
     }
-    if context.get("allowPrivilegeEscalation").value == false
-        && context.get("privileged").value == true
-    {
-        context.invalid("cannot set `allowPrivilegeEscalation` to false and `privileged` to true");
+    if may_restart && probe.get("successThreshold").int() != 1 {
+        probe.get("successThreshold").invalid("must be 1");
     }
 }

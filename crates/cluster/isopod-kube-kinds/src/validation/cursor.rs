@@ -2,7 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::HashSet;
+use std::ops::RangeBounds;
 
+use base64::Engine;
 use isopod_kube_schema::{FieldError, FieldPath, Quantity};
 use serde_json::Value;
 
@@ -31,6 +33,16 @@ impl<'a> Cursor<'a> {
         Some(self.get(path)).filter(Self::is_set)
     }
 
+    /// Moves to a map's entry.
+    pub(super) fn entry(&self, key: &str) -> Self {
+        Self { value: &self.value[key], path: self.path.at(key), errors: self.errors }
+    }
+
+    /// Reports the same value under another path, where Kubernetes does so.
+    pub(super) fn moved(self, path: FieldPath) -> Self {
+        Self { path, ..self }
+    }
+
     pub(super) fn items(&self) -> impl Iterator<Item = Self> + use<'a> {
         let list = self.clone();
         (self.value.as_array().into_iter().flatten().enumerate()).map(move |(index, value)| Self {
@@ -54,6 +66,11 @@ impl<'a> Cursor<'a> {
 
     pub(super) fn text(&self) -> &'a str {
         self.value.as_str().unwrap_or_default()
+    }
+
+    /// Decodes a base64 value.
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        base64::engine::general_purpose::STANDARD.decode(self.text()).unwrap_or_default()
     }
 
     pub(super) fn int(&self) -> i64 {
@@ -82,12 +99,22 @@ impl<'a> Cursor<'a> {
         self.report([self.path.invalid(value, detail)]);
     }
 
+    /// Reports the field as invalid, and shows `value`.
+    pub(super) fn invalid_as(&self, value: impl Into<Value>, detail: &str) {
+        self.report([self.path.invalid(value, detail)]);
+    }
+
+    /// Reports an unset value with a detail, and returns whether it is set.
+    pub(super) fn need(&self, detail: &str) -> bool {
+        if !self.is_set() {
+            self.missing(detail);
+        }
+        self.is_set()
+    }
+
     /// Reports an unset value, and returns a set one.
     pub(super) fn required(self) -> Option<Self> {
-        if !self.is_set() {
-            self.missing("");
-        }
-        Some(self).filter(Self::is_set)
+        Some(self).filter(|own| own.need(""))
     }
 
     /// Reports each of these fields that is not set.
@@ -98,8 +125,13 @@ impl<'a> Cursor<'a> {
     /// Checks a name that is set.
     pub(super) fn name(&self, check: NameCheck) {
         if self.is_set() {
-            check(self.text()).iter().for_each(|message| self.invalid(message));
+            self.check(check);
         }
+    }
+
+    /// Checks a name, even an empty one.
+    pub(super) fn check(&self, check: NameCheck) {
+        check(self.text()).iter().for_each(|message| self.invalid(message));
     }
 
     pub(super) fn required_name(&self, check: NameCheck) {
@@ -108,8 +140,15 @@ impl<'a> Cursor<'a> {
 
     /// Checks that a set value is one of the blank-separated words.
     pub(super) fn one_of(&self, words: &str) {
+        if self.is_set() {
+            self.required_one_of(words);
+        }
+    }
+
+    /// Checks that a value, even an empty one, is one of the blank-separated words.
+    pub(super) fn required_one_of(&self, words: &str) {
         let words: Vec<&str> = words.split(' ').collect();
-        if self.is_set() && !words.contains(&self.text()) {
+        if !words.contains(&self.text()) {
             self.report([self.path.not_supported(self.text(), &words)]);
         }
     }
@@ -125,6 +164,30 @@ impl<'a> Cursor<'a> {
             let detail = format!("must be between {least} and {most}, inclusive");
             self.report([self.path.invalid(self.int(), detail)]);
         }
+    }
+
+    /// Checks a number's range. An absent number is 0.
+    pub(super) fn within(&self, range: impl RangeBounds<i64>, detail: &str) {
+        if !range.contains(&self.int()) {
+            self.invalid_as(self.int(), detail);
+        }
+    }
+
+    pub(super) fn positive(&self) {
+        self.within(1.., "must be greater than zero");
+    }
+
+    /// Checks that a quantity has no fraction.
+    pub(super) fn whole(&self) {
+        if self.quantity().is_some_and(|quantity| quantity.millis() % 1000 != 0) {
+            self.invalid("must be an integer");
+        }
+    }
+
+    /// Checks a list's length.
+    pub(super) fn at_most(&self, most: usize) {
+        let count = self.value.as_array().map_or(0, Vec::len);
+        self.report((count > most).then(|| self.path.too_many(count, most)));
     }
 
     pub(super) fn port(&self) {
@@ -160,24 +223,29 @@ impl<'a> Cursor<'a> {
     pub(super) fn selector(&self) {
         self.get("matchLabels").labels();
         for expression in self.get("matchExpressions").items() {
-            let values = expression.get("values");
-            match expression.get("operator").text() {
-                "In" | "NotIn" if !values.is_set() => {
-                    values.missing("must be specified when `operator` is 'In' or 'NotIn'");
-                }
-                "Exists" | "DoesNotExist" if values.is_set() => {
-                    values.forbidden(
-                        "may not be specified when `operator` is 'Exists' or 'DoesNotExist'",
-                    );
-                }
-                "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-                _ => expression.get("operator").invalid("not a valid selector operator"),
+            expression.set_operator();
+            expression.get("key").check(crate::names::qualified_name);
+            expression
+                .get("values")
+                .items()
+                .for_each(|value| value.name(crate::names::label_value));
+        }
+    }
+
+    /// Checks that the `operator` of a selector's expression is a set operator and fits its `values`.
+    pub(super) fn set_operator(&self) {
+        let values = self.get("values");
+        match self.get("operator").text() {
+            "In" | "NotIn" if !values.is_set() => {
+                values.missing("must be specified when `operator` is 'In' or 'NotIn'");
             }
-            let key = expression.get("key");
-            crate::names::qualified_name(key.text())
-                .iter()
-                .for_each(|message| key.invalid(message));
-            values.items().for_each(|value| value.name(crate::names::label_value));
+            "Exists" | "DoesNotExist" if values.is_set() => {
+                values.forbidden(
+                    "may not be specified when `operator` is 'Exists' or 'DoesNotExist'",
+                );
+            }
+            "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
+            _ => self.get("operator").invalid("not a valid selector operator"),
         }
     }
 

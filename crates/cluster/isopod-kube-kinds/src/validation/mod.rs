@@ -1,12 +1,30 @@
 //! Validation of built-in kinds. A kind that is not named here has only its metadata checked.
+//!
+//! Messages and paths equal those of Kubernetes 1.34, odd ones included. The rules are a subset of
+//! its rules: `tests/differential` shows those that were compared.
 
+mod addresses;
+mod admission;
+mod autoscaler;
+mod certificates;
+mod cluster;
 mod container;
 mod cron;
+mod csi;
 mod cursor;
+mod devices;
+mod event;
+mod job;
 mod network;
 mod pod;
+mod quota;
 mod rbac;
+mod scheduling;
+mod security;
+mod service;
+mod status;
 mod storage;
+mod volume;
 mod workloads;
 
 use std::cell::RefCell;
@@ -22,17 +40,28 @@ impl Resource {
     /// `subresource`, which is empty for the object itself.
     pub fn validate(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let errors = RefCell::new(validate_metadata(new, old, self.namespaced, self.name_check()));
-        // These leave the spec as it is.
-        if !["status", "approval", "finalize"].contains(&subresource) {
-            self.validate_content(&Cursor::new(new, &errors), subresource, old);
+        let object = Cursor::new(new, &errors);
+        if self.needs_qualified_finalizers() {
+            let before = old.and_then(|old| old["metadata"]["finalizers"].as_array());
+            let is_new =
+                |name: &Cursor<'_>| before.is_none_or(|before| !before.contains(name.value));
+            object
+                .get("metadata.finalizers")
+                .items()
+                .filter(is_new)
+                .for_each(|name| cluster::finalizer(&name));
+        }
+        match (subresource, old) {
+            ("status" | "approval", Some(old)) => {
+                status::validate(self.kind, subresource, &object, old)
+            }
+            _ => self.validate_content(&object, subresource, old),
         }
         errors.into_inner()
     }
 
     fn validate_content(&self, object: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
         let spec = &object.get("spec");
-        let immutable =
-            |paths: &[&str]| old.into_iter().for_each(|old| object.immutable(old, paths));
         match self.kind {
             "Pod" => pod::pod(object, subresource, old),
             "PodTemplate" => pod::template(&object.get("template"), &[]),
@@ -41,25 +70,53 @@ impl Resource {
             "DaemonSet" => workloads::daemon_set(spec, old),
             "StatefulSet" => workloads::stateful_set(spec, old),
             "ReplicationController" => workloads::replication_controller(spec),
-            "Job" => workloads::job(spec, old),
-            "CronJob" => workloads::cron_job(object),
-            "HorizontalPodAutoscaler" => workloads::autoscaler(spec),
+            "ControllerRevision" => workloads::revision(object, old),
             "PodDisruptionBudget" => workloads::disruption_budget(spec),
-            "Service" => network::service(spec),
-            "Ingress" => network::ingress(spec),
+            "Job" => job::job(object, old),
+            "CronJob" => job::cron_job(object, old),
+            "HorizontalPodAutoscaler" => autoscaler::validate(spec, old.is_none()),
+            "Service" => service::service(spec, old),
+            "Endpoints" => service::endpoints(object),
+            "EndpointSlice" => service::endpoint_slice(object, old),
+            "Ingress" => network::ingress(object, old),
+            "IngressClass" => network::ingress_class(spec, old),
             "NetworkPolicy" => network::network_policy(spec),
+            "IPAddress" => addresses::ip_address(spec, old),
+            "ServiceCIDR" => addresses::service_cidr(spec, old),
             "ConfigMap" => storage::config_map(object, old),
             "Secret" => storage::secret(object, old),
-            "PersistentVolume" => storage::volume(spec, old),
+            "PersistentVolume" => storage::volume(object, old),
             "PersistentVolumeClaim" => storage::claim(spec, old),
             "StorageClass" => storage::storage_class(object, old),
+            "CSIDriver" => csi::driver(spec, old),
+            "CSINode" => csi::node(spec),
+            "CSIStorageCapacity" => csi::capacity(object, old),
+            "VolumeAttachment" => csi::attachment(object, old),
+            "VolumeAttributesClass" => csi::attributes_class(object, old),
             "Role" | "ClusterRole" => rbac::role(object, self.namespaced),
             "RoleBinding" | "ClusterRoleBinding" => rbac::binding(object, self.namespaced, old),
-            "ControllerRevision" => immutable(&["data"]),
-            "EndpointSlice" => immutable(&["addressType"]),
-            "IngressClass" => immutable(&["spec.controller"]),
-            "PriorityClass" => immutable(&["value", "preemptionPolicy"]),
-            "RuntimeClass" => immutable(&["handler"]),
+            "Namespace" => cluster::namespace(spec),
+            "Node" => cluster::node(object, old),
+            "Lease" => cluster::lease(spec),
+            "PriorityClass" => cluster::priority_class(object, old),
+            "RuntimeClass" => cluster::runtime_class(object, old),
+            "APIService" => cluster::api_service(object),
+            "FlowSchema" => cluster::flow_schema(spec),
+            "PriorityLevelConfiguration" => cluster::priority_level(spec),
+            "LimitRange" => quota::limit_range(spec),
+            "ResourceQuota" => quota::resource_quota(spec, old),
+            "Event" if self.group.is_empty() => event::core(object),
+            "Event" => event::current(object, old),
+            "CertificateSigningRequest" => certificates::request(spec),
+            "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => {
+                admission::webhooks(object)
+            }
+            "ValidatingAdmissionPolicy" => admission::policy(spec),
+            "ValidatingAdmissionPolicyBinding" => admission::binding(spec),
+            "DeviceClass" => devices::selectors(spec),
+            "ResourceClaim" => devices::claim(object, spec, old),
+            "ResourceClaimTemplate" => devices::claim(object, &spec.get("spec"), old),
+            "ResourceSlice" => devices::slice(spec, old),
             _ => {}
         }
     }
@@ -68,13 +125,19 @@ impl Resource {
         match (self.group, self.kind) {
             (_, "Namespace" | "StatefulSet") => names::dns_label,
             (_, "Service") => names::dns_1035_label,
+            (_, "IPAddress") => addresses::ip,
             ("rbac.authorization.k8s.io", _)
             | ("", "Event")
-            | (
-                _,
-                "IPAddress" | "APIService" | "CertificateSigningRequest" | "PodDisruptionBudget",
-            ) => names::path_segment,
+            | (_, "APIService" | "CertificateSigningRequest" | "PodDisruptionBudget") => {
+                names::path_segment
+            }
             _ => names::dns_subdomain,
         }
+    }
+
+    fn needs_qualified_finalizers(&self) -> bool {
+        let groups =
+            ["", "apps", "batch", "autoscaling", "networking.k8s.io", "rbac.authorization.k8s.io"];
+        groups.contains(&self.group) && self.kind != "Event"
     }
 }

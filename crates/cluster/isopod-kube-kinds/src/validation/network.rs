@@ -1,86 +1,43 @@
-//! Services, Ingresses and NetworkPolicies.
+//! Ingresses and NetworkPolicies.
 
-use std::collections::HashSet;
-use std::net::IpAddr;
+use isopod_kube_schema::FieldPath;
+use serde_json::{Value, json};
 
-use super::container::{PROTOCOLS, port_or_name};
+use super::addresses::{self, cidr};
+use super::container::port_or_name;
 use super::cursor::Cursor;
 use crate::names;
 
-fn ip(text: &str) -> Vec<String> {
-    let message = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
-    text.parse::<IpAddr>().err().map(|_| message.to_owned()).into_iter().collect()
+fn host_pattern(host: &str) -> Vec<String> {
+    const WILDCARD: &str = r"a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex used for validation is '\*\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
+    let messages = names::dns_subdomain(host.strip_prefix("*.").unwrap_or(host));
+    if host.contains('*') && !messages.is_empty() { vec![WILDCARD.to_owned()] } else { messages }
 }
 
-fn cidr(text: &str) -> Vec<String> {
-    let is_valid = text.split_once('/').is_some_and(|(address, bits)| {
-        match (address.parse(), bits.parse::<u8>()) {
-            (Ok(IpAddr::V4(_)), Ok(bits)) => bits <= 32,
-            (Ok(IpAddr::V6(_)), Ok(bits)) => bits <= 128,
-            _ => false,
-        }
-    });
-    let message = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
-    (!is_valid).then(|| message.to_owned()).into_iter().collect()
-}
-
-pub(super) fn service(spec: &Cursor<'_>) {
-    let (kind, is_headless) = (spec.get("type").text(), spec.get("clusterIP").text() == "None");
-    if kind == "ExternalName" {
-        let name = spec.get("externalName");
-        if name.clone().required().is_some() {
-            let messages = names::dns_subdomain(name.text().trim_end_matches('.'));
-            messages.iter().for_each(|message| name.invalid(message));
-        }
-    } else if !is_headless {
-        spec.require_all(&["ports"]);
-    } else if kind != "ClusterIP" {
-        let detail = format!("may not be set to 'None' for {kind} services");
-        spec.report([spec.path.child("clusterIPs").at(0).invalid("None", detail)]);
+pub(super) fn ingress(ingress: &Cursor<'_>, old: Option<&Value>) {
+    const CLASS: &str = "kubernetes.io/ingress.class";
+    let (spec, annotation) =
+        (ingress.get("spec"), ingress.get("metadata.annotations").entry(CLASS));
+    let differs = |class: Cursor<'_>| annotation.is_set() && class.text() != annotation.text();
+    if old.is_none() && spec.find("ingressClassName").is_some_and(differs) {
+        annotation
+            .moved(FieldPath::new("annotations").child(CLASS))
+            .invalid("must match `ingressClassName` when both are specified");
     }
-    let ports: Vec<Cursor<'_>> = spec.get("ports").items().collect();
-    let mut seen = HashSet::new();
-    for port in &ports {
-        if ports.len() > 1 {
-            port.require_all(&["name"]);
-        }
-        port.get("name").name(names::dns_label);
-        port.get("name").unique(&mut seen);
-        port.get("port").port();
-        port.get("protocol").one_of(PROTOCOLS);
-        port_or_name(&port.get("targetPort"));
-    }
-    spec.get("selector").labels();
-    spec.get("sessionAffinity").one_of("ClientIP None");
-    spec.get("externalIPs").items().for_each(|address| address.name(ip));
-    spec.get("type").one_of("ClusterIP ExternalName LoadBalancer NodePort");
-    let mut numbers = HashSet::new();
-    for port in &ports {
-        if let Some(node_port) = port.find("nodePort").filter(|_| kind == "ClusterIP") {
-            node_port.forbidden("may not be used when `type` is 'ClusterIP'");
-        }
-        if !numbers.insert((port.get("port").int(), port.get("protocol").text())) {
-            port.report([port.path.duplicate(port.value.clone())]);
-        }
-    }
-    spec.get("externalTrafficPolicy").one_of("Cluster Local");
-    spec.get("internalTrafficPolicy").one_of("Cluster Local");
-}
-
-pub(super) fn ingress(spec: &Cursor<'_>) {
     if !spec.get("rules").is_set() && !spec.get("defaultBackend").is_set() {
-        spec.report([spec.path.invalid(
-            serde_json::Value::Null,
-            "either `defaultBackend` or `rules` must be specified",
-        )]);
+        spec.invalid_as(json!([]), "either `defaultBackend` or `rules` must be specified");
+    }
+    for tls in spec.get("tls").items() {
+        tls.get("hosts").items().for_each(|host| host.check(host_pattern));
+        tls.get("secretName").name(names::dns_subdomain);
     }
     spec.find("defaultBackend").inspect(backend);
     for rule in spec.get("rules").items() {
         let host = rule.get("host");
-        if host.text().parse::<IpAddr>().is_ok() {
+        if addresses::parse(host.text()).is_some() {
             host.invalid("must be a DNS name, not an IP address");
         }
-        host.name(|host| names::dns_subdomain(host.strip_prefix("*.").unwrap_or(host)));
+        host.name(host_pattern);
         rule.find("http").inspect(|http| http.require_all(&["paths"]));
         for route in rule.get("http.paths").items() {
             let (kind, path) = (route.get("pathType"), route.get("path"));
@@ -93,6 +50,17 @@ pub(super) fn ingress(spec: &Cursor<'_>) {
                 && !path.text().starts_with('/')
             {
                 path.invalid("must be an absolute path");
+            }
+            if kind.text() != "ImplementationSpecific" {
+                for part in ["//", "/./", "/../", "%2f", "%2F"]
+                    .iter()
+                    .filter(|part| path.text().contains(**part))
+                {
+                    path.invalid(&format!("must not contain '{part}'"));
+                }
+                for end in ["/..", "/."].iter().filter(|end| path.text().ends_with(**end)) {
+                    path.invalid(&format!("cannot end with '{end}'"));
+                }
             }
             backend(&route.get("backend"));
         }
@@ -118,36 +86,68 @@ fn backend(backend: &Cursor<'_>) {
     }
 }
 
+pub(super) fn ingress_class(spec: &Cursor<'_>, old: Option<&Value>) {
+    if let Some(controller) = spec.get("controller").required() {
+        match controller.text().split_once('/') {
+            Some((domain, path)) if !domain.is_empty() && !path.is_empty() => {
+                names::dns_subdomain(domain)
+                    .iter()
+                    .for_each(|message| controller.invalid_as(domain, message));
+            }
+            _ => controller.invalid("must be a domain-prefixed path (such as \"acme.io/foo\")"),
+        }
+    }
+    if let Some(parameters) = spec.find("parameters") {
+        parameters.require_all(&["kind", "name"]);
+        parameters.get("scope").one_of("Cluster Namespace");
+        if parameters.get("scope").text() == "Namespace" {
+            parameters.get("namespace").need("`parameters.scope` is set to 'Namespace'");
+        }
+    }
+    old.inspect(|old| spec.immutable(&old["spec"], &["controller"]));
+}
+
 pub(super) fn network_policy(spec: &Cursor<'_>) {
     spec.get("podSelector").selector();
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         for rule in spec.get(direction).items() {
-            for port in rule.get("ports").items() {
-                port.get("protocol").one_of("TCP UDP SCTP");
-                port.find("port").inspect(port_or_name);
-                if let Some(end) =
-                    port.find("endPort").filter(|end| end.int() < port.get("port").int())
-                {
-                    end.report([end.path.invalid(
-                        port.get("port").int(),
-                        "must be greater than or equal to `port`",
-                    )]);
-                }
-            }
-            for peer in rule.get(peers).items() {
-                peer.get("podSelector").selector();
-                peer.get("namespaceSelector").selector();
-                peer.find("ipBlock").inspect(|block| block.get("cidr").required_name(cidr));
-                peer.get("ipBlock.except").items().for_each(|range| range.name(cidr));
-                match peer.set_fields(&[])[..] {
-                    [] => peer.missing("must specify a peer"),
-                    ["ipBlock", _, ..] => {
-                        peer.forbidden("may not specify both ipBlock and another peer")
-                    }
-                    _ => {}
-                }
-            }
+            rule.get("ports").items().for_each(|port| policy_port(&port));
+            rule.get(peers).items().for_each(|peer| policy_peer(&peer));
         }
     }
     spec.get("policyTypes").items().for_each(|kind| kind.one_of("Ingress Egress"));
+}
+
+fn policy_port(port: &Cursor<'_>) {
+    port.get("protocol").one_of("TCP UDP SCTP");
+    port.find("port").inspect(port_or_name);
+    let Some(end) = port.find("endPort") else { return };
+    match &port.value["port"] {
+        Value::Null => end.invalid("may not be specified when `port` is not specified"),
+        Value::String(_) => end.invalid("may not be specified when `port` is non-numeric"),
+        start if Some(end.int()) < start.as_i64() => {
+            end.invalid_as(start.clone(), "must be greater than or equal to `port`")
+        }
+        _ => end.port(),
+    }
+}
+
+fn policy_peer(peer: &Cursor<'_>) {
+    peer.get("podSelector").selector();
+    peer.get("namespaceSelector").selector();
+    peer.find("ipBlock").inspect(|block| block.get("cidr").required_name(cidr));
+    for range in peer.get("ipBlock.except").items() {
+        range.check(cidr);
+        if addresses::is_strict_subset(range.text(), peer.get("ipBlock.cidr").text()) == Some(false)
+        {
+            range.invalid("must be a strict subset of `cidr`");
+        }
+    }
+    match peer.set_fields(&[]).len() {
+        0 => peer.missing("must specify a peer"),
+        2.. if peer.get("ipBlock").is_set() => {
+            peer.forbidden("may not specify both ipBlock and another peer")
+        }
+        _ => {}
+    }
 }

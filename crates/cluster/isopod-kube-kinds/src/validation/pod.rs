@@ -4,11 +4,19 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::container;
 use super::cursor::Cursor;
+use super::{addresses, container, scheduling, security, volume};
 use crate::names;
 
 const LISTS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
+
+const RESIZABLE: [&str; 5] = [
+    "resources.requests.cpu",
+    "resources.requests.memory",
+    "resources.limits.cpu",
+    "resources.limits.memory",
+    "resizePolicy",
+];
 
 /// `claims` are the names of volumes that come from outside the template: a StatefulSet's.
 pub(super) fn template<'a>(template: &Cursor<'a>, claims: &[&'a Value]) {
@@ -26,6 +34,14 @@ pub(super) fn template<'a>(template: &Cursor<'a>, claims: &[&'a Value]) {
 pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
     let own = pod.get("spec");
     spec(&own, &[]);
+    annotations(pod);
+    if !own.get("serviceAccountName").is_set() {
+        let sources =
+            own.get("volumes").items().flat_map(|volume| volume.get("projected.sources").items());
+        for token in sources.filter_map(|source| source.find("serviceAccountToken")) {
+            token.forbidden("must not be specified when serviceAccountName is not set");
+        }
+    }
     for image in own.get("containers").items().map(|container| container.get("image")) {
         if image.text().trim() != image.text() {
             image.invalid("must not have leading or trailing whitespace");
@@ -34,9 +50,7 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
     match (old, subresource) {
         (None, _) => {
             own.find("ephemeralContainers").inspect(|containers| {
-                containers.forbidden(
-                    "cannot be set on create; use the ephemeralcontainers updater instead",
-                );
+                containers.forbidden("cannot be set on create");
             });
             if own.get("nodeName").is_set() && own.get("schedulingGates").is_set() {
                 own.get("nodeName")
@@ -49,8 +63,7 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
                 let detail = "Pod QOS Class may not change as a result of resizing";
                 own.report([own.path.invalid(crate::qos_class(&old["spec"]), detail)]);
             }
-            let without_resources =
-                |spec: &Value| masked(spec, &["resources", "resizePolicy"], &[]);
+            let without_resources = |spec: &Value| masked(spec, &RESIZABLE, &[]);
             if without_resources(own.value) != without_resources(&old["spec"]) {
                 own.forbidden("only cpu and memory resources are mutable");
             }
@@ -71,12 +84,27 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
     }
 }
 
+fn annotations(pod: &Cursor<'_>) {
+    let annotations = pod.get("metadata.annotations");
+    let mirror = annotations.entry("kubernetes.io/config.mirror");
+    if !mirror.value.is_null() && !pod.get("spec.nodeName").is_set() {
+        mirror.invalid("must set spec.nodeName if mirror pod annotation is set");
+    }
+    let cost = annotations.entry("controller.kubernetes.io/pod-deletion-cost");
+    if !cost.value.is_null() && cost.text().parse::<i32>().is_err() {
+        cost.invalid("must be a 32bit integer");
+    }
+}
+
 /// Returns a spec without some fields of its containers and some of its own.
 fn masked(spec: &Value, of_containers: &[&str], own: &[&str]) -> Value {
     let mut spec = spec.clone();
     for list in ["containers", "initContainers"] {
         for container in spec[list].as_array_mut().into_iter().flatten() {
-            of_containers.iter().for_each(|name| container[*name] = Value::Null);
+            for path in of_containers {
+                *path.split('.').fold(&mut *container, |value, name| &mut value[name]) =
+                    Value::Null;
+            }
         }
     }
     own.iter().for_each(|name| spec[*name] = Value::Null);
@@ -93,7 +121,7 @@ fn update(spec: &Cursor<'_>, old: &Value) {
     let deadline = spec.get("activeDeadlineSeconds");
     match old["activeDeadlineSeconds"].as_i64() {
         Some(_) if !deadline.is_set() => {
-            deadline.invalid("must not update from a positive integer to nil value")
+            deadline.invalid_as(Value::Null, "must not update from a positive integer to nil value")
         }
         Some(before) if deadline.int() > before => {
             deadline.invalid("must be less than or equal to previous value")
@@ -136,13 +164,17 @@ fn update(spec: &Cursor<'_>, old: &Value) {
 
 fn spec<'a>(spec: &Cursor<'a>, claims: &[&'a Value]) {
     let mut volumes = HashSet::new();
-    spec.get("volumes").items().for_each(|own| volume(&own, &mut volumes));
+    for own in spec.get("volumes").items() {
+        volume::source(&own, own.set_fields(&["name"]));
+        own.get("name").required_name(names::dns_label);
+        own.get("name").unique(&mut volumes);
+    }
     volumes.extend(claims);
     spec.require_all(&["containers"]);
     let mut seen = HashSet::new();
     for list in LISTS {
         for own in spec.get(list).items() {
-            container::validate(&own, &volumes);
+            container::validate(&own, spec, &volumes);
             own.get("name").unique(&mut seen);
             if list == "initContainers" && own.get("restartPolicy").text() != "Always" {
                 let fields = ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
@@ -156,81 +188,98 @@ fn spec<'a>(spec: &Cursor<'a>, claims: &[&'a Value]) {
     }
     spec.get("restartPolicy").one_of("Always OnFailure Never");
     spec.get("dnsPolicy").one_of("ClusterFirstWithHostNet ClusterFirst Default None");
-    spec.get("nodeSelector").labels();
-    spec.find("securityContext").inspect(container::security_context);
-    if spec.get("dnsPolicy").text() == "None" && !spec.get("dnsConfig").is_set() {
-        spec.get("dnsConfig").missing("must provide `dnsConfig` when `dnsPolicy` is None");
-    }
+    spec.get("ephemeralContainers").items().for_each(|own| ephemeral_container(&own, spec));
+    security::pod(spec);
+    scheduling::validate(spec);
+    host_ports(spec);
+    name_resolution(spec);
+    resource_claims(spec);
     for name in ["serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"] {
         spec.get(name).name(names::dns_subdomain);
     }
     spec.find("activeDeadlineSeconds").inspect(|seconds| seconds.between(1, i64::from(i32::MAX)));
     spec.get("hostname").name(names::dns_label);
     spec.get("subdomain").name(names::dns_label);
-    spec.get("tolerations").items().for_each(|own| toleration(&own));
-    for constraint in spec.get("topologySpreadConstraints").items() {
-        if constraint.get("maxSkew").int() <= 0 {
-            constraint.get("maxSkew").invalid("must be greater than zero");
-        }
-        if !constraint.get("topologyKey").is_set() {
-            constraint.get("topologyKey").missing("can not be empty");
-        }
-        constraint.get("whenUnsatisfiable").one_of("DoNotSchedule ScheduleAnyway");
-        constraint.get("labelSelector").selector();
+    for gate in spec.get("readinessGates").items() {
+        gate.get("conditionType").check(names::qualified_name);
+    }
+    spec.get("os.name").moved(spec.path.child("os")).one_of("linux windows");
+}
+
+fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
+    let fields = [
+        "ports",
+        "resources.limits",
+        "resources.requests",
+        "livenessProbe",
+        "readinessProbe",
+        "startupProbe",
+        "lifecycle",
+    ];
+    for name in fields.iter().filter(|name| own.get(name).is_set()) {
+        own.get(name.split('.').next().unwrap_or(name))
+            .forbidden("cannot be set for an Ephemeral Container");
+    }
+    let mut others = spec.get("containers").items().chain(spec.get("initContainers").items());
+    let target = own.get("targetContainerName");
+    if target.is_set() && !others.any(|other| other.value["name"] == *target.value) {
+        target.report([target.path.not_found(target.text())]);
     }
 }
 
-fn volume<'a>(volume: &Cursor<'a>, valid: &mut HashSet<&'a Value>) {
-    let kinds = volume.set_fields(&["name"]);
-    for extra in kinds.iter().skip(1) {
-        volume.get(extra).forbidden("may not specify more than 1 volume type");
-    }
-    for kind in kinds.iter().take(1) {
-        let source = volume.get(kind);
-        source.require_all(match *kind {
-            "hostPath" => &["path"],
-            "secret" => &["secretName"],
-            "configMap" => &["name"],
-            "persistentVolumeClaim" => &["claimName"],
-            "nfs" => &["server", "path"],
-            "csi" => &["driver"],
-            "ephemeral" => &["volumeClaimTemplate"],
-            _ => &[],
-        });
-        if *kind == "hostPath" && source.get("path").text().split('/').any(|part| part == "..") {
-            source.get("path").invalid("must not contain '..'");
+fn host_ports(spec: &Cursor<'_>) {
+    let mut seen = HashSet::new();
+    for port in spec.get("containers").items().flat_map(|own| own.get("ports").items()) {
+        let Some(host) = port.find("hostPort") else { continue };
+        if spec.value["hostNetwork"] == true && host.int() != port.get("containerPort").int() {
+            host.invalid("must match `containerPort` when `hostNetwork` is true");
         }
-        if !(0..=0o777).contains(&source.get("defaultMode").int()) {
-            source
-                .get("defaultMode")
-                .invalid("must be a number between 0 and 0777 (octal), both inclusive");
-        }
-        let projections = source
-            .get("sources")
-            .items()
-            .flat_map(|own| own.set_fields(&[]).into_iter().map(move |name| own.get(name)));
-        for item in projections.chain([source.clone()]).flat_map(|own| own.get("items").items()) {
-            item.get("path").required().inspect(container::descending_path);
+        let key =
+            format!("{}/{}/{}", port.get("protocol").text(), port.get("hostIP").text(), host.int());
+        if !seen.insert(key.clone()) {
+            host.report([host.path.duplicate(key)]);
         }
     }
-    volume.get("name").required_name(names::dns_label);
-    volume.get("name").unique(valid);
 }
 
-fn toleration(toleration: &Cursor<'_>) {
-    let (key, operator) = (toleration.get("key"), toleration.get("operator"));
-    key.name(names::qualified_name);
-    if !key.is_set() && operator.text() != "Exists" {
-        operator.invalid("operator must be Exists when `key` is empty, which means \"match all values and all keys\"");
+fn name_resolution(spec: &Cursor<'_>) {
+    let (config, servers) = (spec.get("dnsConfig"), spec.get("dnsConfig.nameservers"));
+    if spec.get("dnsPolicy").text() == "None"
+        && config.need("must provide `dnsConfig` when `dnsPolicy` is None")
+    {
+        servers.need("must provide at least one DNS nameserver when `dnsPolicy` is None");
     }
-    let effect = toleration.get("effect");
-    if toleration.get("tolerationSeconds").is_set() && effect.text() != "NoExecute" {
-        effect.invalid("effect must be 'NoExecute' when `tolerationSeconds` is set");
+    if servers.items().count() > 3 {
+        servers.invalid("must not have more than 3 nameservers");
     }
-    if operator.text() == "Exists" && toleration.get("value").is_set() {
-        let detail = "value must be empty when `operator` is 'Exists'";
-        operator.report([operator.path.invalid(toleration.get("value").text(), detail)]);
+    servers.items().for_each(|server| server.check(addresses::ip));
+    config.get("searches").items().for_each(|domain| domain.check(search_domain));
+    for option in config.get("options").items().filter(|option| !option.get("name").is_set()) {
+        option.missing("must not be empty");
     }
-    operator.one_of("Equal Exists");
-    effect.one_of("NoSchedule PreferNoSchedule NoExecute");
+    for alias in spec.get("hostAliases").items() {
+        alias.get("ip").check(addresses::ip);
+        alias.get("hostnames").items().for_each(|name| name.check(names::dns_subdomain));
+    }
+}
+
+/// Checks a subdomain that may hold underscores and end with a dot.
+fn search_domain(domain: &str) -> Vec<String> {
+    const MESSAGE: &str = r"a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?(\._?[a-z0-9]([-_a-z0-9]*[a-z0-9])?)*')";
+    let is_valid = domain == "."
+        || names::dns_subdomain(&domain.trim_end_matches('.').replace('_', "a")).is_empty();
+    (!is_valid).then(|| MESSAGE.to_owned()).into_iter().collect()
+}
+
+fn resource_claims(spec: &Cursor<'_>) {
+    let mut seen = HashSet::new();
+    for claim in spec.get("resourceClaims").items() {
+        claim.get("name").required_name(names::dns_label);
+        claim.get("name").unique(&mut seen);
+        match claim.set_fields(&["name"])[..] {
+            [] => claim.invalid("must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"),
+            [source] => claim.get(source).check(names::dns_subdomain),
+            _ => claim.invalid("at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"),
+        }
+    }
 }

@@ -9,11 +9,7 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 
 pub(super) fn role(role: &Cursor<'_>, namespaced: bool) {
     for rule in role.get("rules").items() {
-        let need = |name: &str, detail: &str| {
-            if !rule.get(name).is_set() {
-                rule.get(name).missing(detail);
-            }
-        };
+        let need = |name: &str, detail: &str| rule.get(name).need(detail);
         need("verbs", "verbs must contain at least one value");
         let Some(urls) = rule.find("nonResourceURLs") else {
             need("apiGroups", "resource rules must supply at least one api group");
@@ -26,6 +22,10 @@ pub(super) fn role(role: &Cursor<'_>, namespaced: bool) {
         if !rule.set_fields(&["verbs", "nonResourceURLs"]).is_empty() {
             urls.invalid("rules cannot apply to both regular resources and non-resource URLs");
         }
+    }
+    if let Some(rule) = role.find("aggregationRule") {
+        rule.get("clusterRoleSelectors")
+            .need("at least one clusterRoleSelector required if aggregationRule is non-nil");
     }
     role.get("aggregationRule.clusterRoleSelectors")
         .items()

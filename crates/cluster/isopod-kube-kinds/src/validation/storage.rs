@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::cursor::Cursor;
+use super::scheduling;
 use crate::names;
 
 const DATA_BYTES_MAX: usize = 1 << 20;
@@ -61,9 +62,29 @@ pub(super) fn secret(secret: &Cursor<'_>, old: Option<&Value>) {
         }
         _ => &[],
     };
+    for key in keys.iter().filter(|key| key.starts_with(".docker") && !lacks(key)) {
+        docker_config(&secret.get("data").entry(key));
+    }
     secret.report(
         keys.iter().filter(lacks).map(|key| secret.path.child("data").at(key).required("")),
     );
+}
+
+fn docker_config(config: &Cursor<'_>) {
+    let bytes = config.bytes();
+    let Err(error) = serde_json::from_slice::<Option<serde_json::Map<String, Value>>>(&bytes)
+    else {
+        return;
+    };
+    // The parser's own message could quote the secret.
+    let detail = match bytes.trim_ascii_start().first() {
+        _ if error.is_eof() => "unexpected end of JSON input".to_owned(),
+        Some(first) if *first != b'{' => {
+            format!("invalid character {:?} looking for beginning of value", char::from(*first))
+        }
+        _ => format!("invalid JSON at line {}, column {}", error.line(), error.column()),
+    };
+    config.invalid_as("<secret contents redacted>", &detail);
 }
 
 fn access_modes(spec: &Cursor<'_>, detail: &str) {
@@ -119,7 +140,7 @@ pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
     }
 }
 
-pub(super) fn volume(spec: &Cursor<'_>, old: Option<&Value>) {
+pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
     const SETTINGS: [&str; 9] = [
         "accessModes",
         "capacity",
@@ -131,20 +152,27 @@ pub(super) fn volume(spec: &Cursor<'_>, old: Option<&Value>) {
         "volumeAttributesClassName",
         "volumeMode",
     ];
+    let (spec, capacity) = (&volume.get("spec"), volume.get("spec.capacity"));
     access_modes(spec, "");
-    spec.require_all(&["capacity"]);
+    capacity.need("");
+    if capacity.entry("storage").quantity().is_some_and(|size| size.nanos() <= 0) {
+        capacity.entry("storage").invalid("must be greater than zero");
+    }
+    if capacity.set_fields(&[]) != ["storage"] {
+        spec.report([capacity.path.not_supported(capacity.value.clone(), &["storage"])]);
+    }
     spec.get("persistentVolumeReclaimPolicy").one_of("Delete Recycle Retain");
     let sources = spec.set_fields(&SETTINGS);
-    match sources[..] {
-        [] => spec.missing("must specify a volume type"),
-        ["local"] if !spec.get("nodeAffinity").is_set() => {
-            spec.get("nodeAffinity").missing("Local volume requires node affinity")
-        }
-        ["hostPath" | "local"] => spec.get(sources[0]).require_all(&["path"]),
-        ["csi"] => spec.get("csi").require_all(&["driver", "volumeHandle"]),
-        _ => sources[1..]
-            .iter()
-            .for_each(|extra| spec.get(extra).forbidden("may not specify more than 1 volume type")),
+    super::volume::source(spec, sources.clone());
+    spec.find("csi").inspect(|csi| csi.require_all(&["volumeHandle"]));
+    if let Some(affinity) = spec.find("nodeAffinity") {
+        affinity.get("required").need("must specify required node constraints");
+        affinity.find("required").inspect(scheduling::node_selector);
+    } else if sources == ["local"] {
+        spec.get("nodeAffinity").missing("Local volume requires node affinity");
+    }
+    if old.is_some_and(|old| old["spec"]["volumeMode"] != spec.value["volumeMode"]) {
+        volume.get("volumeMode").invalid_as(spec.get("volumeMode").text(), "field is immutable");
     }
     spec.get("storageClassName").name(names::dns_subdomain);
     spec.get("volumeMode").one_of("Block Filesystem");
@@ -159,11 +187,12 @@ pub(super) fn storage_class(class: &Cursor<'_>, old: Option<&Value>) {
     class.get("reclaimPolicy").one_of("Delete Retain");
     class.get("volumeBindingMode").one_of("Immediate WaitForFirstConsumer");
     let Some(old) = old else { return };
-    for name in ["parameters", "provisioner", "reclaimPolicy"]
-        .into_iter()
-        .filter(|name| class.value[name] != old[name])
-    {
+    forbid_updates(class, old, &["parameters", "provisioner", "reclaimPolicy"]);
+    class.immutable(old, &["volumeBindingMode"]);
+}
+
+pub(super) fn forbid_updates(class: &Cursor<'_>, old: &Value, names: &[&str]) {
+    for name in names.iter().filter(|name| class.value[name] != old[name]) {
         class.get(name).forbidden(&format!("updates to {name} are forbidden."));
     }
-    class.immutable(old, &["volumeBindingMode"]);
 }

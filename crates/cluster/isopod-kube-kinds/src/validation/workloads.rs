@@ -1,30 +1,39 @@
-//! Deployments, ReplicaSets, StatefulSets, DaemonSets, jobs, autoscalers and disruption budgets.
+//! Deployments, ReplicaSets, StatefulSets, DaemonSets, their revisions, and disruption budgets.
 
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
-use super::pod;
-use crate::LabelSelector;
+use super::{pod, storage};
+use crate::{LabelSelector, names};
 
 /// Checks the fields that all controllers of long-running pods have.
-fn controller(spec: &Cursor<'_>, noun: &str, old: Option<&Value>) {
+fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
     for name in ["replicas", "minReadySeconds", "revisionHistoryLimit"] {
         spec.get(name).non_negative();
     }
     let selector = spec.get("selector");
-    selector.clone().required().inspect(Cursor::selector);
+    if kind != "DaemonSet" {
+        selector.need("");
+    }
+    selector.selector();
     if *selector.value == json!({}) {
+        let noun = kind.replace("ReplicaSet", "Deployment").to_lowercase();
         selector.invalid(&format!("empty selector is invalid for {noun}"));
     }
-    let parsed = LabelSelector::from_json(selector.value).ok();
-    if parsed.is_some_and(|parsed| {
-        !selector.is_set() || !parsed.matches_json(spec.get("template.metadata.labels").value)
-    }) {
+    selects_template(spec);
+    long_running_template(spec, &kind.replace("Deployment", "ReplicaSet"));
+    old.filter(|_| kind != "StatefulSet")
+        .inspect(|old| spec.immutable(&old["spec"], &["selector"]));
+}
+
+/// Checks that a structured selector matches the labels of the pod template.
+pub(super) fn selects_template(spec: &Cursor<'_>) {
+    let (selector, labels) = (spec.get("selector"), spec.get("template.metadata.labels"));
+    if LabelSelector::from_json(selector.value)
+        .is_ok_and(|parsed| !selector.is_set() || !parsed.matches_json(labels.value))
+    {
         mismatch(spec);
     }
-    long_running_template(spec);
-    old.filter(|_| noun != "statefulset")
-        .inspect(|old| spec.immutable(&old["spec"], &["selector"]));
 }
 
 fn mismatch(spec: &Cursor<'_>) {
@@ -34,7 +43,7 @@ fn mismatch(spec: &Cursor<'_>) {
         .invalid(labels.value.clone(), "`selector` does not match template `labels`")]);
 }
 
-fn long_running_template(spec: &Cursor<'_>) {
+fn long_running_template(spec: &Cursor<'_>, kind: &str) {
     let claims: Vec<&Value> = spec
         .get("volumeClaimTemplates")
         .items()
@@ -43,7 +52,7 @@ fn long_running_template(spec: &Cursor<'_>) {
     pod::template(&spec.get("template"), &claims);
     spec.get("template.spec.restartPolicy").one_of("Always");
     spec.find("template.spec.activeDeadlineSeconds").inspect(|seconds| {
-        seconds.forbidden("activeDeadlineSeconds in ReplicaSet is not Supported");
+        seconds.forbidden(&format!("activeDeadlineSeconds in {kind} is not Supported"));
     });
 }
 
@@ -66,7 +75,7 @@ fn count_or_percent(field: &Cursor<'_>, at_most_all: bool) -> i64 {
 }
 
 pub(super) fn deployment(spec: &Cursor<'_>, old: Option<&Value>) {
-    controller(spec, "deployment", old);
+    controller(spec, "Deployment", old);
     let (strategy, rolling) = (spec.get("strategy"), spec.get("strategy.rollingUpdate"));
     match strategy.get("type").text() {
         "Recreate" if rolling.is_set() => {
@@ -91,12 +100,15 @@ pub(super) fn deployment(spec: &Cursor<'_>, old: Option<&Value>) {
 }
 
 pub(super) fn replica_set(spec: &Cursor<'_>, old: Option<&Value>) {
-    controller(spec, "deployment", old);
+    controller(spec, "ReplicaSet", old);
 }
 
 pub(super) fn daemon_set(spec: &Cursor<'_>, old: Option<&Value>) {
-    controller(spec, "daemonset", old);
-    spec.get("updateStrategy.type").one_of("RollingUpdate OnDelete");
+    controller(spec, "DaemonSet", old);
+    let (strategy, kinds) = (spec.get("updateStrategy"), ["RollingUpdate", "OnDelete"]);
+    if !kinds.contains(&strategy.get("type").text()) {
+        strategy.report([strategy.path.not_supported(strategy.value.clone(), &kinds)]);
+    }
     if let Some(rolling) = spec
         .find("updateStrategy.rollingUpdate")
         .filter(|_| spec.get("updateStrategy.type").text() == "RollingUpdate")
@@ -118,8 +130,20 @@ pub(super) fn stateful_set(spec: &Cursor<'_>, old: Option<&Value>) {
     if !["RollingUpdate", "OnDelete"].contains(&spec.get("updateStrategy.type").text()) {
         spec.get("updateStrategy").invalid("must be 'RollingUpdate' or 'OnDelete'");
     }
-    spec.get("updateStrategy.rollingUpdate.partition").non_negative();
-    controller(spec, "statefulset", old);
+    let rolling = spec.get("updateStrategy.rollingUpdate");
+    if rolling.is_set() && spec.get("updateStrategy.type").text() == "OnDelete" {
+        rolling.invalid("only allowed for updateStrategy 'RollingUpdate'");
+    }
+    rolling.get("partition").non_negative();
+    spec.get("ordinals.start").non_negative();
+    for name in ["whenDeleted", "whenScaled"] {
+        spec.get("persistentVolumeClaimRetentionPolicy").get(name).one_of("Retain Delete");
+    }
+    spec.get("serviceName").name(names::dns_label);
+    spec.get("volumeClaimTemplates")
+        .items()
+        .for_each(|claim| storage::claim(&claim.get("spec"), None));
+    controller(spec, "StatefulSet", old);
     let fixed = ["selector", "serviceName", "volumeClaimTemplates", "podManagementPolicy"];
     if old.is_some_and(|old| fixed.iter().any(|name| spec.value[name] != old["spec"][name])) {
         spec.forbidden(
@@ -138,106 +162,14 @@ pub(super) fn replication_controller(spec: &Cursor<'_>) {
         if spec.get("selector").entries().any(|(key, value)| labels[key] != *value.value) {
             mismatch(spec);
         }
-        long_running_template(spec);
+        long_running_template(spec, "ReplicationController");
     }
 }
 
-fn job_spec(spec: &Cursor<'_>) {
-    for name in [
-        "parallelism",
-        "completions",
-        "activeDeadlineSeconds",
-        "backoffLimit",
-        "ttlSecondsAfterFinished",
-    ] {
-        spec.get(name).non_negative();
-    }
-    spec.get("completionMode").one_of("NonIndexed Indexed");
-    if spec.get("completionMode").text() == "Indexed" && !spec.get("completions").is_set() {
-        spec.get("completions").missing("when completion mode is Indexed");
-    }
-    pod::template(&spec.get("template"), &[]);
-    let policy = spec.get("template.spec.restartPolicy");
-    if policy.text() == "Always" {
-        policy.missing("valid values: \"OnFailure\", \"Never\"");
-    }
-}
-
-pub(super) fn job(spec: &Cursor<'_>, old: Option<&Value>) {
-    job_spec(spec);
-    spec.get("selector").required().inspect(Cursor::selector);
-    let selector = LabelSelector::from_json(spec.get("selector").value);
-    if selector
-        .is_ok_and(|selector| !selector.matches_json(spec.get("template.metadata.labels").value))
-    {
-        mismatch(spec);
-    }
-    let Some(old) = old else { return };
-    spec.immutable(
-        &old["spec"],
-        &[
-            "selector",
-            "completionMode",
-            "podFailurePolicy",
-            "backoffLimitPerIndex",
-            "managedBy",
-            "successPolicy",
-        ],
-    );
-    if spec.get("completionMode").text() != "Indexed" {
-        spec.immutable(&old["spec"], &["completions"]);
-    }
-    // A queue controller may steer a suspended job that has never started.
-    if old["spec"]["suspend"] == true && old["status"]["startTime"].is_null() {
-        spec.immutable(
-            &old["spec"],
-            &["template.spec.containers", "template.spec.initContainers", "template.spec.volumes"],
-        );
-    } else {
-        spec.immutable(&old["spec"], &["template"]);
-    }
-}
-
-pub(super) fn cron_job(cron_job: &Cursor<'_>) {
-    let spec = cron_job.get("spec");
-    spec.get("schedule").required_name(super::cron::check);
-    for name in ["startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"]
-    {
-        spec.get(name).non_negative();
-    }
-    spec.get("concurrencyPolicy").one_of("Allow Forbid Replace");
-    job_spec(&spec.get("jobTemplate.spec"));
-    spec.find("jobTemplate.spec.selector")
-        .inspect(|selector| selector.invalid("`selector` will be auto-generated"));
-    // The controller appends 11 characters for a job's name, which must be a label value.
-    if cron_job.get("metadata.name").text().len() > 52 {
-        cron_job.get("metadata.name").invalid("must be no more than 52 characters");
-    }
-}
-
-pub(super) fn autoscaler(spec: &Cursor<'_>) {
-    let (least, most) = (spec.get("minReplicas"), spec.get("maxReplicas"));
-    if least.int() < 1 {
-        least.invalid("must be greater than or equal to 1");
-    }
-    if most.int() < 1 {
-        most.invalid("must be greater than 0");
-    }
-    if most.int() < least.int() {
-        most.invalid("must be greater than or equal to `minReplicas`");
-    }
-    spec.get("scaleTargetRef").require_all(&["kind", "name"]);
-    for metric in spec.get("metrics").items() {
-        let kind = metric.get("type");
-        kind.one_of("ContainerResource External Object Pods Resource");
-        let mut field = kind.text().to_owned();
-        field.get_mut(..1).into_iter().for_each(str::make_ascii_lowercase);
-        if !kind.is_set() {
-            kind.missing("must specify a metric source type");
-        } else if !metric.get(&field).is_set() {
-            metric.get(&field).missing("must populate information for the given metric source");
-        }
-    }
+pub(super) fn revision(revision: &Cursor<'_>, old: Option<&Value>) {
+    revision.get("data").need("data is mandatory");
+    revision.get("revision").non_negative();
+    old.inspect(|old| revision.immutable(old, &["data"]));
 }
 
 pub(super) fn disruption_budget(spec: &Cursor<'_>) {

@@ -1,0 +1,216 @@
+//! The computed cells of endpoints, autoscalers, quotas, events and cluster configuration.
+
+use serde_json::Value;
+
+use super::cells::{NONE, UNSET, at, condition, join, list, or, text};
+use super::{age, duration};
+
+/// Joins the first `most` parts, and counts the rest.
+fn abridge(parts: &[String], most: usize, separator: &str) -> String {
+    match parts.len().saturating_sub(most) {
+        0 => parts.join(separator),
+        rest => format!("{} + {rest} more...", parts[..most].join(separator)),
+    }
+}
+
+pub(super) fn ingress_hosts(ingress: &Value, _: i64) -> String {
+    let rules = list(&ingress["spec"]["rules"]);
+    let hosts: Vec<String> = rules.iter().filter_map(|rule| rule.get("host")).map(text).collect();
+    match hosts.get(..3) {
+        // Kubernetes counts the rules without a host among the rest.
+        Some(first) if hosts.len() > 3 => {
+            format!("{} + {} more...", first.join(","), rules.len() - 3)
+        }
+        _ => or(hosts.join(","), "*"),
+    }
+}
+
+pub(super) fn endpoints(endpoints: &Value, _: i64) -> String {
+    let (subsets, mut shown, mut count) = (list(&endpoints["subsets"]), Vec::new(), 0);
+    for subset in subsets {
+        let addresses = list(&subset["addresses"]);
+        let ports = Some(list(&subset["ports"]))
+            .filter(|ports| !ports.is_empty())
+            .unwrap_or(&[Value::Null]);
+        let pairs = ports
+            .iter()
+            .flat_map(|port| addresses.iter().map(move |own| (text(&own["ip"]), &port["port"])));
+        shown.extend(pairs.take(3 - shown.len()).map(|(ip, port)| match port {
+            Value::Null => ip,
+            _ if ip.contains(':') => format!("[{ip}]:{port}"),
+            _ => format!("{ip}:{port}"),
+        }));
+        count += ports.len() * addresses.len();
+    }
+    match count - shown.len() {
+        _ if subsets.is_empty() => NONE.to_owned(),
+        0 => shown.join(","),
+        rest => format!("{} + {rest} more...", shown.join(",")),
+    }
+}
+
+pub(super) fn slice_ports(slice: &Value, _: i64) -> String {
+    let port = |port: &Value| text(port.get("port").unwrap_or(&port["name"]));
+    or(abridge(&list(&slice["ports"]).iter().map(port).collect::<Vec<_>>(), 3, ","), UNSET)
+}
+
+pub(super) fn slice_addresses(slice: &Value, _: i64) -> String {
+    let addresses = list(&slice["endpoints"]).iter().flat_map(|own| list(&own["addresses"]));
+    or(abridge(&addresses.map(text).collect::<Vec<_>>(), 3, ","), UNSET)
+}
+
+pub(super) fn autoscaler_targets(autoscaler: &Value, _: i64) -> String {
+    let describe = |(index, metric): (usize, &Value)| {
+        let sources = ["resource", "containerResource", "pods", "object", "external"];
+        let source =
+            sources.into_iter().find(|name| metric.get(name).is_some()).unwrap_or_default();
+        let (target, current) = (
+            &metric[source]["target"],
+            &autoscaler["status"]["currentMetrics"][index][source]["current"],
+        );
+        let field = ["averageValue", "averageUtilization"]
+            .into_iter()
+            .find(|name| target.get(name).is_some())
+            .unwrap_or("value");
+        let unit = if field == "averageUtilization" { "%" } else { "" };
+        let now = current.get(field).map_or("<unknown>".to_owned(), |value| text(value) + unit);
+        let name = metric[source].get("name").map(|name| text(name) + ": ").unwrap_or_default();
+        let is_average = field == "averageValue" && ["object", "external"].contains(&source);
+        format!(
+            "{name}{now}/{}{unit}{}",
+            text(&target[field]),
+            if is_average { " (avg)" } else { "" }
+        )
+    };
+    let metrics: Vec<String> =
+        list(&autoscaler["spec"]["metrics"]).iter().enumerate().map(describe).collect();
+    or(abridge(&metrics, 2, ", "), NONE)
+}
+
+/// Returns the usage of either a quota's limits or its other resources.
+pub(super) fn quota_usage(quota: &Value, limits: bool) -> String {
+    let hard = quota["status"]["hard"].as_object().into_iter().flatten();
+    let mut entries: Vec<_> =
+        hard.filter(|(name, _)| name.starts_with("limits.") == limits).collect();
+    entries.sort_by_key(|(name, _)| *name);
+    let entry = |(name, hard): (&String, &Value)| {
+        format!("{name}: {}/{}", or(text(&quota["status"]["used"][name]), "0"), text(hard))
+    };
+    entries.into_iter().map(entry).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn subjects(binding: &Value, kind: &str) -> String {
+    let name = |subject: &Value| match kind {
+        "ServiceAccount" => format!("{}/{}", text(&subject["namespace"]), text(&subject["name"])),
+        _ => text(&subject["name"]),
+    };
+    list(&binding["subjects"])
+        .iter()
+        .filter(|own| own["kind"] == kind)
+        .map(name)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+pub(super) fn first_seen(event: &Value, now: i64) -> String {
+    let first = &event["firstTimestamp"];
+    age(if first.is_null() { &event["eventTime"] } else { first }, now)
+}
+
+pub(super) fn event_source(event: &Value, _: i64) -> String {
+    let either = |old: &str, new: &str| or(text(&event["source"][old]), &text(&event[new]));
+    let (component, host) =
+        (either("component", "reportingComponent"), either("host", "reportingInstance"));
+    if host.is_empty() { component } else { format!("{component}, {host}") }
+}
+
+pub(super) fn event_count(event: &Value) -> Value {
+    event.pointer("/series/count").or(event.get("count")).cloned().unwrap_or(1.into())
+}
+
+pub(super) fn revision_controller(revision: &Value, _: i64) -> String {
+    let owner =
+        list(&revision["metadata"]["ownerReferences"]).iter().find(|own| own["controller"] == true);
+    owner.map_or(NONE.to_owned(), |owner| {
+        let group =
+            text(&owner["apiVersion"]).split_once('/').map(|(group, _)| format!(".{group}"));
+        format!(
+            "{}{}/{}",
+            text(&owner["kind"]).to_lowercase(),
+            group.unwrap_or_default(),
+            text(&owner["name"])
+        )
+    })
+}
+
+/// Returns `KIND.GROUP/NAMESPACE/NAME` without its absent parts, from the fields with these names.
+pub(super) fn qualified(
+    reference: &Value,
+    [kind, group]: [&str; 2],
+    with_namespace: bool,
+) -> String {
+    let part = |separator: &str, name: &str| {
+        reference.get(name).map(|own| separator.to_owned() + &text(own))
+    };
+    let parts = [
+        part("", kind),
+        part(".", group),
+        part("/", "namespace").filter(|_| with_namespace),
+        part("/", "name"),
+    ];
+    or(parts.into_iter().flatten().collect(), NONE)
+}
+
+pub(super) fn storage_class_name(class: &Value, _: i64) -> String {
+    let keys = [
+        "storageclass.kubernetes.io/is-default-class",
+        "storageclass.beta.kubernetes.io/is-default-class",
+    ];
+    let is_default = keys.iter().any(|key| class["metadata"]["annotations"][key] == "true");
+    text(&class["metadata"]["name"]) + if is_default { " (default)" } else { "" }
+}
+
+pub(super) fn requested_duration(request: &Value, _: i64) -> String {
+    request["spec"]["expirationSeconds"].as_i64().map_or(NONE.to_owned(), duration)
+}
+
+pub(super) fn request_condition(request: &Value, _: i64) -> String {
+    let has = |kind: &&str| !condition(request, kind).is_empty();
+    let decision = ["Denied", "Approved"].into_iter().find(has).unwrap_or("Pending");
+    let issued = request["status"].get("certificate").map(|_| "Issued");
+    join(
+        [Some(decision), Some("Failed").filter(has), issued]
+            .into_iter()
+            .flatten()
+            .map(str::to_owned),
+    )
+}
+
+pub(super) fn availability(service: &Value, _: i64) -> String {
+    let found =
+        list(&service["status"]["conditions"]).iter().find(|own| own["type"] == "Available");
+    match found {
+        Some(own) if own["status"] != "True" && own["reason"].is_string() => {
+            format!("{} ({})", text(&own["status"]), text(&own["reason"]))
+        }
+        _ => or(condition(service, "Available"), "Unknown"),
+    }
+}
+
+pub(super) fn parameter_reference(binding: &Value, _: i64) -> String {
+    let reference = &binding["spec"]["paramRef"];
+    match reference.get("name") {
+        Some(name) => format!("{}/{}", or(text(&reference["namespace"]), "*"), text(name)),
+        None => or(super::cells::selector(&reference["selector"]), UNSET),
+    }
+}
+
+pub(super) fn claim_state(claim: &Value, _: i64) -> String {
+    let states = [
+        ("/metadata/deletionTimestamp", "deleted"),
+        ("/status/allocation", "allocated"),
+        ("/status/reservedFor", "reserved"),
+    ];
+    let present = states.into_iter().filter(|(path, _)| !at(claim, path).is_null());
+    or(join(present.map(|(_, state)| state.to_owned())), "pending")
+}

@@ -1,0 +1,59 @@
+//! The fields of a new pod that the server derives from its metadata.
+
+use serde_json::{Value, json};
+
+use crate::defaults::{fill, items};
+
+pub(crate) fn prepare_create(pod: &mut Value) {
+    let metadata = pod["metadata"].clone();
+    let spec = &mut pod["spec"];
+    for kind in ["podAffinity", "podAntiAffinity"] {
+        let Some(affinity) = spec.get_mut("affinity").and_then(|own| own.get_mut(kind)) else {
+            continue;
+        };
+        for term in items(affinity, "requiredDuringSchedulingIgnoredDuringExecution") {
+            merge_label_keys(term, &metadata["labels"]);
+        }
+        for preference in items(affinity, "preferredDuringSchedulingIgnoredDuringExecution") {
+            merge_label_keys(&mut preference["podAffinityTerm"], &metadata["labels"]);
+        }
+    }
+    for constraint in items(spec, "topologySpreadConstraints") {
+        merge_label_keys(constraint, &metadata["labels"]);
+    }
+    let own_profile = spec["securityContext"]["appArmorProfile"].clone();
+    for list in ["containers", "initContainers"] {
+        for container in items(spec, list) {
+            let name = container["name"].as_str().unwrap_or_default();
+            let key = format!("container.apparmor.security.beta.kubernetes.io/{name}");
+            let profile = metadata["annotations"][key].as_str().and_then(app_armor_profile);
+            if let Some(profile) = profile.filter(|profile| *profile != own_profile) {
+                fill(&mut container["securityContext"], "appArmorProfile", profile);
+            }
+        }
+    }
+}
+
+/// Adds the pod's values of `matchLabelKeys` and `mismatchLabelKeys` to a term's selector.
+fn merge_label_keys(term: &mut Value, labels: &Value) {
+    let Some(selector) = term.get("labelSelector") else { return };
+    let mut expressions = selector["matchExpressions"].as_array().cloned().unwrap_or_default();
+    for (list, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
+        for key in term[list].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            let expression = |value| json!({"key": key, "operator": operator, "values": [value]});
+            expressions.extend(labels.get(key).map(expression));
+        }
+    }
+    term["labelSelector"]["matchExpressions"] = expressions.into();
+}
+
+/// Converts the value of the deprecated AppArmor annotation to the field's form.
+fn app_armor_profile(annotation: &str) -> Option<Value> {
+    Some(match annotation {
+        "runtime/default" => json!({"type": "RuntimeDefault"}),
+        "unconfined" => json!({"type": "Unconfined"}),
+        _ => {
+            json!({"type": "Localhost", "localhostProfile": annotation.strip_prefix("localhost/")?})
+        }
+    })
+}

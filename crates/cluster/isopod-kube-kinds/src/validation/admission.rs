@@ -1,0 +1,159 @@
+//! Webhook configurations and admission policies. CEL expressions are not compiled.
+
+use std::collections::HashSet;
+
+use super::cursor::Cursor;
+use crate::names;
+
+pub(super) fn webhooks(configuration: &Cursor<'_>) {
+    let mut seen = HashSet::new();
+    for hook in configuration.get("webhooks").items() {
+        if let Some(name) = hook.get("name").required() {
+            name.name(names::dns_subdomain);
+            if name.text().split('.').count() < 3 {
+                name.invalid("should be a domain with at least three segments separated by dots");
+            }
+            name.unique(&mut seen);
+        }
+        matching(&hook, &["rules"]);
+        hook.get("failurePolicy").one_of("Fail Ignore");
+        hook.get("sideEffects").need("must specify one of None, NoneOnDryRun");
+        hook.get("sideEffects").one_of("None NoneOnDryRun");
+        hook.get("timeoutSeconds")
+            .within(1..=30, "the timeout value must be between 1 and 30 seconds");
+        hook.get("reinvocationPolicy").one_of("IfNeeded Never");
+        client(&hook.get("clientConfig"));
+        let versions = hook.get("admissionReviewVersions");
+        if versions.need("must specify one of v1, v1beta1")
+            && !versions.items().any(|version| ["v1", "v1beta1"].contains(&version.text()))
+        {
+            versions.invalid("must include at least one of v1, v1beta1");
+        }
+        hook.get("matchConditions")
+            .items()
+            .for_each(|own| own.require_all(&["expression", "name"]));
+    }
+}
+
+fn client(config: &Cursor<'_>) {
+    match (config.find("url"), config.find("service")) {
+        (Some(own), None) => url(&own),
+        (None, Some(own)) => service(&own),
+        _ => config.missing("exactly one of url or service is required"),
+    }
+}
+
+fn url(url: &Cursor<'_>) {
+    const FORMAT: &str = "; desired format: https://host[/path]";
+    let (rest, fragment) = url.text().split_once('#').unwrap_or((url.text(), ""));
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (scheme, rest) = rest.split_once("://").unwrap_or_default();
+    let authority = rest.split('/').next().unwrap_or_default();
+    if !scheme.eq_ignore_ascii_case("https") {
+        url.invalid_as(scheme, &format!("'https' is the only allowed URL scheme{FORMAT}"));
+    }
+    if authority.is_empty() {
+        url.invalid_as("", &format!("host must be specified{FORMAT}"));
+    }
+    let user = authority.rsplit_once('@').unwrap_or_default().0;
+    for (part, noun) in [
+        (user, "user information is"),
+        (fragment, "fragments are"),
+        (query, "query parameters are"),
+    ] {
+        if !part.is_empty() {
+            url.invalid_as(part, &format!("{noun} not permitted in the URL"));
+        }
+    }
+}
+
+fn service(service: &Cursor<'_>) {
+    // Kubernetes swaps these two paths, and clients see it.
+    for (name, reported) in [("name", "namespace"), ("namespace", "name")] {
+        service.get(name).moved(service.path.child(reported)).need("");
+    }
+    service
+        .get("port")
+        .within(1..=65_535, "port is not valid: must be between 1 and 65535, inclusive");
+    let Some(path) = service.find("path").filter(|path| path.text() != "/") else { return };
+    if !path.text().starts_with('/') {
+        path.invalid("must start with a '/'");
+    }
+    let rest = path.text().get(1..).unwrap_or_default();
+    for (index, segment) in rest.strip_suffix('/').unwrap_or(rest).split('/').enumerate() {
+        if segment.is_empty() {
+            path.invalid(&format!("segment[{index}] may not be empty"));
+        } else {
+            names::dns_subdomain(segment)
+                .iter()
+                .for_each(|message| path.invalid(&format!("segment[{index}]: {message}")));
+        }
+    }
+}
+
+/// Checks the fields that select requests. `lists` names the lists of rules.
+fn matching(parent: &Cursor<'_>, lists: &[&str]) {
+    parent.get("matchPolicy").one_of("Equivalent Exact");
+    parent.get("namespaceSelector").selector();
+    parent.get("objectSelector").selector();
+    for rule in lists.iter().flat_map(|list| parent.get(list).items()) {
+        for (name, wildcard, noun) in [
+            ("operations", "*", "operations"),
+            ("apiGroups", "*", "API groups"),
+            ("apiVersions", "*", "API versions"),
+            ("resources", "*/*", "resources"),
+        ] {
+            let list = rule.get(name);
+            if list.need("")
+                && list.items().count() > 1
+                && list.items().any(|own| own.text() == wildcard)
+            {
+                list.invalid(&format!("if '{wildcard}' is present, must not specify other {noun}"));
+            }
+        }
+        for item in rule.get("apiVersions").items().chain(rule.get("resources").items()) {
+            item.need("");
+        }
+        rule.get("operations")
+            .items()
+            .for_each(|own| own.required_one_of("* CONNECT CREATE DELETE UPDATE"));
+        rule.get("scope").one_of("* Cluster Namespaced");
+    }
+}
+
+const POLICY_RULES: [&str; 2] = ["resourceRules", "excludeResourceRules"];
+
+pub(super) fn policy(spec: &Cursor<'_>) {
+    spec.get("failurePolicy").one_of("Fail Ignore");
+    spec.find("paramKind").inspect(|kind| kind.require_all(&["apiVersion", "kind"]));
+    if let Some(constraints) = spec.get("matchConstraints").required() {
+        matching(&constraints, &POLICY_RULES);
+        constraints.require_all(&["resourceRules"]);
+    }
+    let lists = [spec.get("validations"), spec.get("auditAnnotations")];
+    if !lists.iter().any(Cursor::is_set) {
+        lists.iter().for_each(|list| {
+            list.missing("validations or auditAnnotations must contain at least one item")
+        });
+    }
+    for validation in spec.get("validations").items() {
+        validation.get("expression").need("expression is not specified");
+    }
+}
+
+pub(super) fn binding(spec: &Cursor<'_>) {
+    spec.get("policyName").required_name(names::dns_subdomain);
+    if let Some(reference) = spec.find("paramRef") {
+        reference.get("parameterNotFoundAction").required().inspect(|own| own.one_of("Deny Allow"));
+    }
+    matching(&spec.get("matchResources"), &POLICY_RULES);
+    let actions = spec.get("validationActions");
+    actions.need("at least one validation action is required");
+    actions.items().for_each(|action| action.required_one_of("Audit Deny Warn"));
+    if ["Deny", "Warn"].iter().all(|name| actions.items().any(|action| action.text() == *name)) {
+        actions.invalid(
+            "must not contain both Deny and Warn (repeating the same validation failure \
+             information in the API response and headers serves no purpose)",
+        );
+    }
+}

@@ -1,0 +1,132 @@
+//! Namespaces, nodes, leases and the small kinds that configure a cluster.
+
+use std::collections::HashSet;
+
+use isopod_kube_schema::{FieldPath, Reason};
+use serde_json::Value;
+
+use super::cursor::Cursor;
+use super::{addresses, scheduling};
+use crate::names;
+
+pub(super) fn finalizer(name: &Cursor<'_>) {
+    if !name.text().contains('/')
+        && !["kubernetes", "orphan", "foregroundDeletion"].contains(&name.text())
+    {
+        name.invalid("name is neither a standard finalizer name nor is it fully qualified");
+    }
+}
+
+pub(super) fn namespace(spec: &Cursor<'_>) {
+    let list = spec.get("finalizers");
+    for name in list.items().map(|name| name.moved(list.path.clone())) {
+        name.check(names::qualified_name);
+        finalizer(&name);
+    }
+}
+
+pub(super) fn node(node: &Cursor<'_>, old: Option<&Value>) {
+    let (spec, mut seen) = (node.get("spec"), HashSet::new());
+    // Kubernetes reports taints under `metadata`.
+    for taint in spec.get("taints").moved(FieldPath::new("metadata.taints")).items() {
+        taint.get("key").check(names::qualified_name);
+        taint.get("value").name(names::label_value);
+        taint.get("effect").required().inspect(|effect| effect.one_of(scheduling::EFFECTS));
+        if !seen.insert((taint.get("key").text(), taint.get("effect").text())) {
+            let error =
+                taint.path.error(Reason::Duplicate, "taints must be unique by key and effect pair");
+            taint.report([error.with_value(taint.value.clone())]);
+        }
+    }
+    spec.get("podCIDRs").items().for_each(|range| range.check(addresses::cidr));
+    for (name, noun) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
+        if old.and_then(|old| old["spec"].get(name)).is_some_and(|old| *old != spec.value[name]) {
+            spec.get(name).forbidden(&format!(
+                "node updates may not change {noun} except from \"\" to valid"
+            ));
+        }
+    }
+}
+
+pub(super) fn lease(spec: &Cursor<'_>) {
+    spec.find("leaseDurationSeconds")
+        .inspect(|seconds| seconds.within(1.., "must be greater than 0"));
+    spec.get("leaseTransitions").non_negative();
+}
+
+pub(super) fn priority_class(class: &Cursor<'_>, old: Option<&Value>) {
+    let (name, value) = (class.get("metadata.name"), class.get("value"));
+    let system_value = match name.text() {
+        "system-cluster-critical" => Some(2_000_000_000),
+        "system-node-critical" => Some(2_000_001_000),
+        _ => None,
+    };
+    if name.text().starts_with("system-") && system_value != Some(value.int()) {
+        let cause = match system_value {
+            Some(expected) => format!("value of {} PriorityClass must be {expected}", name.text()),
+            None => format!("{} is not a known system priority class", name.text()),
+        };
+        name.forbidden(&format!("priority class names with 'system-' prefix are reserved for system use only. error: {cause}"));
+    } else if system_value.is_none() && value.int() > 1_000_000_000 {
+        value.forbidden("maximum allowed value of a user defined priority is 1000000000");
+    }
+    class.get("preemptionPolicy").one_of("PreemptLowerPriority Never");
+    let Some(old) = old else { return };
+    if old["value"] != *value.value {
+        value.forbidden("may not be changed in an update.");
+    }
+    class.immutable(old, &["preemptionPolicy"]);
+}
+
+pub(super) fn runtime_class(class: &Cursor<'_>, old: Option<&Value>) {
+    class.get("handler").check(names::dns_label);
+    class.get("scheduling.nodeSelector").labels();
+    let tolerations = class
+        .get("scheduling.tolerations")
+        .moved(FieldPath::new("scheduling.tolerations.tolerations"));
+    tolerations.items().for_each(|own| scheduling::toleration(&own));
+    old.inspect(|old| class.immutable(old, &["handler"]));
+}
+
+pub(super) fn api_service(service: &Cursor<'_>) {
+    let (name, spec) = (service.get("metadata.name"), service.get("spec"));
+    let expected = format!("{}.{}", spec.get("version").text(), spec.get("group").text());
+    if name.text() != expected {
+        name.invalid(&format!("must be `spec.version+\".\"+spec.group`: {expected:?}"));
+    }
+    spec.get("group").name(names::dns_subdomain);
+    spec.get("version").check(names::dns_1035_label);
+    spec.get("groupPriorityMinimum").within(1..=20_000, "must be positive and less than 20000");
+    spec.get("versionPriority").within(1..=1000, "must be positive and less than 1000");
+    spec.find("service").inspect(|backend| backend.require_all(&["namespace", "name"]));
+}
+
+pub(super) fn flow_schema(spec: &Cursor<'_>) {
+    spec.get("matchingPrecedence").within(1.., "must be a positive value");
+    spec.get("matchingPrecedence").within(..=10_000, "must not be greater than 10000");
+    const METHODS: [&str; 2] = ["ByNamespace", "ByUser"];
+    if let Some(method) =
+        spec.find("distinguisherMethod").filter(|own| !METHODS.contains(&own.get("type").text()))
+    {
+        method.report([method.path.child("type").not_supported(method.value.clone(), &METHODS)]);
+    }
+    let level = spec.get("priorityLevelConfiguration.name");
+    level.need("must reference a priority level");
+    level.name(names::dns_subdomain);
+}
+
+pub(super) fn priority_level(spec: &Cursor<'_>) {
+    spec.get("type").required_one_of("Exempt Limited");
+    let limited = spec.get("limited");
+    if spec.get("type").text() != "Limited"
+        || !limited.need("must not be empty when type is Limited")
+    {
+        return;
+    }
+    limited.get("lendablePercent").between(0, 100);
+    let (kind, queuing) = (limited.get("limitResponse.type"), limited.get("limitResponse.queuing"));
+    kind.required_one_of("Queue Reject");
+    if kind.text() == "Reject" && queuing.is_set() {
+        queuing.forbidden("must be nil if limited.limitResponse.type is not Limited");
+    }
+}

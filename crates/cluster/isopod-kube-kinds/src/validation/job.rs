@@ -1,0 +1,140 @@
+//! Jobs and CronJobs.
+
+use isopod_kube_schema::Reason;
+use serde_json::{Value, json};
+
+use super::cursor::Cursor;
+use super::{pod, workloads};
+use crate::LabelSelector;
+
+fn job_spec(spec: &Cursor<'_>) {
+    for name in [
+        "parallelism",
+        "completions",
+        "activeDeadlineSeconds",
+        "backoffLimit",
+        "ttlSecondsAfterFinished",
+    ] {
+        spec.get(name).non_negative();
+    }
+    spec.get("completionMode").one_of("NonIndexed Indexed");
+    if spec.get("completionMode").text() == "Indexed" && !spec.get("completions").is_set() {
+        spec.get("completions").missing("when completion mode is Indexed");
+    }
+    for name in ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"] {
+        spec.get(name).non_negative();
+        if spec.get(name).is_set() && spec.get("completionMode").text() != "Indexed" {
+            spec.get(name).invalid("requires indexed completion mode");
+        }
+    }
+    spec.get("podReplacementPolicy").one_of(if spec.get("podFailurePolicy").is_set() {
+        "Failed"
+    } else {
+        "Failed TerminatingOrFailed"
+    });
+    spec.get("podFailurePolicy.rules").items().for_each(|rule| failure_rule(&rule));
+    pod::template(&spec.get("template"), &[]);
+    let policy = spec.get("template.spec.restartPolicy");
+    if policy.text() == "Always" {
+        policy.missing("valid values: \"OnFailure\", \"Never\"");
+    } else if policy.text() != "Never" && spec.get("podFailurePolicy").is_set() {
+        policy.invalid("only \"Never\" is supported when podFailurePolicy is specified");
+    } else {
+        policy.one_of("OnFailure Never");
+    }
+}
+
+fn failure_rule(rule: &Cursor<'_>) {
+    rule.get("action").required().inspect(|own| own.one_of("Count FailIndex FailJob Ignore"));
+    if let Some(codes) = rule.find("onExitCodes") {
+        codes.get("operator").required().inspect(|own| own.one_of("In NotIn"));
+        if !codes.get("values").is_set() {
+            codes.get("values").invalid_as(Value::Null, "at least one value is required");
+        }
+    } else if !rule.get("onPodConditions").is_set() {
+        let detail = "specifying one of OnExitCodes and OnPodConditions is required";
+        rule.report([rule.path.error(Reason::Invalid, detail)]);
+    }
+}
+
+pub(super) fn job(job: &Cursor<'_>, old: Option<&Value>) {
+    let (spec, selector) = (&job.get("spec"), job.get("spec.selector"));
+    job_spec(spec);
+    selector.clone().required().inspect(Cursor::selector);
+    workloads::selects_template(spec);
+    if old.is_none() && spec.value["manualSelector"] != true {
+        let (name, uid) = (job.get("metadata.name").value, job.get("metadata.uid").value);
+        let generated = json!({"job-name": name, "batch.kubernetes.io/job-name": name,
+            "controller-uid": uid, "batch.kubernetes.io/controller-uid": uid});
+        let labels = spec.get("template.metadata.labels");
+        for (key, expected) in generated.as_object().into_iter().flatten() {
+            if labels.value[key] != *expected {
+                let detail = format!("must be '{}'", expected.as_str().unwrap_or_default());
+                labels.entry(key).invalid_as(labels.value.clone(), &detail);
+            }
+        }
+        if LabelSelector::from_json(selector.value).is_ok_and(|own| !own.matches_json(&generated)) {
+            selector.invalid("`selector` not auto-generated");
+        }
+    }
+    let Some(old) = old else { return };
+    spec.immutable(
+        &old["spec"],
+        &[
+            "selector",
+            "completionMode",
+            "podFailurePolicy",
+            "backoffLimitPerIndex",
+            "managedBy",
+            "successPolicy",
+        ],
+    );
+    if spec.get("completionMode").text() != "Indexed" {
+        spec.immutable(&old["spec"], &["completions"]);
+    }
+    // A queue controller may steer a suspended job that has never started.
+    if old["spec"]["suspend"] == true && old["status"]["startTime"].is_null() {
+        spec.immutable(
+            &old["spec"],
+            &["template.spec.containers", "template.spec.initContainers", "template.spec.volumes"],
+        );
+    } else {
+        spec.immutable(&old["spec"], &["template"]);
+    }
+}
+
+pub(super) fn cron_job(cron_job: &Cursor<'_>, old: Option<&Value>) {
+    let spec = cron_job.get("spec");
+    spec.get("schedule").required_name(super::cron::check);
+    for name in ["startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"]
+    {
+        spec.get(name).non_negative();
+    }
+    if spec.value["timeZone"] == "" {
+        spec.get("timeZone").invalid("timeZone must be nil or non-empty string");
+    }
+    spec.get("timeZone").name(time_zone);
+    spec.get("concurrencyPolicy").one_of("Allow Forbid Replace");
+    job_spec(&spec.get("jobTemplate.spec"));
+    spec.find("jobTemplate.spec.selector")
+        .inspect(|selector| selector.invalid("`selector` will be auto-generated"));
+    // The controller appends 11 characters for a job's name, which must be a label value.
+    if old.is_none() && cron_job.get("metadata.name").text().len() > 52 {
+        cron_job.get("metadata.name").invalid("must be no more than 52 characters");
+    }
+}
+
+/// Checks the form and the area of a zone's name. This crate has no time zone database.
+fn time_zone(name: &str) -> Vec<String> {
+    const AREAS: &str = "Africa America Antarctica Arctic Asia Atlantic Australia Brazil Canada \
+        Chile Etc Europe Indian Mexico Pacific US";
+    if name.eq_ignore_ascii_case("Local") {
+        return vec![
+            "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
+                .to_owned(),
+        ];
+    }
+    let is_valid = name.chars().all(|c| c.is_ascii_alphanumeric() || "/_+-".contains(c))
+        && name.split_once('/').is_none_or(|(area, _)| AREAS.split(' ').any(|own| own == area));
+    (!is_valid).then(|| format!("unknown time zone {name}")).into_iter().collect()
+}

@@ -1,0 +1,74 @@
+//! Security contexts, and the host's namespaces.
+
+use std::collections::HashSet;
+
+use super::container::descending_path;
+use super::cursor::Cursor;
+
+const ID_MAX: i64 = i32::MAX as i64;
+
+pub(super) fn pod(spec: &Cursor<'_>) {
+    let own = spec.get("securityContext");
+    context(&own);
+    own.get("supplementalGroups").items().for_each(|group| group.between(0, ID_MAX));
+    own.get("fsGroupChangePolicy").one_of("Always OnRootMismatch");
+    own.get("supplementalGroupsPolicy").one_of("Merge Strict");
+    let mut seen = HashSet::new();
+    for name in own.get("sysctls").items().filter_map(|sysctl| sysctl.get("name").required()) {
+        if name.text().len() > 253 || !name.text().split(['.', '/']).all(is_sysctl_segment) {
+            name.invalid(r"must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$");
+        }
+        name.unique(&mut seen);
+    }
+    if spec.value["hostPID"] == true && spec.value["shareProcessNamespace"] == true {
+        own.get("shareProcessNamespace")
+            .invalid_as(true, "ShareProcessNamespace and HostPID cannot both be enabled");
+    }
+    for (name, reported) in
+        [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")]
+    {
+        if spec.value["hostUsers"] == false && spec.value[name] == true {
+            spec.get(reported).forbidden("when `hostUsers` is false");
+        }
+    }
+}
+
+fn is_sysctl_segment(segment: &str) -> bool {
+    !segment.is_empty()
+        && segment.trim_matches(['-', '_']) == segment
+        && segment.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_'))
+}
+
+/// Checks the fields that a pod's and a container's security context share, and a container's own.
+pub(super) fn context(context: &Cursor<'_>) {
+    for name in ["fsGroup", "runAsUser", "runAsGroup"] {
+        context.get(name).between(0, ID_MAX);
+    }
+    context.get("procMount").one_of("Default Unmasked");
+    for (name, noun) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
+        let Some(profile) = context.find(name) else { continue };
+        let (kind, file) = (profile.get("type"), profile.get("localhostProfile"));
+        kind.need(&format!("type is required when {name} is set"));
+        kind.one_of("Localhost RuntimeDefault Unconfined");
+        match (kind.text() == "Localhost", file.value.is_null()) {
+            (true, true) => file.missing(&format!("must be set when {noun} type is Localhost")),
+            (true, false) if noun == "seccomp" => descending_path(&file),
+            (false, false) => file.invalid_as(
+                profile.value.clone(),
+                &format!("can only be set when {noun} type is Localhost"),
+            ),
+            _ => {}
+        }
+    }
+    if context.value["allowPrivilegeEscalation"] != false {
+        return;
+    }
+    if context.get("capabilities.add").items().any(|name| name.text() == "CAP_SYS_ADMIN") {
+        context.invalid(
+            "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN",
+        );
+    }
+    if context.value["privileged"] == true {
+        context.invalid("cannot set `allowPrivilegeEscalation` to false and `privileged` to true");
+    }
+}

@@ -1,0 +1,148 @@
+//! Services and their endpoints. The server checks cluster IPs and node ports as it allocates them.
+
+use std::collections::HashSet;
+
+use serde_json::Value;
+
+use super::addresses::{self, routable_ip};
+use super::container::{PROTOCOLS, port_or_name};
+use super::cursor::Cursor;
+use crate::names;
+
+pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
+    let (kind, is_headless) = (spec.get("type").text(), spec.get("clusterIP").text() == "None");
+    if kind == "ExternalName" {
+        spec.get("externalName")
+            .required_name(|name| names::dns_subdomain(name.trim_end_matches('.')));
+    } else if !is_headless {
+        spec.require_all(&["ports"]);
+    } else if kind != "ClusterIP" {
+        let detail = format!("may not be set to 'None' for {kind} services");
+        spec.report([spec.path.child("clusterIPs").at(0).invalid("None", detail)]);
+    }
+    let (mut seen, mut numbers) = (HashSet::new(), HashSet::new());
+    ports(&spec.get("ports"));
+    for port in spec.get("ports").items() {
+        port.get("name").unique(&mut seen);
+        port_or_name(&port.get("targetPort"));
+        if let Some(node_port) = port.find("nodePort").filter(|_| kind == "ClusterIP") {
+            node_port.forbidden("may not be used when `type` is 'ClusterIP'");
+        }
+        if !numbers.insert((port.get("port").int(), port.get("protocol").text())) {
+            port.report([port.path.duplicate(port.value.clone())]);
+        }
+    }
+    spec.get("selector").labels();
+    spec.get("sessionAffinity").one_of("ClientIP None");
+    spec.find("sessionAffinityConfig.clientIP.timeoutSeconds").inspect(|seconds| {
+        seconds.within(1..=86_400, "must be greater than 0 and less than 86400")
+    });
+    spec.get("externalIPs").items().for_each(|address| address.check(routable_ip));
+    spec.get("type").one_of("ClusterIP ExternalName LoadBalancer NodePort");
+    traffic_policies(spec);
+    load_balancer(spec, old);
+}
+
+/// Checks the fields that the ports of Services and of Endpoints share.
+fn ports(ports: &Cursor<'_>) {
+    let needs_names = ports.items().count() > 1;
+    for port in ports.items() {
+        if needs_names {
+            port.require_all(&["name"]);
+        }
+        port.get("name").name(names::dns_label);
+        port.get("port").port();
+        port.get("protocol").one_of(PROTOCOLS);
+        port.get("appProtocol").name(names::qualified_name);
+    }
+}
+
+fn traffic_policies(spec: &Cursor<'_>) {
+    let (kind, external) = (spec.get("type").text(), spec.get("externalTrafficPolicy"));
+    let is_internal =
+        kind == "ExternalName" || (kind == "ClusterIP" && !spec.get("externalIPs").is_set());
+    if external.is_set() && is_internal {
+        external.invalid("may only be set for externally-accessible services");
+    } else {
+        external.one_of("Cluster Local");
+    }
+    let has_health_check = kind == "LoadBalancer" && external.text() == "Local";
+    spec.find("healthCheckNodePort").filter(|_| !has_health_check).inspect(|port| {
+        port.invalid(
+            "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'",
+        );
+    });
+    spec.get("internalTrafficPolicy").one_of("Cluster Local");
+    spec.get("trafficDistribution").one_of("PreferClose PreferSameZone PreferSameNode");
+}
+
+fn load_balancer(spec: &Cursor<'_>, old: Option<&Value>) {
+    let ranges =
+        spec.get("loadBalancerSourceRanges").moved(spec.path.child("LoadBalancerSourceRanges"));
+    let class = spec.get("loadBalancerClass");
+    ranges.items().for_each(|range| range.check(|text| addresses::cidr(text.trim())));
+    if spec.get("type").text() != "LoadBalancer" {
+        for field in [ranges, class, spec.get("allocateLoadBalancerNodePorts")]
+            .iter()
+            .filter(|field| field.is_set())
+        {
+            field.forbidden("may only be used when `type` is 'LoadBalancer'");
+        }
+        return;
+    }
+    class.name(names::qualified_name);
+    let old = old.map(|old| &old["spec"]).filter(|old| old["type"] == "LoadBalancer");
+    if old.is_some_and(|old| old["loadBalancerClass"] != *class.value) {
+        class.invalid_as(class.value.clone(), "may not change once set");
+    }
+}
+
+pub(super) fn endpoints(endpoints: &Cursor<'_>) {
+    for subset in endpoints.get("subsets").items() {
+        let lists = [subset.get("addresses"), subset.get("notReadyAddresses")];
+        if !lists.iter().any(Cursor::is_set) {
+            subset.missing("must specify `addresses` or `notReadyAddresses`");
+        }
+        for address in lists.iter().flat_map(Cursor::items) {
+            let ip = address.get("ip");
+            ip.check(routable_ip);
+            if addresses::parse(ip.text()).is_none() {
+                ip.invalid("must be a valid IP address");
+            }
+            address.get("hostname").name(names::dns_label);
+            address.get("nodeName").name(names::dns_subdomain);
+        }
+        ports(&subset.get("ports"));
+    }
+}
+
+pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
+    let family = slice.get("addressType").text();
+    slice.get("addressType").required().inspect(|family| family.one_of("FQDN IPv4 IPv6"));
+    slice.get("endpoints").at_most(1000);
+    for endpoint in slice.get("endpoints").items() {
+        let list = endpoint.get("addresses");
+        list.need("must contain at least 1 address");
+        list.at_most(100);
+        for address in list.items().filter(|_| ["IPv4", "IPv6"].contains(&family)) {
+            address.check(routable_ip);
+            if addresses::parse(address.text()).is_some_and(|ip| ip.is_ipv4() != (family == "IPv4"))
+            {
+                list.invalid_as(address.text(), &format!("must be an {family} address"));
+            }
+        }
+        endpoint.get("hostname").name(names::dns_label);
+        endpoint.get("nodeName").name(names::dns_subdomain);
+    }
+    let mut seen = HashSet::new();
+    for port in slice.get("ports").items() {
+        let name = port.get("name");
+        name.name(names::dns_label);
+        if !seen.insert(name.text()) {
+            name.report([name.path.duplicate(name.text())]);
+        }
+        port.get("protocol").one_of(PROTOCOLS);
+        port.get("appProtocol").name(names::qualified_name);
+    }
+    old.inspect(|old| slice.immutable(old, &["addressType"]));
+}

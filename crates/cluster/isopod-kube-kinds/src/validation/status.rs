@@ -1,0 +1,78 @@
+//! Writes to the `status` subresource.
+
+use serde_json::Value;
+
+use super::cursor::Cursor;
+use super::{addresses, certificates};
+use crate::names;
+
+pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: &Value) {
+    let status = object.get("status");
+    let counters = || status.entries().for_each(|(name, _)| status.get(name).non_negative());
+    match kind {
+        "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" => {
+            counters();
+            replicas(&status, kind);
+        }
+        "DaemonSet" | "Job" | "PodDisruptionBudget" | "HorizontalPodAutoscaler" => counters(),
+        "Pod" => {
+            for entry in ["podIPs", "hostIPs"].iter().flat_map(|list| status.get(list).items()) {
+                entry.get("ip").moved(entry.path.clone()).check(addresses::ip);
+            }
+            status.get("nominatedNodeName").name(names::dns_subdomain);
+            status.immutable(&old["status"], &["qosClass"]);
+        }
+        "Service" | "Ingress" => {
+            let entries = status.get("loadBalancer.ingress");
+            if kind == "Service"
+                && entries.is_set()
+                && object.get("spec.type").text() != "LoadBalancer"
+            {
+                return entries.forbidden("may only be used when `spec.type` is 'LoadBalancer'");
+            }
+            entries.items().for_each(|entry| load_balancer(&entry));
+        }
+        "Namespace" => {
+            let phase = status.get("phase").moved(status.path.child("Phase"));
+            let (expected, when) = match object.find("metadata.deletionTimestamp") {
+                Some(_) => ("Terminating", "not empty"),
+                None => ("Active", "empty"),
+            };
+            if phase.text() != expected {
+                phase
+                    .invalid(&format!("may only be '{expected}' if `deletionTimestamp` is {when}"));
+            }
+        }
+        "CertificateSigningRequest" => certificates::status(&status, subresource, &old["status"]),
+        _ => {}
+    }
+}
+
+fn replicas(status: &Cursor<'_>, kind: &str) {
+    let at_most = |name: &str, bound: &str, label: &str| {
+        let count = status.get(name);
+        if count.int() > status.get(bound).int() {
+            count.invalid_as(count.int(), &format!("cannot be greater than {label}"));
+        }
+    };
+    let own: &[&str] = match kind {
+        "Deployment" => &["updatedReplicas"],
+        "StatefulSet" => &["currentReplicas", "updatedReplicas"],
+        _ => &["fullyLabeledReplicas"],
+    };
+    for name in own.iter().chain(&["readyReplicas", "availableReplicas"]) {
+        at_most(name, "replicas", "status.replicas");
+    }
+    let label = if kind == "StatefulSet" { "status.readyReplicas" } else { "readyReplicas" };
+    at_most("availableReplicas", "readyReplicas", label);
+}
+
+fn load_balancer(entry: &Cursor<'_>) {
+    let hostname = entry.get("hostname");
+    entry.get("ip").name(addresses::ip);
+    entry.get("ipMode").one_of("Proxy VIP");
+    hostname.name(names::dns_subdomain);
+    if addresses::parse(hostname.text()).is_some() {
+        hostname.invalid("must be a DNS name, not an IP address");
+    }
+}

@@ -1,0 +1,136 @@
+//! Volume sources, and the downward API. Sources of removed in-tree drivers are not checked.
+
+use super::container::descending_path;
+use super::cursor::Cursor;
+use super::{csi, storage};
+
+/// The common sources, in the order in which Kubernetes takes the first as the intended one.
+const ORDER: &str = "emptyDir hostPath gitRepo secret nfs persistentVolumeClaim downwardAPI configMap projected csi ephemeral image";
+
+/// Checks the one source among `kinds`, the fields of a pod's volume or a persistent volume's spec.
+pub(super) fn source(volume: &Cursor<'_>, mut kinds: Vec<&str>) {
+    kinds.sort_by_key(|kind| ORDER.find(kind).unwrap_or(ORDER.len()));
+    let Some((kind, extras)) = kinds.split_first() else {
+        return volume.missing("must specify a volume type");
+    };
+    for extra in extras {
+        volume.get(extra).forbidden("may not specify more than 1 volume type");
+    }
+    let source = volume.get(kind);
+    source.require_all(match *kind {
+        "hostPath" | "local" => &["path"],
+        "secret" => &["secretName"],
+        "configMap" => &["name"],
+        "persistentVolumeClaim" => &["claimName"],
+        "nfs" => &["server", "path"],
+        "ephemeral" => &["volumeClaimTemplate"],
+        _ => &[],
+    });
+    mode(&source.get("defaultMode"));
+    let path = source.get("path");
+    match *kind {
+        "hostPath" | "local" => {
+            if path.text().split('/').any(|part| part == "..") {
+                path.invalid("must not contain '..'");
+            }
+            // The first word is the empty type.
+            source.get("type").one_of(
+                " BlockDevice CharDevice Directory DirectoryOrCreate File FileOrCreate Socket",
+            );
+        }
+        "nfs" if !path.text().starts_with('/') => path.invalid("must be an absolute path"),
+        "emptyDir" if source.get("sizeLimit").text().starts_with('-') => {
+            source.get("sizeLimit").forbidden("SizeLimit field must be a valid resource quantity");
+        }
+        "csi" => csi::driver_name(&source.get("driver")),
+        "secret" | "configMap" => keys(&source),
+        "downwardAPI" => downward_files(&source),
+        "projected" => source.get("sources").items().for_each(|own| projection(&source, &own)),
+        "ephemeral" => source
+            .find("volumeClaimTemplate.spec")
+            .iter()
+            .for_each(|spec| storage::claim(spec, None)),
+        _ => {}
+    }
+}
+
+fn mode(mode: &Cursor<'_>) {
+    mode.within(0..=0o777, "must be a number between 0 and 0777 (octal), both inclusive");
+}
+
+fn file(item: &Cursor<'_>) {
+    if let Some(path) = item.get("path").required() {
+        descending_path(&path);
+        if path.text().starts_with("..") && !path.text().starts_with("../") {
+            path.invalid("must not start with '..'");
+        }
+    }
+    mode(&item.get("mode"));
+}
+
+fn keys(source: &Cursor<'_>) {
+    for item in source.get("items").items() {
+        item.require_all(&["key"]);
+        file(&item);
+    }
+}
+
+fn projection(volume: &Cursor<'_>, projection: &Cursor<'_>) {
+    for source in ["secret", "configMap"].iter().filter_map(|name| projection.find(name)) {
+        source.require_all(&["name"]);
+        keys(&source);
+    }
+    downward_files(&projection.get("downwardAPI"));
+    if let Some(token) = projection.find("serviceAccountToken") {
+        token
+            .get("expirationSeconds")
+            .within(600.., "may not specify a duration less than 10 minutes");
+        token.get("path").moved(volume.path.child("path")).required().inspect(descending_path);
+    }
+    if projection.set_fields(&[]).len() > 1 {
+        projection.forbidden("may not specify more than 1 volume type per source");
+    }
+}
+
+fn downward_files(source: &Cursor<'_>) {
+    // Kubernetes reports these without the item's index.
+    for item in source.get("items").items().map(|item| item.moved(source.path.clone())) {
+        file(&item);
+        if item.set_fields(&["path", "mode"]).is_empty() {
+            item.missing("one of fieldRef and resourceFieldRef is required");
+        }
+        references(
+            &item,
+            "metadata.annotations metadata.labels metadata.name metadata.namespace metadata.uid",
+        );
+    }
+}
+
+/// Checks a `fieldRef` and a `resourceFieldRef`. `allowed` holds the blank-separated field paths.
+pub(super) fn references(parent: &Cursor<'_>, allowed: &str) {
+    const KNOWN: &str = "metadata.annotations metadata.labels metadata.name metadata.namespace metadata.uid \
+        spec.nodeName spec.restartPolicy spec.serviceAccountName spec.schedulerName status.phase \
+        status.hostIP status.hostIPs status.podIP status.podIPs";
+    if let Some(path) = parent.find("fieldRef").and_then(|own| own.get("fieldPath").required()) {
+        let text = path.text();
+        let is_entry = ["metadata.labels['", "metadata.annotations['"]
+            .iter()
+            .any(|start| text.starts_with(start) && text.ends_with("']"));
+        if KNOWN.split(' ').any(|known| known == text) {
+            path.one_of(allowed);
+        } else if !is_entry && text != "spec.host" {
+            path.invalid(&format!("error converting fieldPath: field label not supported: {text}"));
+        }
+    }
+    let resource = parent.find("resourceFieldRef").and_then(|own| own.get("resource").required());
+    if let Some(resource) = resource.filter(|own| !own.text().contains(".hugepages-")) {
+        let divisor = parent.get("resourceFieldRef.divisor");
+        if resource.text().ends_with(".cpu") && !["0", "1", "1m"].contains(&divisor.text()) {
+            divisor.invalid_as(
+                resource.text(),
+                "only divisor's values 1m and 1 are supported with the cpu resource",
+            );
+        }
+        resource.one_of("limits.cpu limits.ephemeral-storage limits.memory requests.cpu requests.ephemeral-storage requests.memory");
+    }
+}
