@@ -46,14 +46,10 @@ const PLUGINS: &[Plugin] = &[
     Plugin { validate: certificates::check_signing, ..plugin("CertificateSigning") },
     Plugin { validate: certificates::check_subject, ..plugin("CertificateSubjectRestriction") },
     Plugin { mutate: classes::set_ingress_class, ..plugin("DefaultIngressClass") },
-];
-
-/// Upstream's default plugins that are missing here, with the kinds that would configure them.
-const MISSING: [(&str, &str); 4] = [
-    ("MutatingAdmissionWebhook", "MutatingWebhookConfiguration"),
-    ("ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"),
-    ("ValidatingAdmissionWebhook", "ValidatingWebhookConfiguration"),
-    ("ResourceQuota", "ResourceQuota"),
+    // These do IO, so the server runs them itself after each phase.
+    plugin("MutatingAdmissionWebhook"),
+    plugin("ValidatingAdmissionWebhook"),
+    plugin("ResourceQuota"),
 ];
 
 /// A plugin that was asked for but does not exist.
@@ -94,11 +90,24 @@ impl Chain {
     /// Runs the validating phase on a valid object.
     pub fn validate(&self, request: &Request<'_>, object: &Value) -> Result<(), Refusal> {
         self.0.iter().try_for_each(|plugin| (plugin.validate)(request, object))?;
-        if let Some((plugin, kind)) = MISSING.iter().find(|(_, kind)| request.writes(kind)) {
-            request.context.warn(format!(
-                "this {kind} is stored but not enforced: isopod has no {plugin} admission plugin"
-            ));
-        }
+        warn_of_cel(request, object);
         Ok(())
     }
+}
+
+/// Warns of the objects whose CEL expressions would be ignored.
+fn warn_of_cel(request: &Request<'_>, object: &Value) {
+    let has_conditions =
+        || crate::items(&object["webhooks"]).iter().any(|hook| !hook["matchConditions"].is_null());
+    let consequence = match request.kind {
+        kind if !request.writes(kind) => return,
+        "ValidatingAdmissionPolicy" | "ValidatingAdmissionPolicyBinding" => {
+            "this policy is stored but not enforced"
+        }
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" if has_conditions() => {
+            "the webhook is called regardless of its matchConditions"
+        }
+        _ => return,
+    };
+    request.context.warn(format!("isopod does not evaluate CEL yet: {consequence}"));
 }

@@ -70,7 +70,7 @@ pub(crate) fn check_resize(request: &Request<'_>, claim: &Value) -> Verdict {
     }
 }
 
-fn storage_class(claim: &Value) -> Option<&str> {
+pub(crate) fn storage_class(claim: &Value) -> Option<&str> {
     let annotation = &claim["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"];
     annotation.as_str().or(claim["spec"]["storageClassName"].as_str())
 }

@@ -18,6 +18,7 @@ mod classes;
 mod limit_ranger;
 mod namespaces;
 mod pod_security;
+mod quota;
 mod scheduling;
 mod service_account;
 
@@ -27,6 +28,7 @@ use isopod_kube_schema::{FieldError, Quantity};
 use serde_json::{Value, json};
 
 pub use chain::{Chain, PluginError};
+pub use quota::charge_quota;
 
 /// An object of the cluster, which need not be copied to be read.
 pub type Stored<'a> = Box<dyn Deref<Target = Value> + 'a>;

@@ -166,7 +166,7 @@ fn excess_ratio(
 }
 
 /// Returns the most that a pod needs at one time: sidecars run beside all later containers.
-fn pod_total(spec: &Value, list: &str, resource: &str) -> Option<Quantity> {
+pub(crate) fn pod_total(spec: &Value, list: &str, resource: &str) -> Option<Quantity> {
     let amount = |holder: &Value| quantity(&holder["resources"][list][resource]);
     let add =
         |a: Option<Quantity>, b: Option<Quantity>| a.into_iter().chain(b).reduce(|a, b| a + b);

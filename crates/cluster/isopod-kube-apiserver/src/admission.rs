@@ -3,12 +3,13 @@
 //! Every write calls both phases, again for each retry after a conflict.
 
 pub(crate) use isopod_kube_admission::Operation;
-use isopod_kube_admission::{Context, Refusal, Request, Stored};
+use isopod_kube_admission::{Context, Refusal, Request, Stored, charge_quota};
 use isopod_kube_auth::{Attributes, Cluster};
 use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::decode::text;
+use crate::webhooks::Write;
 use crate::{ApiError, Result, Server};
 
 impl Server {
@@ -22,9 +23,13 @@ impl Server {
         object: &mut Value,
         old: Option<&Value>,
     ) -> Result<()> {
-        let scope = Scope { server: self, call };
-        let verdict = self.access.admission.mutate(&scope.request(operation, old), object);
-        verdict.map_err(|refusal| report(call, object, refusal))?;
+        let (scope, write) = (Scope { server: self, call }, Write { call, operation, old });
+        let builtin = |object: &mut Value| {
+            let verdict = self.access.admission.mutate(&scope.request(operation, old), object);
+            verdict.map_err(|refusal| report(call, object, refusal))
+        };
+        builtin(object)?;
+        self.call_mutating_webhooks(write, object, builtin).await?;
         // This comes last, so that it sees the rules that will be stored.
         match operation {
             Operation::Delete => Ok(()),
@@ -40,9 +45,42 @@ impl Server {
         object: &Value,
         old: Option<&Value>,
     ) -> Result<()> {
-        let scope = Scope { server: self, call };
+        let (scope, write) = (Scope { server: self, call }, Write { call, operation, old });
         let verdict = self.access.admission.validate(&scope.request(operation, old), object);
-        verdict.map_err(|refusal| report(call, object, refusal))
+        verdict.map_err(|refusal| report(call, object, refusal))?;
+        self.call_validating_webhooks(write, object).await?;
+        self.charge_quotas(write, object).await
+    }
+
+    /// Charges a write to its namespace's quotas. Each is compared and swapped, so that concurrent
+    /// writes cannot exceed it; none is charged unless all had room at first.
+    async fn charge_quotas(&self, write: Write<'_>, object: &Value) -> Result<()> {
+        let call = write.call;
+        if call.namespace.is_empty() || !self.access.admission.runs("ResourceQuota") {
+            return Ok(());
+        }
+        let (scope, served) =
+            (Scope { server: self, call }, self.registry.builtin("ResourceQuota"));
+        let charge = |quota: &mut Value| {
+            let request = scope.request(write.operation, write.old);
+            charge_quota(&request, &call.served.collection, object, quota)
+                .map_err(|refusal| report(call, object, refusal))
+        };
+        let mut charged = Vec::new();
+        for stored in self.storage.all(&served.collection, &call.namespace) {
+            let mut quota = stored.value().clone();
+            charge(&mut quota)?;
+            if quota != *stored.value() && !call.dry_run {
+                charged.push(Call::internal(served.clone(), &call.namespace, stored.name()));
+            }
+        }
+        for quota in charged {
+            match self.edit(&quota, charge).await {
+                Err(error) if error.reason != "NotFound" => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 }
 

@@ -20,7 +20,7 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const WHO_AM_I: &str = "POST /apis/authentication.k8s.io/v1/selfsubjectreviews";
 
 /// Returns the status code, and the warnings followed by the error's message or the object.
-fn exchange(
+pub(crate) fn exchange(
     api: &Api,
     line: &str,
     headers: &[(&str, &str)],
@@ -249,11 +249,28 @@ fn certificate_requests_need_the_signers_permission() -> Result<()> {
 }
 
 #[test]
-fn a_quota_that_is_not_enforced_gets_a_warning() -> Result<()> {
+fn concurrent_writes_cannot_exceed_a_quota() -> Result<()> {
     let cluster = Cluster::start(&[])?;
-    let quota = json!({"metadata": {"name": "q"}});
-    let (code, answer) =
-        exchange(&cluster.admin()?, &format!("POST {NAMESPACE}/resourcequotas"), &[], &quota)?;
+    let api = cluster.admin()?;
+    api.ok(&format!("POST {NAMESPACE}/resourcequotas"), json!({"metadata": {"name": "q"}}))?;
+    let status = json!({"status": {"hard": {"configmaps": "3"}, "used": {"configmaps": "0"}}});
+    api.ok(&format!("PATCH {NAMESPACE}/resourcequotas/q/status"), status)?;
+    std::thread::scope(|scope| {
+        for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+            let cluster = &cluster;
+            scope.spawn(move || cluster.admin()?.create_config_map(name, json!({})));
+        }
+    });
+    assert_eq!(crate::fixture::names(&api.get(CONFIG_MAPS)?).len(), 3);
+    Ok(())
+}
+
+#[test]
+fn a_policy_that_is_not_enforced_gets_a_warning() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let binding = json!({"metadata": {"name": "b"}, "spec": {"policyName": "p", "validationActions": ["Deny"]}});
+    let line = "POST /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings";
+    let (code, answer) = exchange(&cluster.admin()?, line, &[], &binding)?;
     assert!(code == 201 && answer.contains("stored but not enforced"), "{answer}");
     Ok(())
 }

@@ -1,0 +1,63 @@
+//! The rules and selectors that decide whether a webhook sees a write.
+
+use std::sync::Arc;
+
+use isopod_kube_auth::Cluster;
+use isopod_kube_kinds::LabelSelector;
+use serde_json::Value;
+
+use super::Write;
+use crate::Server;
+use crate::registry::Served;
+
+impl Server {
+    /// Returns the version of the resource in which a webhook sees a write, if it does.
+    pub(super) fn match_webhook(
+        &self,
+        hook: &Value,
+        write: Write<'_>,
+        object: &Value,
+    ) -> Option<Arc<Served>> {
+        let (call, all) = (write.call, self.registry.all());
+        let equivalents = all.iter().filter(|other| {
+            hook["matchPolicy"] == "Equivalent" && other.collection == call.served.collection
+        });
+        let rules = hook["rules"].as_array()?;
+        let target = [&call.served]
+            .into_iter()
+            .chain(equivalents)
+            .find(|served| rules.iter().any(|rule| matches(rule, served, write)))?;
+        let selects = |selector: &str, object: &Value| {
+            // A selector that cannot be read must not exempt anything.
+            LabelSelector::from_json(&hook[selector])
+                .ok()
+                .is_none_or(|selector| selector.matches_json(&object["metadata"]["labels"]))
+        };
+        let mut versions =
+            [object].into_iter().chain(write.old).filter(|object| !object.is_null()).peekable();
+        let is_in_namespace = match Cluster::get(self, "Namespace", "", &call.namespace) {
+            Some(namespace) => selects("namespaceSelector", &namespace),
+            None if call.served.is("Namespace") => selects("namespaceSelector", versions.peek()?),
+            None => true,
+        };
+        (is_in_namespace && versions.any(|object| selects("objectSelector", object)))
+            .then(|| Arc::clone(target))
+    }
+}
+
+fn matches(rule: &Value, served: &Served, write: Write<'_>) -> bool {
+    let entries =
+        |list: &str| rule[list].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let covers = |pattern: &str, wanted: &str| pattern == "*" || pattern == wanted;
+    let lists = |list: &str, wanted: &str| entries(list).any(|entry| covers(entry, wanted));
+    covers(
+        rule["scope"].as_str().unwrap_or("*"),
+        if served.namespaced { "Namespaced" } else { "Cluster" },
+    ) && lists("operations", &format!("{:?}", write.operation).to_uppercase())
+        && lists("apiGroups", &served.group)
+        && lists("apiVersions", &served.version)
+        && entries("resources").any(|entry| {
+            let (resource, subresource) = entry.split_once('/').unwrap_or((entry, ""));
+            covers(resource, &served.plural) && covers(subresource, &write.call.subresource)
+        })
+}

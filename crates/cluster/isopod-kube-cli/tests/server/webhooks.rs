@@ -1,0 +1,188 @@
+//! Admission webhooks, against a mock on a loopback port.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use serde_json::{Value, json};
+
+use crate::access::exchange;
+use crate::fixture::{Api, CONFIG_MAPS, Cluster, NAMESPACE};
+
+const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1";
+
+/// Starts a webhook whose behaviour its path selects. Returns its `clientConfig`, without a path.
+fn start_mock() -> Result<Value> {
+    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".into()])?;
+    let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
+    let builder = rustls::ServerConfig::builder_with_provider(isopod_tls::provider())
+        .with_safe_default_protocol_versions()?;
+    let tls = Arc::new(
+        builder
+            .with_no_client_auth()
+            .with_single_cert(vec![identity.cert.der().clone()], key.into())?,
+    );
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let url = format!("https://{}", listener.local_addr()?);
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            serve(rustls::StreamOwned::new(
+                rustls::ServerConnection::new(tls.clone()).expect("valid settings"),
+                stream,
+            ))
+            .ok();
+        }
+    });
+    Ok(json!({"url": url, "caBundle": BASE64_STANDARD.encode(identity.cert.pem())}))
+}
+
+fn serve(stream: impl Read + Write) -> Result<()> {
+    let mut stream = BufReader::new(stream);
+    let head: Vec<_> =
+        stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let mut body = vec![
+        0;
+        head.iter()
+            .find_map(|line| line.strip_prefix("content-length: "))
+            .context("no body")?
+            .parse()?
+    ];
+    stream.read_exact(&mut body)?;
+    let mut review: Value = serde_json::from_slice(&body)?;
+    let request = review["request"].take();
+    let set = |path: &str, value: &Value| {
+        let patch = json!([{"op": "add", "path": path, "value": value}]);
+        json!({"allowed": true, "patchType": "JSONPatch", "patch": BASE64_STANDARD.encode(patch.to_string())})
+    };
+    review["response"] = match head[0].split(' ').nth(1).context("no path")? {
+        "/label" => set("/metadata/labels", &json!({"seen": "yes"})),
+        "/copy" => set("/metadata/annotations", &request["object"]["metadata"]["labels"]),
+        "/break" => set("/metadata", &json!(5)),
+        "/warn" => json!({"allowed": true, "warnings": ["careful"]}),
+        "/silent" => json!({}),
+        _ => {
+            let object = if request["object"].is_null() {
+                &request["oldObject"]
+            } else {
+                &request["object"]
+            };
+            let facts = json!([
+                request["operation"],
+                request["name"],
+                object["apiVersion"],
+                request["userInfo"]["username"]
+            ]);
+            json!({"allowed": false, "status": {"code": 403, "message": facts.to_string()}})
+        }
+    };
+    review["response"]["uid"] = request["uid"].clone();
+    let body = review.to_string();
+    write!(stream.get_mut(), "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
+    Ok(stream.get_mut().flush()?)
+}
+
+/// Replaces the webhooks of a phase. Each is a path, and the fields that differ from the usual.
+fn configure(api: &Api, mock: &Value, phase: &str, hooks: &[(&str, Value)]) -> Result<()> {
+    let hooks = hooks.iter().map(|(path, fields)| {
+        let mut hook = json!({"name": format!("{path}.a.example"), "sideEffects": "None", "admissionReviewVersions": ["v1"],
+            "clientConfig": {"url": format!("{}/{path}", mock["url"].as_str().expect("a URL")), "caBundle": mock["caBundle"]},
+            "timeoutSeconds": 30,
+            "rules": [{"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["v1"], "resources": ["*"]}]});
+        hook.as_object_mut().expect("an object").extend(fields.as_object().cloned().unwrap_or_default());
+        hook
+    });
+    let path = format!("{CONFIGURATIONS}/{phase}webhookconfigurations");
+    api.code(&format!("DELETE {path}/a"))?;
+    api.ok(
+        &format!("POST {path}"),
+        json!({"metadata": {"name": "a"}, "webhooks": hooks.collect::<Value>()}),
+    )
+    .map(drop)
+}
+
+#[test]
+fn mutating_webhooks_patch_in_order_and_are_reinvoked() -> Result<()> {
+    let (cluster, mock) = (Cluster::start(&[])?, start_mock()?);
+    let api = cluster.admin()?;
+    for (policy, copied) in [("Never", json!({"own": "1"})), ("IfNeeded", json!({"seen": "yes"}))] {
+        configure(
+            &api,
+            &mock,
+            "mutating",
+            &[("copy", json!({"reinvocationPolicy": policy})), ("label", json!({}))],
+        )?;
+        let created = api.create_config_map(&policy.to_lowercase(), json!({"own": "1"}))?;
+        assert_eq!(created["metadata"]["labels"], json!({"seen": "yes"}));
+        assert_eq!(created["metadata"]["annotations"], copied, "{policy}");
+    }
+    configure(&api, &mock, "mutating", &[("break", json!({}))])?;
+    assert!(
+        api.create_config_map("broken", json!({}))
+            .unwrap_err()
+            .to_string()
+            .contains("broke the object")
+    );
+    Ok(())
+}
+
+#[test]
+fn validating_webhooks_see_what_they_select_and_fail_closed() -> Result<()> {
+    let (cluster, mock) = (Cluster::start(&[])?, start_mock()?);
+    let api = cluster.admin()?;
+    api.create_config_map("old", json!({}))?;
+    let untrusted = json!({"url": mock["url"], "caBundle": start_mock()?["caBundle"]});
+    let missing = json!({"service": {"namespace": "default", "name": "gone"}});
+    let rule = |resource: &str| json!([{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["*"], "resources": [resource]}]);
+    for (path, fields, code, part) in [
+        (
+            "deny",
+            json!({}),
+            403,
+            r#"admission webhook "deny.a.example" denied the request: ["CREATE","a","v1","system:admin"]"#,
+        ),
+        ("silent", json!({}), 400, "denied the request without explanation"),
+        ("warn", json!({}), 201, "careful"),
+        ("deny", json!({"rules": rule("secrets")}), 201, ""),
+        ("deny", json!({"rules": rule("*/status")}), 201, ""),
+        ("deny", json!({"rules": rule("configmaps/*")}), 403, ""),
+        ("deny", json!({"objectSelector": {"matchLabels": {"a": "b"}}}), 201, ""),
+        ("deny", json!({"namespaceSelector": {"matchLabels": {"a": "b"}}}), 201, ""),
+        (
+            "deny",
+            json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}}}),
+            403,
+            "",
+        ),
+        ("warn", json!({"clientConfig": untrusted}), 500, "invalid peer certificate"),
+        (
+            "warn",
+            json!({"clientConfig": missing}),
+            500,
+            r#"failed to call webhook: service "gone" not found"#,
+        ),
+        ("deny", json!({"clientConfig": missing, "failurePolicy": "Ignore"}), 201, ""),
+    ] {
+        configure(&api, &mock, "validating", &[(path, fields.clone())])?;
+        let (found, answer) = exchange(
+            &api,
+            &format!("POST {CONFIG_MAPS}?dryRun=All"),
+            &[],
+            &json!({"metadata": {"name": "a"}}),
+        )?;
+        assert!(found == code && answer.contains(part), "{path} {fields}: {found} {answer}");
+    }
+    configure(&api, &mock, "validating", &[("deny", json!({}))])?;
+    let (_, answer) = exchange(&api, &format!("DELETE {CONFIG_MAPS}/old"), &[], &Value::Null)?;
+    assert!(answer.contains(r#"["DELETE","old","v1","#), "{answer}");
+    let scaler = json!({"metadata": {"name": "a"},
+        "spec": {"maxReplicas": 2, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}}});
+    let scalers =
+        NAMESPACE.replace("/api/v1", "/apis/autoscaling/v2") + "/horizontalpodautoscalers";
+    let (_, answer) = exchange(&api, &format!("POST {scalers}"), &[], &scaler)?;
+    assert!(answer.contains(r#""autoscaling/v1""#), "{answer}");
+    Ok(())
+}
