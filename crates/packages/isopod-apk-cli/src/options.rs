@@ -82,7 +82,7 @@ pub(crate) const GLOBAL: &[Opt] = &[
     value("root", "p", "DIR", "Manage the system in this directory"),
     auto("root-tmpfs", "", "Treat the root as lost at a reboot"),
     auto("sync", "", "Flush changes to disk"),
-    value("timeout", "", "SECONDS", "Give up on a silent server (default 60)"),
+    value("timeout", "", "SECONDS", "Network timeout (default 60)"),
     flag("update-cache", "U", "Refresh the indexes first"),
     value("uvol-manager", "", "PATH", "Use this OpenWrt volume manager"),
     flag("verbose", "v", "Print more; can be repeated"),

@@ -18,7 +18,7 @@ pub(super) const ADD: Command = Command {
     options: &[
         &[
             flag("initdb", "", "Create the database if there is none"),
-            flag("latest", "l", "Insist on the newest versions"),
+            flag("latest", "l", "Require the newest versions"),
             flag("no-chown", "", ""),
             flag("upgrade", "u", "Upgrade the packages and their dependencies"),
             flag("usermode", "", "Keep files owned by the user, as always happens without root"),

@@ -25,7 +25,7 @@ pub(super) const CACHE: Command = Command {
         flag("add-dependencies", "", "Download the world as well as the constraints"),
         flag("available", "a", "Download the repositories' versions, even older ones"),
         flag("ignore-conflict", "", "Download packages that conflict"),
-        flag("latest", "l", "Insist on the newest versions"),
+        flag("latest", "l", "Require the newest versions"),
         switch("simulate", "s", "Show the changes without making them"),
         flag("upgrade", "u", "Download upgrades of installed packages"),
     ]],

@@ -34,7 +34,7 @@ pub(super) const FETCH: Command = Command {
                 "pkgname-spec",
                 "",
                 "TEMPLATE",
-                "Name the files so, with ${name}, ${version}, ${arch}, ${hash}",
+                "File name template, with ${name}, ${version}, ${arch}, ${hash}",
             ),
             switch("simulate", "", "Show what would be fetched"),
             flag("stdout", "s", "Write the packages to standard output"),

@@ -19,7 +19,7 @@ pub(super) const UPGRADE: Command = Command {
         &[
             flag("available", "a", "Move to the repositories' versions, even older ones"),
             flag("ignore", "", "Upgrade everything but the named packages"),
-            flag("latest", "l", "Insist on the newest versions"),
+            flag("latest", "l", "Require the newest versions"),
             switch("preupgrade", "", "Upgrade the package manager first"),
             flag("preupgrade-only", "", "Upgrade only the package manager"),
             flag("prune", "", "Remove constraints on names that no repository has"),

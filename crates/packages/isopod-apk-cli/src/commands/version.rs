@@ -18,7 +18,12 @@ pub(super) const VERSION: Command = Command {
         flag("all", "a", "Consider repositories with any tag"),
         flag("check", "c", "Print the invalid versions; the status counts them"),
         flag("indexes", "I", "Print the description of each index"),
-        value("limit", "l", "SIGNS", "Print only packages that compare so: any of <, = and >"),
+        value(
+            "limit",
+            "l",
+            "SIGNS",
+            "Print only packages with this comparison result: any of <, = and >",
+        ),
         flag("test", "t", "Print how two versions compare"),
     ]],
     run,
