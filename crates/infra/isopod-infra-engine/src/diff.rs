@@ -1,7 +1,7 @@
 //! Decides the change to one managed resource instance. Plan and apply both use it.
 
 use isopod_infra_config::ResourceBlock;
-use isopod_infra_language::{Diagnostic, Scope};
+use isopod_infra_language::{Diagnostic, Scope, Span};
 use isopod_infra_model::{Action, Address, ChangeRequest, Diagnostics, Mode, Reason, Snapshot};
 use isopod_infra_values::{Marks, Path, Value, format_path};
 
@@ -9,6 +9,23 @@ use crate::decode;
 use crate::proposed::{ignore_changes, proposed};
 use crate::providers::{Handle, locate};
 use crate::walk::Walk;
+
+/// A type takes two levels of JSON for each of its own, and the state's parser stops at 128.
+const MAX_STORED_DEPTH: usize = 56;
+
+/// Refuses a value that could be stored but not read back.
+pub(crate) fn check_depth(value: &Value, span: &Span) -> Result<(), Diagnostic> {
+    fn depth(value: &Value) -> usize {
+        value.children().map(|child| depth(child) + 1).max().unwrap_or(0)
+    }
+    if depth(value) <= MAX_STORED_DEPTH {
+        return Ok(());
+    }
+    Err(span.error(
+        "Value nested too deep",
+        "A stored value can be nested at most 56 levels deep. Use jsonencode.",
+    ))
+}
 
 /// The outcome of asking a provider for a plan.
 pub(crate) struct Diff {
@@ -31,6 +48,7 @@ impl Walk<'_> {
         scope: &dyn Scope,
     ) -> Result<Value, Diagnostics> {
         let config = decode(&block.body, &handle.schema, scope)?;
+        check_depth(&config, &block.span)?;
         if block.resource.mode != Mode::Ephemeral
             && let Some(path) =
                 handle.schema.without_write_only(&config).marked_paths(Marks::EPHEMERAL).first()

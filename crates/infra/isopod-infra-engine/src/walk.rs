@@ -329,6 +329,9 @@ impl<'a> Walk<'a> {
             &scope,
         )?;
         let value = evaluate(&output.value, &scope)?;
+        if is_root {
+            crate::diff::check_depth(&value, &output.span)?;
+        }
         let marks = value.deep_marks();
         if (is_root && output.ephemeral) || (marks.has(Marks::EPHEMERAL) && !output.ephemeral) {
             return Err(output

@@ -75,6 +75,21 @@ fn the_time_of_a_plan_has_whole_seconds() {
 }
 
 #[test]
+fn only_values_that_can_be_read_back_are_stored() {
+    let nested = |depth| format!("{}1{}", "[".repeat(depth), "]".repeat(depth));
+    let project = Project::with(&format!(
+        "output \"o\" {{ value = {} }}\nresource \"terraform_data\" \"a\" {{ input = {} }}\n",
+        nested(56),
+        nested(55)
+    ));
+    for arguments in ["plan -out=plan", "apply plan", "plan -detailed-exitcode"] {
+        project.ok(arguments);
+    }
+    project.write("main.tf", format!("output \"o\" {{ value = {} }}\n", nested(57)));
+    project.fails("apply -auto-approve", "Value nested too deep");
+}
+
+#[test]
 fn a_plan_is_drawn_as_svg() {
     let picture = Project::with(&format!(
         "{COUNTED}resource \"terraform_data\" \"b\" {{ input = terraform_data.a }}\n"
