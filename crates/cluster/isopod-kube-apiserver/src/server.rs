@@ -7,8 +7,11 @@ use isopod_base::times::Timestamp;
 use isopod_kube_storage::{Storage, StorageError, Write};
 use tokio::sync::{Mutex, watch};
 
+use crate::access::Access;
+use crate::custom::Definitions;
 use crate::flow_control::FlowControl;
 use crate::health::Metrics;
+use crate::openapi::Documents;
 use crate::registry::Registry;
 use crate::{Config, Result};
 
@@ -17,8 +20,11 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 /// An API server.
 pub struct Server {
     pub(crate) config: Config,
+    pub(crate) access: Access,
     pub(crate) storage: Storage,
     pub(crate) registry: Registry,
+    pub(crate) definitions: Definitions,
+    pub(crate) documents: Documents,
     pub(crate) flow_control: FlowControl,
     pub(crate) metrics: Metrics,
     /// Held while a Service is allocated and stored, so that local writers do not conflict.
@@ -31,14 +37,21 @@ impl Server {
     pub async fn start(config: Config, storage: Storage) -> Result<Arc<Self>> {
         let server = Arc::new(Self {
             flow_control: FlowControl::new(config.seats_per_user),
+            access: Access::new(&config)?,
             config,
             storage,
             registry: Registry::new(),
+            definitions: Definitions::default(),
+            documents: Documents::default(),
             metrics: Metrics::default(),
             allocation: Mutex::new(()),
             stopping: watch::Sender::new(false),
         });
         server.bootstrap().await?;
+        server.bootstrap_policy().await?;
+        tokio::spawn(Arc::clone(&server).follow_roles());
+        server.refresh_custom_resources();
+        tokio::spawn(Arc::clone(&server).reconcile_definitions());
         tokio::spawn(Arc::clone(&server).maintain());
         tokio::spawn(Arc::clone(&server).compact());
         Ok(server)

@@ -179,6 +179,20 @@ mod tests {
     }
 
     #[test]
+    fn a_key_is_trusted_in_each_of_its_forms() {
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+        let certificate = rcgen::CertificateParams::default().self_signed(&pair).unwrap();
+        let token =
+            KeySet::from_pem(pair.serialize_pem().as_bytes()).unwrap().sign(&json!(1)).unwrap();
+        for pem in [pair.serialize_pem(), pair.public_key_pem(), certificate.pem()] {
+            let mut keys = KeySet::generate().unwrap();
+            assert_eq!(keys.verify(&token), None);
+            keys.trust(pem.as_bytes()).unwrap();
+            assert_eq!(keys.verify(&token), Some(json!(1)), "{pem}");
+        }
+    }
+
+    #[test]
     fn short_and_signed_integers_are_padded() {
         assert_eq!(
             fixed_width(&[0x30, 8, 2, 1, 7, 2, 3, 0, 0x80, 1], 2),

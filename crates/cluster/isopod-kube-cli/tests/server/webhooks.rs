@@ -17,7 +17,8 @@ const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1";
 
 /// Starts a webhook whose behaviour its path selects. Returns its `clientConfig`, without a path.
 fn start_mock() -> Result<Value> {
-    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".into()])?;
+    let identity =
+        rcgen::generate_simple_self_signed(["127.0.0.1".into(), "hook.default.svc".into()])?;
     let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
     let builder = rustls::ServerConfig::builder_with_provider(isopod_tls::provider())
         .with_safe_default_protocol_versions()?;
@@ -82,7 +83,9 @@ fn serve(stream: impl Read + Write) -> Result<()> {
     review["response"]["uid"] = request["uid"].clone();
     let body = review.to_string();
     write!(stream.get_mut(), "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
-    Ok(stream.get_mut().flush()?)
+    stream.get_mut().flush()?;
+    // Like a real server, it keeps the connection until the client closes it.
+    Ok(stream.read_to_end(&mut Vec::new()).map(drop)?)
 }
 
 /// Replaces the webhooks of a phase. Each is a path, and the fields that differ from the usual.
@@ -135,6 +138,12 @@ fn validating_webhooks_see_what_they_select_and_fail_closed() -> Result<()> {
     let api = cluster.admin()?;
     api.create_config_map("old", json!({}))?;
     let untrusted = json!({"url": mock["url"], "caBundle": start_mock()?["caBundle"]});
+    let alias = json!({"metadata": {"name": "hook"}, "spec": {"type": "ExternalName", "externalName": "localhost"}});
+    api.ok(&format!("POST {NAMESPACE}/services"), alias)?;
+    let port: u16 =
+        mock["url"].as_str().and_then(|url| url.rsplit(':').next()).context("no port")?.parse()?;
+    let service = json!({"caBundle": mock["caBundle"],
+        "service": {"namespace": "default", "name": "hook", "port": port, "path": "/warn"}});
     let missing = json!({"service": {"namespace": "default", "name": "gone"}});
     let rule = |resource: &str| json!([{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["*"], "resources": [resource]}]);
     for (path, fields, code, part) in [
@@ -146,6 +155,7 @@ fn validating_webhooks_see_what_they_select_and_fail_closed() -> Result<()> {
         ),
         ("silent", json!({}), 400, "denied the request without explanation"),
         ("warn", json!({}), 201, "careful"),
+        ("deny", json!({"clientConfig": service}), 201, "careful"),
         ("deny", json!({"rules": rule("secrets")}), 201, ""),
         ("deny", json!({"rules": rule("*/status")}), 201, ""),
         ("deny", json!({"rules": rule("configmaps/*")}), 403, ""),
