@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::{CACHE_CONTROL, HeaderValue, WARNING};
+use http::header::{CACHE_CONTROL, CONNECTION, HeaderValue, WARNING};
 use http::request::Parts;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
@@ -19,6 +19,8 @@ use crate::{ApiError, HISTORY_PATH, Result, Server};
 const BODY_BYTES_MAX: usize = 3 << 20;
 /// The limit for producing a response's head. A watch's body has its own.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const DISCARD_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 const WARNING_LENGTH_MAX: usize = 1024;
 
 impl Server {
@@ -27,14 +29,14 @@ impl Server {
         request: http::Request<Incoming>,
         certificate: &ClientCertificate,
     ) -> Response {
-        let (started, (parts, body)) = (Instant::now(), request.into_parts());
+        let (started, (parts, mut body)) = (Instant::now(), request.into_parts());
         let (info, warnings) = (RequestInfo::parse(&parts.method, &parts.uri), Warnings::default());
         let answer = async {
             let user = self.authenticate(certificate, &parts.headers, &info).await?;
             let _seat = self.flow_control.seat(&user.name, &info).await?;
             self.authorize(&user, &info).await?;
             match info.is_resource() {
-                true => self.route_resource(user, &info, &parts, body, &warnings).await,
+                true => self.route_resource(user, &info, &parts, &mut body, &warnings).await,
                 false => self.route_path(&user, &info, &parts).await,
             }
         };
@@ -48,6 +50,9 @@ impl Server {
         let result =
             tokio::time::timeout(REQUEST_TIMEOUT, answer).await.unwrap_or_else(|_| Err(timeout()));
         let mut response = result.unwrap_or_else(|error| respond_error(&error));
+        if !discard(body).await && parts.version < http::Version::HTTP_2 {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         response
             .headers_mut()
             .entry(CACHE_CONTROL)
@@ -89,7 +94,7 @@ impl Server {
         user: User,
         info: &RequestInfo,
         parts: &Parts,
-        body: Incoming,
+        body: &mut Incoming,
         warnings: &Warnings,
     ) -> Result<Response> {
         let served = self
@@ -122,6 +127,11 @@ impl Server {
             Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), &info.query)?;
         let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
         let call = Call { warnings: warnings.clone(), ..call };
+        call.served
+            .strategy
+            .request_warnings(info.verb)
+            .into_iter()
+            .for_each(|text| warnings.add(text));
         let media_type =
             header(&parts.headers, "content-type").split(';').next().unwrap_or_default();
         let input =
@@ -130,11 +140,10 @@ impl Server {
     }
 }
 
-async fn read(body: Incoming) -> Result<bytes::Bytes> {
+async fn read(body: &mut Incoming) -> Result<bytes::Bytes> {
     let message = || format!("Request entity too large: limit is {BODY_BYTES_MAX}");
     let too_large = || ApiError::new(413, "RequestEntityTooLarge", message());
-    // A body that is only somewhat too large is read, so that its sender gets to see the answer.
-    if body.size_hint().lower() > 4 * BODY_BYTES_MAX as u64 {
+    if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
         return Err(too_large());
     }
     match Limited::new(body, BODY_BYTES_MAX).collect().await {
@@ -142,6 +151,21 @@ async fn read(body: Incoming) -> Result<bytes::Bytes> {
         Err(error) if error.is::<LengthLimitError>() => Err(too_large()),
         Err(error) => Err(ApiError::bad_request(error)),
     }
+}
+
+/// Reads the rest of a refused body, within limits, because a client that is still sending would
+/// see a reset in place of the answer. Returns whether the body ended.
+async fn discard(body: Incoming) -> bool {
+    let mut body = Limited::new(body, DISCARD_BYTES_MAX);
+    let rest = async {
+        while let Some(frame) = body.frame().await {
+            if frame.is_err() {
+                return false;
+            }
+        }
+        true
+    };
+    tokio::time::timeout(DISCARD_TIMEOUT, rest).await.unwrap_or(false)
 }
 
 fn warning_header(text: &str) -> Option<HeaderValue> {

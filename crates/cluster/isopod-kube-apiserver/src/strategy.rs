@@ -1,12 +1,14 @@
 //! The behaviour that differs between resources. Built-in kinds implement it here, and custom
 //! resources from their CRD.
 
+use isopod_kube_crd::{definition_warnings, record_stored_version, validate_definition};
 use isopod_kube_kinds::{Resource, scale_of};
 use isopod_kube_patch::Schema;
 use isopod_kube_schema::{DecodeError, FieldError, normalize};
 use serde_json::{Value, json};
 
 use crate::Result;
+use crate::custom::DEFINITION;
 
 /// The rules of one resource in one version. Objects are in that version unless stated otherwise.
 /// `subresource` is empty for the object itself.
@@ -34,6 +36,11 @@ pub(crate) trait Strategy: Send + Sync {
 
     /// Returns the warnings for a valid object.
     fn warnings(&self, _new: &Value, _old: Option<&Value>) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the warnings for every request with this verb.
+    fn request_warnings(&self, _verb: &str) -> Vec<String> {
         Vec::new()
     }
 
@@ -85,10 +92,16 @@ impl Strategy for Builtin {
 
     fn prepare_create(&self, object: &mut Value, now: &str) {
         self.0.prepare_create(object, now);
+        if self.0.kind == DEFINITION {
+            record_stored_version(object);
+        }
     }
 
     fn prepare_update(&self, subresource: &str, new: &mut Value, old: &Value) {
         self.0.prepare_update(subresource, new, old);
+        if self.0.kind == DEFINITION && subresource.is_empty() {
+            record_stored_version(new);
+        }
     }
 
     fn reset_fields(&self, subresource: &str) -> &[&str] {
@@ -96,7 +109,15 @@ impl Strategy for Builtin {
     }
 
     fn validate(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        self.0.validate(subresource, new, old)
+        let mut errors = self.0.validate(subresource, new, old);
+        if self.0.kind == DEFINITION {
+            errors.extend(validate_definition(new, old));
+        }
+        errors
+    }
+
+    fn warnings(&self, new: &Value, _old: Option<&Value>) -> Vec<String> {
+        if self.0.kind == DEFINITION { definition_warnings(new) } else { Vec::new() }
     }
 
     fn serves_stored_form(&self) -> bool {
