@@ -1,5 +1,6 @@
 # Sourced by scripts/bench: `isopod server` beside kube-apiserver with etcd, driven by curl.
 # kube-apiserver 1.34 must be on PATH. PODS, WATCHERS and EVENTS change the load.
+# shellcheck disable=SC2086,SC2154 # Commands are kept in variables, some of them by scripts/bench.
 
 if ! command -v kube-apiserver >/dev/null; then
     note "cluster: skipped, because kube-apiserver is not on PATH (conda-forge: kubernetes-server)"
