@@ -33,6 +33,9 @@ impl Server {
         SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
         set_metadata(&mut object, "uid", new_uid());
         set_metadata(&mut object, "creationTimestamp", call.now.as_str());
+        if call.served.group == "certificates.k8s.io" {
+            set_requester(call, &mut object);
+        }
         if !matches!(text(&object, "resourceVersion"), "" | "0") {
             return Err(ApiError::new(
                 500,
@@ -75,6 +78,16 @@ impl Server {
             "too many concurrent writes; try again",
         ))
     }
+}
+
+/// Names the authenticated user in a CertificateSigningRequest. Approvers trust these fields, so
+/// the client's own values are discarded.
+fn set_requester(call: &Call, request: &mut Value) {
+    let (spec, user) = (&mut request["spec"], &call.user);
+    spec["username"] = user.name.as_str().into();
+    spec["uid"] = user.uid.as_str().into();
+    spec["groups"] = user.groups.clone().into();
+    spec["extra"] = serde_json::json!(user.extra);
 }
 
 /// Returns a random version 4 UUID.

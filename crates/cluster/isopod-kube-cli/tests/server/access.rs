@@ -221,8 +221,11 @@ fn certificate_requests_need_the_signers_permission() -> Result<()> {
         parameters.distinguished_name.push(rcgen::DnType::OrganizationName, group);
         let pem = parameters.serialize_request(&rcgen::KeyPair::generate()?)?.pem()?;
         let request = json!({"metadata": {"name": "a"}, "spec": {"request": BASE64_STANDARD.encode(pem),
-            "signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"]}});
-        assert_eq!(exchange(&api, &format!("POST {REQUESTS}"), &[], &request)?.0, code, "{group}");
+            "signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"],
+            "username": "forged", "groups": ["forged"], "extra": {"forged": ["1"]}}});
+        let (answered, body) = exchange(&api, &format!("POST {REQUESTS}"), &[], &request)?;
+        assert_eq!(answered, code, "{group}");
+        assert!(body.contains("system:masters") && !body.contains("forged"), "{body}");
     }
     create_account(&api, "approver")?;
     let approval = json!({"status": {"conditions": [{"type": "Approved", "status": "True"}]}});
