@@ -9,7 +9,8 @@ use anyhow::{Context, Result, bail};
 use isopod_command::Flag;
 use serde_json::Value;
 
-const DEFAULT_FILES: [&str; 2] = ["/etc/isopod/server.yaml", "/etc/rancher/k3s/config.yaml"];
+/// k3s's own file is read only when it is named: it may point to a live datastore and kubeconfig.
+const DEFAULT_FILE: &str = "/etc/isopod/server.yaml";
 
 /// Inserts the file's settings as flags. A flag on the command line replaces the file's value.
 pub(crate) fn prepend_flags(
@@ -28,8 +29,7 @@ pub(crate) fn prepend_flags(
         .map(PathBuf::from)
         .or_else(|| std::env::var_os("K3S_CONFIG_FILE").map(PathBuf::from));
     let exists = |file: &PathBuf| file.exists() || drop_in_directory(file).exists();
-    let Some(file) = named.or_else(|| DEFAULT_FILES.map(PathBuf::from).into_iter().find(exists))
-    else {
+    let Some(file) = named.or_else(|| Some(PathBuf::from(DEFAULT_FILE)).filter(exists)) else {
         return Ok(arguments);
     };
     let mut inserted = Vec::new();

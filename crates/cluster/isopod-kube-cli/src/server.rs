@@ -23,11 +23,7 @@ pub(crate) const FLAGS: &[Flag] = &[
     list("cluster-cidr", ' ', "Range of pod IPs; checked, but unused until there are nodes")
         .default("10.42.0.0/16"),
     text("cluster-domain", ' ', "Cluster DNS domain").default("cluster.local"),
-    text(
-        "config",
-        'c',
-        "YAML file of flags (default: /etc/isopod/server.yaml or /etc/rancher/k3s/config.yaml)",
-    ),
+    text("config", 'c', "YAML file of flags, in k3s's format (default: /etc/isopod/server.yaml)"),
     text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster for root)"),
     text("datastore-cafile", ' ', "CA certificate of the external datastore"),
     text("datastore-certfile", ' ', "Client certificate for the external datastore"),
