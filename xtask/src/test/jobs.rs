@@ -21,7 +21,7 @@ pub(super) struct Artifact {
     pub(super) path: PathBuf,
     pub(super) name: String,
     pub(super) is_test: bool,
-    kind: String,
+    pub(super) kind: String,
     directory: PathBuf,
 }
 

@@ -78,6 +78,9 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     fs::remove_dir_all(&logs).ok();
     let variables = install_binaries(&artifacts, &logs.join("bin"))?;
     let mut jobs = jobs::checks(root, target, &selection)?;
+    // Cargo refuses to run doctests when no selected package has a library.
+    let has_library = artifacts.iter().any(|artifact| artifact.kind == "lib");
+    jobs.retain(|job| has_library || job.id != "check/doctests");
     for binary in artifacts.iter().filter(|artifact| artifact.is_test) {
         jobs.extend(jobs::tests(binary, &plan)?);
     }
