@@ -57,6 +57,8 @@ fn what_is_compacted_is_read_compared_and_undone() {
     check(one, &["del", "app/b"], "1\n");
     dated(one, 5);
     check(one, &["put", "app/a", "newest"], "OK\n");
+    // Times have a resolution of one second, so `-0s` may not yet include the last write.
+    dated(one, 6);
     check(one, &["compaction", "6"], "compacted revision 6\n");
 
     let at_time = format!("--at-time={time}");
