@@ -1,6 +1,6 @@
 //! The typed calls against a real engine.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
 use std::io::Cursor;
 use std::process::Stdio;
