@@ -61,8 +61,14 @@ have_rust() {
     [ "$minor" -ge 91 ] || fail "rustc $version is too old: isopod needs 1.91 or newer"
 }
 
-# build: makes the release binary; $isopod is its path afterwards.
+# build: makes the release binaries; $isopod is the main one's path afterwards. ISOPOD_BIN names
+# one that is already built, with the others beside it.
 build() {
+    if [ -n "${ISOPOD_BIN:-}" ]; then
+        isopod=$ISOPOD_BIN
+        note "using $isopod"
+        return
+    fi
     need gcc libc6-dev
     have_rust
     say "Building isopod (the first time takes some minutes)"

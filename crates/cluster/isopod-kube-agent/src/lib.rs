@@ -1,0 +1,1 @@
+//! The Kubernetes node agent: runs pods through CRI.

@@ -1,0 +1,1 @@
+//! The Kubernetes scheduler: runs the planner against the API.

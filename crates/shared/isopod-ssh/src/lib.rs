@@ -1,0 +1,1 @@
+//! An SSH client: commands, terminals and file copies.
