@@ -37,6 +37,39 @@ pub fn exchange<T: Copy>(fd: impl AsFd, request: &Exchange<T>, mut value: T) -> 
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(value) }
 }
 
+/// An operation of `BLKPG`.
+#[derive(Debug, Clone, Copy)]
+pub enum PartitionChange {
+    /// `BLKPG_ADD_PARTITION`
+    Add = 1,
+    /// `BLKPG_DEL_PARTITION`
+    Delete = 2,
+    /// `BLKPG_RESIZE_PARTITION`
+    Resize = 3,
+}
+
+/// `BLKPG`: changes one partition in the kernel's table, even while others are in use.
+pub fn change_partition(
+    disk: impl AsFd,
+    change: PartitionChange,
+    number: u32,
+    start_bytes: u64,
+    length_bytes: u64,
+) -> io::Result<()> {
+    /// `struct blkpg_partition`
+    #[repr(C)]
+    struct Partition(u64, u64, u32, [u8; 128]);
+    /// `struct blkpg_ioctl_arg`: operation, flags, length of the data, data.
+    #[repr(C)]
+    struct Argument(i32, i32, i32, *const Partition);
+
+    let partition = Partition(start_bytes, length_bytes, number, [0; 128]);
+    let argument = Argument(change as i32, 0, size_of::<Partition>() as i32, &raw const partition);
+    // SAFETY: both structures have the kernel's layout, outlive the call and are only read.
+    let result = unsafe { libc::ioctl(disk.as_fd().as_raw_fd(), 0x1269, &raw const argument) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
 /// `BLKROSET`: 1 makes a disk read-only.
 pub const SET_READ_ONLY: Exchange<i32> = Exchange::new(0x125d);
 /// `BLKROGET`
@@ -71,6 +104,8 @@ pub const DISCARD_SECURELY: Exchange<[u64; 2]> = Exchange::new(0x127d);
 pub const ZERO_OUT: Exchange<[u64; 2]> = Exchange::new(0x127f);
 /// `FITRIM`: start, length and smallest extent in bytes; the length becomes what was discarded.
 pub const TRIM: Exchange<[u64; 3]> = Exchange::new(0xc018_5879);
+/// `EXT4_IOC_RESIZE_FS`: the new size of a mounted file system, in blocks.
+pub const RESIZE_EXT4: Exchange<u64> = Exchange::new(0x4008_6610);
 /// `FIFREEZE`
 pub const FREEZE: Exchange<i32> = Exchange::new(0xc004_5877);
 /// `FITHAW`
