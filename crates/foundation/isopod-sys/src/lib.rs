@@ -30,6 +30,7 @@ pub mod spawn;
 
 pub mod clock_tuning;
 pub mod device;
+pub mod device_mapper;
 pub mod fresh_signals;
 pub mod ipc;
 pub mod kernel_log;

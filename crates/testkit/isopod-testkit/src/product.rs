@@ -27,6 +27,16 @@ pub fn isobox() -> PathBuf {
     BUILT.get_or_init(|| named_or_built("ISOBOX_BIN", "isobox")).clone()
 }
 
+/// Returns the `isopod-init` binary under test, as [`isopod`] does, by `ISOPOD_INIT_BIN`.
+///
+/// # Panics
+/// If the binary does not build.
+#[must_use]
+pub fn init() -> PathBuf {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| named_or_built("ISOPOD_INIT_BIN", "isopod-init")).clone()
+}
+
 fn named_or_built(variable: &str, package: &str) -> PathBuf {
     if let Some(path) = std::env::var_os(variable) {
         return path.into();
