@@ -11,8 +11,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isopod_vm::{Console, Disk, DiskBus, DiskFormat, Forward, Network, Nic};
 
-use super::{KERNEL_ARGUMENTS, kernel};
+use super::{emulated_machine, kernel};
 use crate::{Limited, NetworkSandbox, ProcessGuard, TempDir, is_root, peer, temp_dir};
 
 const BUILD_SCRIPT: &str = include_str!("debian.sh");
@@ -56,28 +57,20 @@ impl Debian {
     pub fn boot(suite: &str, packages: &[&str], ports: &[u16], files: &Path) -> Result<Self> {
         let image = cached_image(suite, packages)?;
         let (network, scratch) = (NetworkSandbox::new()?, temp_dir("debian")?);
-        let forward = |port| format!(",hostfwd=tcp:127.0.0.1:{port}-10.0.2.15:{port}");
-        let forwards: String = [22].iter().chain(ports).map(forward).collect();
+        let forwards = [22].iter().chain(ports).map(|&port| Forward::tcp(port, port)).collect();
         let files_disk = scratch.path().join("files.img");
         let mut mke2fs = Command::new(peer("mke2fs").context("mke2fs is not installed")?);
         mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(files).arg(&files_disk).arg("2G");
         succeed(&mut mke2fs, BUILD_LIMIT)?;
-        let drive = |disk: &Path| format!("file={},format=raw,snapshot=on", disk.display());
+        let disk = |file: PathBuf| Disk::new(file, DiskFormat::Raw).discarding_writes();
+        let arguments = "root=/dev/nvme0n1 rw mitigations=off";
+        let mut vm = emulated_machine(image.join("vmlinuz"), None, arguments);
+        (vm.cpu_model, vm.memory_mib) = (Some("qemu64".to_owned()), 1536);
+        vm.console = Console::File(scratch.path().join("console"));
+        vm.disks = vec![disk(image.join("root.img")).on(DiskBus::Nvme), disk(files_disk)];
+        vm.nics = vec![Nic::new(Network::User { forwards, restricted: true })];
         let mut command = network.command("qemu-system-x86_64");
-        command
-            .args(["-M", "q35", "-accel", "tcg", "-cpu", "qemu64", "-m", "1536"])
-            .args(["-nodefaults", "-no-user-config", "-display", "none", "-serial"])
-            .arg(format!("file:{}", scratch.path().join("console").display()))
-            .arg("-kernel")
-            .arg(image.join("vmlinuz"))
-            .arg("-append")
-            .arg(format!("{KERNEL_ARGUMENTS} root=/dev/nvme0n1 rw mitigations=off"))
-            .args(["-drive", &format!("{},if=none,id=root", drive(&image.join("root.img")))])
-            .args(["-drive", &format!("{},if=virtio", drive(&files_disk))])
-            .args(["-device", "nvme,drive=root,serial=root", "-device", "virtio-rng-pci"])
-            .args(["-netdev", &format!("user,id=net,restrict=on{forwards}")])
-            .args(["-device", "virtio-net-pci,netdev=net,romfile="])
-            .stdin(Stdio::null());
+        command.args(vm.arguments()?).stdin(Stdio::null());
         let machine = Self { _qemu: ProcessGuard::spawn(&mut command)?, network, image, scratch };
         machine.wait_for("SSH", || machine.run("root", "true").is_ok())?;
         // Without lingering, every login would start root's user manager again.

@@ -24,6 +24,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isopod_vm::{Accelerator, Architecture, Disk, DiskFormat, Kernel, Machine};
 use serde_json::json;
 
 use console::Ending;
@@ -32,12 +33,6 @@ pub use debian::Debian;
 pub use init::{init, is_init};
 
 use crate::{ProcessGuard, peer};
-
-/// On a busy machine the guest's timers are starved: when it measures its clock or waits for
-/// interrupts to prove themselves, it can hang for good. So it is told instead, and takes the time
-/// from the board (which is why this is a q35 and not the smaller microvm).
-const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 reboot=t \
-     tsc_early_khz=1000000 tsc=unstable lpj=1000000 no_timer_check";
 
 /// A kernel that can be booted.
 #[derive(Debug, Clone)]
@@ -173,28 +168,18 @@ impl Vm {
         let dir = crate::temp_dir("vm")?;
         let initrd = dir.path().join("initrd");
         std::fs::write(&initrd, self.initrd(job)?).context("cannot write the initrd")?;
-        let mut command = Command::new(&self.qemu);
-        command
-            .args(["-M", "q35", "-accel", "tcg,thread=multi"])
-            .args(["-cpu", "max", "-smp", "2"])
-            .args(["-m", &job.memory_mib.to_string()])
-            .args(["-nodefaults", "-no-user-config", "-no-reboot"])
-            .args(["-display", "none", "-serial", "stdio"])
-            .arg("-kernel")
-            .arg(&self.kernel.image)
-            .arg("-initrd")
-            .arg(&initrd)
-            .args(["-append", KERNEL_ARGUMENTS])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        let mut machine = emulated_machine(self.kernel.image.clone(), Some(initrd), "");
+        (machine.cpus, machine.memory_mib) = (2, job.memory_mib.into());
+        machine.exit_on_reboot = true;
         if let Some(mib) = job.disk_mib {
             let disk = dir.path().join("disk");
             let file = std::fs::File::create(&disk).context("cannot make the disk")?;
             file.set_len(mib << 20).context("cannot make the disk")?;
-            let drive = format!("file={},format=raw,if=none,id=disk", disk.display());
-            command.args(["-drive", &drive, "-device", "virtio-blk-pci,drive=disk"]);
+            machine.disks.push(Disk::new(disk, DiskFormat::Raw));
         }
+        let mut command = Command::new(&self.qemu);
+        command.args(machine.arguments()?);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut guard = ProcessGuard::spawn(&mut command)?;
         let output = guard.child().stdout.take().context("stdout was piped")?;
         console::read(output, &mut guard, job.commands.len(), job.limit)
@@ -217,6 +202,15 @@ impl Vm {
         archive.file("vm-plan.json", plan.to_string().as_bytes(), 0o644);
         Ok(archive.finish())
     }
+}
+
+/// Describes an emulated x86-64 machine that boots `image` with the extra kernel `arguments`.
+fn emulated_machine(image: PathBuf, initrd: Option<PathBuf>, arguments: &str) -> Machine {
+    let mut machine = Machine::new(Architecture::X86_64, Accelerator::Tcg);
+    let timers = machine.accelerator.kernel_arguments(machine.architecture);
+    let cmdline = format!("console=ttyS0 quiet panic=-1 reboot=t {timers} {arguments}");
+    machine.kernel = Some(Kernel { image, initrd, cmdline });
+    machine
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
