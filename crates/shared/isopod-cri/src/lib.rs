@@ -1,0 +1,27 @@
+//! The Container Runtime Interface (CRI v1): its messages, a client and a server over a unix socket.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), isopod_cri::Status> {
+//! use isopod_cri::{Client, v1};
+//!
+//! let client = Client::new("unix:///run/isopod/cri.sock");
+//! let sandboxes = client.runtime().list_pod_sandbox(v1::ListPodSandboxRequest::default()).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! The messages are those of Kubernetes 1.34 for Linux. Maps are `BTreeMap`s.
+
+mod client;
+mod server;
+pub mod v1;
+
+pub use client::{Client, ImageClient, RuntimeClient};
+pub use server::serve_connection;
+pub use tonic::{Code, Request, Response, Status, Streaming, async_trait};
+
+/// The largest message in either direction, as in the kubelet.
+pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
+
+/// Request metadata of `UpdateRuntimeConfig` that lists the cluster's pod CIDRs, with commas.
+/// isopod's engine does not masquerade traffic to them; other runtimes ignore it.
+pub const CLUSTER_CIDR_KEY: &str = "isopod-cluster-cidr";
