@@ -1,1 +1,66 @@
 //! A client of the Kubernetes API, with informers, work queues and leader election.
+//!
+//! Objects are `serde_json::Value`s. [`Object`], [`Key`] and [`LabelSelector`] come from
+//! `isopod-kube-schema`, so pure crates can use them too.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! use isopod_kube_client::{Client, Config, Informers, Object, Resource, WorkQueue};
+//!
+//! let client = Client::new(&Config::load(None, None)?, "example")?;
+//! let pods = Informers::new(&client).get(&Resource::PODS);
+//! let queue = WorkQueue::new();
+//! let changed = queue.clone();
+//! pods.on_change(move |change| changed.add(change.object().key()));
+//! pods.synced().await;
+//! loop {
+//!     let key = queue.next().await;
+//!     println!("{key}: {:?}", pods.get(&key).map(|pod| pod["status"]["phase"].clone()));
+//!     queue.done(&key);
+//! }
+//! # }
+//! ```
+
+mod cache;
+mod client;
+mod config;
+mod discovery;
+mod election;
+mod error;
+mod informer;
+mod queue;
+mod recorder;
+mod resource;
+mod transport;
+mod watch;
+
+pub use cache::{Change, IndexFunction};
+pub use client::{Client, Patch};
+pub use config::{Config, ConfigError, default_data_directory};
+pub use discovery::{Discovered, Discovery};
+pub use election::Leadership;
+pub use error::Error;
+pub use informer::{Informer, Informers};
+pub use isopod_kube_schema::{Key, LabelSelector, Object};
+pub use queue::WorkQueue;
+pub use recorder::Recorder;
+pub use resource::{Query, Resource};
+pub use transport::{Body, Upgraded};
+pub use watch::{Event, Watch};
+
+/// Returns the current time as the API writes it.
+pub fn now() -> String {
+    isopod_kube_schema::format_time(isopod_base::times::Timestamp::now().seconds())
+        .unwrap_or_default()
+}
+
+/// Returns the current time with microseconds, as Leases have it.
+pub fn now_micro() -> String {
+    let now = isopod_base::times::Timestamp::now();
+    let nanos = now.nanos().rem_euclid(1_000_000_000) as u32;
+    isopod_kube_schema::format_micro_time(now.seconds(), nanos).unwrap_or_default()
+}
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

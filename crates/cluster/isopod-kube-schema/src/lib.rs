@@ -19,15 +19,20 @@
 //! ```
 
 mod field_error;
+pub mod names;
 mod normalize;
+mod object;
 pub mod protobuf;
 mod quantity;
+mod selector;
 mod table;
 mod timestamp;
 
 pub use field_error::{FieldError, FieldPath, Reason};
 pub use normalize::normalize;
+pub use object::{Key, Object};
 pub use quantity::{Quantity, QuantityError};
+pub use selector::{FieldSelector, FieldTerm, LabelSelector, SelectorError};
 pub use table::{Field, ListType, Message, MessageId, Shape, Type};
 pub use timestamp::{format_micro_time, format_time, parse_time};
 
