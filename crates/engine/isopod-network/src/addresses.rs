@@ -4,7 +4,7 @@
 //! starts, so that an address cannot be lost to a crash.
 
 use crate::error::{Error, Result};
-use crate::subnet::{Subnet, bits};
+use crate::nft::{Subnet, bits};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 

@@ -37,6 +37,12 @@ pub enum Error {
 /// Results of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+impl From<isopod_netfilter::Error> for Error {
+    fn from(error: isopod_netfilter::Error) -> Self {
+        Self::System { action: error.action, source: error.source }
+    }
+}
+
 impl Error {
     /// Says what was being done when the kernel refused.
     pub(crate) fn system<E: Into<io::Error>>(action: impl Into<String>) -> impl FnOnce(E) -> Self {

@@ -12,9 +12,9 @@ use crate::host_firewall::{FirewallMode, HostFirewall, legacy};
 use crate::links::{Link, Links, Pair};
 use crate::mac::Mac;
 use crate::namespace::{Namespace, Pool};
+use crate::nft::Subnet;
 use crate::ports::{Ports, Publication};
 use crate::proxy::Proxy;
-use crate::subnet::Subnet;
 use crate::sysctl;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -146,6 +146,15 @@ impl Fabric {
         if self.home.is_none() {
             self.forwarding.mode = mode;
         }
+        self
+    }
+
+    /// Makes these the networks of a cluster's pods. The host then forwards all packets, and those
+    /// for an address in `cluster` keep their source.
+    #[must_use]
+    pub fn for_cluster(mut self, cluster: Vec<Subnet>) -> Self {
+        self.forwarding.is_router = true;
+        self.lock().firewall.cluster = Some(cluster);
         self
     }
 

@@ -9,9 +9,9 @@
 use crate::error::Result;
 use crate::forwarding::Guard;
 use crate::links::{BRIDGE_GROUP, octets};
+use crate::nft::Subnet;
 use crate::nft::{self, Batch, DataType, Direction, Hook, INET, Register, Rule};
 use crate::ports::{Protocol, Publication};
-use crate::subnet::Subnet;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -57,6 +57,7 @@ const DESTINATION_NAT: i32 = -100;
 const SOURCE_NAT: i32 = 100;
 const RAW: i32 = -300;
 const LOOPBACK_V6: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+const MULTICAST_V6: [u8; 16] = [0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 /// The maps of published ports: whether by address, whether IPv6, and the name.
 const MAPS: [(bool, bool, &str); 4] = [
@@ -73,11 +74,13 @@ const OPEN: [(bool, &str); 2] = [(false, "open4"), (true, "open6")];
 pub(crate) struct Firewall {
     table: String,
     pub(crate) guard: Guard,
+    /// The pod CIDRs of the whole cluster, if the zones hold pods.
+    pub(crate) cluster: Option<Vec<Subnet>>,
 }
 
 impl Firewall {
     pub(crate) fn new(table: String) -> Self {
-        Self { table, guard: Guard::Off }
+        Self { table, guard: Guard::Off, cluster: None }
     }
 
     /// Puts everything in the place of whatever is there.
@@ -103,7 +106,7 @@ impl Firewall {
         }
         self.add_rules(&mut batch, zones);
         add_publications(&mut batch, published);
-        batch.commit("create the firewall rules")
+        Ok(batch.commit("create the firewall rules")?)
     }
 
     /// Whether our table exists and has not been flushed.
@@ -118,7 +121,7 @@ impl Firewall {
             batch.flush_chain(chain);
         }
         self.add_rules(&mut batch, zones);
-        batch.commit("update the firewall rules")
+        Ok(batch.commit("update the firewall rules")?)
     }
 
     /// Publishes ports.
@@ -128,7 +131,7 @@ impl Firewall {
         }
         let mut batch = self.batch();
         add_publications(&mut batch, published);
-        batch.commit("publish ports")
+        Ok(batch.commit("publish ports")?)
     }
 
     /// Withdraws ports that are published; `staying` are those of the same containers that are
@@ -153,7 +156,7 @@ impl Firewall {
             }
             batch.delete_elements(map, &Vec::from_iter(keys));
         }
-        batch.commit("unpublish ports")
+        Ok(batch.commit("unpublish ports")?)
     }
 
     /// Removes everything, if there is anything.
@@ -162,7 +165,7 @@ impl Firewall {
         batch.delete_table();
         match batch.commit("delete the firewall rules") {
             Err(error) if matches!(error.errno(), Some(libc::ENOENT | libc::EPERM)) => Ok(()),
-            done => done,
+            done => Ok(done?),
         }
     }
 
@@ -214,6 +217,9 @@ impl Firewall {
         }
         for zone in zones.iter().filter(|zone| !zone.internal) {
             self.add_forwarding(batch, zone);
+            if let Some(cluster) = &self.cluster {
+                keep_cluster_sources(batch, zone, cluster);
+            }
             add_source_changes(batch, zone);
         }
         self.add_guard(batch, zones);
@@ -264,6 +270,38 @@ impl Firewall {
             }
         }
         batch.add_rule(FORWARD, &Rule::new().interface(Destination, &zone.bridge).drop());
+    }
+}
+
+/// Exempts traffic between pods from the masquerading rules that follow.
+fn keep_cluster_sources(batch: &mut Batch, zone: &Zone, cluster: &[Subnet]) {
+    use Direction::{Destination, Source};
+    let within = |rule: Rule, direction, subnet: &Subnet| {
+        rule.network(direction, &octets(subnet.network().address()), subnet.prefix())
+    };
+    for subnet in &zone.subnets {
+        let v6 = subnet.is_v6();
+        let from = || within(Rule::new().family(v6), Source, subnet);
+        // A pod may reach itself by its host port. Without br_netfilter, no reply across the
+        // bridge is translated back unless the request was masqueraded.
+        let back = from().interface(Destination, &zone.bridge).destination_changed();
+        let switch = if v6 { "bridge-nf-call-ip6tables" } else { "bridge-nf-call-iptables" };
+        let back = if crate::sysctl::read(&["bridge", switch]).as_deref() == Some("1") {
+            let after = if v6 { 4 } else { 1 };
+            back.load_address(Destination, v6, Register::FIRST)
+                .load_protocol(Register::word(after))
+                .load_port(Register::word(after + 1))
+                .look_up(OPEN[usize::from(v6)].1)
+        } else {
+            back
+        };
+        batch.add_rule(POSTROUTING, &back.masquerade());
+        for target in cluster.iter().filter(|other| other.is_v6() == v6).chain([subnet]) {
+            batch.add_rule(POSTROUTING, &within(from(), Destination, target).accept());
+        }
+        let multicast: (&[u8], u8) = if v6 { (&MULTICAST_V6, 8) } else { (&[224, 0, 0, 0], 4) };
+        batch
+            .add_rule(POSTROUTING, &from().network(Destination, multicast.0, multicast.1).accept());
     }
 }
 

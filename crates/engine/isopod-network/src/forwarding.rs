@@ -38,15 +38,21 @@ pub(crate) struct Forwarding {
     /// Exists while the host forwards only for us, and lists the interfaces that forwarded before.
     /// It outlives the engine but not a reboot, like the switches.
     marker: PathBuf,
+    /// Whether the host routes for a cluster, and so forwards between all its interfaces.
+    pub(crate) is_router: bool,
 }
 
 impl Forwarding {
     pub(crate) fn new(marker: PathBuf) -> Self {
-        Self { mode: FirewallMode::default(), marker }
+        Self { mode: FirewallMode::default(), marker, is_router: false }
     }
 
     /// Returns the guard that must be in place before [`Self::enable`] is called.
     pub(crate) fn guard(&self) -> Result<Guard> {
+        if self.is_router {
+            sysctl::set(&GLOBAL, "1")?;
+            return Ok(Guard::Off);
+        }
         let recorded = std::fs::read_to_string(&self.marker).ok();
         if self.mode == FirewallMode::Strict {
             if recorded.is_none() && is_on(&GLOBAL) {

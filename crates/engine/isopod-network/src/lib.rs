@@ -16,6 +16,7 @@
 //! # }
 //! ```
 
+use isopod_netfilter as nft;
 use isopod_netlink as netlink;
 
 mod addresses;
@@ -33,13 +34,11 @@ mod host_firewall;
 mod links;
 mod mac;
 mod namespace;
-mod nft;
 mod options;
 mod outside;
 pub mod pools;
 pub mod ports;
 mod proxy;
-mod subnet;
 mod sysctl;
 mod watch;
 
@@ -51,9 +50,9 @@ pub use firewall::{GatewayMode, Zone};
 pub use forward::main as forwarder_main;
 pub use forwarding::forwards_ipv4;
 pub use host_firewall::FirewallMode;
+pub use isopod_netfilter::{Subnet, SubnetError};
 pub use mac::{Mac, MacError};
 pub use namespace::{Namespace, Pool};
 pub use options::{BridgeOptions, EndpointOptions, MacvlanOptions};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
-pub use subnet::{Subnet, SubnetError};
 pub use watch::Watch;

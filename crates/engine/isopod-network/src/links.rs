@@ -7,8 +7,9 @@
 use crate::error::{Error, Result};
 use crate::mac::Mac;
 use crate::netlink::{self, Attributes, Socket, Writer, number, text};
-use crate::subnet::Subnet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use crate::nft::Subnet;
+pub(crate) use crate::nft::{octets, parse_address as ip};
+use std::net::IpAddr;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 const NEW_LINK: u16 = 16;
@@ -384,13 +385,6 @@ fn family(v6: bool) -> u8 {
     (if v6 { libc::AF_INET6 } else { libc::AF_INET }) as u8
 }
 
-pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(address) => address.octets().to_vec(),
-        IpAddr::V6(address) => address.octets().to_vec(),
-    }
-}
-
 fn put_address(requests: &mut Writer, index: u32, subnet: Subnet) {
     let flags = netlink::ACK | netlink::CREATE | netlink::EXCLUSIVE;
     requests.message(NEW_ADDRESS, flags, |w| {
@@ -469,13 +463,6 @@ fn read_link(body: &[u8]) -> Option<Link> {
         }
     }
     Some(link)
-}
-
-pub(crate) fn ip(bytes: &[u8]) -> Option<IpAddr> {
-    if let Ok(octets) = <[u8; 4]>::try_from(bytes) {
-        return Some(Ipv4Addr::from(octets).into());
-    }
-    <[u8; 16]>::try_from(bytes).ok().map(|octets| Ipv6Addr::from(octets).into())
 }
 
 fn read_address(body: &[u8]) -> Option<(u32, Subnet)> {

@@ -46,7 +46,7 @@ impl Namespace {
     }
 
     /// The one that is mounted on a file, if one is.
-    pub(crate) fn mounted_at(file: &Path) -> Result<Option<Self>> {
+    pub fn mounted_at(file: &Path) -> Result<Option<Self>> {
         let Ok(fd) = open(&file.to_string_lossy()) else { return Ok(None) };
         let kind =
             rustix::fs::fstatfs(&fd).map_err(Error::system("stat a network namespace"))?.f_type;
@@ -54,7 +54,7 @@ impl Namespace {
     }
 
     /// Mounts it on a file, by which it lives as long as the mount namespace does.
-    pub(crate) fn mount_at(&self, file: &Path) -> Result<()> {
+    pub fn mount_at(&self, file: &Path) -> Result<()> {
         std::fs::write(file, "").map_err(Error::system(format!("write {}", file.display())))?;
         rustix::mount::mount_bind(self.path(), file)
             .map_err(Error::system(format!("mount a namespace on {}", file.display())))
@@ -69,6 +69,11 @@ impl Namespace {
     #[must_use]
     pub fn path(&self) -> PathBuf {
         format!("/proc/{}/fd/{}", std::process::id(), self.fd.as_raw_fd()).into()
+    }
+
+    /// Brings up the loopback interface of a namespace that another process made.
+    pub fn set_loopback_up(&self) -> Result<()> {
+        self.links.set_up(LOOPBACK)
     }
 
     /// Sets what an interface's options ask of the kernel.
@@ -88,7 +93,7 @@ impl Namespace {
     }
 
     /// Runs something inside, on a thread of its own.
-    pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    pub fn run<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         on_a_thread(|| {
             enter(self.fd.as_fd())?;
             work()

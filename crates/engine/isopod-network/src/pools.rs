@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::links::Links;
-use crate::subnet::Subnet;
+use crate::nft::Subnet;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -1,10 +1,9 @@
 //! From a question to its answer: no sockets, no clock.
 
+use isopod_dns_server::{reply_to, reverse_address};
 use simple_dns::rdata::{A, AAAA, PTR, RData};
-use simple_dns::{
-    CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, QTYPE, RCODE, ResourceRecord, TYPE,
-};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, QTYPE, ResourceRecord, TYPE};
+use std::net::IpAddr;
 
 /// Seconds that an answer may be remembered.
 const TTL: u32 = 60;
@@ -76,19 +75,6 @@ pub fn answer(query: &[u8], names: &dyn Names) -> Answer {
     finish(&reply)
 }
 
-/// The answer that a question cannot be answered now; or, when `unknown`, that there is no such
-/// name.
-#[must_use]
-pub fn failure(query: &[u8], unknown: bool) -> Option<Vec<u8>> {
-    let packet = Packet::parse(query).ok()?;
-    let mut reply = reply_to(&packet);
-    *reply.rcode_mut() = if unknown { RCODE::NameError } else { RCODE::ServerFailure };
-    match finish(&reply) {
-        Answer::Reply(bytes) => Some(bytes),
-        _ => None,
-    }
-}
-
 fn record(address: IpAddr) -> RData<'static> {
     match address {
         IpAddr::V4(address) => RData::A(A { address: address.to_bits() }),
@@ -96,45 +82,16 @@ fn record(address: IpAddr) -> RData<'static> {
     }
 }
 
-fn reply_to<'a>(query: &Packet<'a>) -> Packet<'a> {
-    let mut reply = Packet::new_reply(query.id());
-    reply.set_flags(PacketFlag::RECURSION_AVAILABLE);
-    if query.has_flags(PacketFlag::RECURSION_DESIRED) {
-        reply.set_flags(PacketFlag::RECURSION_DESIRED);
-    }
-    *reply.opcode_mut() = query.opcode();
-    reply.questions = query.questions.clone();
-    reply
-}
-
 fn finish(reply: &Packet<'_>) -> Answer {
     reply.build_bytes_vec_compressed().map_or(Answer::Ignore, Answer::Reply)
-}
-
-/// The address in a name such as `2.0.17.172.in-addr.arpa`.
-fn reverse_address(name: &str) -> Option<IpAddr> {
-    if let Some(rest) = name.strip_suffix(".in-addr.arpa") {
-        let mut octets = [0; 4];
-        let mut parts = rest.split('.');
-        for octet in octets.iter_mut().rev() {
-            *octet = parts.next()?.parse().ok()?;
-        }
-        return parts.next().is_none().then(|| Ipv4Addr::from(octets).into());
-    }
-    let rest = name.strip_suffix(".ip6.arpa")?;
-    let mut bits: u128 = 0;
-    let mut parts = rest.split('.');
-    for index in 0..32 {
-        let part = parts.next().filter(|part| part.len() == 1)?;
-        bits |= u128::from(u8::from_str_radix(part, 16).ok()?) << (index * 4);
-    }
-    parts.next().is_none().then(|| Ipv6Addr::from(bits).into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use simple_dns::Question;
+    use isopod_dns_server::failure;
+    use simple_dns::{Question, RCODE};
+    use std::net::{Ipv4Addr, Ipv6Addr};
 
     struct Known;
 

@@ -7,7 +7,8 @@ mod answer;
 mod server;
 mod sockets;
 
-pub use answer::{Answer, Names, answer, failure};
+pub use answer::{Answer, Names, answer};
+pub use isopod_dns_server::failure;
 pub use server::{Resolver, Upstream};
 pub use sockets::Sockets;
 

@@ -27,7 +27,7 @@ pub(super) fn update(chain: &Chain, target: &Target<'_>) -> Result<()> {
     match batch.commit(&format!("update chain {chain}")) {
         // The chain's owner changed it meanwhile, which triggers the next update.
         Err(error) if error.errno() == Some(libc::ENOENT) => Ok(()),
-        outcome => outcome,
+        outcome => Ok(outcome?),
     }
 }
 

@@ -1,13 +1,13 @@
 //! Reads the nftables ruleset, other programs' tables included.
 
-use super::{Hook, INET, IPV4, IPV6, SUBSYSTEM, header};
-use crate::error::{Error, Result};
-use crate::netlink::{self, Attributes, Socket, Writer, text};
-use rustix::net::netlink::NETFILTER;
+use crate::batch::{SUBSYSTEM, header};
+use crate::{Error, Hook, INET, IPV4, IPV6, Result};
+use isopod_netlink::{self as netlink, Attributes, Writer, text};
 use std::fmt;
 
 const NFT_MSG_GETCHAIN: u16 = 4;
 const NFT_MSG_GETRULE: u16 = 7;
+const NFT_MSG_GETSETELEM: u16 = 13;
 const NFTA_CHAIN_TABLE: u16 = 1;
 const NFTA_CHAIN_NAME: u16 = 3;
 const NFTA_CHAIN_HOOK: u16 = 4;
@@ -30,19 +30,22 @@ const HEADER_LENGTH: usize = 4;
 
 /// A chain of the `ip`, `ip6` or `inet` family.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Chain {
-    pub(crate) family: u8,
-    pub(crate) table: String,
-    pub(crate) name: String,
+pub struct Chain {
+    /// The table's family.
+    pub family: u8,
+    /// The table's name.
+    pub table: String,
+    /// The chain's name.
+    pub name: String,
     /// Whether it is a base chain on the forward hook.
-    pub(crate) is_forward: bool,
+    pub is_forward: bool,
     /// Whether its policy is `drop`.
-    pub(crate) drops_by_default: bool,
+    pub drops_by_default: bool,
 }
 
 impl Chain {
     /// Whether this is the `FORWARD` chain of iptables-nft or ip6tables-nft.
-    pub(crate) fn is_iptables_forward(&self) -> bool {
+    pub fn is_iptables_forward(&self) -> bool {
         self.is_forward && self.family != INET && self.table == "filter" && self.name == "FORWARD"
     }
 }
@@ -60,14 +63,15 @@ impl fmt::Display for Chain {
 
 /// A rule as the kernel reports it.
 #[derive(Debug)]
-pub(crate) struct StoredRule {
-    pub(crate) handle: u64,
+pub struct StoredRule {
+    /// Identifies the rule within its table.
+    pub handle: u64,
     message: Vec<u8>,
 }
 
 /// The action of a rule that matches every packet.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum CatchAll {
+pub enum CatchAll {
     /// Drops or rejects.
     Block,
     /// Jumps or goes to a chain.
@@ -79,13 +83,13 @@ pub(crate) enum CatchAll {
 impl StoredRule {
     /// Returns the first string in the rule that starts with `prefix`. This finds a comment both
     /// in nft's user data and in iptables' `comment` match, and also finds interface names.
-    pub(crate) fn find_text(&self, prefix: &str) -> Option<String> {
+    pub fn find_text(&self, prefix: &str) -> Option<String> {
         let start = self.message.windows(prefix.len()).position(|w| w == prefix.as_bytes())?;
         Some(text(&self.message[start..]))
     }
 
     /// Returns the rule's action if it has one and no condition.
-    pub(crate) fn catch_all(&self) -> Option<CatchAll> {
+    pub fn catch_all(&self) -> Option<CatchAll> {
         let expressions = Attributes::find(&self.message, HEADER_LENGTH, NFTA_RULE_EXPRESSIONS)?;
         for (_, expression) in Attributes::after(expressions, 0) {
             let name = text(Attributes::find(expression, 0, NFTA_EXPR_NAME)?);
@@ -115,7 +119,7 @@ fn verdict(immediate: &[u8]) -> Option<CatchAll> {
 }
 
 /// Lists the chains that IP packets traverse.
-pub(crate) fn chains() -> Result<Vec<Chain>> {
+pub fn chains() -> Result<Vec<Chain>> {
     let mut request = Writer::default();
     request.message((SUBSYSTEM << 8) | NFT_MSG_GETCHAIN, netlink::DUMP, |w| w.raw(&header(0, 0)));
     let messages = dump(&request, "list nftables chains")?;
@@ -136,7 +140,7 @@ fn read_chain(message: &[u8]) -> Option<Chain> {
 }
 
 /// Lists the rules of one chain, or of the whole table, in order. A missing chain has none.
-pub(crate) fn rules(family: u8, table: &str, chain: Option<&str>) -> Result<Vec<StoredRule>> {
+pub fn rules(family: u8, table: &str, chain: Option<&str>) -> Result<Vec<StoredRule>> {
     let mut request = Writer::default();
     request.message((SUBSYSTEM << 8) | NFT_MSG_GETRULE, netlink::DUMP, |w| {
         w.raw(&header(family, 0));
@@ -152,10 +156,29 @@ pub(crate) fn rules(family: u8, table: &str, chain: Option<&str>) -> Result<Vec<
     Ok(dump(&request, "list nftables rules")?.into_iter().filter_map(read).collect())
 }
 
+/// Lists the keys of a set, each with its data if the set is a map.
+pub fn elements(family: u8, table: &str, set: &str) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    const NFTA_SET_ELEM_LIST_ELEMENTS: u16 = 3;
+    let mut request = Writer::default();
+    request.message((SUBSYSTEM << 8) | NFT_MSG_GETSETELEM, netlink::DUMP, |w| {
+        w.raw(&header(family, 0));
+        w.put_text(1, table);
+        w.put_text(2, set);
+    });
+    let value = |element: &[u8], kind| {
+        let nested = Attributes::find(element, 0, kind).unwrap_or_default();
+        Attributes::find(nested, 0, 1).unwrap_or_default().to_vec()
+    };
+    let messages = dump(&request, "list the elements of an nftables set")?;
+    let lists = messages.iter().filter_map(|message| {
+        Attributes::find(message, HEADER_LENGTH, NFTA_SET_ELEM_LIST_ELEMENTS)
+    });
+    let elements = lists.flat_map(|list| Attributes::after(list, 0));
+    Ok(elements.map(|(_, element)| (value(element, 1), value(element, 2))).collect())
+}
+
 fn dump(request: &Writer, action: &str) -> Result<Vec<Vec<u8>>> {
-    Socket::open(Some(NETFILTER))
-        .and_then(|socket| socket.dump(request))
-        .map_err(Error::system(action))
+    crate::open()?.dump(request).map_err(Error::during(action))
 }
 
 fn be32(value: &[u8]) -> Option<u32> {

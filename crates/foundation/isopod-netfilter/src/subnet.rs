@@ -78,12 +78,12 @@ impl Subnet {
     }
 
     /// The number of its first address.
-    pub(crate) fn first(&self) -> u128 {
+    pub fn first(&self) -> u128 {
         bits(self.address) & !self.host_mask()
     }
 
     /// The number of its last address.
-    pub(crate) fn last(&self) -> u128 {
+    pub fn last(&self) -> u128 {
         self.first() | self.host_mask()
     }
 
@@ -93,7 +93,7 @@ impl Subnet {
     }
 
     /// The address of its family that has a number.
-    pub(crate) fn with_bits(&self, bits: u128) -> IpAddr {
+    pub fn with_bits(&self, bits: u128) -> IpAddr {
         if self.is_v6() {
             Ipv6Addr::from_bits(bits).into()
         } else {
@@ -102,7 +102,7 @@ impl Subnet {
     }
 
     /// The `index`th network of the given prefix in it.
-    pub(crate) fn part(&self, prefix: u8, index: u128) -> Option<Self> {
+    pub fn part(&self, prefix: u8, index: u128) -> Option<Self> {
         if prefix < self.prefix || prefix > width(self.address) {
             return None;
         }
@@ -118,7 +118,7 @@ fn width(address: IpAddr) -> u8 {
 }
 
 /// The number of an address.
-pub(crate) fn bits(address: IpAddr) -> u128 {
+pub fn bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_bits().into(),
         IpAddr::V6(address) => address.to_bits(),

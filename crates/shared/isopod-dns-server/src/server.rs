@@ -1,0 +1,152 @@
+//! The loops that serve UDP and TCP clients.
+
+use crate::LARGEST;
+use crate::upstream::{ask, read_message, write_message};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::Semaphore;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::timeout;
+
+/// How long a connection may be silent.
+const IDLE_LIMIT: Duration = Duration::from_secs(20);
+/// Forwarded UDP queries that may wait for their turn. Further ones are dropped, so that a silent
+/// upstream server does not delay local names.
+const BACKLOG: usize = 1024;
+
+/// Builds the client's reply from the upstream server's.
+pub type Finish = Box<dyn FnOnce(&[u8]) -> Option<Vec<u8>> + Send>;
+
+/// The handling of one query.
+pub enum Action {
+    /// Sends this reply.
+    Reply(Vec<u8>),
+    /// Forwards the query unchanged.
+    Forward,
+    /// Sends this query upstream instead, as for the target of a CNAME.
+    Resolve(Vec<u8>, Finish),
+    /// Sends nothing.
+    Ignore,
+}
+
+/// The names that a server knows.
+pub trait Handler: Send + Sync + 'static {
+    /// Decides how to answer a query.
+    fn handle(&self, query: &[u8], by_tcp: bool) -> Action;
+
+    /// Returns the upstream servers. Without any, forwarded names do not exist.
+    fn servers(&self) -> Vec<SocketAddr>;
+}
+
+/// Bounds on a server's open sockets.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// UDP queries that are forwarded at the same time.
+    pub forwards: usize,
+    /// TCP connections at the same time.
+    pub connections: usize,
+}
+
+/// A running server. It stops when dropped.
+#[derive(Debug)]
+pub struct Server {
+    tasks: [JoinHandle<()>; 2],
+}
+
+impl Server {
+    /// Serves on non-blocking sockets, in the current tokio runtime.
+    pub fn start(
+        udp: std::net::UdpSocket,
+        tcp: std::net::TcpListener,
+        handler: Arc<dyn Handler>,
+        limits: Limits,
+    ) -> io::Result<Self> {
+        let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+        Ok(Self {
+            tasks: [
+                tokio::spawn(serve_udp(Arc::new(udp), Arc::clone(&handler), limits.forwards)),
+                tokio::spawn(serve_tcp(tcp, handler, limits.connections)),
+            ],
+        })
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+async fn serve_udp(socket: Arc<UdpSocket>, handler: Arc<dyn Handler>, limit: usize) {
+    let room = Arc::new(Semaphore::new(limit));
+    let mut forwards = JoinSet::new();
+    let mut buffer = vec![0; LARGEST];
+    loop {
+        let (length, client) = match socket.recv_from(&mut buffer).await {
+            Ok(received) => received,
+            // A client that did not wait for its answer.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => continue,
+            Err(_) => return,
+        };
+        while forwards.try_join_next().is_some() {}
+        match handler.handle(&buffer[..length], false) {
+            Action::Reply(reply) => drop(socket.send_to(&reply, client).await),
+            Action::Ignore => {}
+            _ if forwards.len() >= limit + BACKLOG => {}
+            action => {
+                let query = buffer[..length].to_vec();
+                let (socket, handler, room) = (socket.clone(), handler.clone(), room.clone());
+                forwards.spawn(async move {
+                    let _permit = room.acquire().await;
+                    if let Some(reply) = perform(action, &query, &*handler, false).await {
+                        let _ = socket.send_to(&reply, client).await;
+                    }
+                });
+            }
+        }
+    }
+}
+
+async fn serve_tcp(listener: TcpListener, handler: Arc<dyn Handler>, limit: usize) {
+    let room = Arc::new(Semaphore::new(limit));
+    let mut connections = JoinSet::new();
+    loop {
+        let Ok(permit) = Arc::clone(&room).acquire_owned().await else { return };
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        while connections.try_join_next().is_some() {}
+        let handler = Arc::clone(&handler);
+        connections.spawn(async move {
+            let _ = serve_connection(stream, &*handler).await;
+            drop(permit);
+        });
+    }
+}
+
+async fn serve_connection(mut stream: TcpStream, handler: &dyn Handler) -> io::Result<()> {
+    while let Ok(Ok(query)) = timeout(IDLE_LIMIT, read_message(&mut stream)).await {
+        let action = handler.handle(&query, true);
+        let Some(reply) = perform(action, &query, handler, true).await else { break };
+        write_message(&mut stream, &reply).await?;
+    }
+    Ok(())
+}
+
+async fn perform(
+    action: Action,
+    query: &[u8],
+    handler: &dyn Handler,
+    by_tcp: bool,
+) -> Option<Vec<u8>> {
+    match action {
+        Action::Reply(reply) => Some(reply),
+        Action::Forward => ask(query, &handler.servers(), by_tcp).await,
+        Action::Resolve(query, finish) => finish(&ask(&query, &handler.servers(), by_tcp).await?),
+        Action::Ignore => None,
+    }
+}
