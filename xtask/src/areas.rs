@@ -24,7 +24,17 @@ const SERVICES: &[(&str, &[&str])] = &[
         ],
     ),
     ("infra", &["isopod-client", "isopod-etcd-client"]),
-    ("cluster", &["isopod-etcd-client", "isopod-mvcc", "isopod-store"]),
+    (
+        "cluster",
+        &[
+            "isopod-cgroups",
+            "isopod-client",
+            "isopod-etcd-client",
+            "isopod-images",
+            "isopod-mvcc",
+            "isopod-store",
+        ],
+    ),
     // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.
     ("images", &["isopod-client", "isopod-dockerfile"]),
 ];

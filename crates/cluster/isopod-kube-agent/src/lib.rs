@@ -1,1 +1,106 @@
 //! The Kubernetes node agent: runs pods through CRI.
+//!
+//! It speaks only CRI and the Kubernetes API, and keeps no state that it cannot recover from
+//! them, so it can be killed at any time. `isopod-kube-pods` makes the decisions; see DESIGN.md.
+//!
+//! ```no_run
+//! # async fn example(client: isopod_kube_client::Client) {
+//! use isopod_kube_agent::{Options, run};
+//!
+//! let options = Options::new("node-1", [192, 0, 2, 1].into(), "/run/containerd/containerd.sock");
+//! let Err(error) = run(client, options).await;
+//! # }
+//! ```
+
+mod agent;
+mod cgroups;
+mod config;
+mod directory_watch;
+mod dispatch;
+mod handlers;
+mod images;
+mod kubelet_flags;
+mod logs;
+mod node;
+mod options;
+mod runtime;
+mod server;
+mod sources;
+mod static_pods;
+mod stats;
+mod volumes;
+mod worker;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use isopod_kube_client::Client;
+pub use isopod_kube_pods::Threshold;
+pub use options::Options;
+
+use crate::agent::Agent;
+
+/// The Kubernetes version that the node reports.
+const KUBELET_VERSION: &str = "v1.34.3+isopod";
+
+/// A failure that prevents the agent from starting.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A directory cannot be used.
+    #[error(transparent)]
+    File(#[from] isopod_base::files::FileError),
+    /// Another agent uses the root directory.
+    #[error("another agent is using {}; stop it, or choose another --root-dir", .0.display())]
+    Locked(PathBuf),
+    /// The node's API cannot be served.
+    #[error("cannot listen on {address}; is a kubelet running?")]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// A certificate or key cannot be used.
+    #[error(transparent)]
+    Tls(#[from] isopod_tls::TlsError),
+    /// The HTTP client for probes cannot be created.
+    #[error(transparent)]
+    Http(#[from] isopod_http::ConfigError),
+    /// The host has no usable cgroups.
+    #[error(transparent)]
+    Cgroups(#[from] isopod_cgroups::Error),
+}
+
+/// Runs the agent. It waits for the runtime and the API server as long as they are down.
+pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Error> {
+    let _lock = options.claim_root_directory()?;
+    let server = server::Server::bind(&options)?;
+    let agent = Agent::start(client, options, server.port()).await?;
+    tokio::spawn(server.serve(agent.clone()));
+    tokio::spawn(node::report(agent.clone()));
+    tokio::spawn(node::renew_lease(agent.clone()));
+    tokio::spawn(node::relieve_pressure(agent.clone()));
+    tokio::spawn(node::await_shutdown(agent.clone()));
+    tokio::spawn(runtime::follow_events(agent.clone()));
+    tokio::spawn(static_pods::follow(agent.clone()));
+    tokio::spawn(volumes::register_plugins(agent.clone()));
+    Ok(dispatch::run(agent).await)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns an error with its causes, for an Event or a status.
+fn describe(error: impl std::error::Error + 'static) -> String {
+    isopod_base::chain(&error).to_string()
+}
+
+/// Runs file system work that may take long on another thread.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, isopod_kube_volumes::Error> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work).await.map_err(describe)?.map_err(describe)
+}

@@ -1,0 +1,120 @@
+//! The state that the agent's tasks share.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+
+use isopod_kube_client::{Client, Informer, Key, Query, Recorder, Resource};
+use isopod_kube_pods::Pod;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+use crate::cgroups::Cgroups;
+use crate::images::Images;
+use crate::node::Machine;
+use crate::runtime::Runtime;
+use crate::sources::Sources;
+use crate::volumes::Drivers;
+use crate::worker::Worker;
+use crate::{Error, Options, lock};
+
+pub(crate) struct Agent {
+    pub(crate) options: Options,
+    pub(crate) client: Client,
+    pub(crate) recorder: Recorder,
+    /// The client of probes and hooks, which uses no proxy.
+    pub(crate) http: isopod_http::Client,
+    pub(crate) runtime: Runtime,
+    pub(crate) machine: Machine,
+    pub(crate) cgroups: Cgroups,
+    pub(crate) images: Images,
+    pub(crate) sources: Sources,
+    pub(crate) drivers: Drivers,
+    pub(crate) host_ips: Vec<String>,
+    /// The port of the node's API.
+    pub(crate) port: u16,
+    /// The pods that are bound to this node.
+    pub(crate) pods: Informer,
+    pub(crate) services: Informer,
+    pub(crate) nodes: Informer,
+    /// The static pods, once their directory has been read.
+    pub(crate) static_pods: Mutex<Option<Vec<Pod>>>,
+    /// The workers by pod UID.
+    pub(crate) workers: Mutex<HashMap<String, Arc<Worker>>>,
+    /// The node's pressure conditions that are true.
+    pub(crate) pressure: Mutex<Vec<&'static str>>,
+    pub(crate) is_shutting_down: AtomicBool,
+    /// Wakes the dispatcher.
+    pub(crate) pods_changed: Arc<Notify>,
+    /// Wakes the writer of the Node's status.
+    pub(crate) node_changed: Arc<Notify>,
+}
+
+impl Agent {
+    /// Waits for the runtime, and starts the informers.
+    pub(crate) async fn start(
+        client: Client,
+        options: Options,
+        port: u16,
+    ) -> Result<Arc<Self>, Error> {
+        let runtime = Runtime::connect(&options.runtime_endpoint).await;
+        let machine = Machine::read(&options);
+        let systemd = runtime.uses_systemd().await.unwrap_or(options.systemd_cgroups);
+        let cgroups = Cgroups::new(&options.cgroup_root, systemd)?;
+        let on_node = Query::with_fields(format!("spec.nodeName={}", options.node_name));
+        let own = Query::named(&Key::new("", &options.node_name));
+        let http =
+            isopod_http::Options { user_agent: "kube-probe/1.34".into(), ..Default::default() };
+        let agent = Arc::new(Self {
+            recorder: Recorder::start(&client, "kubelet", &options.node_name),
+            http: isopod_http::Client::new(&http)?,
+            images: Images::new(&options),
+            sources: Sources::default(),
+            drivers: Drivers::default(),
+            host_ips: options.node_ips.iter().map(ToString::to_string).collect(),
+            pods: Informer::start(&client, &Resource::PODS, on_node),
+            services: Informer::start(&client, &Resource::SERVICES, Query::default()),
+            nodes: Informer::start(&client, &Resource::NODES, own),
+            static_pods: Mutex::default(),
+            workers: Mutex::default(),
+            pressure: Mutex::default(),
+            is_shutting_down: AtomicBool::new(false),
+            pods_changed: Arc::default(),
+            node_changed: Arc::default(),
+            options,
+            client,
+            runtime,
+            machine,
+            cgroups,
+            port,
+        });
+        let (pods_changed, node_changed) = (agent.pods_changed.clone(), agent.node_changed.clone());
+        agent.pods.on_change(move |_| pods_changed.notify_one());
+        agent.nodes.on_change(move |_| node_changed.notify_one());
+        Ok(agent)
+    }
+
+    pub(crate) fn node_key(&self) -> Key {
+        Key::new("", &self.options.node_name)
+    }
+
+    /// Returns the last known Node object.
+    pub(crate) fn node(&self) -> Option<Arc<Value>> {
+        self.nodes.get(&self.node_key())
+    }
+
+    /// Records an Event about the node. `kubectl describe` expects the name as the UID.
+    pub(crate) fn node_event(&self, kind: &str, reason: &str, message: &str) {
+        let name = &self.options.node_name;
+        let node = json!({"kind": "Node", "metadata": {"name": name, "uid": name}});
+        self.recorder.record(&node, "", kind, reason, message);
+    }
+
+    pub(crate) fn worker(&self, uid: &str) -> Option<Arc<Worker>> {
+        lock(&self.workers).get(uid).cloned()
+    }
+
+    pub(crate) fn all_workers(&self) -> Vec<Arc<Worker>> {
+        lock(&self.workers).values().cloned().collect()
+    }
+}

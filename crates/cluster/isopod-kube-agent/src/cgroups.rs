@@ -1,0 +1,172 @@
+//! The cgroups of QoS classes and pods, above those that the runtime makes for containers.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use isopod_base::files::FileError;
+use isopod_cgroups::{Hierarchy, Mode};
+use isopod_kube_pods::Pod;
+use isopod_kube_pods::resources::{Amounts, CPU_PERIOD_US, CgroupLimits, Qos};
+
+use crate::describe;
+
+pub(crate) struct Cgroups {
+    hierarchy: Hierarchy,
+    /// The names from the top down to `kubepods`.
+    root: Vec<String>,
+    /// The groups are slices of systemd.
+    systemd: bool,
+}
+
+impl Cgroups {
+    pub(crate) fn new(root: &str, systemd: bool) -> Result<Self, isopod_cgroups::Error> {
+        let names = root.split('/').filter(|name| !name.is_empty()).chain(["kubepods"]);
+        Ok(Self {
+            hierarchy: Hierarchy::detect()?,
+            root: names.map(str::to_owned).collect(),
+            systemd,
+        })
+    }
+
+    /// Returns a pod's `cgroup_parent`.
+    pub(crate) fn parent(&self, pod: &Pod) -> String {
+        format!("/{}", self.path(&self.names(Qos::of(pod), Some(pod.uid()))).display())
+    }
+
+    /// Confines all pods to the allocatable resources, and weighs the classes by their requests.
+    pub(crate) async fn apply_classes(
+        &self,
+        allocatable: &Amounts,
+        burstable_millicores: i64,
+    ) -> Result<(), String> {
+        let weigh =
+            |millicores| CgroupLimits::new(&[("cpu".into(), millicores)].into(), &Amounts::new());
+        let all =
+            CgroupLimits { cpu_quota_us: None, ..CgroupLimits::new(allocatable, allocatable) };
+        self.apply(&self.names(Qos::BestEffort, None), weigh(0)).await?;
+        self.apply(&self.names(Qos::Burstable, None), weigh(burstable_millicores)).await?;
+        self.apply(&self.root, all).await
+    }
+
+    pub(crate) async fn apply_pod(&self, pod: &Pod, limits: CgroupLimits) -> Result<(), String> {
+        self.apply(&self.names(Qos::of(pod), Some(pod.uid())), limits).await
+    }
+
+    /// Removes a pod's group, which is empty by now, from whichever class has it.
+    pub(crate) async fn remove_pod(&self, uid: &str) {
+        let v1 = self.hierarchy.v1_mounts().iter().map(|mount| &mount.mountpoint);
+        let mounts: Vec<_> = v1.chain(self.hierarchy.v2().map(|mount| &mount.mountpoint)).collect();
+        for qos in [Qos::Guaranteed, Qos::Burstable, Qos::BestEffort] {
+            let names = self.names(qos, Some(uid));
+            let groups: Vec<_> = mounts.iter().map(|mount| mount.join(self.path(&names))).collect();
+            if self.systemd && groups.iter().any(|group| group.exists()) {
+                for verb in ["stop", "revert"] {
+                    systemctl(&[verb.to_owned(), "--no-reload".to_owned(), slice(&names)])
+                        .await
+                        .ok();
+                }
+            }
+            groups.iter().for_each(|group| drop(fs::remove_dir(group)));
+        }
+    }
+
+    fn names(&self, qos: Qos, uid: Option<&str>) -> Vec<String> {
+        let class = (qos != Qos::Guaranteed).then(|| format!("{qos:?}").to_lowercase());
+        self.root.iter().cloned().chain(class).chain(uid.map(|uid| format!("pod{uid}"))).collect()
+    }
+
+    /// Returns a group's path below the mount point.
+    fn path(&self, names: &[String]) -> PathBuf {
+        if self.systemd {
+            (1..=names.len()).map(|depth| slice(&names[..depth])).collect()
+        } else {
+            names.iter().collect()
+        }
+    }
+
+    async fn apply(&self, names: &[String], limits: CgroupLimits) -> Result<(), String> {
+        if self.systemd {
+            let mut arguments =
+                vec!["set-property".to_owned(), "--runtime".to_owned(), slice(names)];
+            arguments.extend([
+                format!("CPUWeight={}", weight(limits.cpu_shares)),
+                format!(
+                    "CPUQuota={}",
+                    limits.cpu_quota_us.map_or(String::new(), |it| format!(
+                        "{}%",
+                        it.unsigned_abs().div_ceil(1000)
+                    ))
+                ),
+                format!(
+                    "MemoryMax={}",
+                    limits.memory_bytes.map_or("infinity".into(), |it| it.to_string())
+                ),
+            ]);
+            return systemctl(&arguments).await;
+        }
+        match self.hierarchy.v2().filter(|_| self.hierarchy.mode() == Mode::V2) {
+            Some(mount) => write_v2(&mount.mountpoint, &self.path(names), limits),
+            None => self.write_v1(&self.path(names), limits),
+        }
+        .map_err(describe)
+    }
+
+    fn write_v1(&self, path: &Path, limits: CgroupLimits) -> Result<(), FileError> {
+        let settings = [
+            ("cpu", "cpu.shares", Some(limits.cpu_shares)),
+            ("cpu", "cpu.cfs_quota_us", limits.cpu_quota_us),
+            ("memory", "memory.limit_in_bytes", limits.memory_bytes),
+        ];
+        for (controller, file, value) in settings {
+            let Some(mount) = self.hierarchy.v1_mount(controller) else { continue };
+            let group = mount.mountpoint.join(path);
+            fs::create_dir_all(&group).map_err(FileError::at("create", &group))?;
+            set(&group.join(file), &value.unwrap_or(-1).to_string())?;
+        }
+        Ok(())
+    }
+}
+
+fn write_v2(mount: &Path, path: &Path, limits: CgroupLimits) -> Result<(), FileError> {
+    let mut group = mount.to_owned();
+    for name in path {
+        for controller in ["+cpu", "+memory"] {
+            // The kernel may lack a controller.
+            fs::write(group.join("cgroup.subtree_control"), controller).ok();
+        }
+        group.push(name);
+        fs::create_dir_all(&group).map_err(FileError::at("create", &group))?;
+    }
+    let or_max = |limit: Option<i64>| limit.map_or("max".to_owned(), |limit| limit.to_string());
+    set(&group.join("cpu.weight"), &weight(limits.cpu_shares).to_string())?;
+    set(&group.join("cpu.max"), &format!("{} {CPU_PERIOD_US}", or_max(limits.cpu_quota_us)))?;
+    set(&group.join("memory.max"), &or_max(limits.memory_bytes))
+}
+
+/// Writes a setting if the kernel has it. The runtime reports a container's limit that it lacks.
+fn set(file: &Path, value: &str) -> Result<(), FileError> {
+    let opened = fs::OpenOptions::new().write(true).open(file);
+    match opened.and_then(|mut file| std::io::Write::write_all(&mut file, value.as_bytes())) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(FileError::at("write", file)(error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Converts shares to a cgroup v2 weight, as the kubelet does.
+fn weight(shares: i64) -> i64 {
+    1 + (shares - 2) * 9999 / 262_142
+}
+
+fn slice(names: &[String]) -> String {
+    names.iter().map(|name| name.replace('-', "_")).collect::<Vec<_>>().join("-") + ".slice"
+}
+
+async fn systemctl(arguments: &[String]) -> Result<(), String> {
+    let output = tokio::process::Command::new("systemctl").args(arguments).output().await;
+    let output = output.map_err(|error| format!("run systemctl: {error}"))?;
+    let complaint = || format!("systemctl: {}", String::from_utf8_lossy(&output.stderr).trim());
+    output.status.success().then_some(()).ok_or_else(complaint)
+}

@@ -1,0 +1,158 @@
+//! The dispatcher: admits pods, gives each a worker, and finds what deleted pods left behind.
+
+use std::collections::{BTreeMap, HashSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use isopod_kube_client::{Object, Resource};
+use isopod_kube_pods::resources::{self, Qos};
+use isopod_kube_pods::{Admission, Pod, Reason, is_terminal};
+use isopod_kube_volumes::PodDirectory;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+use crate::agent::Agent;
+use crate::worker::Worker;
+use crate::{lock, node, static_pods};
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
+    let mut next_sweep = Instant::now();
+    let mut burstable_millicores = None;
+    loop {
+        // Without both lists, a pod that is missing from them has not been deleted.
+        let is_complete = agent.pods.is_synced() && lock(&agent.static_pods).is_some();
+        dispatch(&agent, is_complete).await;
+        if is_complete {
+            static_pods::mirror(&agent).await;
+        }
+        let millicores = burstable_request(&agent);
+        if burstable_millicores.replace(millicores) != Some(millicores)
+            && let Err(error) =
+                agent.cgroups.apply_classes(&agent.machine.allocatable, millicores).await
+        {
+            tracing::warn!("cannot set up the QoS cgroups: {error}");
+        }
+        if Instant::now() >= next_sweep {
+            let swept = is_complete && adopt_orphans(&agent).await.is_ok();
+            next_sweep = Instant::now() + if swept { SWEEP_INTERVAL } else { RETRY_PAUSE };
+        }
+        timeout_at(next_sweep, agent.pods_changed.notified()).await.ok();
+    }
+}
+
+fn desired_pods(agent: &Agent) -> Vec<Pod> {
+    let mut pods = lock(&agent.static_pods).clone().unwrap_or_default();
+    let bound = agent.pods.list().into_iter();
+    pods.extend(bound.filter(|pod| pod.annotation(Pod::MIRROR_ANNOTATION).is_none()).map(Pod));
+    pods
+}
+
+async fn dispatch(agent: &Arc<Agent>, is_complete: bool) {
+    let pods = desired_pods(agent);
+    let uids: HashSet<_> = pods.iter().map(Pod::uid).collect();
+    let workers = agent.all_workers();
+    for worker in workers.iter().filter(|worker| is_complete && !uids.contains(worker.uid())) {
+        worker.remove();
+    }
+    let mut new = Vec::new();
+    for pod in &pods {
+        match agent.worker(pod.uid()) {
+            Some(worker) => {
+                worker.update(pod, |pod| with_admission(agent, pod, |node| node.admit_resize(pod)))
+            }
+            // A changed static pod waits for its predecessor, which has the same name and ports.
+            None if pod.is_static() && workers.iter().any(|it| it.pod().0.key() == pod.0.key()) => {
+            }
+            None => new.push(pod),
+        }
+    }
+    // Pods that have already started keep their resources; the others are served by age.
+    new.sort_by_key(|pod| {
+        (pod.status()["startTime"].is_null(), pod.metadata()["creationTimestamp"].text())
+    });
+    for pod in new {
+        let rejection = admit(agent, pod).await.err();
+        Worker::spawn(agent, pod.clone(), rejection);
+    }
+}
+
+async fn admit(agent: &Agent, pod: &Pod) -> Result<(), Reason> {
+    if pod.status()["startTime"].is_string() || is_terminal(pod.status()) || pod.is_deleting() {
+        return Ok(());
+    }
+    if agent.is_shutting_down.load(Ordering::Relaxed) {
+        return Err(Reason::new("NodeShutdown", "Pod was rejected as the node is shutting down."));
+    }
+    let check = || with_admission(agent, pod, |node| node.admit(pod));
+    let mut verdict = check();
+    // The scheduler may have seen a newer Node than the informer has.
+    if verdict.is_err()
+        && let Ok(node) = agent.client.get(&Resource::NODES, &agent.node_key()).await
+    {
+        agent.nodes.observe(node);
+        verdict = check();
+    }
+    verdict.map_err(|why| {
+        agent.recorder.warning(&pod.0, &why.reason, &why.message);
+        Reason::new(why.reason, format!("Pod was rejected: {}", why.message))
+    })
+}
+
+fn with_admission(
+    agent: &Agent,
+    pod: &Pod,
+    check: impl FnOnce(&Admission<'_>) -> Result<(), Reason>,
+) -> Result<(), Reason> {
+    let node = agent.node().unwrap_or_else(|| node::initial_node(agent).into());
+    let mut allocatable = resources::amounts(&node["status"]["capacity"]);
+    allocatable.extend(agent.machine.allocatable.clone());
+    let others = agent.all_workers().into_iter().filter(|worker| worker.uid() != pod.uid());
+    let others: Vec<_> = others.filter_map(|worker| worker.allocation()).collect();
+    let pressure = lock(&agent.pressure).clone();
+    let unsafe_sysctls = &agent.options.unsafe_sysctls;
+    check(&Admission {
+        node: &node,
+        allocatable: &allocatable,
+        others: &others,
+        pressure: &pressure,
+        unsafe_sysctls,
+    })
+}
+
+fn burstable_request(agent: &Agent) -> i64 {
+    let pods = agent.all_workers().into_iter().filter_map(|worker| worker.allocation());
+    let burstable = pods.filter(|pod| Qos::of(pod) == Qos::Burstable);
+    burstable
+        .filter_map(|pod| resources::pod_requests(&pod).remove("cpu"))
+        .fold(0, i64::saturating_add)
+}
+
+/// Starts workers that remove the sandboxes and directories of pods that no longer exist.
+async fn adopt_orphans(agent: &Arc<Agent>) -> Result<(), String> {
+    let mut found = BTreeMap::new();
+    for uid in PodDirectory::list(&agent.options.root_directory) {
+        found.insert(uid.clone(), json!({"uid": uid}));
+    }
+    for pod in agent.runtime.sandboxes(None).await?.into_iter().filter_map(|it| it.metadata) {
+        let metadata = json!({"uid": pod.uid, "name": pod.name, "namespace": pod.namespace});
+        found.insert(pod.uid, metadata);
+    }
+    for pod in desired_pods(agent) {
+        found.remove(pod.uid());
+    }
+    // A UID becomes a directory's name, and another client of the runtime may have chosen it.
+    let is_name = |uid: &str| !uid.is_empty() && !uid.contains(['/', '.']);
+    found.retain(|uid, _| is_name(uid) && agent.worker(uid).is_none());
+    for metadata in found.into_values() {
+        let mut orphan: Value =
+            json!({"metadata": metadata, "spec": {"terminationGracePeriodSeconds": 2}});
+        orphan["metadata"]["deletionTimestamp"] = isopod_kube_client::now().into();
+        Worker::spawn(agent, orphan.into(), None).remove();
+    }
+    Ok(())
+}

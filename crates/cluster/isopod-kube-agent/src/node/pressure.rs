@@ -1,0 +1,189 @@
+//! Periodic housekeeping: log rotation, image collection, storage limits and eviction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use isopod_kube_client::Object;
+use isopod_kube_pods::{Pod, Reason, Signal, eviction_victim, resources};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::{FileSystem, machine, meminfo};
+use crate::agent::Agent;
+use crate::stats::{self, PodUsage};
+use crate::worker::Worker;
+use crate::{images, lock, logs};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+const IMAGE_GC_INTERVAL: Duration = Duration::from_secs(300);
+/// A pressure condition stays true this long after its threshold was last crossed.
+const TRANSITION_PERIOD: Duration = Duration::from_secs(60);
+const EVICTION_GRACE_S: i64 = 1;
+
+/// A threshold that is crossed.
+struct Shortage {
+    signal: Signal,
+    minimum: u64,
+    available: u64,
+}
+
+pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
+    let (mut last_crossed, mut collected_at) = (BTreeMap::new(), Instant::now());
+    let mut image_directory = None;
+    loop {
+        if image_directory.is_none() {
+            image_directory = stats::image_directory(&agent).await;
+        }
+        let image_fs = || image_directory.as_deref().and_then(FileSystem::at);
+        let mut shortages = shortages(&agent, image_fs());
+        if shortages.iter().any(|it| it.signal.condition() == "DiskPressure")
+            && images::collect(&agent, u64::MAX).await.is_ok_and(|freed| freed > 0)
+        {
+            shortages = self::shortages(&agent, image_fs());
+        }
+        last_crossed.extend(shortages.iter().map(|it| (it.signal.condition(), Instant::now())));
+        last_crossed.retain(|_, time| time.elapsed() < TRANSITION_PERIOD);
+        let conditions: Vec<_> = last_crossed.keys().copied().collect();
+        if std::mem::replace(&mut *lock(&agent.pressure), conditions.clone()) != conditions {
+            agent.node_changed.notify_one();
+        }
+        if let Some(shortage) = shortages.first() {
+            evict_one(&agent, shortage).await;
+        }
+        if collected_at.elapsed() >= IMAGE_GC_INTERVAL {
+            collected_at = Instant::now();
+            collect_images(&agent, image_fs().unwrap_or_default()).await;
+        }
+        enforce_storage_limits(&agent).await;
+        logs::rotate_all(&agent).await;
+        sleep(INTERVAL).await;
+    }
+}
+
+fn shortages(agent: &Agent, images: Option<FileSystem>) -> Vec<Shortage> {
+    let node = FileSystem::at(&agent.options.root_directory);
+    let crossed = agent.options.eviction_thresholds.iter().filter_map(|threshold| {
+        let (available, capacity) = match threshold.signal {
+            Signal::Memory => meminfo(["MemAvailable", "MemTotal"]).into(),
+            Signal::NodeFs => (node?.available_bytes, node?.capacity_bytes),
+            Signal::NodeFsInodes => (node?.inodes_free, node?.inodes),
+            Signal::ImageFs => (images?.available_bytes, images?.capacity_bytes),
+            Signal::ImageFsInodes => (images?.inodes_free, images?.inodes),
+            Signal::Pids => machine::pids()?,
+        };
+        let minimum = threshold.minimum(capacity);
+        (capacity > 0 && available < minimum).then_some(Shortage {
+            signal: threshold.signal,
+            minimum,
+            available,
+        })
+    });
+    crossed.collect()
+}
+
+async fn collect_images(agent: &Agent, disk: FileSystem) {
+    let (high, low) = agent.options.image_gc_percent;
+    let used = disk.capacity_bytes.saturating_sub(disk.available_bytes);
+    let share = |percent: u8| disk.capacity_bytes / 100 * u64::from(percent);
+    if high < 100
+        && used > share(high)
+        && let Err(error) = images::collect(agent, used.saturating_sub(share(low))).await
+    {
+        agent.node_event("Warning", "ImageGCFailed", &error);
+    }
+}
+
+async fn evict_one(agent: &Agent, shortage: &Shortage) {
+    let Shortage { signal, minimum, available } = *shortage;
+    let resource = signal.resource();
+    agent.node_event(
+        "Warning",
+        "EvictionThresholdMet",
+        &format!("Attempting to reclaim {resource}"),
+    );
+    let (containers, mut usage) =
+        (agent.runtime.container_stats().await.unwrap_or_default(), Vec::new());
+    for worker in agent.all_workers() {
+        let Some(pod) = worker.allocation() else { continue };
+        let used = match signal {
+            Signal::Memory => stats::working_set_bytes(&containers, pod.uid()),
+            Signal::Pids => 0,
+            Signal::NodeFs | Signal::ImageFs => {
+                PodUsage::measure(&worker, &containers).await.total().bytes
+            }
+            _ => PodUsage::measure(&worker, &containers).await.total().inodes,
+        };
+        usage.push((pod, used));
+    }
+    if let Some(worker) = eviction_victim(signal, &usage).and_then(|pod| agent.worker(pod.uid())) {
+        let message = format!(
+            "The node was low on resource: {resource}. Threshold quantity: {minimum}, available: {available}. "
+        );
+        evict(&worker, message, true).await;
+    }
+}
+
+async fn evict(worker: &Worker, message: String, disrupted: bool) {
+    worker.event("", "Warning", "Evicted", &message);
+    let evicted = worker.evict(Reason::new("Evicted", message), EVICTION_GRACE_S, disrupted);
+    tokio::time::timeout(INTERVAL * 3, evicted).await.ok();
+}
+
+/// Evicts pods that exceed an `ephemeral-storage` limit or an emptyDir's `sizeLimit`.
+async fn enforce_storage_limits(agent: &Agent) {
+    let has_limit = |pod: &Pod| {
+        pod.containers().any(|(_, spec)| storage_limit(spec).is_some())
+            || pod.spec()["volumes"].items().iter().any(|volume| size_limit(volume).is_some())
+    };
+    let mut workers = agent.all_workers();
+    workers.retain(|worker| {
+        worker.allocation().is_some_and(|pod| !pod.is_critical() && has_limit(&pod))
+    });
+    if workers.is_empty() {
+        return;
+    }
+    let containers = agent.runtime.container_stats().await.unwrap_or_default();
+    for worker in workers {
+        if let Some(message) = excess(&worker.pod(), &PodUsage::measure(&worker, &containers).await)
+        {
+            evict(&worker, message, false).await;
+        }
+    }
+}
+
+fn storage_limit(container: &Value) -> Option<u64> {
+    resources::amount(&container["resources"]["limits"], "ephemeral-storage")?.try_into().ok()
+}
+
+/// A tmpfs enforces its size by itself.
+fn size_limit(volume: &Value) -> Option<u64> {
+    let limit = resources::amount(&volume["emptyDir"], "sizeLimit").filter(|limit| *limit > 0)?;
+    volume["emptyDir"]["medium"].is_null().then_some(limit.unsigned_abs())
+}
+
+fn excess(pod: &Pod, usage: &PodUsage) -> Option<String> {
+    for volume in pod.spec()["volumes"].items() {
+        let used = usage.volumes.get(volume["name"].text()).map_or(0, |usage| usage.bytes);
+        if size_limit(volume).is_some_and(|limit| used > limit) {
+            return Some(format!(
+                "Usage of EmptyDir volume {} exceeds the limit {}. ",
+                volume["name"], volume["emptyDir"]["sizeLimit"]
+            ));
+        }
+    }
+    for (_, spec) in pod.containers() {
+        let used = usage.containers.get(spec["name"].text()).map_or(0, |usage| usage.bytes);
+        if storage_limit(spec).is_some_and(|limit| used > limit) {
+            let limit = &spec["resources"]["limits"]["ephemeral-storage"];
+            return Some(format!(
+                "Container {} exceeded its local ephemeral storage limit {limit}. ",
+                spec["name"].text()
+            ));
+        }
+    }
+    let limit = resources::pod_limits(pod).remove("ephemeral-storage")?;
+    (usage.total().bytes > limit.unsigned_abs()).then(|| {
+        format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. ")
+    })
+}

@@ -1,0 +1,124 @@
+//! The agent's settings.
+
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use isopod_base::files::FileError;
+use isopod_kube_pods::Threshold;
+use serde_json::Value;
+
+use crate::Error;
+
+/// The settings of [`run`](crate::run).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Options {
+    /// The Node's name.
+    pub node_name: String,
+    /// The node's addresses: one, or one of each family.
+    pub node_ips: Vec<IpAddr>,
+    /// Labels to set on the Node.
+    pub node_labels: BTreeMap<String, String>,
+    /// Taints with which a new Node is registered.
+    pub node_taints: Vec<Value>,
+    /// The path of the runtime's CRI socket, with or without `unix://`.
+    pub runtime_endpoint: PathBuf,
+    /// The directory for volumes and plugins.
+    pub root_directory: PathBuf,
+    /// The directory for container logs.
+    pub log_directory: PathBuf,
+    /// The directory of static pod manifests.
+    pub static_pod_directory: Option<PathBuf>,
+    /// The address of the node's HTTPS API.
+    pub listen: SocketAddr,
+    /// The serving certificate and its key; without them, the agent signs its own.
+    pub tls_identity: Option<(PathBuf, PathBuf)>,
+    /// The CA of client certificates; without it, clients need a token.
+    pub client_ca: Option<PathBuf>,
+    /// The addresses of the cluster's DNS.
+    pub cluster_dns: Vec<IpAddr>,
+    /// The cluster's DNS domain.
+    pub cluster_domain: String,
+    /// The cluster's pod CIDRs, to which the runtime need not masquerade traffic.
+    pub cluster_cidrs: Vec<String>,
+    /// The resolver settings that pods inherit; by default the host's.
+    pub resolv_conf: Option<PathBuf>,
+    /// The cgroup in which `kubepods` is created.
+    pub cgroup_root: String,
+    /// Whether systemd manages cgroups, for a runtime that does not report its driver.
+    pub systemd_cgroups: bool,
+    /// The most pods that the node runs.
+    pub max_pods: u32,
+    /// The resources that are kept from pods, as a resource list.
+    pub reserved: Value,
+    /// The thresholds below which pods are evicted.
+    pub eviction_thresholds: Vec<Threshold>,
+    /// The disk usage in percent at which image collection starts, and that at which it stops.
+    pub image_gc_percent: (u8, u8),
+    /// The size at which a container's log is rotated.
+    pub log_max_bytes: u64,
+    /// The number of log files of a container.
+    pub log_max_files: usize,
+    /// Further sysctls that pods may set; a name may end with `*`.
+    pub unsafe_sysctls: Vec<String>,
+    /// The time by which the host's shutdown is delayed to stop pods; zero turns that off.
+    pub shutdown_grace_period: Duration,
+}
+
+impl Options {
+    /// The default of `eviction_thresholds`. A percentage of a large disk would evict too early.
+    pub const EVICTION_DEFAULT: &str =
+        "memory.available<100Mi,nodefs.available<500Mi,imagefs.available<500Mi";
+
+    /// Returns the defaults for a node.
+    pub fn new(node_name: &str, node_ip: IpAddr, runtime_endpoint: impl Into<PathBuf>) -> Self {
+        Self {
+            node_name: node_name.to_owned(),
+            node_ips: vec![node_ip],
+            node_labels: BTreeMap::new(),
+            node_taints: Vec::new(),
+            runtime_endpoint: runtime_endpoint.into(),
+            root_directory: "/var/lib/kubelet".into(),
+            log_directory: "/var/log/pods".into(),
+            static_pod_directory: None,
+            listen: (Ipv4Addr::UNSPECIFIED, 10250).into(),
+            tls_identity: None,
+            client_ca: None,
+            cluster_dns: Vec::new(),
+            cluster_domain: "cluster.local".into(),
+            cluster_cidrs: Vec::new(),
+            resolv_conf: None,
+            cgroup_root: "/".into(),
+            systemd_cgroups: false,
+            max_pods: 110,
+            reserved: Value::Null,
+            eviction_thresholds: Self::EVICTION_DEFAULT.split(',').flat_map(str::parse).collect(),
+            image_gc_percent: (85, 80),
+            log_max_bytes: 10 << 20,
+            log_max_files: 5,
+            unsafe_sysctls: Vec::new(),
+            shutdown_grace_period: Duration::ZERO,
+        }
+    }
+
+    /// Creates the directories, makes their paths canonical, and locks the root directory.
+    pub(crate) fn claim_root_directory(&mut self) -> Result<File, Error> {
+        let create = |path: &Path, mode| {
+            let created = DirBuilder::new().recursive(true).mode(mode).create(path);
+            created.and_then(|()| path.canonicalize()).map_err(FileError::at("create", path))
+        };
+        self.log_directory = create(&self.log_directory, 0o755)?;
+        self.root_directory = create(&self.root_directory, 0o755)?;
+        for name in ["pods", "plugins", "plugins_registry"] {
+            create(&self.root_directory.join(name), 0o750)?;
+        }
+        let path = self.root_directory.join("agent.lock");
+        let file = File::create(&path).map_err(FileError::at("create", &path))?;
+        file.try_lock().map_err(|_| Error::Locked(self.root_directory.clone()))?;
+        Ok(file)
+    }
+}

@@ -1,0 +1,195 @@
+//! The connection to the container runtime, and the events that wake pod workers.
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use isopod_cri::{Client, Code, ImageClient, Response, RuntimeClient, Status, v1};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::agent::Agent;
+
+pub(crate) const POD_UID_LABEL: &str = "io.kubernetes.pod.uid";
+/// The limit of a call that has no duration of its own.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+/// The interval between listings for a runtime without events.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between listings that make up for lost events.
+const RELIST_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(crate) struct Runtime {
+    client: Client,
+    pub(crate) version: v1::VersionResponse,
+    /// The reason for which pods cannot get a network, if there is one.
+    pub(crate) network_problem: watch::Sender<Option<String>>,
+}
+
+/// Awaits a call within [`CALL_TIMEOUT`].
+pub(crate) async fn call<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, String> {
+    call_within(CALL_TIMEOUT, call).await.map_err(|status| status.message().to_owned())
+}
+
+pub(crate) async fn call_within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
+    // Boxing keeps the futures of pod workers small.
+    let expired = |_| Status::deadline_exceeded("context deadline exceeded");
+    timeout(limit, Box::pin(call)).await.map_err(expired)?.map(Response::into_inner)
+}
+
+impl Runtime {
+    /// Waits until the runtime answers.
+    pub(crate) async fn connect(endpoint: &Path) -> Self {
+        let client = Client::new(endpoint);
+        let mut attempts = 0u32;
+        loop {
+            let request = v1::VersionRequest { version: "0.1.0".into() };
+            match call(client.runtime().version(request)).await {
+                Ok(version) => {
+                    return Self { client, version, network_problem: watch::Sender::new(None) };
+                }
+                Err(error) if attempts % 300 == 10 => {
+                    tracing::warn!(endpoint = %endpoint.display(), "waiting for the container runtime: {error}");
+                }
+                Err(_) => {}
+            }
+            attempts = attempts.wrapping_add(1);
+            sleep(RECONNECT_PAUSE).await;
+        }
+    }
+
+    pub(crate) fn pods(&self) -> RuntimeClient {
+        self.client.runtime()
+    }
+
+    pub(crate) fn images(&self) -> ImageClient {
+        self.client.images()
+    }
+
+    /// Returns whether the cgroup driver is systemd, if the runtime reports its driver.
+    pub(crate) async fn uses_systemd(&self) -> Option<bool> {
+        let config = call(self.pods().runtime_config(v1::RuntimeConfigRequest {})).await.ok()?;
+        Some(config.linux?.cgroup_driver() == v1::CgroupDriver::Systemd)
+    }
+
+    pub(crate) async fn status(&self) -> Result<v1::StatusResponse, String> {
+        call(self.pods().status(v1::StatusRequest { verbose: false })).await
+    }
+
+    /// Returns whether the default handler can make mounts read-only recursively.
+    pub(crate) async fn has_recursive_read_only(&self) -> bool {
+        let handlers = self.status().await.unwrap_or_default().runtime_handlers;
+        handlers.iter().any(|it| {
+            it.name.is_empty() && it.features.is_some_and(|it| it.recursive_read_only_mounts)
+        })
+    }
+
+    /// Lists the sandboxes of one pod, or of all.
+    pub(crate) async fn sandboxes(&self, uid: Option<&str>) -> Result<Vec<v1::PodSandbox>, String> {
+        let filter =
+            Some(v1::PodSandboxFilter { label_selector: selector(uid), ..Default::default() });
+        Ok(call(self.pods().list_pod_sandbox(v1::ListPodSandboxRequest { filter })).await?.items)
+    }
+
+    /// Lists the containers of one pod, or of all.
+    pub(crate) async fn containers(&self, uid: Option<&str>) -> Result<Vec<v1::Container>, String> {
+        let filter =
+            Some(v1::ContainerFilter { label_selector: selector(uid), ..Default::default() });
+        Ok(call(self.pods().list_containers(v1::ListContainersRequest { filter }))
+            .await?
+            .containers)
+    }
+
+    pub(crate) async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus, String> {
+        let request = v1::ContainerStatusRequest { container_id: id.to_owned(), verbose: false };
+        let response = call(self.pods().container_status(request)).await?;
+        response.status.ok_or_else(|| format!("the runtime has no status for container {id}"))
+    }
+
+    pub(crate) async fn container_stats(&self) -> Result<Vec<v1::ContainerStats>, String> {
+        let request = v1::ListContainerStatsRequest { filter: Some(Default::default()) };
+        Ok(call(self.pods().list_container_stats(request)).await?.stats)
+    }
+
+    /// Returns the pod's UID, the ID and the state of each sandbox and container.
+    async fn states(&self) -> Result<HashSet<(String, String, i32)>, String> {
+        let sandboxes =
+            self.sandboxes(None).await?.into_iter().map(|it| (it.labels, it.id, it.state));
+        let containers =
+            self.containers(None).await?.into_iter().map(|it| (it.labels, it.id, it.state));
+        let all = sandboxes.chain(containers);
+        Ok(all
+            .filter_map(|(mut labels, id, state)| Some((labels.remove(POD_UID_LABEL)?, id, state)))
+            .collect())
+    }
+}
+
+fn selector(uid: Option<&str>) -> BTreeMap<String, String> {
+    uid.map(|uid| (POD_UID_LABEL.to_owned(), uid.to_owned())).into_iter().collect()
+}
+
+/// Tells workers about changes in the runtime: from its events, and by comparing listings.
+pub(crate) async fn follow_events(agent: Arc<Agent>) {
+    let (interval, mut changes) = watch::channel(POLL_INTERVAL);
+    let stream = async {
+        loop {
+            let status = forward_events(&agent, &interval).await;
+            interval.send_replace(POLL_INTERVAL);
+            if status.code() == Code::Unimplemented {
+                return tracing::info!("the runtime has no container events; polling it instead");
+            }
+            sleep(RECONNECT_PAUSE).await;
+        }
+    };
+    let relist = async {
+        let mut known = HashSet::new();
+        loop {
+            if let Ok(states) = agent.runtime.states().await {
+                let changed = states.symmetric_difference(&known);
+                changed
+                    .filter_map(|(uid, ..)| agent.worker(uid))
+                    .for_each(|worker| worker.invalidate());
+                known = states;
+            }
+            let pause = *changes.borrow_and_update();
+            timeout(pause, changes.changed()).await.ok();
+        }
+    };
+    tokio::join!(stream, relist);
+}
+
+/// Returns the status with which the stream of events ends.
+async fn forward_events(agent: &Agent, interval: &watch::Sender<Duration>) -> Status {
+    let mut events = match agent.runtime.pods().get_container_events(v1::GetEventsRequest {}).await
+    {
+        Ok(response) => response.into_inner(),
+        Err(status) => return status,
+    };
+    interval.send_replace(RELIST_INTERVAL);
+    // Events may have been missed while the stream was down.
+    agent.all_workers().iter().for_each(|worker| worker.invalidate());
+    loop {
+        let event = match events.message().await {
+            Ok(Some(event)) => event,
+            Ok(None) => return Status::unavailable("the stream ended"),
+            Err(status) => return status,
+        };
+        match event.pod_sandbox_status.and_then(|sandbox| sandbox.metadata) {
+            Some(metadata) => {
+                agent.worker(&metadata.uid).iter().for_each(|worker| worker.invalidate())
+            }
+            None => {
+                let workers = agent.all_workers().into_iter();
+                workers
+                    .filter(|worker| worker.owns(&event.container_id))
+                    .for_each(|it| it.invalidate());
+            }
+        }
+    }
+}

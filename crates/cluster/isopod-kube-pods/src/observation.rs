@@ -1,0 +1,212 @@
+//! The state of one pod in the container runtime, with the results of its probes.
+
+use isopod_base::times::Timestamp;
+use isopod_kube_schema::Object;
+use serde_json::Value;
+
+use crate::{Fields, Pod, Role, container_hash};
+
+/// A pod's sandboxes and containers, each newest first.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Observation {
+    /// The sandboxes.
+    pub sandboxes: Vec<Sandbox>,
+    /// The containers of all sandboxes.
+    pub containers: Vec<Container>,
+}
+
+/// A pod sandbox.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Sandbox {
+    /// The runtime's ID.
+    pub id: String,
+    /// The number of earlier sandboxes.
+    pub attempt: u32,
+    /// Whether containers can run in it.
+    pub ready: bool,
+    /// The pod's addresses; empty on the host network.
+    pub ips: Vec<String>,
+}
+
+/// A container's state, as CRI has it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum State {
+    /// Not yet started.
+    Created,
+    /// Running.
+    Running,
+    /// Ended.
+    #[default]
+    Exited,
+    /// Lost by the runtime.
+    Unknown,
+}
+
+/// One run of a container.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Container {
+    /// The runtime's ID.
+    pub id: String,
+    /// The sandbox's ID; empty if only the pod's status remembers the container.
+    pub sandbox_id: String,
+    /// The name in the pod.
+    pub name: String,
+    /// The state.
+    pub state: State,
+    /// The restart count.
+    pub attempt: u32,
+    /// The number of short runs directly before this one, which sets the back-off.
+    pub crashes: u32,
+    /// The [`container_hash`] of the spec that it was created from.
+    pub hash: String,
+    /// The start time; zero if it never started.
+    pub started_at: Timestamp,
+    /// The end time.
+    pub finished_at: Timestamp,
+    /// The exit code.
+    pub exit_code: i32,
+    /// The runtime's reason for the exit, such as `OOMKilled`.
+    pub reason: String,
+    /// The termination message.
+    pub message: String,
+    /// The image's name.
+    pub image: String,
+    /// The image's digest or ID.
+    pub image_ref: String,
+    /// The `resources` that are in force.
+    pub resources: Value,
+    /// The results of probes and hooks.
+    pub health: Health,
+}
+
+/// The agent's own knowledge of a container.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Health {
+    /// The postStart hook is still running.
+    pub in_post_start: bool,
+    /// The startup probe has succeeded.
+    pub started: bool,
+    /// The readiness probe succeeds.
+    pub ready: bool,
+    /// The startup or liveness probe that has failed.
+    pub failed: Option<ProbeKind>,
+    /// The agent stopped the container in order to start it again.
+    pub replace: bool,
+}
+
+/// The three probes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProbeKind {
+    /// `startupProbe`.
+    Startup,
+    /// `livenessProbe`.
+    Liveness,
+    /// `readinessProbe`.
+    Readiness,
+}
+
+impl ProbeKind {
+    /// Returns the container's field that holds the probe.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::Startup => "startupProbe",
+            Self::Liveness => "livenessProbe",
+            Self::Readiness => "readinessProbe",
+        }
+    }
+}
+
+impl Container {
+    /// Returns whether it may have processes.
+    pub fn is_active(&self) -> bool {
+        matches!(self.state, State::Running | State::Unknown)
+    }
+
+    /// Returns whether it runs and has passed its postStart hook and startup probe.
+    pub fn has_started(&self, spec: &Value) -> bool {
+        self.state == State::Running
+            && !self.health.in_post_start
+            && (self.health.started || spec["startupProbe"].is_null())
+    }
+
+    /// Returns whether it has started and passes its readiness probe.
+    pub fn is_ready(&self, spec: &Value) -> bool {
+        self.has_started(spec) && (self.health.ready || spec["readinessProbe"].is_null())
+    }
+
+    /// Returns whether it exited with status 0.
+    pub fn has_succeeded(&self) -> bool {
+        self.state == State::Exited && self.exit_code == 0 && !self.health.replace
+    }
+
+    /// Returns whether the restart policy starts it again after its exit.
+    pub fn will_restart(&self, pod: &Pod, role: Role) -> bool {
+        match (role, pod.spec()["restartPolicy"].text()) {
+            (Role::Ephemeral, _) => false,
+            (Role::Sidecar, _) => true,
+            _ if self.health.replace => true,
+            (_, "Never") => false,
+            (Role::Init, _) | (_, "OnFailure") => self.exit_code != 0,
+            _ => true,
+        }
+    }
+}
+
+impl Observation {
+    /// Returns the newest sandbox if it is ready.
+    pub fn ready_sandbox(&self) -> Option<&Sandbox> {
+        self.sandboxes.first().filter(|sandbox| sandbox.ready)
+    }
+
+    /// Returns the runs of a container, newest first.
+    pub fn runs<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Container> {
+        self.containers.iter().filter(move |container| container.name == name)
+    }
+
+    /// Returns the newest run of a container.
+    pub fn latest(&self, name: &str) -> Option<&Container> {
+        self.runs(name).next()
+    }
+
+    /// Returns the newest run of a container, if it is in the newest sandbox.
+    pub fn current(&self, name: &str) -> Option<&Container> {
+        let sandbox = self.sandboxes.first()?;
+        self.latest(name).filter(|container| container.sandbox_id == sandbox.id)
+    }
+
+    /// Adds the containers that `status` reports and the runtime no longer has, so that a finished
+    /// container does not run again and restart counts do not fall.
+    pub fn recall(&mut self, pod: &Pod, status: &Value) {
+        for (role, spec) in pod.containers() {
+            let name = spec["name"].text();
+            let Some(reported) = status.find(role.status_field(), "name", name) else { continue };
+            let Some((_, id)) = reported["containerID"].text().split_once("://") else { continue };
+            let attempt = u32::try_from(reported.number("restartCount").unwrap_or(0)).unwrap_or(0);
+            if self.runs(name).any(|run| run.attempt >= attempt) {
+                continue;
+            }
+            let mut lost = Container {
+                id: id.to_owned(),
+                name: name.to_owned(),
+                attempt,
+                hash: container_hash(spec),
+                exit_code: 137,
+                reason: "ContainerStatusUnknown".into(),
+                message: "The container could not be located when the pod was terminated".into(),
+                image: reported["image"].text().to_owned(),
+                image_ref: reported["imageID"].text().to_owned(),
+                ..Container::default()
+            };
+            let state = if reported["state"]["waiting"].is_null() { "state" } else { "lastState" };
+            if let ended @ Value::Object(_) = &reported[state]["terminated"] {
+                lost.exit_code =
+                    i32::try_from(ended.number("exitCode").unwrap_or(0)).unwrap_or(137);
+                lost.reason = ended["reason"].text().to_owned();
+                lost.message = ended["message"].text().to_owned();
+                lost.started_at = ended.time("startedAt").unwrap_or_default();
+                lost.finished_at = ended.time("finishedAt").unwrap_or_default();
+            }
+            self.containers.insert(0, lost);
+        }
+    }
+}

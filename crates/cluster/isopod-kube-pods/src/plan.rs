@@ -1,0 +1,208 @@
+//! The planner: the next steps that bring a pod's containers to its spec.
+
+use std::time::Duration;
+
+use isopod_base::times::Timestamp;
+use isopod_kube_schema::Object;
+use serde_json::Value;
+
+use crate::{Container, Fields, Observation, Pod, ProbeKind, Role, State, container_hash};
+
+const BACKOFF_FIRST: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// A run of this length resets the back-off.
+const STABLE_RUN: Duration = Duration::from_secs(600);
+
+/// One step of a plan. The agent takes the steps in order, then observes and plans again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Stops all containers and the sandbox for good: the pod has run to its end.
+    Finish,
+    /// Stops whatever is left of earlier sandboxes, and runs a new one.
+    RunSandbox {
+        /// The number of earlier sandboxes.
+        attempt: u32,
+    },
+    /// Stops a container.
+    Stop {
+        /// The container's ID.
+        id: String,
+        /// The cause.
+        cause: StopCause,
+    },
+    /// Applies the spec's resources to a running container.
+    Resize {
+        /// The container's ID.
+        id: String,
+    },
+    /// Creates and starts a container.
+    Start {
+        /// The container's name.
+        name: String,
+        /// Its restart count.
+        attempt: u32,
+        /// The number of short runs directly before it.
+        crashes: u32,
+    },
+    /// Waits before a container restarts.
+    BackOff {
+        /// The container's name.
+        name: String,
+        /// The whole delay.
+        delay: Duration,
+        /// The part of the delay that is left.
+        remaining: Duration,
+    },
+    /// Removes a container that has no processes, with its log.
+    Remove {
+        /// The container's ID.
+        id: String,
+    },
+    /// Removes an earlier sandbox that has no containers.
+    RemoveSandbox {
+        /// The sandbox's ID.
+        id: String,
+    },
+}
+
+/// The reason to stop one container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StopCause {
+    /// Its image changed.
+    SpecChanged,
+    /// A resource changed whose resize policy is `RestartContainer`.
+    Resized,
+    /// Its startup or liveness probe failed.
+    Probe(ProbeKind),
+    /// The runtime does not know its state.
+    Unknown,
+}
+
+/// Returns the steps for a pod that is meant to run.
+pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
+    if outcome(pod, observed).is_some() {
+        return vec![Step::Finish];
+    }
+    if observed.ready_sandbox().is_none() {
+        let has_run = observed.containers.iter().any(|run| run.state != State::Created);
+        if has_run && pod.spec()["restartPolicy"] == "Never" {
+            return vec![Step::Finish];
+        }
+        let attempt = observed.sandboxes.first().map_or(0, |sandbox| sandbox.attempt + 1);
+        return vec![Step::RunSandbox { attempt }];
+    }
+    let mut steps = garbage(observed);
+    let reached = progress(pod, observed);
+    let mut blocked = false;
+    for (index, (role, spec)) in pod.containers().enumerate() {
+        let passed = index < reached;
+        if (blocked && role != Role::Ephemeral) || (passed && role == Role::Init) {
+            continue;
+        }
+        steps.extend(container_step(pod, role, spec, observed, now));
+        let current = observed.current(spec["name"].text());
+        blocked |= match role {
+            Role::Init => !current.is_some_and(Container::has_succeeded),
+            Role::Sidecar => !passed && !current.is_some_and(|run| run.has_started(spec)),
+            Role::Regular | Role::Ephemeral => false,
+        };
+    }
+    steps
+}
+
+/// Returns `Succeeded` or `Failed` if no init or regular container will run again.
+pub(crate) fn outcome(pod: &Pod, observed: &Observation) -> Option<&'static str> {
+    let ended = |role, spec: &Value| {
+        let run = observed.latest(spec["name"].text());
+        run.filter(|run| run.state == State::Exited && !run.will_restart(pod, role))
+    };
+    let of = |wanted| pod.containers().filter(move |(role, _)| *role == wanted);
+    if of(Role::Init).any(|(role, spec)| ended(role, spec).is_some_and(|run| run.exit_code != 0)) {
+        return Some("Failed");
+    }
+    let runs: Option<Vec<_>> = of(Role::Regular).map(|(role, spec)| ended(role, spec)).collect();
+    Some(if runs?.iter().all(|run| run.exit_code == 0) { "Succeeded" } else { "Failed" })
+}
+
+/// Returns the position of the last container that the newest sandbox has seen. Initialization
+/// does not go back behind it.
+fn progress(pod: &Pod, observed: &Observation) -> usize {
+    let seen = pod.containers().enumerate().filter(|(_, (role, spec))| {
+        *role != Role::Ephemeral && observed.current(spec["name"].text()).is_some()
+    });
+    seen.last().map_or(0, |(index, _)| index)
+}
+
+fn container_step(
+    pod: &Pod,
+    role: Role,
+    spec: &Value,
+    observed: &Observation,
+    now: Timestamp,
+) -> Option<Step> {
+    let name = spec["name"].text();
+    let start = |attempt, crashes| Some(Step::Start { name: name.to_owned(), attempt, crashes });
+    let Some(run) = observed.latest(name) else { return start(0, 0) };
+    let stop = |cause| Some(Step::Stop { id: run.id.clone(), cause });
+    let changed = run.hash != container_hash(spec);
+    let in_old_sandbox = observed.current(name).is_none();
+    match run.state {
+        State::Created => start(run.attempt, run.crashes),
+        State::Unknown => stop(StopCause::Unknown),
+        State::Running if changed => stop(StopCause::SpecChanged),
+        State::Running => match run.health.failed {
+            Some(kind) => stop(StopCause::Probe(kind)),
+            None => resize_step(spec, run),
+        },
+        State::Exited if role == Role::Init && in_old_sandbox => start(run.attempt + 1, 0),
+        State::Exited if !run.will_restart(pod, role) => None,
+        State::Exited if changed || (run.health.replace && run.health.failed.is_none()) => {
+            start(run.attempt + 1, 0)
+        }
+        State::Exited => {
+            let stable = run.started_at.nanos() > 0
+                && run.started_at.elapsed_at(run.finished_at) >= STABLE_RUN;
+            let crashes = if stable { 0 } else { run.crashes };
+            let delay = backoff(crashes);
+            match delay.saturating_sub(run.finished_at.elapsed_at(now)) {
+                Duration::ZERO => start(run.attempt + 1, crashes + 1),
+                remaining => Some(Step::BackOff { name: name.to_owned(), delay, remaining }),
+            }
+        }
+    }
+}
+
+/// Returns the delay after a number of consecutive failures: none, then 10 s, doubling to 5 min.
+pub fn backoff(failures: u32) -> Duration {
+    match failures {
+        0 => Duration::ZERO,
+        _ => (BACKOFF_FIRST * (1 << (failures - 1).min(8))).min(BACKOFF_MAX),
+    }
+}
+
+fn resize_step(spec: &Value, run: &Container) -> Option<Step> {
+    let changed = crate::resources::resized(&run.resources, &spec["resources"]);
+    let restarts = changed.iter().any(|resource| {
+        let policy = spec.find("resizePolicy", "resourceName", resource);
+        policy.is_some_and(|policy| policy["restartPolicy"] == "RestartContainer")
+    });
+    let id = run.id.clone();
+    if restarts {
+        return Some(Step::Stop { id, cause: StopCause::Resized });
+    }
+    (!changed.is_empty()).then_some(Step::Resize { id })
+}
+
+/// Keeps two runs of each container, for `lastState` and `logs --previous`.
+fn garbage(observed: &Observation) -> Vec<Step> {
+    let known = observed.containers.iter().filter(|run| !run.sandbox_id.is_empty());
+    let dead = known.filter(|run| {
+        let is_old = observed.runs(&run.name).skip(2).any(|old| old.id == run.id);
+        run.state == State::Created || (run.state == State::Exited && is_old)
+    });
+    let empty = (observed.sandboxes.iter().skip(1))
+        .filter(|sandbox| observed.containers.iter().all(|run| run.sandbox_id != sandbox.id));
+    dead.map(|run| Step::Remove { id: run.id.clone() })
+        .chain(empty.map(|sandbox| Step::RemoveSandbox { id: sandbox.id.clone() }))
+        .collect()
+}

@@ -1,0 +1,122 @@
+//! A client of CSI node plugins and of their registration sockets.
+
+pub mod messages;
+mod record;
+
+use std::path::Path;
+use std::time::Duration;
+
+use http::uri::PathAndQuery;
+use prost::Message;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status};
+
+use crate::Error;
+use messages::{NodeCapabilities, NodeInfo, PluginInfo, RegistrationStatus};
+pub use record::Record;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A connection to a plugin's socket. It connects at the first call, and again after a failure.
+#[derive(Debug, Clone)]
+pub struct Plugin(Channel);
+
+/// The optional parts of the node service that a driver has.
+#[derive(Debug, Clone, Copy)]
+pub struct Capabilities {
+    /// `STAGE_UNSTAGE_VOLUME`.
+    pub stages: bool,
+    /// `SINGLE_NODE_MULTI_WRITER`.
+    pub counts_writers: bool,
+    /// `VOLUME_MOUNT_GROUP`: the driver applies `fsGroup` itself.
+    pub applies_group: bool,
+}
+
+impl Plugin {
+    /// Creates a client for a unix socket.
+    pub fn new(socket: &Path) -> Result<Self, Error> {
+        let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()));
+        Ok(Self(endpoint.map_err(unavailable)?.timeout(CALL_TIMEOUT).connect_lazy()))
+    }
+
+    /// Asks a registration socket which plugin it stands for.
+    pub async fn info(&self) -> Result<PluginInfo, Error> {
+        self.call("/pluginregistration.Registration/GetInfo", ()).await
+    }
+
+    /// Tells a registration socket the outcome: an error message, or none.
+    pub async fn notify(&self, error: Option<String>) -> Result<(), Error> {
+        let status = RegistrationStatus {
+            plugin_registered: error.is_none(),
+            error: error.unwrap_or_default(),
+        };
+        self.call("/pluginregistration.Registration/NotifyRegistrationStatus", status).await
+    }
+
+    /// Calls `NodeGetInfo`.
+    pub async fn node_info(&self) -> Result<NodeInfo, Error> {
+        self.call("/csi.v1.Node/NodeGetInfo", ()).await
+    }
+
+    /// Calls `NodeGetCapabilities`.
+    pub async fn capabilities(&self) -> Result<Capabilities, Error> {
+        let listed: NodeCapabilities = self.call("/csi.v1.Node/NodeGetCapabilities", ()).await?;
+        let has =
+            |value| listed.capabilities.iter().flat_map(|it| &it.rpc).any(|rpc| rpc.value == value);
+        Ok(Capabilities { stages: has(1), counts_writers: has(5), applies_group: has(6) })
+    }
+
+    /// Calls `NodeStageVolume`.
+    pub async fn stage(&self, request: messages::NodeStageVolume) -> Result<(), Error> {
+        self.call("/csi.v1.Node/NodeStageVolume", request).await
+    }
+
+    /// Calls `NodePublishVolume`.
+    pub async fn publish(&self, request: messages::NodePublishVolume) -> Result<(), Error> {
+        self.call("/csi.v1.Node/NodePublishVolume", request).await
+    }
+
+    /// Calls `NodeUnpublishVolume`.
+    pub async fn unpublish(&self, volume_id: &str, target: &Path) -> Result<(), Error> {
+        self.call("/csi.v1.Node/NodeUnpublishVolume", volume_at(volume_id, target)).await
+    }
+
+    /// Calls `NodeUnstageVolume`.
+    pub async fn unstage(&self, volume_id: &str, staging: &Path) -> Result<(), Error> {
+        self.call("/csi.v1.Node/NodeUnstageVolume", volume_at(volume_id, staging)).await
+    }
+
+    async fn call<Q, R>(&self, method: &'static str, request: Q) -> Result<R, Error>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
+        let mut grpc = tonic::client::Grpc::new(self.0.clone());
+        grpc.ready().await.map_err(unavailable)?;
+        let (path, codec) = (PathAndQuery::from_static(method), tonic_prost::ProstCodec::default());
+        let response = grpc.unary(Request::new(request), path, codec).await;
+        Ok(response.map_err(|status| Error::Csi(status.into()))?.into_inner())
+    }
+}
+
+impl Capabilities {
+    /// Returns CSI's access mode for a PersistentVolume's.
+    pub fn access_mode(self, mode: &str) -> messages::Enumerated {
+        let value = match mode {
+            "ReadOnlyMany" => 3,
+            "ReadWriteMany" => 5,
+            "ReadWriteOncePod" if self.counts_writers => 6,
+            _ if self.counts_writers => 7,
+            _ => 1,
+        };
+        messages::Enumerated { value }
+    }
+}
+
+fn volume_at(volume_id: &str, path: &Path) -> messages::VolumeAtPath {
+    messages::VolumeAtPath { volume_id: volume_id.to_owned(), path: path.display().to_string() }
+}
+
+fn unavailable(error: tonic::transport::Error) -> Error {
+    Error::Csi(Status::unavailable(isopod_base::chain(&error).to_string()).into())
+}

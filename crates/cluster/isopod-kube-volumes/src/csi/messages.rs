@@ -1,0 +1,131 @@
+//! The fields of the CSI v1 node service and of the kubelet's plugin registration that are used.
+//!
+//! A `oneof` is written as its optional members, which is the same on the wire.
+
+#![expect(missing_docs, reason = "the CSI specification defines each field")]
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+
+type Strings = BTreeMap<String, String>;
+
+#[derive(Clone, Message)]
+pub struct PluginInfo {
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    #[prost(string, tag = "2")]
+    pub name: String,
+    #[prost(string, tag = "3")]
+    pub endpoint: String,
+    #[prost(string, repeated, tag = "4")]
+    pub supported_versions: Vec<String>,
+}
+
+#[derive(Clone, Message)]
+pub struct RegistrationStatus {
+    #[prost(bool, tag = "1")]
+    pub plugin_registered: bool,
+    #[prost(string, tag = "2")]
+    pub error: String,
+}
+
+#[derive(Clone, Message)]
+pub struct NodeInfo {
+    #[prost(string, tag = "1")]
+    pub node_id: String,
+    #[prost(int64, tag = "2")]
+    pub max_volumes_per_node: i64,
+    #[prost(message, optional, tag = "3")]
+    pub accessible_topology: Option<Topology>,
+}
+
+#[derive(Clone, Message)]
+pub struct Topology {
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub segments: Strings,
+}
+
+#[derive(Clone, Message)]
+pub struct NodeCapabilities {
+    #[prost(message, repeated, tag = "1")]
+    pub capabilities: Vec<NodeCapability>,
+}
+
+#[derive(Clone, Message)]
+pub struct NodeCapability {
+    #[prost(message, optional, tag = "1")]
+    pub rpc: Option<Enumerated>,
+}
+
+/// A message whose only field is an enumeration: `AccessMode` and `NodeServiceCapability.RPC`.
+#[derive(Clone, Message)]
+pub struct Enumerated {
+    #[prost(int32, tag = "1")]
+    pub value: i32,
+}
+
+#[derive(Clone, Message)]
+pub struct VolumeCapability {
+    #[prost(message, optional, tag = "2")]
+    pub mount: Option<MountVolume>,
+    #[prost(message, optional, tag = "3")]
+    pub access_mode: Option<Enumerated>,
+}
+
+#[derive(Clone, Message)]
+pub struct MountVolume {
+    #[prost(string, tag = "1")]
+    pub fs_type: String,
+    #[prost(string, repeated, tag = "2")]
+    pub mount_flags: Vec<String>,
+    #[prost(string, tag = "3")]
+    pub volume_mount_group: String,
+}
+
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub struct NodeStageVolume {
+    #[prost(string, tag = "1")]
+    pub volume_id: String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub publish_context: Strings,
+    #[prost(string, tag = "3")]
+    pub staging_target_path: String,
+    #[prost(message, optional, tag = "4")]
+    pub volume_capability: Option<VolumeCapability>,
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub secrets: Strings,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub volume_context: Strings,
+}
+
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub struct NodePublishVolume {
+    #[prost(string, tag = "1")]
+    pub volume_id: String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub publish_context: Strings,
+    #[prost(string, tag = "3")]
+    pub staging_target_path: String,
+    #[prost(string, tag = "4")]
+    pub target_path: String,
+    #[prost(message, optional, tag = "5")]
+    pub volume_capability: Option<VolumeCapability>,
+    #[prost(bool, tag = "6")]
+    pub readonly: bool,
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub secrets: Strings,
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub volume_context: Strings,
+}
+
+/// The request of `NodeUnpublishVolume` and of `NodeUnstageVolume`.
+#[derive(Clone, Message)]
+pub struct VolumeAtPath {
+    #[prost(string, tag = "1")]
+    pub volume_id: String,
+    #[prost(string, tag = "2")]
+    pub path: String,
+}

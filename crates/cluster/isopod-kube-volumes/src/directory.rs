@@ -1,0 +1,103 @@
+//! A pod's directory on the node, and the volumes that live in it.
+
+use std::fs::{self, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use crate::{Error, at, mounts};
+
+/// `ROOT/pods/UID`.
+#[derive(Debug, Clone)]
+pub struct PodDirectory(PathBuf);
+
+/// The storage behind a volume in a pod's directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Medium {
+    /// The node's file system.
+    Disk,
+    /// A tmpfs.
+    Memory {
+        /// Its size.
+        size_bytes: u64,
+    },
+}
+
+impl PodDirectory {
+    /// Names a pod's directory. `root` must be canonical, as the mount table's paths are.
+    pub fn new(root: &Path, uid: &str) -> Self {
+        Self(root.join("pods").join(uid))
+    }
+
+    /// Returns the UIDs of the pods that have a directory.
+    pub fn list(root: &Path) -> Vec<String> {
+        let entries = fs::read_dir(root.join("pods")).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    }
+
+    /// Returns the path.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Returns the directory of a volume. `plugin` is its type, such as `empty-dir`.
+    pub fn volume(&self, plugin: &str, name: &str) -> PathBuf {
+        self.0.join(format!("volumes/kubernetes.io~{plugin}")).join(name)
+    }
+
+    /// Returns the mount point for the `subPath` of a container's `index`th volume mount.
+    pub fn subpath(&self, volume: &str, container: &str, index: usize) -> PathBuf {
+        self.0.join(format!("volume-subpaths/{volume}/{container}/{index}"))
+    }
+
+    /// Unmounts the `subPath` mounts, which keep their volumes busy.
+    pub fn unmount_subpaths(&self) -> Result<(), Error> {
+        let subpaths = self.0.join("volume-subpaths");
+        if subpaths.exists() { mounts::unmount_below(&subpaths) } else { Ok(()) }
+    }
+
+    /// Unmounts and deletes all volumes. It deletes nothing while a mount is left, because that
+    /// would reach into a persistent volume. CSI volumes must be unpublished first.
+    pub fn remove_volumes(&self) -> Result<(), Error> {
+        self.unmount_subpaths()?;
+        if self.0.join("volumes").exists() {
+            mounts::unmount_below(&self.0)?;
+        }
+        ["volume-subpaths", "volumes"].iter().try_for_each(|name| remove_tree(&self.0.join(name)))
+    }
+
+    /// Deletes the volumes and the directory.
+    pub fn remove(&self) -> Result<(), Error> {
+        self.remove_volumes()?;
+        remove_tree(&self.0)
+    }
+}
+
+pub(crate) fn remove_tree(path: &Path) -> Result<(), Error> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(at("remove", path)(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Creates a volume that anyone may write, unless it exists. With `fs_group`, new files in it
+/// belong to that group.
+pub fn create_volume(path: &Path, medium: Medium, fs_group: Option<u32>) -> Result<(), Error> {
+    let mode = if fs_group.is_some() { 0o2777 } else { 0o777 };
+    if !path.exists() {
+        // A pod may change the mode later, so it is set only once, before the volume appears.
+        let new = path.with_added_extension("new~");
+        fs::create_dir_all(&new)
+            .and_then(|()| std::os::unix::fs::chown(&new, None, fs_group))
+            .and_then(|()| fs::set_permissions(&new, Permissions::from_mode(mode)))
+            .and_then(|()| fs::rename(&new, path))
+            .map_err(at("create", path))?;
+    }
+    match medium {
+        Medium::Memory { size_bytes } if !mounts::is_mount_point(path) => {
+            let (mode, gid) = (mode | 0o1000, fs_group.unwrap_or(0));
+            mounts::mount_tmpfs(path, &format!("size={size_bytes},mode={mode:o},gid={gid}"))
+        }
+        _ => Ok(()),
+    }
+}
