@@ -1,1 +1,102 @@
 //! Services, DNS, Ingress and the other built-in add-ons of a cluster.
+//!
+//! Each add-on is a task that follows the Kubernetes API and drives a part of the host. The
+//! decisions are made by `isopod-kube-network` and `isopod-kube-ingress`.
+//!
+//! ```no_run
+//! # async fn example(options: isopod_kube_addons::Options) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+//! use isopod_kube_client::{Client, Config};
+//!
+//! isopod_kube_addons::run(Client::new(&Config::load(None, None)?, "example")?, options).await
+//! # }
+//! ```
+
+mod balancer;
+mod context;
+mod dns;
+mod health;
+mod host;
+mod http;
+mod ingress;
+mod manifests;
+mod metrics;
+mod policy;
+mod services;
+mod storage;
+mod table;
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use isopod_kube_client::{Client, Informers, Recorder};
+use tokio::task::JoinSet;
+
+use crate::context::Context;
+
+type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
+type Addon = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
+
+/// The settings of the add-ons.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// This machine's node. Without one, only the manifests folder is applied.
+    pub node_name: Option<String>,
+    /// The node's addresses, the primary one first.
+    pub node_ips: Vec<IpAddr>,
+    /// The add-ons that are turned off: k3s's names, `kube-proxy` and `network-policy`.
+    pub disabled: Vec<String>,
+    /// The ranges of pod addresses.
+    pub cluster_cidrs: Vec<String>,
+    /// The ranges of Service addresses.
+    pub service_cidrs: Vec<String>,
+    /// The addresses of cluster DNS.
+    pub cluster_dns: Vec<IpAddr>,
+    /// The cluster's DNS domain.
+    pub cluster_domain: String,
+    /// The resolver configuration to forward to, in place of the host's.
+    pub resolv_conf: Option<PathBuf>,
+    /// The folder of manifests to apply.
+    pub manifests: Option<PathBuf>,
+    /// The directory of the default storage class's volumes.
+    pub storage_directory: PathBuf,
+    /// The directory with `ca.crt`, and `kubelet-client.crt` and `.key` for calls of kubelets.
+    pub pki_directory: Option<PathBuf>,
+}
+
+/// Runs the add-ons. One that fails is logged and does not stop the others, so this returns only
+/// after a panic.
+pub async fn run(client: Client, options: Options) -> Result<()> {
+    let recorder =
+        Recorder::start(&client, "isopod-addons", options.node_name.as_deref().unwrap_or_default());
+    let context =
+        Arc::new(Context { informers: Informers::new(&client), client, recorder, options });
+    let dns_sockets = dns::bind(&context);
+    let dns_slices = dns_sockets.iter().flatten().flat_map(dns::Sockets::slice).collect();
+    let addons: [(&str, Addon); 9] = [
+        ("kube-proxy", Box::pin(services::run(context.clone(), dns_slices))),
+        ("kube-proxy", Box::pin(health::run(context.clone()))),
+        ("network-policy", Box::pin(policy::run(context.clone()))),
+        ("coredns", Box::pin(dns::run(context.clone(), dns_sockets))),
+        ("servicelb", Box::pin(balancer::run(context.clone()))),
+        ("traefik", Box::pin(ingress::run(context.clone()))),
+        ("metrics-server", Box::pin(metrics::run(context.clone()))),
+        ("local-storage", Box::pin(storage::run(context.clone()))),
+        ("manifests", Box::pin(manifests::run(context.clone()))),
+    ];
+    let mut tasks = JoinSet::new();
+    for (name, addon) in addons {
+        tasks.spawn(async move { (name, addon.await) });
+    }
+    while let Some(ended) = tasks.join_next().await {
+        match ended? {
+            (_, Err(error)) if error.is::<tokio::task::JoinError>() => return Err(error),
+            (addon, Err(error)) => {
+                tracing::error!(addon, "stopped: {}", isopod_base::chain(&*error))
+            }
+            (_, Ok(())) => {}
+        }
+    }
+    std::future::pending().await
+}

@@ -1,0 +1,126 @@
+//! The load balancer (`servicelb`): a LoadBalancer Service gets the addresses of the nodes.
+//!
+//! This module only reserves the ports and writes the status. The rules of Services then translate
+//! those addresses directly, so no proxy hides the client.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use isopod_kube_client::{Key, Object, Resource, WorkQueue};
+use isopod_kube_network::{TCP, UDP, parse_all, port_number, protocol_of};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use serde_json::Value;
+
+use crate::Result;
+use crate::context::{Context, settle};
+
+/// A port of the node: whether it is IPv6, the protocol, and the number.
+type Port = (bool, u8, u16);
+
+struct Balancer {
+    context: Arc<Context>,
+    /// Sockets that are bound and never used. They keep a Service from taking over the port of a
+    /// program on the host, or of another Service.
+    reservations: HashMap<Key, BTreeMap<Port, OwnedFd>>,
+}
+
+pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
+    if !context.is_enabled("servicelb") {
+        return Ok(());
+    }
+    context.services_synced().await;
+    let (services, queue) = (context.informers.get(&Resource::SERVICES), WorkQueue::new());
+    let enqueue_all = {
+        let (services, queue) = (services.clone(), queue.clone());
+        move || {
+            let mut balanced = services.list();
+            balanced.retain(|service| is_balanced(service));
+            // Services that had their ports before a restart get them again.
+            balanced.sort_by_key(|service| {
+                service["status"]["loadBalancer"]["ingress"].items().is_empty()
+            });
+            balanced.iter().for_each(|service| queue.add(service.key()));
+        }
+    };
+    enqueue_all();
+    context.on_node_change(enqueue_all.clone());
+    let changed = queue.clone();
+    services.on_change(move |change| {
+        if change.sides().any(|service| is_balanced(service)) {
+            changed.add(change.object().key());
+        }
+    });
+    let mut balancer = Balancer { context, reservations: HashMap::new() };
+    loop {
+        let key = queue.next().await;
+        let result = match services.get(&key).filter(|service| is_balanced(service)) {
+            Some(service) => balancer.reconcile(&service).await,
+            None => {
+                balancer.reservations.remove(&key);
+                enqueue_all();
+                Ok(())
+            }
+        };
+        settle(&queue, &key, &format!("open the load balancer of {key}"), result);
+    }
+}
+
+fn is_balanced(service: &Value) -> bool {
+    service["spec"]["type"] == "LoadBalancer" && service["spec"]["loadBalancerClass"].is_null()
+}
+
+impl Balancer {
+    async fn reconcile(&mut self, service: &Value) -> Result<()> {
+        let cluster_ips: Vec<IpAddr> = parse_all(&service["spec"]["clusterIPs"]);
+        let mut addresses = self.context.public_addresses();
+        addresses.retain(|address| cluster_ips.iter().any(|ip| ip.is_ipv6() == address.is_ipv6()));
+        let reserved = self.reserve(service, &addresses);
+        if let Err(message) = &reserved {
+            self.context.recorder.warning(service, "SyncLoadBalancerFailed", message);
+            addresses.clear();
+        }
+        self.context.publish(&Resource::SERVICES, service, &addresses).await?;
+        Ok(reserved?)
+    }
+
+    /// Reserves all of a Service's ports, or none.
+    fn reserve(&mut self, service: &Value, addresses: &[IpAddr]) -> Result<(), String> {
+        let mut held = self.reservations.remove(&service.key()).unwrap_or_default();
+        let mut sockets = BTreeMap::new();
+        for (address, spec) in addresses
+            .iter()
+            .flat_map(|a| service["spec"]["ports"].items().iter().map(move |p| (a, p)))
+        {
+            let Some(number) = port_number(&spec["port"]) else { continue };
+            let port = (address.is_ipv6(), protocol_of(spec), number);
+            // An SCTP socket would load the kernel's SCTP module, which breaks user-space stacks.
+            if sockets.contains_key(&port) || ![TCP, UDP].contains(&port.1) {
+                continue;
+            }
+            let socket = held.remove(&port).map_or_else(|| bind(port), Ok).map_err(|error| {
+                let (protocol, node) = (spec["protocol"].text(), self.context.node_name());
+                format!("Port {number}/{protocol} is not available on node {node}: {error}")
+            })?;
+            sockets.insert(port, socket);
+        }
+        self.reservations.insert(service.key(), sockets);
+        Ok(())
+    }
+}
+
+fn bind((v6, protocol, port): Port) -> io::Result<OwnedFd> {
+    let (family, any) = match v6 {
+        true => (AddressFamily::INET6, IpAddr::from([0; 16])),
+        false => (AddressFamily::INET, IpAddr::from([0; 4])),
+    };
+    let kind = if protocol == UDP { SocketType::DGRAM } else { SocketType::STREAM };
+    let socket = rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, None)?;
+    if v6 {
+        sockopt::set_ipv6_v6only(&socket, true)?;
+    }
+    rustix::net::bind(&socket, &SocketAddr::new(any, port))?;
+    Ok(socket)
+}

@@ -1,0 +1,70 @@
+//! Reads the kubelets' summaries when a client asks, so that an idle cluster does no work.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use http::Method;
+use isopod_kube_client::{Client, Key, Resource};
+use serde_json::Value;
+
+use super::usage::{Report, Sample};
+use crate::Result;
+use crate::context::lock;
+
+/// How long a report is served before the node is read again.
+const FRESH: Duration = Duration::from_secs(5);
+/// The longest window of a CPU rate. With only an older sample, two new ones are taken.
+const WINDOW_MAX: Duration = Duration::from_secs(50);
+const WINDOW_MIN: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Scraped {
+    at: Instant,
+    sample: Sample,
+    report: Arc<Report>,
+}
+
+type Slot = Arc<tokio::sync::Mutex<Option<Scraped>>>;
+
+/// The last sample of each node.
+#[derive(Default)]
+pub(super) struct Scraper {
+    nodes: Mutex<HashMap<String, Slot>>,
+}
+
+impl Scraper {
+    /// Returns a node's current usage. Concurrent callers share one reading.
+    pub(super) async fn report(&self, client: &Client, node: &str) -> Result<Arc<Report>> {
+        let slot = Arc::clone(lock(&self.nodes).entry(node.to_owned()).or_default());
+        let mut slot = slot.lock().await;
+        if let Some(last) = slot.as_ref().filter(|last| last.at.elapsed() < FRESH) {
+            return Ok(Arc::clone(&last.report));
+        }
+        let (earlier, began) = match slot.take().filter(|last| last.at.elapsed() < WINDOW_MAX) {
+            Some(last) => (last.sample, last.at),
+            None => {
+                let first = (read(client, node).await?, Instant::now());
+                tokio::time::sleep(WINDOW_MIN).await;
+                first
+            }
+        };
+        let (sample, at) = (read(client, node).await?, Instant::now());
+        let report = Arc::new(sample.since(&earlier, (at - began).as_millis() as u64));
+        *slot = Some(Scraped { at, sample, report: Arc::clone(&report) });
+        Ok(report)
+    }
+
+    /// Forgets the nodes that no longer exist.
+    pub(super) fn retain(&self, exists: impl Fn(&str) -> bool) {
+        lock(&self.nodes).retain(|name, _| exists(name));
+    }
+}
+
+async fn read(client: &Client, node: &str) -> Result<Sample> {
+    let node = Resource::NODES.path(&Key::new("", node));
+    let path = format!("{node}/proxy/stats/summary?only_cpu_and_memory=true");
+    let summary =
+        tokio::time::timeout(TIMEOUT, client.send(Method::GET, &path, &Value::Null)).await??;
+    Ok(Sample::read(&summary))
+}

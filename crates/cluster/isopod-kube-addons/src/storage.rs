@@ -1,0 +1,260 @@
+//! The default storage class (`local-storage`): each volume is a file system of the claimed size.
+//!
+//! A volume is `NAME/disk.img` mounted on `NAME/mount`. Pods get `NAME/mount/data`, which exists
+//! only inside the file system, so that nothing is written to the host's disk while it is unmounted.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use isopod_images::Disk;
+use isopod_kube_client::{Key, Object, Resource, WorkQueue};
+use isopod_kube_schema::Quantity;
+use rustix::fs::{AtFlags, Mode};
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+
+use crate::Result;
+use crate::context::{Context, Existing, settle};
+
+const CLASS: &str = "local-path";
+const PROVISIONER: &str = "rancher.io/local-path";
+const CLAIM_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+const NODE_ANNOTATION: &str = "local.path.provisioner/selected-node";
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+const DATA: &str = "mount/data";
+/// The smallest file system that has a journal.
+const MIN_BYTES: u64 = 2 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Job {
+    /// Mounts the volumes that exist, as after a reboot.
+    Mount,
+    Provision(Key),
+    Reclaim(Key),
+}
+
+pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
+    if context.options.node_name.is_none() {
+        return Ok(());
+    }
+    let queue = WorkQueue::new();
+    queue.add(Job::Mount);
+    let work = async {
+        loop {
+            let job = queue.next().await;
+            let directory = context.options.storage_directory.clone();
+            let result = match &job {
+                Job::Mount => spawn_blocking(move || mount_all(&directory)).await?,
+                Job::Provision(key) => provision(&context, key).await,
+                Job::Reclaim(key) => reclaim(&context, key).await,
+            };
+            settle(&queue, &job, "manage a local volume", result);
+        }
+    };
+    tokio::join!(work, watch(&context, &queue)).0
+}
+
+async fn watch(context: &Context, queue: &WorkQueue<Job>) {
+    if !context.is_enabled("local-storage") {
+        return context.uninstall(&Resource::STORAGE_CLASSES, &Key::new("", CLASS)).await;
+    }
+    let (on_claim, on_volume) = (queue.clone(), queue.clone());
+    context.informers.get(&Resource::PERSISTENT_VOLUME_CLAIMS).on_change(move |change| {
+        on_claim.add(Job::Provision(change.object().key()));
+    });
+    context.informers.get(&Resource::PERSISTENT_VOLUMES).on_change(move |change| {
+        if change.object()["status"]["phase"] == "Released" {
+            on_volume.add(Job::Reclaim(change.object().key()));
+        }
+    });
+    let class = json!({
+        "metadata": {"name": CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+        "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer", "reclaimPolicy": "Delete",
+    });
+    context.install(&Resource::STORAGE_CLASSES, class, Existing::Keep).await;
+}
+
+async fn provision(context: &Context, key: &Key) -> Result<()> {
+    let claim =
+        context.informers.get(&Resource::PERSISTENT_VOLUME_CLAIMS).get(key).unwrap_or_default();
+    let is_waiting = claim["spec"]["volumeName"].is_null() && !claim.is_terminating();
+    let is_elsewhere =
+        claim.annotation(SELECTED_NODE).is_some_and(|node| node != context.node_name());
+    if claim.annotation(CLAIM_PROVISIONER) != Some(PROVISIONER) || !is_waiting || is_elsewhere {
+        return Ok(());
+    }
+    if let Some(reason) = refusal(&claim) {
+        context.recorder.warning(&claim, "ProvisioningFailed", reason);
+        return Ok(());
+    }
+    let result = create_volume(context, &claim).await;
+    if let Err(error) = &result {
+        context.recorder.warning(
+            &claim,
+            "ProvisioningFailed",
+            &isopod_base::chain(&**error).to_string(),
+        );
+    }
+    result
+}
+
+/// Returns why a claim can never be served.
+fn refusal(claim: &Value) -> Option<&'static str> {
+    let spec = &claim["spec"];
+    let is_shared = |mode: &Value| !mode.text().starts_with("ReadWriteOnce");
+    let reasons = [
+        (
+            claim.annotation(SELECTED_NODE).is_none(),
+            "The storage class needs volumeBindingMode: WaitForFirstConsumer",
+        ),
+        (
+            spec["accessModes"].items().iter().any(is_shared),
+            "Only the access modes ReadWriteOnce and ReadWriteOncePod are supported",
+        ),
+        (spec["volumeMode"] == "Block", "Block volumes are not supported"),
+        (!spec["selector"].is_null(), "A claim with a selector cannot be provisioned"),
+        (
+            !spec["dataSource"].is_null() || !spec["dataSourceRef"].is_null(),
+            "Data sources are not supported",
+        ),
+    ];
+    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+}
+
+async fn create_volume(context: &Context, claim: &Value) -> Result<()> {
+    let (spec, name) = (&claim["spec"], format!("pvc-{}", claim.uid()));
+    let class = Key::new("", spec["storageClassName"].text());
+    let class = context.client.get(&Resource::STORAGE_CLASSES, &class).await?;
+    let size = &spec["resources"]["requests"]["storage"];
+    let bytes = u64::try_from(size.text().parse::<Quantity>()?.units())?.max(MIN_BYTES);
+    let is_sized = class["parameters"]["enforceSize"] != "false";
+    let directory = context.options.storage_directory.join(&name);
+    let path = directory.join(DATA);
+    spawn_blocking(move || create(&directory, is_sized.then_some(bytes))).await?.map_err(
+        |error| {
+            let hint =
+                "A storage class with the parameter enforceSize: \"false\" needs no loop device.";
+            format!("Cannot create the volume: {error}. {}", if is_sized { hint } else { "" })
+        },
+    )?;
+
+    let node = context.node_object();
+    let host = node.label(HOSTNAME_LABEL).unwrap_or(context.node_name());
+    let term =
+        json!({"matchExpressions": [{"key": HOSTNAME_LABEL, "operator": "In", "values": [host]}]});
+    let volume = json!({
+        "apiVersion": "v1", "kind": "PersistentVolume",
+        "metadata": {"name": name, "annotations": {PROVISIONED_BY: PROVISIONER, NODE_ANNOTATION: context.node_name()}},
+        "spec": {
+            "capacity": {"storage": size}, "accessModes": spec["accessModes"], "local": {"path": path},
+            "storageClassName": class.name(), "persistentVolumeReclaimPolicy": class["reclaimPolicy"],
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+            "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+                "namespace": claim.namespace(), "name": claim.name(), "uid": claim.uid()},
+        },
+    });
+    match context.client.create(&Resource::PERSISTENT_VOLUMES, &volume).await {
+        Ok(_) => context.recorder.normal(
+            claim,
+            "ProvisioningSucceeded",
+            &format!("Successfully provisioned volume {name}"),
+        ),
+        Err(error) if error.is_conflict() => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+async fn reclaim(context: &Context, key: &Key) -> Result<()> {
+    // The cache may predate a change of the reclaim policy, and deleted data does not come back.
+    let Some(volume) = context.client.find(&Resource::PERSISTENT_VOLUMES, key).await? else {
+        return Ok(());
+    };
+    let is_ours = volume.annotation(PROVISIONED_BY) == Some(PROVISIONER)
+        && volume.annotation(NODE_ANNOTATION) == Some(context.node_name());
+    let is_due = volume["status"]["phase"] == "Released"
+        && volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
+    if !is_ours || !is_due {
+        return Ok(());
+    }
+    let directory = context.options.storage_directory.join(&key.name);
+    if !key.name.starts_with("pvc-")
+        || Path::new(volume["spec"]["local"]["path"].text()) != directory.join(DATA)
+    {
+        let message = format!(
+            "The volume is not in {}; delete its data yourself",
+            context.options.storage_directory.display()
+        );
+        context.recorder.warning(&volume, "VolumeFailedDelete", &message);
+        return Ok(());
+    }
+    spawn_blocking(move || remove(&directory)).await??;
+    let options = json!({"preconditions": {"uid": volume.uid()}});
+    context.client.delete(&Resource::PERSISTENT_VOLUMES, key, &options).await?;
+    Ok(())
+}
+
+/// Creates a volume under a temporary name and renames it, so that one that exists is complete.
+fn create(directory: &Path, bytes: Option<u64>) -> io::Result<()> {
+    if directory.exists() {
+        return mount(directory);
+    }
+    let temporary = directory.with_extension("new");
+    remove(&temporary)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(temporary.join("mount"))?;
+    let root = bytes.map(|bytes| Disk::at(temporary.join("mount")).create(bytes)).transpose()?;
+    match &root {
+        Some(root) => {
+            rustix::fs::mkdirat(root, "data", Mode::RWXU)?;
+            rustix::fs::chmodat(root, "data", Mode::from(0o777), AtFlags::empty())?;
+            rustix::fs::syncfs(rustix::fs::openat(
+                root,
+                "data",
+                rustix::fs::OFlags::CLOEXEC,
+                Mode::empty(),
+            )?)?;
+        }
+        None => {
+            fs::create_dir(temporary.join(DATA))?;
+            fs::set_permissions(temporary.join(DATA), fs::Permissions::from_mode(0o777))?;
+            File::open(temporary.join("mount"))?.sync_all()?;
+        }
+    }
+    File::open(&temporary)?.sync_all()?;
+    fs::rename(&temporary, directory)?;
+    File::open(directory.join(".."))?.sync_all()?;
+    root.map_or(Ok(()), |root| Disk::at(directory.join("mount")).attach(root))
+}
+
+fn mount(directory: &Path) -> io::Result<()> {
+    if directory.join("disk.img").exists() {
+        Disk::at(directory.join("mount")).mount()
+    } else {
+        Ok(())
+    }
+}
+
+fn mount_all(storage: &Path) -> Result<()> {
+    let volumes: Vec<PathBuf> =
+        fs::read_dir(storage).into_iter().flatten().flatten().map(|e| e.path()).collect();
+    let mut result = Ok(());
+    for volume in volumes.iter().filter(|volume| volume.extension().is_none()) {
+        result = result.and(
+            mount(volume).map_err(|error| format!("mount {}: {error}", volume.display()).into()),
+        );
+    }
+    result
+}
+
+fn remove(directory: &Path) -> io::Result<()> {
+    Disk::at(directory.join("mount")).unmount()?;
+    match fs::remove_dir_all(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

@@ -1,0 +1,275 @@
+//! The table that enforces NetworkPolicies for the pods of one node.
+//!
+//! Each direction is a base chain on the forward hook, after Services have been translated. A
+//! policy's rules accept, and the end of the chain drops the traffic of isolated pods.
+
+mod select;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use isopod_kube_schema::Object;
+use isopod_netfilter::Direction::{self, Destination, Source};
+use isopod_netfilter::{Field, Hook, Rule, octets};
+use serde_json::Value;
+
+use crate::table::{key, suffix};
+use crate::{Element, Layout, Node, Shared, TCP, UDP};
+use select::{Peers, Port, addresses};
+
+/// The name of the table, in the `inet` family.
+pub const TABLE: &str = "isopod-kube-policy";
+
+const PRIORITY: i32 = -5;
+const ICMPV6: u8 = 58;
+/// The first and last ICMPv6 type of neighbour discovery.
+const NEIGHBOUR_DISCOVERY: (u8, u8) = (133, 136);
+
+/// The objects that a plan is made from.
+#[derive(Clone, Copy, Debug)]
+pub struct Cluster<'a> {
+    /// All NetworkPolicies.
+    pub policies: &'a [Shared],
+    /// All pods.
+    pub pods: &'a [Shared],
+    /// All namespaces.
+    pub namespaces: &'a [Shared],
+    /// This node.
+    pub node: &'a Node,
+    /// The addresses of the built-in DNS server.
+    pub dns: &'a [IpAddr],
+}
+
+/// The desired state of the table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The sets and chains.
+    pub layout: Layout,
+    /// The sets' elements.
+    pub elements: BTreeSet<Element>,
+}
+
+/// Ingress or egress.
+struct Side {
+    /// The entry of `policyTypes`.
+    policy_type: &'static str,
+    /// The field of the spec that has the rules.
+    rules: &'static str,
+    /// The field of a rule that has the peers.
+    peers: &'static str,
+    /// The end of a connection at which the selected pod is.
+    subject: Direction,
+    peer: Direction,
+    chain: &'static str,
+}
+
+const SIDES: [Side; 2] = [
+    Side {
+        policy_type: "Egress",
+        rules: "egress",
+        peers: "to",
+        subject: Source,
+        peer: Destination,
+        chain: "from-pods",
+    },
+    Side {
+        policy_type: "Ingress",
+        rules: "ingress",
+        peers: "from",
+        subject: Destination,
+        peer: Source,
+        chain: "to-pods",
+    },
+];
+
+/// Plans the table.
+pub fn plan(cluster: &Cluster<'_>) -> Plan {
+    let index = select::Index::new(cluster);
+    let mut plan = Plan::default();
+    let local: Vec<_> = index.local_pods().flat_map(addresses).collect();
+    for side in &SIDES {
+        plan.begin_chain(side, &local);
+        let (mut isolated, mut has_starting_pod) = (BTreeSet::new(), false);
+        let mut may_resolve = BTreeSet::new();
+        for policy in cluster.policies.iter().filter(|policy| side.applies_to(policy)) {
+            let subjects = index.subjects(policy);
+            has_starting_pod |= subjects.iter().any(|pod| addresses(pod).is_empty());
+            let subject_addresses: Vec<_> =
+                subjects.iter().flat_map(|pod| addresses(pod)).collect();
+            if subject_addresses.is_empty() {
+                continue;
+            }
+            isolated.extend(&subject_addresses);
+            for (number, rule) in policy["spec"][side.rules].items().iter().enumerate() {
+                let peers = index.peers(policy.namespace(), &rule[side.peers]);
+                let targets =
+                    if side.subject == Source { &index.pods_of(&peers) } else { &subjects };
+                let ports = select::ports(&rule["ports"], targets);
+                let allowance =
+                    Allowance { policy, number, subjects: &subject_addresses, peers, ports };
+                may_resolve.extend(cluster.dns.iter().flat_map(|&dns| allowance.clients_of(dns)));
+                [false, true].into_iter().for_each(|v6| plan.allow(side, &allowance, v6));
+            }
+        }
+        plan.end_chain(side, &isolated, has_starting_pod.then_some(cluster.node));
+        for &dns in cluster.dns.iter().filter(|_| side.subject == Source) {
+            let all = isolated.iter().flat_map(|&pod| [(pod, UDP), (pod, TCP)]);
+            plan.guard_dns(dns, all.filter(|client| !may_resolve.contains(client)));
+        }
+    }
+    plan
+}
+
+impl Side {
+    fn applies_to(&self, policy: &Value) -> bool {
+        policy["spec"]["policyTypes"].items().iter().any(|kind| kind == self.policy_type)
+    }
+}
+
+/// One rule of a policy, with its selectors resolved.
+struct Allowance<'a> {
+    policy: &'a Value,
+    number: usize,
+    subjects: &'a [IpAddr],
+    peers: Peers<'a>,
+    ports: Vec<Port>,
+}
+
+impl Allowance<'_> {
+    /// Returns the pods that this egress rule lets query a DNS server, each with the protocol.
+    fn clients_of(&self, dns: IpAddr) -> impl Iterator<Item = (IpAddr, u8)> {
+        let protocols = [UDP, TCP].into_iter().filter(move |&protocol| {
+            self.peers.contains(dns)
+                && self.ports.iter().any(|port| port.matches(dns, protocol, 53))
+        });
+        let pods = self.subjects.iter().filter(move |pod| pod.is_ipv6() == dns.is_ipv6());
+        protocols.flat_map(move |protocol| pods.clone().map(move |&pod| (pod, protocol)))
+    }
+}
+
+impl Plan {
+    /// Declares a set of one address family, and adds the keys whose address has that family.
+    fn fill(
+        &mut self,
+        (name, v6): (&str, bool),
+        fields: &[Field],
+        keys: impl Iterator<Item = (IpAddr, Vec<u8>)>,
+    ) -> String {
+        let name = format!("{name}{}", suffix(v6));
+        self.layout.add_set(&name, fields, &[]);
+        let keys = keys.filter(|(address, _)| address.is_ipv6() == v6);
+        self.elements.extend(keys.map(|(_, key)| Element::member(name.clone(), key)));
+        name
+    }
+
+    /// Extends a rule to match the addresses at one end of the connection.
+    fn match_addresses(
+        &mut self,
+        rule: Rule,
+        (name, v6): (&str, bool),
+        direction: Direction,
+        addresses: impl Iterator<Item = IpAddr>,
+    ) -> Rule {
+        let field = [Field::Address(direction, v6)];
+        let keys = addresses.map(|address| (address, octets(address)));
+        rule.in_set(&field, &self.fill((name, v6), &field, keys))
+    }
+
+    fn begin_chain(&mut self, side: &Side, local: &[IpAddr]) {
+        self.layout.hook(side.chain, "filter", Hook::Forward, PRIORITY);
+        self.layout.add_rule(side.chain, Rule::new().known_connection().accept());
+        let (first, last) = NEIGHBOUR_DISCOVERY;
+        let discovery = Rule::new().family(true).protocol(ICMPV6).icmp_types(first, last);
+        self.layout.add_rule(side.chain, discovery.accept());
+        for v6 in [false, true] {
+            // A pod may always reach itself, also through a Service.
+            let pair = [Field::Address(Source, v6), Field::Address(Destination, v6)];
+            let keys = local.iter().map(|&address| (address, octets(address).repeat(2)));
+            let set = self.fill(("local-pods", v6), &pair, keys);
+            self.layout.add_rule(side.chain, Rule::new().family(v6).in_set(&pair, &set).accept());
+        }
+    }
+
+    fn allow(&mut self, side: &Side, allowance: &Allowance<'_>, v6: bool) {
+        let Allowance { policy, number, subjects, peers, ports } = allowance;
+        if subjects.iter().all(|address| address.is_ipv6() != v6) {
+            return;
+        }
+        let prefix = format!("{}-{}", side.rules, policy.uid());
+        let rule = Rule::new().family(v6).comment(format!("{:.120}", policy.key().to_string()));
+        let name = format!("{prefix}-pods");
+        let rule = self.match_addresses(rule, (&name, v6), side.subject, subjects.iter().copied());
+
+        let mut by_peer = Vec::from_iter(peers.is_anyone.then(|| rule.clone()));
+        if !peers.pods.is_empty() {
+            let (name, pods) = (format!("{prefix}-{number}-peers"), peers.pods.iter());
+            let addresses = pods.flat_map(|pod| addresses(pod));
+            by_peer.push(self.match_addresses(rule.clone(), (&name, v6), side.peer, addresses));
+        }
+        let mut by_port = Vec::new();
+        for (index, block) in peers.blocks.iter().filter(|b| b.cidr.is_v6() == v6).enumerate() {
+            // A chain, since one rule has room for only a few exceptions.
+            let chain = format!("{prefix}-{number}-block{}-{index}", suffix(v6));
+            for &except in &block.except {
+                let excepted = Rule::new().family(v6).in_subnet(side.peer, except);
+                self.layout.add_rule(&chain, excepted.return_to_caller());
+            }
+            self.layout.add_rule(&chain, Rule::new().accept());
+            by_port.push((rule.clone().in_subnet(side.peer, block.cidr), Some(chain)));
+        }
+        by_port.extend(by_peer.into_iter().map(|rule| (rule, None)));
+        for (rule, chain) in by_port {
+            for (index, port) in ports.iter().enumerate() {
+                let name = format!("{prefix}-{number}-port{index}-v");
+                let rule = self.match_port(rule.clone(), (&name, v6), port);
+                let rule = match &chain {
+                    Some(chain) => rule.jump(chain),
+                    None => rule.accept(),
+                };
+                self.layout.add_rule(side.chain, rule);
+            }
+        }
+    }
+
+    fn match_port(&mut self, rule: Rule, (name, v6): (&str, bool), port: &Port) -> Rule {
+        match port {
+            Port::Any => rule,
+            Port::Range { protocol, first, last } => rule.protocol(*protocol).ports(*first, *last),
+            Port::Named { protocol, targets } => {
+                let fields = [Field::Address(Destination, v6), Field::Port];
+                let keys =
+                    targets.iter().map(|t| (t.ip(), key(Some(t.ip()), None, Some(t.port()))));
+                rule.protocol(*protocol).in_set(&fields, &self.fill((name, v6), &fields, keys))
+            }
+        }
+    }
+
+    /// Drops the remaining traffic of isolated pods. A pod runs before its address is reported, so
+    /// while an isolated one starts on `starting_on`, that node's unknown addresses are isolated too.
+    fn end_chain(&mut self, side: &Side, isolated: &BTreeSet<IpAddr>, starting_on: Option<&Node>) {
+        for v6 in [false, true] {
+            let (rule, name) = (Rule::new().family(v6), format!("{}-isolated", side.rules));
+            let rule =
+                self.match_addresses(rule, (&name, v6), side.subject, isolated.iter().copied());
+            self.layout.add_rule(side.chain, rule.counter().drop());
+            for cidr in starting_on.iter().flat_map(|node| node.pod_cidrs_of(v6)) {
+                let (subject, known) =
+                    (Field::Address(side.subject, v6), format!("local-pods{}", suffix(v6)));
+                let rule = Rule::new().family(v6).in_subnet(side.subject, cidr);
+                self.layout
+                    .add_rule(side.chain, rule.outside_set(&[subject, subject], &known).drop());
+            }
+        }
+    }
+
+    /// Blocks queries to the built-in DNS server, which are delivered locally and not forwarded.
+    fn guard_dns(&mut self, dns: IpAddr, denied: impl Iterator<Item = (IpAddr, u8)>) {
+        let (v6, address) = (dns.is_ipv6(), octets(dns));
+        let fields = [Field::Address(Source, v6), Field::Protocol];
+        let keys = denied.map(|(pod, protocol)| (pod, key(Some(pod), Some(protocol), None)));
+        let set = self.fill(("dns-denied", v6), &fields, keys);
+        let rule = Rule::new().family(v6).network(Destination, &address, 8 * address.len() as u8);
+        self.layout.hook("to-dns", "filter", Hook::Input, PRIORITY);
+        self.layout.add_rule("to-dns", rule.in_set(&fields, &set).counter().drop());
+    }
+}
