@@ -1,12 +1,11 @@
 //! Entry points for fuzzers: files of modules, and the rules of `mdev`.
 
 use crate::mdev_rules::{self, Device};
-use crate::module_file;
 
 /// Reads `bytes` as a kernel module.
 pub fn module(bytes: &[u8]) {
-    let _ = module_file::facts(bytes);
-    let _ = module_file::symbols(bytes);
+    let _ = isopod_kmod::modinfo(bytes);
+    let _ = isopod_kmod::symbols(bytes);
 }
 
 /// Reads `text` as `/etc/mdev.conf`, and asks its rules about a device.

@@ -17,7 +17,6 @@ mod mdev_rules;
 mod modinfo;
 mod modprobe;
 mod module_config;
-mod module_file;
 mod module_tree;
 mod uevents;
 mod unpacked;

@@ -91,7 +91,7 @@ fn rmmod(cx: &mut Context<'_>) -> Result<Status> {
     }
     for name in names {
         let name: OsString = name;
-        let module = crate::module_file::name(&name.to_string_lossy());
+        let module = isopod_kmod::name(&name.to_string_lossy());
         if let Err(errno) = remove(&module, flags) {
             cx.report(&Error::doing("can't unload module", &name, errno));
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 
 use crate::module_tree::{Tree, directory};
-use crate::{module_file, unpacked};
+use crate::unpacked;
 
 /// `modinfo`
 pub(crate) const MODINFO: Applet = Applet::new(
@@ -50,7 +50,7 @@ fn modinfo(cx: &mut Context<'_>) -> Result<Status> {
         } else {
             Tree::read(cx, directory(root.as_deref(), release.as_deref())).and_then(|tree| {
                 let found = tree.find(&text.replace('-', "_"));
-                let found = found.or_else(|| tree.find(tree.by_alias(&text).first()?));
+                let found = found.or_else(|| tree.find(tree.index.by_alias(&text).first()?));
                 let missing = || Error::message(format!("module {text} not found"));
                 found.map(|module| module.path).ok_or_else(missing)
             })
@@ -63,7 +63,7 @@ fn modinfo(cx: &mut Context<'_>) -> Result<Status> {
 
 fn show(cx: &mut Context<'_>, path: &Path, wanted: &[String], end: char) -> Result<()> {
     let file = unpacked::read(cx, path)?;
-    let mut facts = module_file::facts(&file)
+    let mut facts = isopod_kmod::modinfo(&file)
         .ok_or_else(|| Error::message(format!("{}: no module", path.display())))?;
     facts.insert(0, ("filename".to_owned(), path.display().to_string()));
     for (key, value) in &facts {

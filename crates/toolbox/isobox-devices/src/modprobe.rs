@@ -11,8 +11,8 @@ use rustix::io::Errno;
 
 use crate::loading;
 use crate::module_config::{Config, soft_needs};
-use crate::module_file::name;
 use crate::module_tree::{Module, Tree, directory};
+use isopod_kmod::name;
 
 /// `modprobe`
 pub(crate) const MODPROBE: Applet = Applet::new(
@@ -107,6 +107,7 @@ fn modprobe(cx: &mut Context<'_>) -> Result<Status> {
     if list {
         let pattern = words.first().map_or("*", String::as_str).as_bytes();
         for path in tree
+            .index
             .paths()
             .filter(|path| glob::matches(pattern, name(path).as_bytes(), glob::Flags::default()))
         {
@@ -144,11 +145,11 @@ impl Loader {
             return Ok(from_config);
         }
         let has_command = self.config.of("install", &plain).next().is_some();
-        if has_command || self.tree.find(&plain).is_some() || self.tree.is_built_in(&plain) {
+        if has_command || self.tree.find(&plain).is_some() || self.tree.index.is_built_in(&plain) {
             let is_barred = self.settings.blacklist_for_names && self.config.is_blacklisted(&plain);
             return Ok(if is_barred { Vec::new() } else { vec![plain] });
         }
-        let mut found = self.tree.by_alias(wanted);
+        let mut found = self.tree.index.by_alias(wanted);
         if found.is_empty() {
             return Err(Error::message(format!("module {wanted} not found in modules.dep")));
         }
@@ -197,7 +198,7 @@ impl Loader {
             return self.run_command(cx, "install", &command, name, settings);
         }
         let Some(module) = self.tree.find(name) else {
-            if self.tree.is_built_in(name) {
+            if self.tree.index.is_built_in(name) {
                 if self.settings.show {
                     writeln!(cx.stdout, "builtin {name}")?;
                 }
@@ -207,7 +208,7 @@ impl Loader {
         };
         self.soft(cx, name, "pre");
         for path in module.needs.iter().rev() {
-            self.load(cx, &crate::module_file::name(&path.to_string_lossy()), "", false)?;
+            self.load(cx, &isopod_kmod::name(&path.to_string_lossy()), "", false)?;
         }
         self.insert(cx, &module, settings)?;
         self.soft(cx, name, "post");
@@ -216,7 +217,7 @@ impl Loader {
 
     /// What would be good to have; nothing fails without it.
     fn soft(&mut self, cx: &mut Context<'_>, name: &str, part: &str) {
-        let from_tree = self.tree.soft_needs.lines().filter_map(|line| {
+        let from_tree = self.tree.index.soft_dependencies.lines().filter_map(|line| {
             let (module, needs) = line.strip_prefix("softdep ")?.split_once(' ')?;
             (module.replace('-', "_") == name).then_some(needs)
         });
@@ -305,7 +306,7 @@ impl Loader {
             })?;
             // What it needed may go too, if nobody else needs it.
             for path in self.tree.find(&name).map(|module| module.needs).unwrap_or_default() {
-                loading::remove_now(&crate::module_file::name(&path.to_string_lossy())).ok();
+                loading::remove_now(&isopod_kmod::name(&path.to_string_lossy())).ok();
             }
         }
         Ok(())

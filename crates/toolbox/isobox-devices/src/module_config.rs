@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::module_tree::{matching, normal};
+use crate::module_tree::normal;
 
 /// Directories in the order in which they win over each other.
 const DIRECTORIES: [&str; 4] =
@@ -91,7 +91,7 @@ impl Config {
     }
 
     pub(crate) fn aliases(&self, wanted: &str) -> Vec<String> {
-        matching(self.lines.iter().map(String::as_str), wanted)
+        isopod_kmod::matching_aliases(self.lines.iter().map(String::as_str), wanted)
     }
 
     pub(crate) fn lines(&self) -> &[String] {

@@ -3,10 +3,8 @@
 
 pub(crate) mod client;
 pub(crate) mod client6;
-mod frames;
 pub(crate) mod leases;
 mod options;
-mod packet;
 pub(crate) mod relay;
 mod server;
 mod server_config;
@@ -15,11 +13,12 @@ pub(crate) use client::UDHCPC;
 pub(crate) use client6::UDHCPC6;
 pub(crate) use leases::DUMPLEASES;
 pub(crate) use options::Options;
-pub(crate) use packet::Packet;
 pub(crate) use relay::DHCPRELAY;
 pub(crate) use server::UDHCPD;
 
-use isobox_applet::{Context, syslog, write_all};
+use isobox_applet::{Context, Error, syslog, write_all};
+pub(crate) use isopod_dhcp::packet::Packet;
+use isopod_dhcp::{frames, packet};
 
 pub(crate) const SERVER_PORT: u16 = 67;
 pub(crate) const CLIENT_PORT: u16 = 68;
@@ -31,4 +30,9 @@ fn say(cx: &Context<'_>, logged: bool, text: &str) {
     if logged {
         syslog::send(syslog::DAEMON | syslog::INFO, name, text.as_bytes());
     }
+}
+
+/// Converts an error of [`frames`], whose text already names the action.
+fn socket_error(error: std::io::Error) -> Error {
+    Error::message(error.to_string())
 }

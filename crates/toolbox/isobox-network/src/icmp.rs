@@ -1,9 +1,10 @@
-//! Echo requests, and the checksum of the internet protocols (RFC 1071).
+//! Echo requests.
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::os::fd::OwnedFd;
 
+pub(crate) use isopod_dhcp::checksum;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, socket_with};
 
@@ -13,21 +14,6 @@ pub(crate) const ECHO: u8 = 8;
 pub(crate) const TIME_EXCEEDED: u8 = 11;
 pub(crate) const ECHO_V6: u8 = 128;
 pub(crate) const ECHO_REPLY_V6: u8 = 129;
-
-/// The sum that makes bytes, with the sum among them, add up to nothing.
-pub(crate) fn checksum(parts: &[&[u8]]) -> u16 {
-    let mut sum = 0u32;
-    for part in parts {
-        for pair in part.chunks(2) {
-            sum += u32::from(u16::from_be_bytes([pair[0], pair.get(1).copied().unwrap_or(0)]));
-        }
-        sum = (sum & 0xffff) + (sum >> 16);
-    }
-    while sum > 0xffff {
-        sum = (sum & 0xffff) + (sum >> 16);
-    }
-    !(sum as u16)
-}
 
 /// An echo request.
 pub(crate) fn echo(v6: bool, identity: u16, sequence: u16, payload: &[u8]) -> Vec<u8> {

@@ -316,7 +316,7 @@ impl Client<'_> {
             let link = Kernel::open()?.link(&self.settings.interface)?;
             self.index = link.index;
             self.hardware = link.mac().unwrap_or_default();
-            self.frames = Some(Frames::open(self.index)?);
+            self.frames = Some(Frames::open(self.index).map_err(super::socket_error)?);
         }
         let pause = self.settings.pause;
         let left = self.lease_ends.saturating_duration_since(Instant::now());
@@ -435,11 +435,11 @@ impl Client<'_> {
         }
         let frames = match &self.frames {
             Some(frames) => frames,
-            None => self.frames.insert(Frames::open(self.index)?),
+            None => self.frames.insert(Frames::open(self.index).map_err(super::socket_error)?),
         };
         let from = End { address: packet.client, port: CLIENT_PORT };
         let to = End { address: Ipv4Addr::BROADCAST, port: SERVER_PORT };
-        frames.send(from, to, [0xff; 6], &bytes)
+        frames.send(from, to, [0xff; 6], &bytes).map_err(super::socket_error)
     }
 
     fn send_to_server(&self, bytes: &[u8]) -> std::io::Result<()> {
@@ -450,7 +450,10 @@ impl Client<'_> {
 
     fn receive(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>> {
         let Some(frames) = &self.frames else { return Ok(None) };
-        let packet = frames.receive(CLIENT_PORT)?.and_then(|bytes| Packet::read(&bytes));
+        let packet = frames
+            .receive(CLIENT_PORT)
+            .map_err(super::socket_error)?
+            .and_then(|bytes| Packet::read(&bytes));
         let Some(packet) = packet else { return Ok(None) };
         if packet.operation != 2
             || packet.transaction != self.transaction

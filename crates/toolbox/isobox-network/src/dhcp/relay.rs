@@ -52,7 +52,7 @@ fn dhcprelay(cx: &mut Context<'_>) -> Result<Status> {
         let index = kernel.link(name)?.index;
         sides.push(Side {
             socket: listen(name, SERVER_PORT)?,
-            frames: Frames::open(index)?,
+            frames: Frames::open(index).map_err(super::socket_error)?,
             address: first_address(index, name)?,
         });
     }
@@ -104,5 +104,7 @@ fn to_client(side: &Side, packet: &Packet) -> Result<()> {
     let (address, hardware) =
         if everybody { (Ipv4Addr::BROADCAST, [0xff; 6]) } else { (packet.yours, packet.hardware) };
     let from = End { address: side.address, port: SERVER_PORT };
-    side.frames.send(from, End { address, port: CLIENT_PORT }, hardware, &packet.bytes())
+    side.frames
+        .send(from, End { address, port: CLIENT_PORT }, hardware, &packet.bytes())
+        .map_err(super::socket_error)
 }

@@ -64,7 +64,7 @@ fn udhcpd(cx: &mut Context<'_>) -> Result<Status> {
         None => first_address(link.index, &config.interface)?,
     };
     let socket = listen(&config.interface, SERVER_PORT)?;
-    let frames = Frames::open(link.index)?;
+    let frames = Frames::open(link.index).map_err(super::socket_error)?;
     let hardware = link.mac().unwrap_or_default();
     background::run(cx, foreground, |cx| {
         background::write_pid(config.pid_file.as_os_str(), std::process::id()).ok();
@@ -204,7 +204,9 @@ impl Server {
             (packet.client, packet.hardware)
         };
         let from = End { address: self.address, port: SERVER_PORT };
-        self.frames.send(from, End { address: to, port: CLIENT_PORT }, hardware, &bytes)
+        self.frames
+            .send(from, End { address: to, port: CLIENT_PORT }, hardware, &bytes)
+            .map_err(super::socket_error)
     }
 
     /// What a client gets to hear, if anything.

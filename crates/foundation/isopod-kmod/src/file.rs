@@ -1,5 +1,5 @@
-//! What a kernel module's file says of itself: an ELF object whose section `.modinfo` holds words
-//! `key=value`, each with a zero byte after it.
+//! A kernel module's file: an ELF object whose `.modinfo` section holds NUL-terminated `key=value`
+//! strings.
 
 /// A section's name, offset and length.
 type Section<'a> = (&'a [u8], usize, usize);
@@ -56,8 +56,8 @@ impl<'a> Elf<'a> {
     }
 }
 
-/// The words of `.modinfo`, in their order; nothing if this is no module.
-pub(crate) fn facts(file: &[u8]) -> Option<Vec<(String, String)>> {
+/// Returns the entries of `.modinfo` in order, or `None` if the file is not a module.
+pub fn modinfo(file: &[u8]) -> Option<Vec<(String, String)>> {
     let section = Elf::new(file)?.section(b".modinfo")?;
     let words = section.split(|&byte| byte == 0).filter(|word| !word.is_empty());
     let pair = |word: &[u8]| {
@@ -67,8 +67,8 @@ pub(crate) fn facts(file: &[u8]) -> Option<Vec<(String, String)>> {
     Some(words.filter_map(pair).collect())
 }
 
-/// The symbols that a module exports: each has an entry of its own, whose name tells.
-pub(crate) fn symbols(file: &[u8]) -> Vec<String> {
+/// Returns the symbols that a module exports.
+pub fn symbols(file: &[u8]) -> Vec<String> {
     let names = Elf::new(file).and_then(|elf| elf.section(b".strtab")).unwrap_or_default();
     names
         .split(|&byte| byte == 0)
@@ -77,8 +77,8 @@ pub(crate) fn symbols(file: &[u8]) -> Vec<String> {
         .collect()
 }
 
-/// A module's name from that of its file: the kernel knows no dashes.
-pub(crate) fn name(path: &str) -> String {
+/// Returns a module's name from its file's path, with underscores for dashes.
+pub fn name(path: &str) -> String {
     let file = path.rsplit('/').next().unwrap_or(path);
     file.split(".ko").next().unwrap_or(file).replace('-', "_")
 }
@@ -113,16 +113,16 @@ pub(crate) mod tests {
     #[test]
     fn words_are_read_and_damage_is_no_panic() {
         let file = module("license=GPL\0depends=a,b\0nothing\0");
-        let found = facts(&file).unwrap();
+        let found = modinfo(&file).unwrap();
         assert_eq!(found, [("license".into(), "GPL".into()), ("depends".into(), "a,b".into())]);
         // The end of the last header is not read.
         for length in 0..file.len() - 32 {
-            assert!(facts(&file[..length]).is_none());
+            assert!(modinfo(&file[..length]).is_none());
         }
         for at in 0..file.len() {
             let mut damaged = file.clone();
             damaged[at] = 0xff;
-            let _ = facts(&damaged);
+            let _ = modinfo(&damaged);
         }
         assert_eq!(name("kernel/x/snd-hda.ko.xz"), "snd_hda");
     }

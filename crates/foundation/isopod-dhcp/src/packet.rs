@@ -2,29 +2,61 @@
 
 use std::net::Ipv4Addr;
 
-pub(crate) const DISCOVER: u8 = 1;
-pub(crate) const OFFER: u8 = 2;
-pub(crate) const REQUEST: u8 = 3;
-pub(crate) const DECLINE: u8 = 4;
-pub(crate) const ACK: u8 = 5;
-pub(crate) const NAK: u8 = 6;
-pub(crate) const RELEASE: u8 = 7;
-pub(crate) const INFORM: u8 = 8;
+/// The message type `DHCPDISCOVER`.
+pub const DISCOVER: u8 = 1;
+/// The message type `DHCPOFFER`.
+pub const OFFER: u8 = 2;
+/// The message type `DHCPREQUEST`.
+pub const REQUEST: u8 = 3;
+/// The message type `DHCPDECLINE`.
+pub const DECLINE: u8 = 4;
+/// The message type `DHCPACK`.
+pub const ACK: u8 = 5;
+/// The message type `DHCPNAK`.
+pub const NAK: u8 = 6;
+/// The message type `DHCPRELEASE`.
+pub const RELEASE: u8 = 7;
+/// The message type `DHCPINFORM`.
+pub const INFORM: u8 = 8;
 
 /// Numbers of options that have a part in the protocol.
-pub(crate) mod code {
-    pub(crate) const SUBNET: u8 = 1;
-    pub(crate) const HOST_NAME: u8 = 12;
-    pub(crate) const REQUESTED_ADDRESS: u8 = 50;
-    pub(crate) const LEASE_TIME: u8 = 51;
-    pub(crate) const OVERLOAD: u8 = 52;
-    pub(crate) const MESSAGE: u8 = 53;
-    pub(crate) const SERVER: u8 = 54;
-    pub(crate) const WANTED: u8 = 55;
-    pub(crate) const MAXIMUM_SIZE: u8 = 57;
-    pub(crate) const VENDOR: u8 = 60;
-    pub(crate) const CLIENT: u8 = 61;
-    pub(crate) const FULL_NAME: u8 = 81;
+pub mod code {
+    /// Subnet mask.
+    pub const SUBNET: u8 = 1;
+    /// Routers.
+    pub const ROUTER: u8 = 3;
+    /// DNS servers.
+    pub const NAME_SERVERS: u8 = 6;
+    /// Host name.
+    pub const HOST_NAME: u8 = 12;
+    /// Domain name.
+    pub const DOMAIN: u8 = 15;
+    /// Interface MTU.
+    pub const MTU: u8 = 26;
+    /// NTP servers.
+    pub const NTP_SERVERS: u8 = 42;
+    /// Requested IP address.
+    pub const REQUESTED_ADDRESS: u8 = 50;
+    /// Lease time in seconds.
+    pub const LEASE_TIME: u8 = 51;
+    /// Option overload.
+    pub const OVERLOAD: u8 = 52;
+    /// Message type.
+    pub const MESSAGE: u8 = 53;
+    /// Server identifier.
+    pub const SERVER: u8 = 54;
+    /// Parameter request list.
+    pub const WANTED: u8 = 55;
+    /// Maximum message size.
+    pub const MAXIMUM_SIZE: u8 = 57;
+    /// Vendor class identifier.
+    pub const VENDOR: u8 = 60;
+    /// Client identifier.
+    pub const CLIENT: u8 = 61;
+    /// Client FQDN (RFC 4702).
+    pub const FULL_NAME: u8 = 81;
+    /// Classless static routes (RFC 3442).
+    pub const CLASSLESS_ROUTES: u8 = 121;
 }
 
 const MAGIC: [u8; 4] = [0x63, 0x82, 0x53, 0x63];
@@ -32,33 +64,42 @@ const HEADER: usize = 236;
 /// Smaller packets are lost on the way by relays of old.
 const LEAST_BYTES: usize = 300;
 /// The flag of a client that cannot receive what is sent to its future address.
-pub(crate) const BROADCAST: u16 = 0x8000;
+pub const BROADCAST: u16 = 0x8000;
 
 /// A packet, taken apart.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Packet {
+pub struct Packet {
     /// 1: from a client, 2: from a server.
-    pub(crate) operation: u8,
-    pub(crate) hops: u8,
-    pub(crate) transaction: u32,
-    pub(crate) seconds: u16,
-    pub(crate) flags: u16,
+    pub operation: u8,
+    /// The number of relays passed.
+    pub hops: u8,
+    /// The transaction id, `xid`.
+    pub transaction: u32,
+    /// The time since the client began.
+    pub seconds: u16,
+    /// Zero or [`BROADCAST`].
+    pub flags: u16,
     /// The address that the client has already.
-    pub(crate) client: Ipv4Addr,
+    pub client: Ipv4Addr,
     /// The one that it gets.
-    pub(crate) yours: Ipv4Addr,
-    pub(crate) next_server: Ipv4Addr,
-    pub(crate) relay: Ipv4Addr,
-    pub(crate) hardware: [u8; 6],
-    pub(crate) server_name: Vec<u8>,
-    pub(crate) boot_file: Vec<u8>,
+    pub yours: Ipv4Addr,
+    /// The boot server, `siaddr`.
+    pub next_server: Ipv4Addr,
+    /// The relay agent, `giaddr`.
+    pub relay: Ipv4Addr,
+    /// The client's MAC address.
+    pub hardware: [u8; 6],
+    /// The `sname` field.
+    pub server_name: Vec<u8>,
+    /// The `file` field.
+    pub boot_file: Vec<u8>,
     /// By number, in the order in which they came; parts of a long one are joined (RFC 3396).
-    pub(crate) options: Vec<(u8, Vec<u8>)>,
+    pub options: Vec<(u8, Vec<u8>)>,
 }
 
 impl Packet {
     /// An empty one of a client (1) or server (2).
-    pub(crate) fn new(operation: u8, message: u8) -> Self {
+    pub fn new(operation: u8, message: u8) -> Self {
         let none = Ipv4Addr::UNSPECIFIED;
         Self {
             operation,
@@ -78,7 +119,7 @@ impl Packet {
     }
 
     /// Reads one; nothing if it is none, or not for Ethernet.
-    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+    pub fn read(bytes: &[u8]) -> Option<Self> {
         let header = bytes.get(..HEADER)?;
         if header[1..3] != [1, 6] || bytes.get(HEADER..HEADER + 4)? != MAGIC {
             return None;
@@ -146,7 +187,8 @@ impl Packet {
         }
     }
 
-    pub(crate) fn bytes(&self) -> Vec<u8> {
+    /// Encodes the packet.
+    pub fn bytes(&self) -> Vec<u8> {
         let mut bytes = vec![self.operation, 1, 6, self.hops];
         bytes.extend(self.transaction.to_be_bytes());
         bytes.extend(self.seconds.to_be_bytes());
@@ -174,25 +216,29 @@ impl Packet {
         bytes
     }
 
-    pub(crate) fn option(&self, number: u8) -> Option<&[u8]> {
+    /// Returns an option's value.
+    pub fn option(&self, number: u8) -> Option<&[u8]> {
         self.options.iter().find(|(known, _)| *known == number).map(|(_, value)| value.as_slice())
     }
 
     /// Takes the place of one that is there.
-    pub(crate) fn set(&mut self, number: u8, value: &[u8]) {
+    pub fn set(&mut self, number: u8, value: &[u8]) {
         self.options.retain(|(known, _)| *known != number);
         self.options.push((number, value.to_vec()));
     }
 
-    pub(crate) fn message(&self) -> Option<u8> {
+    /// Returns the message type.
+    pub fn message(&self) -> Option<u8> {
         self.option(code::MESSAGE)?.first().copied()
     }
 
-    pub(crate) fn address_option(&self, number: u8) -> Option<Ipv4Addr> {
+    /// Returns the first address in an option.
+    pub fn address_option(&self, number: u8) -> Option<Ipv4Addr> {
         self.option(number)?.first_chunk().map(|octets: &[u8; 4]| (*octets).into())
     }
 
-    pub(crate) fn seconds_option(&self, number: u8) -> Option<u32> {
+    /// Returns an option that holds a 32-bit number.
+    pub fn seconds_option(&self, number: u8) -> Option<u32> {
         self.address_option(number).map(Ipv4Addr::to_bits)
     }
 }

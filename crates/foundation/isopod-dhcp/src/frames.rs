@@ -1,34 +1,36 @@
-//! UDP by hand: a client has no address yet, and its future one answers no question of ARP.
+//! UDP over a packet socket, because a client has no address yet and does not answer ARP.
 
+use std::io::{Error, Result};
 use std::net::Ipv4Addr;
 use std::os::fd::{AsFd, OwnedFd};
 
-use isobox_applet::Result;
 use isopod_sys::interfaces;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
-use crate::connection::failed;
-use crate::icmp::checksum;
+use crate::checksum;
 
 const IP: u16 = 0x0800;
 const UDP: u8 = 17;
 
 /// A socket for packets of IPv4 on one interface.
 #[derive(Debug)]
-pub(crate) struct Frames {
+pub struct Frames {
     socket: OwnedFd,
     interface: u32,
 }
 
 /// From where a packet comes, or where it goes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct End {
-    pub(crate) address: Ipv4Addr,
-    pub(crate) port: u16,
+pub struct End {
+    /// The IP address.
+    pub address: Ipv4Addr,
+    /// The UDP port.
+    pub port: u16,
 }
 
 impl Frames {
-    pub(crate) fn open(interface: u32) -> Result<Self> {
+    /// Opens a socket on the interface with this index.
+    pub fn open(interface: u32) -> Result<Self> {
         let flags = SocketFlags::CLOEXEC;
         let socket = socket_with(AddressFamily::PACKET, SocketType::DGRAM, flags, None)
             .map_err(|errno| failed("open a packet socket", &errno.into()))?;
@@ -37,7 +39,8 @@ impl Frames {
         Ok(Self { socket, interface })
     }
 
-    pub(crate) fn send(&self, from: End, to: End, hardware: [u8; 6], payload: &[u8]) -> Result<()> {
+    /// Sends a UDP datagram to a MAC address.
+    pub fn send(&self, from: End, to: End, hardware: [u8; 6], payload: &[u8]) -> Result<()> {
         interfaces::send_to_link(
             self.socket.as_fd(),
             IP,
@@ -48,8 +51,8 @@ impl Frames {
         .map_err(|error| failed("send a packet", &error))
     }
 
-    /// What came for a port; nothing if it was for another, or is broken.
-    pub(crate) fn receive(&self, port: u16) -> Result<Option<Vec<u8>>> {
+    /// Receives one packet. Returns its payload if it is a valid datagram for the port.
+    pub fn receive(&self, port: u16) -> Result<Option<Vec<u8>>> {
         let mut buffer = vec![0; 2048];
         let frame = interfaces::receive_from_link(self.socket.as_fd(), &mut buffer)
             .map_err(|error| failed("receive", &error))?;
@@ -61,6 +64,12 @@ impl AsFd for Frames {
     fn as_fd(&self) -> std::os::fd::BorrowedFd<'_> {
         self.socket.as_fd()
     }
+}
+
+fn failed(action: &str, error: &Error) -> Error {
+    let text = error.to_string();
+    let reason = text.split(" (os error").next().unwrap_or_default();
+    Error::new(error.kind(), format!("can't {action}: {reason}"))
 }
 
 fn datagram(from: End, to: End, payload: &[u8]) -> Vec<u8> {
