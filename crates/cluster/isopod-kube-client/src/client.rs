@@ -103,6 +103,15 @@ impl Client {
         resource: &Resource,
         query: &Query,
     ) -> Result<(Vec<Value>, String), Error> {
+        self.list_trimmed(resource, query, |_| {}).await
+    }
+
+    pub(crate) async fn list_trimmed(
+        &self,
+        resource: &Resource,
+        query: &Query,
+        trim: fn(&mut Value),
+    ) -> Result<(Vec<Value>, String), Error> {
         let (mut objects, mut next) = (Vec::new(), String::new());
         loop {
             let path = query.path(resource, &[("limit", PAGE_SIZE), ("continue", &next)]);
@@ -111,6 +120,7 @@ impl Client {
             for mut object in items.into_iter().flatten().filter(Value::is_object) {
                 object["apiVersion"] = resource.api_version.as_ref().into();
                 object["kind"] = resource.kind.as_ref().into();
+                trim(&mut object);
                 objects.push(object);
             }
             page["metadata"]["continue"].text().clone_into(&mut next);

@@ -2,17 +2,15 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::cache::Cache;
-use crate::{Change, Client, Error, Event, IndexFunction, Key, Object, Query, Resource, lock};
+use crate::{
+    Change, Client, Event, IndexFunction, Key, Object, Query, Resource, Update, lock, reflect,
+};
 
-const RETRY_MIN: Duration = Duration::from_millis(50);
-const RETRY_MAX: Duration = Duration::from_secs(2);
-const REFUSED_RETRY_MAX: Duration = Duration::from_secs(30);
 const OWNER_INDEX: &str = "owner";
 
 type Handler = Box<dyn Fn(&Change) + Send>;
@@ -162,58 +160,14 @@ impl Informers {
 }
 
 async fn follow(client: Client, resource: Resource, query: Query, state: Arc<State>) {
-    let (mut version, mut pause) = (None, RETRY_MIN);
-    loop {
-        let began = Instant::now();
-        let result = list_and_watch(&client, &resource, &query, &state, &mut version).await;
-        if began.elapsed() > RETRY_MAX {
-            pause = RETRY_MIN;
-        }
-        let mut limit = RETRY_MAX;
-        match result {
-            Ok(()) => {}
-            Err(Error::Transport { source, .. }) => {
-                tracing::debug!(resource = %resource.plural, "watch lost: {source}")
-            }
-            Err(error) => {
-                // 410 and 504 say that the server no longer has, or never had, the version.
-                if ![410, 504].contains(&error.code()) {
-                    tracing::warn!(resource = %resource.plural, "cannot watch: {error}");
-                    limit = REFUSED_RETRY_MAX;
-                }
-                version = None;
-            }
-        }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(limit);
-    }
-}
-
-async fn list_and_watch(
-    client: &Client,
-    resource: &Resource,
-    query: &Query,
-    state: &State,
-    version: &mut Option<String>,
-) -> Result<(), Error> {
-    let version = match version {
-        Some(version) => version,
-        None => {
-            let (objects, listed) = client.list_with_version(resource, query).await?;
-            state.change(|cache| cache.replace(objects, listed.parse().unwrap_or_default()));
+    let take = |update| match update {
+        Update::Listed(objects, revision) => {
+            state.change(|cache| cache.replace(objects, revision));
             state.is_synced.send_replace(true);
-            version.insert(listed)
         }
+        Update::Watched(Event::Applied(object)) => state.change(|cache| cache.apply(object, false)),
+        Update::Watched(Event::Deleted(object)) => state.change(|cache| cache.apply(object, true)),
+        Update::Watched(Event::Bookmark(object)) => lock(&state.cache).revision = object.revision(),
     };
-    let mut watch = client.watch(resource, query, version).await?;
-    while let Some(event) = watch.next().await? {
-        let (Event::Applied(object) | Event::Deleted(object) | Event::Bookmark(object)) = &event;
-        object["metadata"]["resourceVersion"].text().clone_into(version);
-        match event {
-            Event::Applied(object) => state.change(|cache| cache.apply(object, false)),
-            Event::Deleted(object) => state.change(|cache| cache.apply(object, true)),
-            Event::Bookmark(object) => lock(&state.cache).revision = object.revision(),
-        }
-    }
-    Ok(())
+    reflect(client, resource, query, |_| {}, take).await;
 }

@@ -1,0 +1,84 @@
+//! The list and watch of one resource as a stream of updates, for callers with their own cache.
+
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::{Client, Error, Event, Object, Query, Resource};
+
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+const REFUSED_RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// News about a resource.
+#[derive(Debug)]
+pub enum Update {
+    /// All objects at a revision. They replace what was known.
+    Listed(Vec<Value>, u64),
+    /// An event after that.
+    Watched(Event),
+}
+
+/// Lists and then watches for ever, and lists again whenever the watch cannot resume. `trim` sees
+/// each object first, so that a long list is never held whole.
+pub async fn reflect(
+    client: Client,
+    resource: Resource,
+    query: Query,
+    trim: fn(&mut Value),
+    mut sink: impl FnMut(Update) + Send,
+) {
+    let (mut version, mut pause) = (None, RETRY_MIN);
+    loop {
+        let began = Instant::now();
+        let result =
+            list_and_watch(&client, &resource, &query, trim, &mut sink, &mut version).await;
+        if began.elapsed() > RETRY_MAX {
+            pause = RETRY_MIN;
+        }
+        let mut limit = RETRY_MAX;
+        match result {
+            Ok(()) => {}
+            Err(Error::Transport { source, .. }) => {
+                tracing::debug!(resource = %resource.plural, "watch lost: {source}")
+            }
+            Err(error) => {
+                // 410 and 504 say that the server no longer has, or never had, the version.
+                if ![410, 504].contains(&error.code()) {
+                    tracing::warn!(resource = %resource.plural, "cannot watch: {error}");
+                    limit = REFUSED_RETRY_MAX;
+                }
+                version = None;
+            }
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(limit);
+    }
+}
+
+async fn list_and_watch(
+    client: &Client,
+    resource: &Resource,
+    query: &Query,
+    trim: fn(&mut Value),
+    sink: &mut (dyn FnMut(Update) + Send),
+    version: &mut Option<String>,
+) -> Result<(), Error> {
+    let version = match version {
+        Some(version) => version,
+        None => {
+            let (objects, listed) = client.list_trimmed(resource, query, trim).await?;
+            sink(Update::Listed(objects, listed.parse().unwrap_or_default()));
+            version.insert(listed)
+        }
+    };
+    let mut watch = client.watch(resource, query, version).await?;
+    while let Some(mut event) = watch.next().await? {
+        let (Event::Applied(object) | Event::Deleted(object) | Event::Bookmark(object)) =
+            &mut event;
+        object["metadata"]["resourceVersion"].text().clone_into(version);
+        trim(object);
+        sink(Update::Watched(event));
+    }
+    Ok(())
+}
