@@ -1,1 +1,53 @@
-//! The Kubernetes controllers.
+//! The Kubernetes controllers: runs `isopod-kube-reconcile` against the API.
+//!
+//! This crate decides nothing. It feeds watches to the manager and executes its requests.
+
+mod driver;
+mod requests;
+mod signer;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use isopod_kube_client::{Client, Key, Leadership, Recorder};
+use isopod_kube_reconcile::Settings;
+
+/// The settings of the controllers.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// This process's identity in leader election. It is stable across restarts.
+    pub identity: String,
+    /// The ranges that nodes' pod CIDRs are allocated from.
+    pub cluster_cidrs: Vec<String>,
+    /// The PEM that every namespace gets as `kube-root-ca.crt`.
+    pub root_ca: String,
+    /// The CA certificate and key that sign CSRs.
+    pub signing_ca: Option<(PathBuf, PathBuf)>,
+}
+
+/// Runs the controllers whenever this process holds their Lease. Returns only a fatal error.
+pub async fn run(
+    client: Client,
+    options: Options,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let signer = options
+        .signing_ca
+        .map(|(certificate, key)| signer::Signer::load(&certificate, &key))
+        .transpose()?;
+    let settings = Settings {
+        cluster_cidrs: options.cluster_cidrs,
+        root_ca: options.root_ca,
+        signs_certificates: signer.is_some(),
+        ..Settings::default()
+    };
+    let recorder = Recorder::start(&client, "kube-controller-manager", "");
+    let executor = Arc::new(requests::Executor { client: client.clone(), signer });
+    let lease = Key::new("kube-system", "kube-controller-manager");
+    loop {
+        let leadership = Leadership::acquire(&client, &lease, &options.identity).await;
+        tokio::select! {
+            () = leadership.hold() => tracing::warn!("the controllers lost their lease and wait for it"),
+            () = driver::drive(settings.clone(), &executor, &recorder) => {}
+        }
+    }
+}

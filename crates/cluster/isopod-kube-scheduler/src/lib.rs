@@ -1,1 +1,35 @@
 //! The Kubernetes scheduler: runs the planner against the API.
+//!
+//! This crate decides nothing. It feeds watches to the planner and carries out its decisions.
+
+mod driver;
+mod requests;
+
+use isopod_kube_client::{Client, Key, Leadership, Recorder};
+
+/// The `schedulerName` of the pods that it places.
+const NAME: &str = "default-scheduler";
+
+/// The settings of the scheduler.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// This process's identity in leader election. It is stable across restarts.
+    pub identity: String,
+}
+
+/// Schedules pods whenever this process holds the scheduler's Lease. The future is not `Send`.
+pub async fn run(
+    client: Client,
+    options: Options,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let executor =
+        requests::Executor { client: client.clone(), recorder: Recorder::start(&client, NAME, "") };
+    let lease = Key::new("kube-system", "kube-scheduler");
+    loop {
+        let leadership = Leadership::acquire(&client, &lease, &options.identity).await;
+        tokio::select! {
+            () = leadership.hold() => tracing::warn!("the scheduler lost its lease and waits for it"),
+            () = driver::drive(&executor) => {}
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The loop that connects watches, the manager and requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use isopod_base::times::Timestamp;
+use isopod_kube_client::{Client, Event, Recorder, Resource, Update, reflect};
+use isopod_kube_reconcile::{
+    Answer, Collection, Manager, Millis, Query, Settings, Task, Work, Write, trim,
+};
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::requests::Executor;
+
+/// The most tasks whose requests are under way. The server gives a user 64 seats.
+const RUNNING_MAX: usize = 24;
+/// The longest sleep before a deadline, since the clock may be set or the host suspended.
+const SLEEP_MAX_MS: Millis = 60_000;
+
+enum Outcome {
+    Answers(Vec<(Query, Answer)>),
+    Results(Vec<(Write, Answer)>),
+}
+
+/// One watch for each resource. The garbage collector needs them all.
+struct Watches {
+    client: Client,
+    sender: mpsc::UnboundedSender<(Arc<Collection>, Update)>,
+    tasks: JoinSet<()>,
+    running: BTreeMap<Collection, AbortHandle>,
+    /// The built-in resources whose first list is outstanding.
+    unlisted: BTreeSet<Collection>,
+}
+
+impl Watches {
+    /// Starts and stops watches to match the resources that the manager knows.
+    fn follow(&mut self, manager: &mut Manager) {
+        let wanted: BTreeSet<Collection> = manager
+            .cache()
+            .collections()
+            .filter(|own| own.kind_name() != "Event")
+            .cloned()
+            .collect();
+        for (collection, task) in
+            self.running.extract_if(.., |collection, _| !wanted.contains(collection))
+        {
+            task.abort();
+            // With a new version, the objects stay until the next list replaces them.
+            if manager.cache().collection(&collection.kind_name()).is_none() {
+                manager.observe_list(&collection.kind_name(), Vec::new(), 0);
+            }
+        }
+        while self.tasks.try_join_next().is_some() {}
+        for collection in wanted {
+            self.running.entry(collection).or_insert_with_key(|collection| {
+                let Collection { api_version, kind, plural, namespaced } = collection.clone();
+                let resource = Resource {
+                    api_version: api_version.into(),
+                    kind: kind.into(),
+                    plural: plural.into(),
+                    namespaced,
+                };
+                let (sender, collection) = (self.sender.clone(), Arc::new(collection.clone()));
+                let sink = move |update| drop(sender.send((collection.clone(), update)));
+                self.tasks.spawn(reflect(
+                    self.client.clone(),
+                    resource,
+                    Default::default(),
+                    trim,
+                    sink,
+                ))
+            });
+        }
+    }
+
+    fn deliver(&mut self, manager: &mut Manager, collection: &Collection, update: Update) {
+        match update {
+            _ if !self.running.contains_key(collection) => {}
+            Update::Listed(objects, revision) => {
+                manager.observe_list(
+                    &collection.kind_name(),
+                    objects.into_iter().map(Arc::new).collect(),
+                    revision,
+                );
+                self.unlisted.remove(collection);
+            }
+            Update::Watched(Event::Applied(object)) => manager.observe(Arc::new(object), false),
+            Update::Watched(Event::Deleted(object)) => manager.observe(Arc::new(object), true),
+            Update::Watched(Event::Bookmark(_)) => {}
+        }
+        if collection.kind == "CustomResourceDefinition" {
+            self.follow(manager);
+        }
+    }
+}
+
+/// Runs the controllers until the future is dropped, which also ends its requests.
+pub(crate) async fn drive(settings: Settings, executor: &Arc<Executor>, recorder: &Recorder) {
+    let mut manager = Manager::new(settings);
+    let (sender, mut updates) = mpsc::unbounded_channel();
+    let client = executor.client.clone();
+    let mut watches = Watches {
+        client,
+        sender,
+        tasks: JoinSet::new(),
+        running: BTreeMap::new(),
+        unlisted: BTreeSet::new(),
+    };
+    watches.follow(&mut manager);
+    watches.unlisted = watches.running.keys().cloned().collect();
+    let mut running: JoinSet<(Task, Outcome)> = JoinSet::new();
+    loop {
+        let can_run =
+            |running: &JoinSet<_>| watches.unlisted.is_empty() && running.len() < RUNNING_MAX;
+        while can_run(&running)
+            && let Some((task, work)) = manager.poll(now())
+        {
+            let executor = executor.clone();
+            match work {
+                Work::Queries(queries) => running
+                    .spawn(async move { (task, Outcome::Answers(executor.ask(queries).await)) }),
+                Work::Writes(writes, events) => {
+                    record(recorder, &task, events);
+                    running.spawn(
+                        async move { (task, Outcome::Results(executor.write(writes).await)) },
+                    )
+                }
+            };
+        }
+        let pause = manager
+            .next_deadline()
+            .filter(|_| can_run(&running))
+            .map(|time| (time - now()).clamp(1, SLEEP_MAX_MS));
+        tokio::select! {
+            Some((collection, update)) = updates.recv() => {
+                watches.deliver(&mut manager, &collection, update);
+                // One run then covers all the changes that have arrived.
+                while let Ok((collection, update)) = updates.try_recv() {
+                    watches.deliver(&mut manager, &collection, update);
+                }
+            }
+            Some(finished) = running.join_next() => match finished.expect("a request does not panic") {
+                (task, Outcome::Answers(answers)) => manager.answer(task, answers),
+                (task, Outcome::Results(results)) => record(recorder, &task, manager.finish(task.clone(), results, now())),
+            },
+            () = tokio::time::sleep(Duration::from_millis(pause.unwrap_or_default() as u64)), if pause.is_some() => {}
+        }
+    }
+}
+
+fn record(recorder: &Recorder, task: &Task, events: Vec<isopod_kube_reconcile::Event>) {
+    for event in events {
+        let kind = if event.is_warning { "Warning" } else { "Normal" };
+        recorder.for_component(task.component()).record(
+            &event.regarding,
+            "",
+            kind,
+            event.reason,
+            &event.message,
+        );
+    }
+}
+
+fn now() -> Millis {
+    (Timestamp::now().nanos() / 1_000_000) as Millis
+}

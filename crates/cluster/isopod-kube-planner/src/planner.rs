@@ -1,0 +1,350 @@
+//! The planner's state, and how it follows the cluster.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::rc::Rc;
+
+use isopod_kube_schema::{Key, Object};
+use serde_json::Value;
+
+use crate::Decision;
+use crate::class::labels;
+use crate::cluster::Cluster;
+use crate::pod::{Pod, Rank, State};
+use crate::volumes::{Progress, VolumeWrite, Volumes};
+
+const BACKOFF_MIN_MS: i64 = 100;
+const BACKOFF_MAX_MS: i64 = 10_000;
+
+/// A scheduler without IO. Times are milliseconds on any monotonic clock.
+#[derive(Debug, Default)]
+pub struct Planner {
+    name: String,
+    pub(crate) cluster: Cluster,
+    pub(crate) volumes: Volumes,
+    pub(crate) budgets: BTreeMap<Key, Value>,
+    /// The `minMember` of each `PodGroup`.
+    pub(crate) group_sizes: HashMap<Key, usize>,
+    pub(crate) pods: HashMap<Rc<Key>, Pod>,
+    pub(crate) gangs: HashMap<Key, BTreeSet<Rc<Key>>>,
+    /// The placed pods that mount each claim.
+    pub(crate) claim_users: HashMap<Key, usize>,
+    /// The nodes on which pending pods have preempted others.
+    pub(crate) nominations: BTreeMap<Rc<Key>, String>,
+    pub(crate) decisions: VecDeque<Decision>,
+    /// The position in the list of nodes at which the next search starts.
+    pub(crate) cursor: usize,
+    queue: BTreeSet<Rank>,
+    timers: BTreeSet<(i64, Rc<Key>)>,
+    parked: BTreeSet<Rc<Key>>,
+    awaiting_volumes: BTreeSet<Rc<Key>>,
+    /// The changes since the last poll that may help parked pods.
+    has_more_room: bool,
+    has_new_neighbors: bool,
+    has_new_volumes: bool,
+    arrivals: u64,
+}
+
+impl Planner {
+    /// Returns a planner for the pods whose `schedulerName` is `name`.
+    pub fn new(name: &str) -> Self {
+        Self { name: name.into(), ..Self::default() }
+    }
+
+    /// Takes the current version of an object, which needs its `kind`.
+    pub fn observe(&mut self, object: Value) {
+        let kind = object["kind"].text().to_owned();
+        self.set(&kind, object.key(), object);
+    }
+
+    /// Takes the deletion of an object.
+    pub fn forget(&mut self, kind: &str, key: Key) {
+        self.set(kind, key, Value::Null);
+    }
+
+    /// Takes a list, which replaces all objects of its kind.
+    pub fn observe_list(&mut self, kind: &str, mut objects: Vec<Value>) {
+        let named = |name: &String| Key::new("", name);
+        let mut unlisted: BTreeSet<Key> = match kind {
+            "Pod" => self.pods.keys().map(|key| Key::clone(key)).collect(),
+            "Node" => self.cluster.node_ids.keys().map(named).collect(),
+            "Namespace" => self.cluster.namespaces.keys().map(named).collect(),
+            "PersistentVolumeClaim" => self.volumes.claims.keys().cloned().collect(),
+            "PersistentVolume" => self.volumes.volumes.keys().map(named).collect(),
+            "StorageClass" => self.volumes.classes.keys().map(named).collect(),
+            "PodDisruptionBudget" => self.budgets.keys().cloned().collect(),
+            "PodGroup" => self.group_sizes.keys().cloned().collect(),
+            _ => BTreeSet::new(),
+        };
+        objects.sort_by_cached_key(|object| object["metadata"]["creationTimestamp"].seconds());
+        for object in objects {
+            unlisted.remove(&object.key());
+            self.observe(object);
+        }
+        unlisted.into_iter().for_each(|key| self.forget(kind, key));
+    }
+
+    /// Returns the next thing to do, or `None` until something changes or the deadline comes.
+    pub fn poll(&mut self, now: i64) -> Option<Decision> {
+        self.wake(now);
+        while self.decisions.is_empty() {
+            let (_, _, key) = self.queue.first()?.clone();
+            self.schedule(&key, now);
+        }
+        self.decisions.pop_front()
+    }
+
+    /// Returns the time at which [`Self::poll`] has work even if nothing changes.
+    pub fn next_deadline(&self) -> Option<i64> {
+        self.timers.first().map(|(time, _)| *time)
+    }
+
+    /// Reports that a decision could not be carried out. The pod is tried again later.
+    pub fn fail(&mut self, key: &Key, uid: &str, unwritten: &[VolumeWrite], now: i64) {
+        unwritten.iter().for_each(|write| self.volumes.undo(write));
+        let is_open =
+            |pod: &&Pod| *pod.uid == *uid && !matches!(pod.state, State::Bound(_) | State::Ignored);
+        if self.pods.get(key).filter(is_open).is_some() {
+            self.back_off(key, now);
+        }
+    }
+
+    fn back_off(&mut self, key: &Key, now: i64) {
+        self.has_more_room |= self.pods[key].node().is_some();
+        let time = self.count_attempt(key, now);
+        self.set_state(key, State::BackingOff(time));
+    }
+
+    /// Returns the earliest time of the pod's next attempt.
+    pub(crate) fn count_attempt(&mut self, key: &Key, now: i64) -> i64 {
+        let pod = self.pods.get_mut(key).expect("the caller has the pod");
+        pod.retry_at = now + (BACKOFF_MIN_MS << pod.attempts.min(10)).min(BACKOFF_MAX_MS);
+        pod.attempts += 1;
+        pod.retry_at
+    }
+
+    fn set(&mut self, kind: &str, key: Key, object: Value) {
+        fn store<K: Eq + std::hash::Hash, V>(map: &mut HashMap<K, V>, key: K, value: Option<V>) {
+            match value {
+                Some(value) => map.insert(key, value),
+                None => map.remove(&key),
+            };
+        }
+        fn store_ordered<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
+            match value {
+                Some(value) => map.insert(key, value),
+                None => map.remove(&key),
+            };
+        }
+        match kind {
+            "Pod" => return self.set_pod(&key, &object),
+            "Node" => return self.has_more_room |= self.cluster.set_node(&key.name, &object),
+            _ => {}
+        }
+        let object = Some(object).filter(|object| !object.is_null());
+        self.has_new_volumes |= kind.starts_with("PersistentVolume") || kind == "StorageClass";
+        self.has_new_neighbors |= kind == "Namespace" || kind == "PodGroup";
+        match kind {
+            "Namespace" => store_ordered(
+                &mut self.cluster.namespaces,
+                key.name,
+                object.map(|own| labels(&own["metadata"]["labels"])),
+            ),
+            "PersistentVolumeClaim" => store(&mut self.volumes.claims, key, object.map(Rc::new)),
+            "PersistentVolume" => {
+                store_ordered(&mut self.volumes.volumes, key.name, object.map(Rc::new))
+            }
+            "StorageClass" => store(&mut self.volumes.classes, key.name, object.map(Rc::new)),
+            "PodDisruptionBudget" => store_ordered(&mut self.budgets, key, object),
+            "PodGroup" => store(
+                &mut self.group_sizes,
+                key,
+                object.map(|own| own["spec"]["minMember"].int() as usize),
+            ),
+            _ => {}
+        }
+    }
+
+    fn set_pod(&mut self, key: &Key, object: &Value) {
+        let has_ended =
+            object.is_null() || matches!(object["status"]["phase"].text(), "Succeeded" | "Failed");
+        self.arrivals += 1;
+        let new = (!has_ended)
+            .then(|| Pod::new(object, self.cluster.acquire_class(object), self.arrivals));
+        let old = self.remove_pod(key);
+        let left = old.as_ref().and_then(Pod::node);
+        let is_same = |new: &Pod| {
+            old.as_ref().is_some_and(|old| old.uid == new.uid && old.class == new.class)
+        };
+        let is_unchanged = new.as_ref().is_some_and(is_same);
+        self.has_more_room |=
+            !is_unchanged && (left.is_some() || self.nominations.contains_key(key));
+        if old.as_ref().map(|old| &old.uid) != new.as_ref().map(|new| &new.uid) {
+            self.nominations.remove(key);
+        }
+        if let Some(new) = new {
+            let previous = old.as_ref().filter(|old| old.uid == new.uid);
+            self.insert_pod(new, object, previous, is_unchanged);
+        }
+        if let Some(old) = old {
+            self.cluster.release_class(old.class);
+        }
+        if let Some(node) = left {
+            self.cluster.release_node(node);
+        }
+    }
+
+    fn insert_pod(
+        &mut self,
+        mut pod: Pod,
+        object: &Value,
+        previous: Option<&Pod>,
+        is_unchanged: bool,
+    ) {
+        let (spec, key) = (&object["spec"], pod.key.clone());
+        let is_ours = spec["schedulerName"].as_str().unwrap_or("default-scheduler") == self.name
+            && spec["schedulingGates"].items().is_empty()
+            && !object.is_terminating();
+        let state = match (spec["nodeName"].as_str(), previous.map(|own| own.state)) {
+            (Some(node), _) => State::Bound(self.cluster.node_id(node)),
+            _ if !is_ours => State::Ignored,
+            (_, Some(held @ (State::Assumed(_) | State::AwaitingVolumes(..)))) => held,
+            (_, Some(waiting @ (State::Parked | State::BackingOff(_)))) if is_unchanged => waiting,
+            _ => State::Queued,
+        };
+        if let Some(previous) = previous {
+            (pod.arrival, pod.attempts, pod.retry_at) =
+                (previous.arrival, previous.attempts, previous.retry_at);
+        } else if let Some(node) = object["status"]["nominatedNodeName"].as_str() {
+            self.nominations.insert(key.clone(), node.into());
+        }
+        if matches!(state, State::Bound(_) | State::Ignored) {
+            self.nominations.remove(&key);
+        }
+        self.has_new_neighbors |= matches!(state, State::Bound(_))
+            && !(is_unchanged && previous.is_some_and(|own| own.state == state));
+        self.has_more_room |=
+            state == State::Ignored && previous.is_some_and(|own| own.node().is_some());
+        if let Some(gang) = &pod.gang {
+            self.gangs.entry(gang.key.clone()).or_default().insert(key.clone());
+        }
+        self.pods.insert(key.clone(), pod);
+        self.set_state(&key, state);
+    }
+
+    /// Returns the pod with the state that it had. The caller releases its class.
+    fn remove_pod(&mut self, key: &Key) -> Option<Pod> {
+        let state = self.pods.get(key)?.state;
+        self.set_state(key, State::Ignored);
+        let pod = self.pods.remove(key)?;
+        if let Some(gang) = &pod.gang
+            && self
+                .gangs
+                .get_mut(&gang.key)
+                .is_some_and(|members| members.remove(key) && members.is_empty())
+        {
+            self.gangs.remove(&gang.key);
+        }
+        Some(Pod { state, ..pod })
+    }
+
+    /// Moves a pod between the queue, the waiting sets and the nodes.
+    pub(crate) fn set_state(&mut self, key: &Key, state: State) {
+        fn mark<T: Ord>(set: &mut BTreeSet<T>, item: T, is_present: bool) {
+            if is_present {
+                set.insert(item)
+            } else {
+                set.remove(&item)
+            };
+        }
+        let pod = self.pods.get_mut(key).expect("the caller has the pod");
+        for (state, is_entered) in [(pod.state, false), (state, true)] {
+            pod.state = state;
+            let key = pod.key.clone();
+            match state {
+                State::Queued => mark(
+                    &mut self.queue,
+                    (Reverse(self.cluster.class(pod.class).priority), pod.arrival, key),
+                    is_entered,
+                ),
+                State::BackingOff(time) => mark(&mut self.timers, (time, key), is_entered),
+                State::Parked => mark(&mut self.parked, key, is_entered),
+                State::AwaitingVolumes(_, time) => {
+                    mark(&mut self.timers, (time, key.clone()), is_entered);
+                    mark(&mut self.awaiting_volumes, key, is_entered);
+                }
+                State::Ignored | State::Assumed(_) | State::Bound(_) => {}
+            }
+            let Some(node) = pod.node() else { continue };
+            if is_entered {
+                self.cluster.place(&pod.key, pod.class, node);
+            } else {
+                self.cluster.unplace(&pod.key, pod.class, node);
+            }
+            for (name, _) in &pod.claims {
+                let claim = Key::new(&pod.key.namespace, name);
+                let users = self.claim_users.remove(&claim).unwrap_or(0);
+                let users = if is_entered { users + 1 } else { users - 1 };
+                self.claim_users.extend((users > 0).then_some((claim, users)));
+            }
+        }
+    }
+
+    /// Requeues the pods that a change or the time may have helped.
+    fn wake(&mut self, now: i64) {
+        let has_new_volumes = std::mem::take(&mut self.has_new_volumes);
+        if has_new_volumes {
+            self.awaiting_volumes.clone().iter().for_each(|key| self.check_volumes(key, now));
+        }
+        let has_more_room = std::mem::take(&mut self.has_more_room);
+        let has_new_neighbors = std::mem::take(&mut self.has_new_neighbors);
+        if has_more_room || has_new_neighbors || has_new_volumes {
+            let is_helped = |key: &&Rc<Key>| {
+                let pod = &self.pods[*key];
+                let class = self.cluster.class(pod.class);
+                let has_relations = pod.gang.is_some()
+                    || !class.terms.is_empty()
+                    || class.spreads.iter().any(|own| own.is_required);
+                has_more_room
+                    || (has_new_neighbors && has_relations)
+                    || (has_new_volumes && !pod.claims.is_empty())
+            };
+            for key in self.parked.iter().filter(is_helped).cloned().collect::<Vec<_>>() {
+                // A pod that has preempted others must not wait while its room stands empty.
+                let time = if self.nominations.contains_key(&key) {
+                    now
+                } else {
+                    self.pods[&key].retry_at
+                };
+                self.set_state(&key, State::BackingOff(time));
+            }
+        }
+        while let Some((_, key)) = self.timers.first().filter(|(time, _)| *time <= now).cloned() {
+            self.set_state(&key, State::Queued);
+        }
+    }
+
+    /// Binds a pod that holds room on a node once its claims are bound.
+    pub(crate) fn check_volumes(&mut self, key: &Key, now: i64) {
+        let pod = &self.pods[key];
+        let Some(id) = pod.node() else { return };
+        let node = &self.cluster.nodes[id];
+        match self.volumes.progress(&key.namespace, &pod.claims, &node.object) {
+            Progress::Waiting => {}
+            Progress::Failed => self.back_off(key, now),
+            Progress::Bound => {
+                let action = crate::Action::Bind { node: node.name.clone() };
+                self.decide(key, action);
+                self.set_state(key, State::Assumed(id));
+            }
+        }
+    }
+
+    pub(crate) fn decide(&mut self, key: &Key, action: crate::Action) {
+        self.decisions.push_back(Decision {
+            pod: key.clone(),
+            uid: self.pods[key].uid.to_string(),
+            action,
+        });
+    }
+}

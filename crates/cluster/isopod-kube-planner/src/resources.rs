@@ -1,0 +1,103 @@
+//! Amounts of resources, and the amounts that a pod requests.
+
+use std::collections::BTreeMap;
+
+use isopod_kube_schema::{Object, Quantity};
+use serde_json::Value;
+
+/// The resources that every node has, in the order of [`Resources::standard`].
+pub(crate) const STANDARD: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
+pub(crate) const PODS: usize = 3;
+/// The CPU and memory that scores assume for a container without a request.
+const ASSUMED: [i64; 2] = [100, 200 << 20];
+/// A bound on each amount, which keeps the sums of a node from overflowing.
+const AMOUNT_MAX: i64 = 1 << 53;
+
+/// CPU is in millicores, and the rest in whole units.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Resources {
+    pub(crate) standard: [i64; 4],
+    /// The CPU and memory for scores.
+    pub(crate) assumed: [i64; 2],
+    pub(crate) extended: BTreeMap<String, i64>,
+}
+
+impl Resources {
+    pub(crate) fn from_list(list: &Value) -> Self {
+        let mut resources = Self::default();
+        resources.override_with(list);
+        resources
+    }
+
+    /// Returns the pod's effective requests, with init containers, sidecars and overhead.
+    pub(crate) fn of_pod(pod: &Value) -> Self {
+        let spec = &pod["spec"];
+        let (mut total, mut peak) = (Self::default(), Self::default());
+        for container in spec["initContainers"].items() {
+            let mut running = total.clone();
+            running.add(&Self::of_container(container, &pod["status"]["initContainerStatuses"]), 1);
+            peak.raise_to(&running);
+            if container["restartPolicy"] == "Always" {
+                total = running;
+            }
+        }
+        for container in spec["containers"].items() {
+            total.add(&Self::of_container(container, &pod["status"]["containerStatuses"]), 1);
+        }
+        total.raise_to(&peak);
+        total.override_with(&spec["resources"]["requests"]);
+        total.add(&Self::from_list(&spec["overhead"]), 1);
+        total.standard[PODS] = 1;
+        total
+    }
+
+    /// During a resize, a container holds the larger of its old and its new request.
+    fn of_container(container: &Value, statuses: &Value) -> Self {
+        let mut resources = Self { assumed: ASSUMED, ..Self::default() };
+        resources.override_with(&container["resources"]["requests"]);
+        if let Some(status) = statuses.items().iter().find(|own| own["name"] == container["name"]) {
+            resources.raise_to(&Self::from_list(&status["resources"]["requests"]));
+        }
+        resources
+    }
+
+    fn override_with(&mut self, list: &Value) {
+        for (name, amount) in list.as_object().into_iter().flatten() {
+            let quantity: Quantity = amount.text().parse().unwrap_or_default();
+            let amount = if name == "cpu" { quantity.millis() } else { quantity.units() };
+            let amount = amount.clamp(0, AMOUNT_MAX.into()) as i64;
+            let Some(index) = STANDARD.iter().position(|own| own == name) else {
+                self.extended.insert(name.clone(), amount);
+                continue;
+            };
+            self.standard[index] = amount;
+            if let Some(assumed) = self.assumed.get_mut(index) {
+                *assumed = amount;
+            }
+        }
+    }
+
+    /// Adds `other`, or subtracts it if `sign` is -1.
+    pub(crate) fn add(&mut self, other: &Self, sign: i64) {
+        self.combine(other, |own, other| own.saturating_add(other * sign));
+    }
+
+    fn raise_to(&mut self, other: &Self) {
+        self.combine(other, i64::max);
+    }
+
+    fn combine(&mut self, other: &Self, operation: impl Fn(i64, i64) -> i64) {
+        let own = self.standard.iter_mut().chain(&mut self.assumed);
+        for (own, other) in own.zip(other.standard.iter().chain(&other.assumed)) {
+            *own = operation(*own, *other);
+        }
+        for (name, amount) in &other.extended {
+            let own = self.extended.entry(name.clone()).or_default();
+            *own = operation(*own, *amount);
+        }
+    }
+
+    pub(crate) fn extended(&self, name: &str) -> i64 {
+        self.extended.get(name).copied().unwrap_or_default()
+    }
+}

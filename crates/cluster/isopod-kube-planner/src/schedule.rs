@@ -1,0 +1,239 @@
+//! One scheduling attempt, for a pod or for its whole gang.
+
+use std::rc::Rc;
+
+use isopod_kube_schema::{Key, Object};
+
+use crate::cluster::NodeId;
+use crate::filter::{Cycle, summarize};
+use crate::pod::State;
+use crate::volumes::{Needs, VolumeWrite};
+use crate::{Action, Planner};
+
+/// The time that a provisioner gets before the pod is placed again.
+const VOLUME_TIMEOUT_MS: i64 = 600_000;
+const IN_USE: &str = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
+
+/// The reason why a pod has no node.
+struct Refusal {
+    message: String,
+    /// The nodes on which removing pods might help.
+    crowded: Vec<NodeId>,
+}
+
+impl Planner {
+    /// Takes a pod out of the queue, and records decisions about it.
+    pub(crate) fn schedule(&mut self, key: &Rc<Key>, now: i64) {
+        if self.pods[key].gang.is_some() {
+            return self.schedule_gang(key, now);
+        }
+        let nominees = self.seat_nominees(key);
+        let found = self.find_node(key).map_err(|refusal| self.preempt_or_explain(key, refusal));
+        self.unseat(nominees);
+        match found {
+            Ok((node, needs)) => {
+                let writes = self.reserve(key, node, &needs, now);
+                self.commit(key, writes, now);
+            }
+            Err(action) => self.park(key, action, now),
+        }
+    }
+
+    /// Places all pending members of a gang that fit, or none if too few would have a node.
+    fn schedule_gang(&mut self, key: &Rc<Key>, now: i64) {
+        let gang = self.pods[key].gang.as_ref().expect("the caller checked");
+        let name = gang.key.name.clone();
+        let members = self.gangs[&gang.key].iter().map(|member| &self.pods[member]);
+        let placed = members
+            .clone()
+            .filter(|pod| pod.node().is_some() && !self.cluster.class(pod.class).is_terminating)
+            .count();
+        let pending: Vec<Rc<Key>> =
+            members.filter(|pod| pod.is_pending()).map(|pod| pod.key.clone()).collect();
+        let undefined =
+            || format!("pod group {name:?} has neither a PodGroup nor a min-available label");
+        let minimum = gang
+            .minimum
+            .clone()
+            .unwrap_or_else(|| self.group_sizes.get(&gang.key).copied().ok_or_else(undefined));
+        let known = placed + pending.len();
+        let minimum = match minimum {
+            Ok(minimum) if known >= minimum => minimum,
+            Ok(minimum) => {
+                return self.refuse(
+                    key,
+                    format!("pod group {name:?} has {known} of the {minimum} pods that it needs"),
+                    now,
+                );
+            }
+            Err(message) => return self.refuse(key, message, now),
+        };
+        // Nominees of any gang are not seated, since a gang never preempts.
+        pending.iter().for_each(|member| drop(self.nominations.remove(member)));
+        let nominees = self.seat_nominees(key);
+        let (mut seated, mut refused) = (Vec::new(), Vec::new());
+        for member in pending {
+            match self.find_node(&member) {
+                Ok((node, needs)) => {
+                    seated.push((self.reserve(&member, node, &needs, now), member))
+                }
+                Err(refusal) => refused.push((member, refusal.message)),
+            }
+        }
+        self.unseat(nominees);
+        let fitting = placed + seated.len();
+        for (writes, member) in seated {
+            if fitting >= minimum {
+                self.commit(&member, writes, now);
+            } else {
+                writes.iter().for_each(|write| self.volumes.undo(write));
+                refused.push((member, refused[0].1.clone()));
+            }
+        }
+        for (member, cause) in refused {
+            let shortfall =
+                format!("pod group {name:?} needs {minimum} pods, and only {fitting} fit: {cause}");
+            self.refuse(&member, if fitting >= minimum { cause } else { shortfall }, now);
+        }
+    }
+
+    /// Places the pods of equal or higher priority that have preempted for their room.
+    fn seat_nominees(&mut self, key: &Key) -> Vec<(Rc<Key>, NodeId)> {
+        let priority = |key: &Key| self.cluster.class(self.pods[key].class).priority;
+        let others = self
+            .nominations
+            .iter()
+            .filter(|(other, _)| ***other != *key && priority(other) >= priority(key));
+        let seats: Vec<_> = others
+            .filter_map(|(other, node)| Some((other.clone(), *self.cluster.node_ids.get(node)?)))
+            .collect();
+        for (other, node) in &seats {
+            self.cluster.place(other, self.pods[other].class, *node);
+        }
+        seats
+    }
+
+    fn unseat(&mut self, seats: Vec<(Rc<Key>, NodeId)>) {
+        for (key, node) in seats {
+            self.cluster.unplace(&key, self.pods[&key].class, node);
+        }
+    }
+
+    pub(crate) fn needs(&self, key: &Key) -> Result<Needs, String> {
+        let pod = &self.pods[key];
+        if pod.has_device_claims {
+            return Err("this scheduler does not allocate resourceClaims".into());
+        }
+        for claim in pod.claims.iter().map(|(name, _)| Key::new(&key.namespace, name)) {
+            let modes = self
+                .volumes
+                .claims
+                .get(&claim)
+                .map_or(&[][..], |own| own["spec"]["accessModes"].items());
+            if modes.iter().any(|mode| mode == "ReadWriteOncePod")
+                && self.claim_users.contains_key(&claim)
+            {
+                return Err(IN_USE.into());
+            }
+        }
+        self.volumes.needs(key, &pod.uid, &pod.claims)
+    }
+
+    fn find_node(&mut self, key: &Key) -> Result<(NodeId, Needs), Refusal> {
+        let (cluster, count) = (&self.cluster, self.cluster.live.len());
+        let refusal = |message| Refusal { message, crowded: Vec::new() };
+        if count == 0 {
+            return Err(refusal("no nodes available to schedule pods".into()));
+        }
+        let needs = self
+            .needs(key)
+            .map_err(|cause| refusal(format!("0/{count} nodes are available: {cause}.")))?;
+        let class = cluster.class(self.pods[key].class);
+        let cycle = Cycle::new(cluster, class, &needs);
+        let named = class
+            .pinned_node
+            .as_ref()
+            .or(self.nominations.get(key))
+            .and_then(|name| cluster.node_ids.get(name));
+        let named = named
+            .copied()
+            .filter(|id| !cluster.nodes[*id].object.is_null() && cycle.check(*id).is_ok());
+        let mut feasible = Vec::from_iter(named);
+        if feasible.is_empty() {
+            // As upstream, a large cluster is sampled, and each search goes on where the last ended.
+            let wanted = (count * 50_usize.saturating_sub(count / 125).max(5) / 100).max(100);
+            let (before, after) = cluster.live.split_at(self.cursor % count);
+            let mut visited = 0;
+            let searched = after.iter().chain(before).copied().inspect(|_| visited += 1);
+            feasible.reserve(wanted.min(count));
+            feasible.extend(searched.filter(|id| cycle.check(*id).is_ok()).take(wanted));
+            self.cursor = (self.cursor + visited) % count;
+        }
+        if let Some(node) = cycle.best(&feasible) {
+            return Ok((node, needs));
+        }
+        let rejections: Vec<_> =
+            cluster.live.iter().filter_map(|id| Some((*id, cycle.check(*id).err()?))).collect();
+        let message = summarize(
+            count,
+            rejections.iter().flat_map(|(id, rejection)| cycle.explain(*id, *rejection)),
+        );
+        let crowded = rejections
+            .iter()
+            .filter(|(id, rejection)| rejection.is_due_to_pods() && !cycle.exceeds(*id));
+        Err(Refusal { message, crowded: crowded.map(|(id, _)| *id).collect() })
+    }
+
+    fn preempt_or_explain(&mut self, key: &Rc<Key>, refusal: Refusal) -> Action {
+        if self.cluster.live.is_empty() {
+            return Action::Unschedulable {
+                message: refusal.message,
+                nominated_node: None,
+                victims: Vec::new(),
+            };
+        }
+        let (victims, message) = match self.preempt(key, &refusal.crowded) {
+            Ok(victims) => (victims, refusal.message),
+            Err(cause) => (Vec::new(), format!("{} preemption: {cause}", refusal.message)),
+        };
+        Action::Unschedulable {
+            message,
+            nominated_node: self.nominations.get(key).cloned(),
+            victims,
+        }
+    }
+
+    fn reserve(&mut self, key: &Key, node: NodeId, needs: &Needs, now: i64) -> Vec<VolumeWrite> {
+        self.nominations.remove(key);
+        if needs.is_empty() {
+            self.set_state(key, State::Assumed(node));
+            return Vec::new();
+        }
+        self.set_state(key, State::AwaitingVolumes(node, now + VOLUME_TIMEOUT_MS));
+        self.volumes.reserve(needs, &self.cluster.nodes[node].object)
+    }
+
+    fn commit(&mut self, key: &Key, writes: Vec<VolumeWrite>, now: i64) {
+        match self.pods[key].state {
+            State::Assumed(node) => {
+                self.decide(key, Action::Bind { node: self.cluster.nodes[node].name.clone() })
+            }
+            _ if writes.is_empty() => self.check_volumes(key, now),
+            _ => self.decide(key, Action::PrepareVolumes(writes)),
+        }
+    }
+
+    fn refuse(&mut self, key: &Key, message: String, now: i64) {
+        self.park(
+            key,
+            Action::Unschedulable { message, nominated_node: None, victims: Vec::new() },
+            now,
+        );
+    }
+
+    fn park(&mut self, key: &Key, action: Action, now: i64) {
+        self.count_attempt(key, now);
+        self.set_state(key, State::Parked);
+        self.decide(key, action);
+    }
+}

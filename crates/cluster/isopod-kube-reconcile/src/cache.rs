@@ -1,0 +1,278 @@
+//! The controllers' copy of the cluster, with indexes by owner and by node.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use isopod_kube_kinds::Resource;
+use serde_json::Value;
+
+use crate::object::{Fields, Object, kind_name};
+
+/// The identity of an object, without its UID.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key {
+    /// The kind, followed by a dot and its group if it is not built in.
+    pub kind: String,
+    /// The namespace; empty for a cluster-scoped object.
+    pub namespace: String,
+    /// The name.
+    pub name: String,
+}
+
+impl Key {
+    /// Returns a key from its parts.
+    pub fn new(kind: &str, namespace: &str, name: &str) -> Self {
+        Self { kind: kind.into(), namespace: namespace.into(), name: name.into() }
+    }
+
+    /// Returns the key of an object.
+    pub fn of(object: &Value) -> Self {
+        let kind = kind_name(object["apiVersion"].text(), object["kind"].text());
+        Self { kind, namespace: object.namespace().into(), name: object.name().into() }
+    }
+}
+
+/// A resource that the API server stores.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Collection {
+    /// The group and version.
+    pub api_version: String,
+    /// The kind, without its group.
+    pub kind: String,
+    /// The name in URLs.
+    pub plural: String,
+    /// Whether its objects live in namespaces.
+    pub namespaced: bool,
+}
+
+impl Collection {
+    /// Returns the name that keys use for its kind.
+    pub fn kind_name(&self) -> String {
+        kind_name(&self.api_version, &self.kind)
+    }
+
+    /// Returns the URL path of an object, or of the collection if the name is empty.
+    pub fn path(&self, namespace: &str, name: &str) -> String {
+        let root = if self.api_version.contains('/') { "/apis" } else { "/api" };
+        let scope = if self.namespaced && !namespace.is_empty() {
+            format!("/namespaces/{namespace}")
+        } else {
+            String::new()
+        };
+        let slash = if name.is_empty() { "" } else { "/" };
+        format!("{root}/{}{scope}/{}{slash}{}", self.api_version, self.plural, escape(name))
+    }
+
+    /// Returns the plural with its group: `deployments.apps`.
+    pub(crate) fn qualified_plural(&self) -> String {
+        match self.api_version.split_once('/') {
+            Some((group, _)) => format!("{}.{group}", self.plural),
+            None => self.plural.clone(),
+        }
+    }
+
+    /// Reads an established CustomResourceDefinition.
+    fn defined_by(definition: &Value) -> Option<Self> {
+        let spec = &definition["spec"];
+        let served = spec["versions"].items().iter().filter(|version| version["served"] == true);
+        let version = served.max_by_key(|version| version["storage"] == true)?;
+        definition.is_condition_true("Established").then(|| Self {
+            api_version: format!("{}/{}", spec["group"].text(), version["name"].text()),
+            kind: spec["names"]["kind"].text().into(),
+            plural: spec["names"]["plural"].text().into(),
+            namespaced: spec["scope"] == "Namespaced",
+        })
+    }
+}
+
+/// Percent-encodes a path segment or a query value.
+pub(crate) fn escape(text: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => char::from(byte).into(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}
+
+type Namespace = BTreeMap<String, Arc<Value>>;
+type Index = HashMap<String, BTreeSet<Key>>;
+
+/// The latest observed version of every object.
+#[derive(Debug)]
+pub struct Cache {
+    objects: HashMap<String, BTreeMap<String, Namespace>>,
+    collections: BTreeMap<String, Collection>,
+    by_owner: Index,
+    pods_by_node: Index,
+    /// Pods without a controller, by namespace.
+    orphan_pods: Index,
+    /// The UIDs of deleted objects that still have dependents.
+    deleted_owners: HashSet<String>,
+}
+
+impl Default for Cache {
+    fn default() -> Self {
+        // The preferred version comes first, and so is inserted last.
+        let stored = Resource::all().iter().rev().filter(|own| own.verbs.contains(&"watch"));
+        let collection = |own: &Resource| Collection {
+            api_version: own.api_version.into(),
+            kind: own.kind.into(),
+            plural: own.plural.into(),
+            namespaced: own.namespaced,
+        };
+        let mut collections = BTreeMap::new();
+        for own in stored.filter(|own| own.group != "events.k8s.io") {
+            collections.insert(own.kind.to_owned(), collection(own));
+        }
+        Self {
+            objects: HashMap::new(),
+            collections,
+            by_owner: Index::new(),
+            pods_by_node: Index::new(),
+            orphan_pods: Index::new(),
+            deleted_owners: HashSet::new(),
+        }
+    }
+}
+
+impl Cache {
+    /// Returns the built-in resources, and those that the cached definitions add.
+    pub fn collections(&self) -> impl Iterator<Item = &Collection> {
+        self.collections.values()
+    }
+
+    /// Returns the resource of a kind, which is named as in a [`Key`].
+    pub fn collection(&self, kind: &str) -> Option<&Collection> {
+        self.collections.get(kind)
+    }
+
+    /// Returns an object.
+    pub fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<&Value> {
+        Some(self.objects.get(kind)?.get(namespace)?.get(name)?)
+    }
+
+    pub(crate) fn find(&self, key: &Key) -> Option<&Value> {
+        self.get(&key.kind, &key.namespace, &key.name)
+    }
+
+    /// Returns the objects of a kind in one namespace, ordered by name.
+    pub fn list<'a>(
+        &'a self,
+        kind: &str,
+        namespace: &str,
+    ) -> impl Iterator<Item = &'a Value> + use<'a> {
+        let objects = self.objects.get(kind).and_then(|namespaces| namespaces.get(namespace));
+        objects.into_iter().flat_map(BTreeMap::values).map(Arc::as_ref)
+    }
+
+    /// Returns the objects of a kind in all namespaces.
+    pub fn all<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+        let namespaces = self.objects.get(kind).into_iter().flat_map(BTreeMap::values);
+        namespaces.flat_map(BTreeMap::values).map(Arc::as_ref)
+    }
+
+    /// Returns the objects that name this UID as an owner.
+    pub(crate) fn dependents(&self, uid: &str) -> Vec<&Value> {
+        self.resolve(self.by_owner.get(uid))
+    }
+
+    /// Returns the objects of a kind whose controller is `owner`.
+    pub(crate) fn controlled(&self, owner: &Value, kind: &str) -> Vec<&Value> {
+        let keys = self.by_owner.get(owner.uid()).into_iter().flatten();
+        keys.filter(|key| key.kind == kind && key.namespace == owner.namespace())
+            .filter_map(|key| self.find(key))
+            .filter(|object| object.controller().is_some_and(|own| own["uid"] == owner.uid()))
+            .collect()
+    }
+
+    /// Returns the objects of a kind that have no controller.
+    pub(crate) fn orphans(&self, kind: &str, namespace: &str) -> Vec<&Value> {
+        match kind {
+            "Pod" => self.resolve(self.orphan_pods.get(namespace)),
+            _ => self.list(kind, namespace).filter(|own| own.controller().is_none()).collect(),
+        }
+    }
+
+    pub(crate) fn pods_on(&self, node: &str) -> Vec<&Value> {
+        self.resolve(self.pods_by_node.get(node))
+    }
+
+    /// Returns the object that an owner reference of an object in `namespace` names.
+    pub(crate) fn owner(&self, namespace: &str, reference: &Value) -> Option<&Value> {
+        let kind = kind_name(reference["apiVersion"].text(), reference["kind"].text());
+        let namespace = if self.collection(&kind)?.namespaced { namespace } else { "" };
+        let owner = self.get(&kind, namespace, reference["name"].text())?;
+        (reference["uid"] == owner.uid()).then_some(owner)
+    }
+
+    /// Whether the deletion of this owner was observed.
+    pub(crate) fn saw_deletion(&self, uid: &str) -> bool {
+        self.deleted_owners.contains(uid)
+    }
+
+    fn resolve(&self, keys: Option<&BTreeSet<Key>>) -> Vec<&Value> {
+        keys.into_iter().flatten().filter_map(|key| self.find(key)).collect()
+    }
+
+    /// Stores or removes an object, and returns its previous version.
+    pub(crate) fn replace(&mut self, key: &Key, new: Option<Arc<Value>>) -> Option<Arc<Value>> {
+        let namespaces = self.objects.entry(key.kind.clone()).or_default();
+        let objects = namespaces.entry(key.namespace.clone()).or_default();
+        let old = match &new {
+            Some(new) => objects.insert(key.name.clone(), new.clone()),
+            None => objects.remove(&key.name),
+        };
+        if objects.is_empty() {
+            namespaces.remove(&key.namespace);
+        }
+        if let Some(old) = &old {
+            self.index(key, old, false);
+        }
+        if let Some(new) = &new {
+            self.index(key, new, true);
+        }
+        if let Some(old) = &old {
+            let is_gone = new.as_ref().is_none_or(|new| new.uid() != old.uid());
+            if is_gone && self.by_owner.contains_key(old.uid()) {
+                self.deleted_owners.insert(old.uid().into());
+            }
+            for uid in old.owners().iter().map(|owner| owner["uid"].text()) {
+                if !self.by_owner.contains_key(uid) {
+                    self.deleted_owners.remove(uid);
+                }
+            }
+        }
+        old
+    }
+
+    fn index(&mut self, key: &Key, object: &Value, is_present: bool) {
+        let edit = |index: &mut Index, entry: &str| {
+            if is_present {
+                index.entry(entry.into()).or_default().insert(key.clone());
+            } else if index.get_mut(entry).is_some_and(|keys| keys.remove(key) && keys.is_empty()) {
+                index.remove(entry);
+            }
+        };
+        for owner in object.owners() {
+            edit(&mut self.by_owner, owner["uid"].text());
+        }
+        if key.kind == "Pod" {
+            if let Some(node) = object["spec"]["nodeName"].as_str() {
+                edit(&mut self.pods_by_node, node);
+            }
+            if object.controller().is_none() {
+                edit(&mut self.orphan_pods, &key.namespace);
+            }
+        }
+        if key.kind == "CustomResourceDefinition"
+            && let Some(collection) = Collection::defined_by(object)
+            && collection.kind_name().contains('.')
+        {
+            if is_present {
+                self.collections.insert(collection.kind_name(), collection);
+            } else {
+                self.collections.remove(&collection.kind_name());
+            }
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The controllers that keep the cluster itself in order.
+
+pub(crate) mod accounts;
+pub(crate) mod garbage;
+pub(crate) mod namespace;
+pub(crate) mod node_lifecycle;
+pub(crate) mod pod_cidr;

@@ -1,0 +1,102 @@
+//! Gives each node a part of every cluster CIDR.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use serde_json::Value;
+
+use crate::controller::{Controller, keys};
+use crate::object::Object;
+use crate::plan::Plan;
+
+/// Every run allocates for the first node without a range only, on condition that the node is
+/// unchanged. The next node's turn comes when the cache shows that write, so no range is given twice.
+pub(crate) const POD_CIDR: Controller = Controller::new("cidrAllocator", "Node", reconcile)
+    .only(|_, node| lacks_range(node))
+    .triggered_by(|cache, change| {
+        let is_relevant =
+            change.kind() == "Node" && (change.new.is_null() || change.versions().any(lacks_range));
+        if is_relevant { keys(next_in_line(cache)) } else { Vec::new() }
+    });
+
+/// A block of addresses, with IPv4 in the high bits.
+#[derive(Clone, Copy)]
+struct Block {
+    is_v6: bool,
+    first: u128,
+    prefix: u32,
+}
+
+impl Block {
+    fn parse(text: &str) -> Option<Self> {
+        let (address, prefix) = text.split_once('/')?;
+        let (is_v6, bits) = match address.parse().ok()? {
+            IpAddr::V4(address) => (false, u128::from(address.to_bits()) << 96),
+            IpAddr::V6(address) => (true, address.to_bits()),
+        };
+        let block = Self { is_v6, first: bits, prefix: prefix.parse().ok()? };
+        Some(Self { first: bits & !block.host_mask(), ..block })
+    }
+
+    fn host_mask(self) -> u128 {
+        u128::MAX.checked_shr(self.prefix).unwrap_or(0)
+    }
+
+    fn last(self) -> u128 {
+        self.first | self.host_mask()
+    }
+
+    /// Returns the first /24 or /64 of this block that overlaps none of `taken`.
+    fn first_free(self, taken: &[Self]) -> Option<String> {
+        let mut free = Self { prefix: self.prefix.max(if self.is_v6 { 64 } else { 24 }), ..self };
+        for other in taken.iter().filter(|other| other.is_v6 == self.is_v6) {
+            if other.first <= free.last() && free.first <= other.last() {
+                free.first = (other.last() | free.host_mask()).checked_add(1)?;
+            }
+        }
+        let address: IpAddr = match self.is_v6 {
+            true => Ipv6Addr::from_bits(free.first).into(),
+            false => Ipv4Addr::from_bits((free.first >> 96) as u32).into(),
+        };
+        (free.first <= self.last()).then(|| format!("{address}/{}", free.prefix))
+    }
+}
+
+fn lacks_range(node: &Value) -> bool {
+    node["spec"]["podCIDR"].is_null()
+}
+
+/// Returns the node whose turn it is. Nodes that appear later have higher revisions, and a node
+/// that changes meanwhile fails the condition of the earlier write or shows its result.
+fn next_in_line(cache: &crate::Cache) -> Option<&Value> {
+    let waiting = cache.all("Node").filter(|node| lacks_range(node));
+    waiting.min_by_key(|node| node.revision())
+}
+
+fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Value) {
+    if plan.settings.cluster_cidrs.is_empty()
+        || next_in_line(plan.cache).is_none_or(|next| next.name() != node.name())
+    {
+        return;
+    }
+    let assigned = plan
+        .cache
+        .all("Node")
+        .flat_map(|own| own["spec"]["podCIDRs"].items().iter().chain([&own["spec"]["podCIDR"]]));
+    let services = plan.cache.all("ServiceCIDR").flat_map(|own| own["spec"]["cidrs"].items());
+    let mut taken: Vec<Block> =
+        assigned.chain(services).filter_map(|own| Block::parse(own.text())).collect();
+    taken.sort_by_key(|block| block.first);
+    let allocate = |cidr: &String| Block::parse(cidr)?.first_free(&taken);
+    match plan.settings.cluster_cidrs.iter().map(allocate).collect::<Option<Vec<_>>>() {
+        Some(ranges) => {
+            plan.update(node, |new| {
+                new["spec"]["podCIDR"] = ranges[0].as_str().into();
+                new["spec"]["podCIDRs"] = ranges.into();
+            });
+        }
+        None => plan.warn(
+            "CIDRNotAvailable",
+            format!("Node {} status is now: CIDRNotAvailable", node.name()),
+        ),
+    }
+}

@@ -1,0 +1,80 @@
+//! The logic of the Kubernetes controllers, without IO.
+//!
+//! Each reconciler is a function from the cached objects and the time to a list of writes. The
+//! [`Manager`] decides which one runs when, and a driver executes the writes.
+//!
+//! ```
+//! use std::sync::Arc;
+//!
+//! use isopod_kube_reconcile::{Manager, Settings, Work};
+//! use serde_json::json;
+//!
+//! let mut manager = Manager::new(Settings::default());
+//! let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
+//! manager.observe(Arc::new(namespace), false);
+//! let Some((_, Work::Writes(writes, _))) = manager.poll(0) else { panic!("no work") };
+//! assert_eq!(writes[0].path, "/api/v1/namespaces/shop/serviceaccounts");
+//! ```
+
+mod action;
+mod cache;
+mod cluster;
+mod conditions;
+mod controller;
+mod manager;
+mod network;
+mod object;
+mod plan;
+mod pods;
+mod trim;
+mod workloads;
+
+pub use action::{Answer, Event, Failure, Query, Verb, Write};
+pub use cache::{Cache, Collection, Key};
+pub use manager::{Manager, Task, Work};
+pub use object::Millis;
+pub use trim::trim;
+
+/// The settings of the controllers.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// The ranges from which nodes get their pod CIDRs. With none, nothing is allocated.
+    pub cluster_cidrs: Vec<String>,
+    /// The PEM bundle that pods use to verify the API server. If empty, none is published.
+    pub root_ca: String,
+    /// Whether the driver answers [`Query::Sign`].
+    pub signs_certificates: bool,
+    /// The silence after which a node's state is unknown.
+    pub node_grace_period_ms: Millis,
+    /// The time between two evaluations of a HorizontalPodAutoscaler.
+    pub autoscaler_period_ms: Millis,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            cluster_cidrs: Vec::new(),
+            root_ca: String::new(),
+            signs_certificates: false,
+            node_grace_period_ms: 50_000,
+            autoscaler_period_ms: 15_000,
+        }
+    }
+}
+
+static CONTROLLERS: &[controller::Controller] = &[
+    workloads::replica_set::REPLICA_SET,
+    workloads::replica_set::REPLICATION,
+    workloads::deployment::DEPLOYMENT,
+    network::slices::SLICES,
+    network::endpoints::ENDPOINTS,
+    network::endpoints::CLEANUP,
+    network::mirroring::MIRRORING,
+    cluster::accounts::DEFAULT_ACCOUNT,
+    cluster::accounts::ROOT_CA,
+    cluster::accounts::TOKENS,
+    cluster::garbage::GARBAGE_COLLECTOR,
+    cluster::namespace::NAMESPACE,
+    cluster::node_lifecycle::NODE_LIFECYCLE,
+    cluster::pod_cidr::POD_CIDR,
+];

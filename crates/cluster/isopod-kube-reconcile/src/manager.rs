@@ -1,0 +1,351 @@
+//! Decides which reconciler runs when: the queue, timers, back-off and write barriers.
+//!
+//! After a run has written, its task waits until the cache holds those writes. So no reconciler
+//! acts twice on the same observation, however far the cache lags.
+
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::action::{Answer, Event, Failure, Query, Verb, Write};
+use crate::controller::Change;
+use crate::object::{Millis, Object, SECOND};
+use crate::plan::Plan;
+use crate::{CONTROLLERS, Cache, Key, Settings};
+
+const BACKOFF_MIN: Millis = 20;
+const BACKOFF_MAX: Millis = 60 * SECOND;
+/// The time that a write without an answer gets to appear in the cache.
+const UNANSWERED_DELAY: Millis = 2 * SECOND;
+/// A barrier ends after this time, in case the store went back to an older revision.
+const BARRIER_MAX: Millis = 300 * SECOND;
+
+/// One controller's work on one object.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Task {
+    controller: usize,
+    /// The object.
+    pub key: Key,
+}
+
+impl Task {
+    /// Returns the controller's name, which is the component in its Events.
+    pub fn component(&self) -> &'static str {
+        CONTROLLERS[self.controller].name
+    }
+}
+
+/// The requests of one run. The task does not run again until the driver reports on them.
+#[derive(Debug)]
+pub enum Work {
+    /// Questions for [`Manager::answer`].
+    Queries(Vec<Query>),
+    /// Writes for [`Manager::finish`], in order, and Events to record.
+    Writes(Vec<Write>, Vec<Event>),
+}
+
+#[derive(Debug)]
+enum Barrier {
+    Revision(String, u64),
+    /// A deletion, whose answer need not have a revision, of the object with this UID.
+    Deletion(Key, String),
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_queued: bool,
+    is_running: bool,
+    /// Whether something changed that the last run has not seen.
+    is_dirty: bool,
+    timer: Option<Millis>,
+    not_before: Millis,
+    barriers: Vec<Barrier>,
+    barriers_end: Millis,
+    failures: u32,
+    last_failure: Option<(Verb, Failure)>,
+    answers: Vec<(Query, Answer)>,
+    memo: Value,
+}
+
+/// All controllers as one state machine. A driver feeds it changes and executes its work.
+#[derive(Debug)]
+pub struct Manager {
+    settings: Settings,
+    cache: Cache,
+    revisions: HashMap<String, u64>,
+    tasks: HashMap<Task, State>,
+    queue: VecDeque<Task>,
+    timers: BTreeSet<(Millis, Task)>,
+    blocked: BTreeSet<Task>,
+}
+
+impl Manager {
+    /// Returns a manager with an empty cache. Fill that before the first [`Self::poll`].
+    pub fn new(settings: Settings) -> Self {
+        Self {
+            settings,
+            cache: Cache::default(),
+            revisions: HashMap::new(),
+            tasks: HashMap::new(),
+            queue: VecDeque::new(),
+            timers: BTreeSet::new(),
+            blocked: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the cache.
+    pub fn cache(&self) -> &Cache {
+        &self.cache
+    }
+
+    /// Takes a watch event. The events of one kind must arrive in order.
+    pub fn observe(&mut self, object: Arc<Value>, is_deleted: bool) {
+        let key = Key::of(&object);
+        self.revisions.insert(key.kind.clone(), object.revision());
+        self.change(&key, (!is_deleted).then_some(object));
+    }
+
+    /// Takes the result of a list, which replaces all objects of the kind.
+    pub fn observe_list(&mut self, kind: &str, objects: Vec<Arc<Value>>, list_revision: u64) {
+        let listed: HashSet<Key> = objects.iter().map(|object| Key::of(object)).collect();
+        let cached = self.cache.all(kind).map(Key::of);
+        for key in cached.filter(|key| !listed.contains(key)).collect::<Vec<_>>() {
+            self.change(&key, None);
+        }
+        for object in objects {
+            let key = Key::of(&object);
+            if self.cache.find(&key) != Some(&object) {
+                self.change(&key, Some(object));
+            }
+        }
+        self.revisions.insert(kind.into(), list_revision);
+    }
+
+    /// Runs reconcilers until one has work for the driver, or none is due.
+    pub fn poll(&mut self, now: Millis) -> Option<(Task, Work)> {
+        while let Some((_, task)) = self.timers.first().filter(|(time, _)| *time <= now).cloned() {
+            self.set_timer(&task, None);
+            self.enqueue(task);
+        }
+        if self.queue.is_empty() {
+            self.unblock(now);
+        }
+        while let Some(task) = self.queue.pop_front() {
+            let state = self.tasks.get_mut(&task).expect("a queued task has a state");
+            state.is_queued = false;
+            if state.not_before > now {
+                let time = state.not_before;
+                self.set_timer(&task, Some(time));
+            } else if self.is_blocked(&task, now) {
+                self.set_timer(&task, Some(self.tasks[&task].barriers_end));
+                self.blocked.insert(task);
+            } else if let Some(work) = self.run(&task, now) {
+                return Some((task, work));
+            }
+            if self.queue.is_empty() {
+                self.unblock(now);
+            }
+        }
+        None
+    }
+
+    /// Returns the time at which [`Self::poll`] has work even if nothing changes.
+    pub fn next_deadline(&self) -> Option<Millis> {
+        self.timers.first().map(|(time, _)| *time)
+    }
+
+    /// Takes the answers to [`Work::Queries`].
+    pub fn answer(&mut self, task: Task, answers: Vec<(Query, Answer)>) {
+        let state = self.tasks.entry(task.clone()).or_default();
+        state.is_running = false;
+        state.answers.extend(answers);
+        let was_dirty = state.is_dirty;
+        self.enqueue(task.clone());
+        self.tasks.entry(task).or_default().is_dirty = was_dirty;
+    }
+
+    /// Takes the results of those [`Work::Writes`] that were attempted. Returns their Events.
+    pub fn finish(&mut self, task: Task, results: Vec<(Write, Answer)>, now: Millis) -> Vec<Event> {
+        let state = self.tasks.entry(task.clone()).or_default();
+        let (mut events, mut delay) = (Vec::new(), None);
+        state.is_running = false;
+        state.last_failure = None;
+        state.barriers_end = now + BARRIER_MAX;
+        let backoff = (BACKOFF_MIN << state.failures.min(16)).min(BACKOFF_MAX);
+        for (write, answer) in results {
+            let fill = |event: Option<Event>, text: &str| {
+                event.map(|event| Event { message: event.message.replace("{}", text), ..event })
+            };
+            match answer {
+                Ok(object) => {
+                    state.barriers.extend(barrier(&write, &object));
+                    events.extend(fill(write.on_success, object.name()));
+                }
+                Err(failure) => {
+                    let is_unanswered = failure.code == 0 || failure.code >= 500;
+                    delay = delay.max(Some(if is_unanswered {
+                        backoff.max(UNANSWERED_DELAY)
+                    } else {
+                        backoff
+                    }));
+                    if !is_lost_race(write.verb, &failure) {
+                        events.extend(fill(write.on_failure, &failure.message));
+                        state.last_failure = Some((write.verb, failure));
+                    }
+                }
+            }
+        }
+        state.failures = if delay.is_some() { state.failures.saturating_add(1) } else { 0 };
+        if let Some(delay) = delay {
+            // A change may cut the back-off short, but not the wait for an unanswered write.
+            state.not_before = now + delay.min(UNANSWERED_DELAY);
+            let time = state.timer.map_or(now + delay, |timer| timer.min(now + delay));
+            let is_dirty = state.is_dirty;
+            self.set_timer(&task, Some(time));
+            if !is_dirty {
+                return events;
+            }
+        } else if !state.is_dirty && state.barriers.is_empty() {
+            self.forget_if_idle(&task);
+            return events;
+        }
+        self.enqueue(task);
+        events
+    }
+
+    fn change(&mut self, key: &Key, new: Option<Arc<Value>>) {
+        let old = self.cache.replace(key, new.clone());
+        let side = |version: &'_ Option<Arc<Value>>| version.clone().unwrap_or_default();
+        let (old, new) = (side(&old), side(&new));
+        let change = Change { key, old: &old, new: &new };
+        for (index, controller) in CONTROLLERS.iter().enumerate() {
+            let mut keys = (controller.triggers)(&self.cache, &change);
+            if controller.kind == key.kind || controller.kind == "*" {
+                keys.push(key.clone());
+            }
+            for key in keys {
+                let applies =
+                    self.cache.find(&key).is_some_and(|own| (controller.applies)(&self.cache, own));
+                let task = Task { controller: index, key };
+                // A task with state also runs when its object goes, to drop that state.
+                if applies || self.tasks.contains_key(&task) {
+                    self.enqueue(task);
+                }
+            }
+        }
+    }
+
+    fn enqueue(&mut self, task: Task) {
+        let state = self.tasks.entry(task.clone()).or_default();
+        state.is_dirty = true;
+        if !state.is_queued && !state.is_running {
+            state.is_queued = true;
+            self.queue.push_back(task);
+        }
+    }
+
+    fn set_timer(&mut self, task: &Task, time: Option<Millis>) {
+        let Some(state) = self.tasks.get_mut(task) else { return };
+        if let Some(old) = std::mem::replace(&mut state.timer, time) {
+            self.timers.remove(&(old, task.clone()));
+        }
+        self.timers.extend(time.map(|time| (time, task.clone())));
+    }
+
+    fn is_blocked(&self, task: &Task, now: Millis) -> bool {
+        let is_pending = |barrier: &Barrier| match barrier {
+            Barrier::Revision(kind, revision) => self.revisions.get(kind).unwrap_or(&0) < revision,
+            Barrier::Deletion(key, uid) => {
+                self.cache.find(key).is_some_and(|own| own.uid() == uid && !own.is_terminating())
+            }
+        };
+        let state = self.tasks.get(task);
+        state.is_some_and(|state| {
+            now < state.barriers_end && state.barriers.iter().rev().any(is_pending)
+        })
+    }
+
+    fn unblock(&mut self, now: Millis) {
+        let free = self.blocked.iter().filter(|task| !self.is_blocked(task, now));
+        for task in free.cloned().collect::<Vec<_>>() {
+            self.blocked.remove(&task);
+            self.enqueue(task);
+        }
+    }
+
+    fn run(&mut self, task: &Task, now: Millis) -> Option<Work> {
+        self.blocked.remove(task);
+        let controller = &CONTROLLERS[task.controller];
+        let subject =
+            self.cache.find(&task.key).filter(|own| (controller.applies)(&self.cache, own));
+        let Some(subject) = subject else {
+            self.set_timer(task, None);
+            self.tasks.remove(task);
+            return None;
+        };
+        let state = self.tasks.get_mut(task).expect("a running task has a state");
+        let mut plan = Plan {
+            cache: &self.cache,
+            settings: &self.settings,
+            now,
+            subject,
+            last_failure: state.last_failure.as_ref(),
+            answers: &state.answers,
+            memo: state.memo.clone(),
+            queries: Vec::new(),
+            writes: Vec::new(),
+            events: Vec::new(),
+            wake_at: None,
+        };
+        (controller.reconcile)(&mut plan, subject);
+        let Plan { memo, queries, writes, events, wake_at, .. } = plan;
+        state.barriers.clear();
+        // Answers may predate a change that arrived meanwhile, so that change gets its own run.
+        state.is_dirty &= !state.answers.is_empty();
+        state.is_running = !(queries.is_empty() && writes.is_empty() && events.is_empty());
+        if !queries.is_empty() {
+            return Some(Work::Queries(queries));
+        }
+        state.memo = memo;
+        state.answers.clear();
+        let (is_running, is_dirty) = (state.is_running, state.is_dirty);
+        if !is_running {
+            (state.failures, state.last_failure) = (0, None);
+        }
+        self.set_timer(task, wake_at);
+        if is_running {
+            return Some(Work::Writes(writes, events));
+        } else if is_dirty {
+            self.enqueue(task.clone());
+        } else {
+            self.forget_if_idle(task);
+        }
+        None
+    }
+
+    fn forget_if_idle(&mut self, task: &Task) {
+        if self
+            .tasks
+            .get(task)
+            .is_some_and(|own| own.timer.is_none() && own.memo.is_null() && !own.is_queued)
+        {
+            self.tasks.remove(task);
+        }
+    }
+}
+
+fn barrier(write: &Write, answer: &Value) -> Option<Barrier> {
+    if write.verb == Verb::Delete {
+        let uid = write.body["preconditions"]["uid"].as_str()?;
+        return Some(Barrier::Deletion(write.key.clone(), uid.into()));
+    }
+    // The answer to a write that changed nothing has a revision that the cache holds already.
+    let is_news = answer.revision() > write.body.revision();
+    is_news.then(|| Barrier::Revision(write.key.kind.clone(), answer.revision()))
+}
+
+/// Whether a failure only means that the cache was behind.
+fn is_lost_race(verb: Verb, failure: &Failure) -> bool {
+    verb != Verb::Create && matches!(failure.code, 404 | 409)
+}

@@ -1,0 +1,4 @@
+//! The controllers that run pods.
+
+pub(crate) mod deployment;
+pub(crate) mod replica_set;
