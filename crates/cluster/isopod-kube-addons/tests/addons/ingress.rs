@@ -1,0 +1,168 @@
+//! The Ingress controller, asked with curl.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+
+use crate::fixture::{Host, NODE_IP, Node, eventually, on_node};
+
+/// Starts a pod that answers with its number and the request's head, and echoes after an upgrade.
+fn web_pod(number: u8) -> Host {
+    let pod = Host::bare_pod(number);
+    let listener = pod.enter(|| TcpListener::bind("0.0.0.0:8080").unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head = Vec::from_iter(lines.take_while(|line| !line.is_empty())).join("\n");
+            if head.contains("Upgrade: websocket") {
+                stream
+                    .write_all(
+                        b"HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+                    )
+                    .ok();
+                std::io::copy(&mut &stream, &mut &stream).ok();
+            } else {
+                let body = format!("pod {number}\n{head}");
+                write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+                    body.len()
+                )
+                .ok();
+            }
+        }
+    });
+    pod
+}
+
+fn curl(node: &Node, arguments: &str) -> String {
+    node.outside.shell(&format!(
+        "curl -sS -m 20 --noproxy '*' --connect-to ::{NODE_IP}: {arguments} 2>&1 || :"
+    ))
+}
+
+fn rule(host: &str, paths: &[(&str, &str, &str)]) -> String {
+    let paths = paths.iter().map(|(kind, path, service)| {
+        format!("{{pathType: {kind}, path: {path}, backend: {{service: {{name: {service}, port: {{number: 80}}}}}}}}")
+    });
+    format!("{{host: '{host}', http: {{paths: [{}]}}}}", Vec::from_iter(paths).join(", "))
+}
+
+fn ingress(node: &Node, metadata: &str, spec: &str) {
+    node.apply(&format!("{{kind: Ingress, metadata: {{{metadata}}}, spec: {{{spec}}}}}"));
+}
+
+#[test]
+fn requests_are_routed() {
+    on_node(|node| {
+        let _pods = [2, 3].map(web_pod);
+        for (service, endpoints) in
+            [("a", &["10.42.0.2"][..]), ("b", &["10.42.0.3"]), ("none", &[])]
+        {
+            node.service(service, "type: ClusterIP");
+            node.set_endpoints(service, endpoints);
+        }
+        let paths = [
+            ("Prefix", "/", "a"),
+            ("Prefix", "/b/", "b"),
+            ("Exact", "/b/x", "a"),
+            ("Prefix", "/none", "none"),
+        ];
+        let rules =
+            [rule("app.test", &paths), rule("*.wild.test", &[("Prefix", "/", "b")])].join(", ");
+        ingress(node, "name: app", &format!("rules: [{rules}]"));
+        let other = |host| format!("rules: [{}]", rule(host, &[("Prefix", "/", "a")]));
+        ingress(
+            node,
+            "name: foreign",
+            &format!("ingressClassName: nginx, {}", other("foreign.test")),
+        );
+        let guarded =
+            "name: guarded, annotations: {traefik.ingress.kubernetes.io/router.middlewares: auth}";
+        ingress(node, guarded, &other("guarded.test"));
+        node.expect_event("The Ingress is not served");
+        for (url, expected) in [
+            ("app.test/", "pod 2"),
+            ("APP.test/b", "pod 3"),
+            ("app.test/b/y?q", "pod 3"),
+            ("app.test/bb", "pod 2"),
+            ("app.test/b/x", "pod 2"),
+            ("app.test/b/x/", "pod 3"),
+            ("--http2-prior-knowledge app.test/b", "pod 3"),
+            ("--path-as-is app.test/b/%2E./secret", "Bad Request"),
+            ("app.test/none", "no available server"),
+            ("one.wild.test", "pod 3"),
+            ("two.one.wild.test", "404 page not found"),
+            ("foreign.test", "404 page not found"),
+            ("guarded.test", "404 page not found"),
+        ] {
+            eventually(url, expected, || {
+                curl(node, url).lines().next().unwrap_or_default().to_owned()
+            });
+        }
+        let head = curl(node, "-H 'X-Forwarded-For: 1.2.3.4' app.test");
+        assert!(head.contains("X-Forwarded-For: 192.0.2.9") && !head.contains("1.2.3.4"), "{head}");
+        eventually("the status", NODE_IP, || {
+            node.get("Ingress", "app")["status"]["loadBalancer"]["ingress"][0]["ip"].clone()
+        });
+
+        let mut stream = TcpStream::connect("127.0.0.1:80").unwrap();
+        stream.write_all(b"GET / HTTP/1.1\r\nHost: app.test\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n").unwrap();
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        assert!(
+            Vec::from_iter(lines.take_while(|line| !line.is_empty()))[0]
+                .starts_with("HTTP/1.1 101")
+        );
+        let mut echo = [0; 4];
+        stream.write_all(b"ping").and_then(|()| stream.read_exact(&mut echo)).unwrap();
+        assert_eq!(&echo, b"ping");
+
+        // During a rollout, a pod stops listening before its endpoint is removed.
+        let _stopped = Host::bare_pod(4);
+        node.set_endpoints("a", &["10.42.0.4", "10.42.0.3"]);
+        eventually("the new endpoints", true, || curl(node, "app.test").starts_with("pod 3"));
+        for _ in 0..6 {
+            assert!(curl(node, "-X POST app.test").starts_with("pod 3"));
+        }
+    });
+}
+
+#[test]
+fn tls_works_while_port_80_is_busy() {
+    on_node(|node| {
+        let (_pod, _taken) = (web_pod(2), TcpListener::bind("0.0.0.0:80").unwrap());
+        node.service("a", "type: ClusterIP");
+        node.set_endpoints("a", &["10.42.0.2"]);
+        let rule = rule("app.test", &[("Prefix", "/", "a")]);
+        ingress(
+            node,
+            "name: app",
+            &format!("rules: [{rule}], tls: [{{hosts: [app.test], secretName: tls}}]"),
+        );
+        node.expect_event("Port 80 is not available");
+        node.expect_event("Cannot use Secret tls: it does not exist");
+        eventually("the self-signed certificate", true, || {
+            curl(node, "-k https://app.test").starts_with("pod 2")
+        });
+        for _renewal in 0..2 {
+            let made = rcgen::generate_simple_self_signed(["app.test".to_owned()]).unwrap();
+            let (certificate, key, file) =
+                (made.cert.pem(), made.signing_key.serialize_pem(), node.directory.join("ca.crt"));
+            std::fs::write(&file, &certificate).unwrap();
+            node.apply(&format!("{{kind: Secret, metadata: {{name: tls}}, stringData: {{tls.crt: {certificate:?}, tls.key: {key:?}}}}}"));
+            let request = format!(
+                "--cacert {} -H 'Cookie: a=1' -H 'Cookie: b=2' -w '|%{{http_version}}' https://app.test",
+                file.display()
+            );
+            eventually("HTTP/2 with the Secret's certificate", true, || {
+                curl(node, &request).ends_with("|2")
+            });
+            let head = curl(node, &request);
+            assert!(
+                ["X-Forwarded-Proto: https", "Cookie: a=1; b=2", "Host: app.test"]
+                    .iter()
+                    .all(|line| head.contains(line)),
+                "{head}"
+            );
+        }
+    });
+}
