@@ -18,9 +18,12 @@ use crate::worker::Worker;
 use crate::{lock, node, static_pods};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+const MIRROR_PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
+    // Static pods do not wait for the API, but an adopted one takes its status from its mirror.
+    timeout_at(Instant::now() + MIRROR_PATIENCE, agent.pods.synced()).await.ok();
     let mut next_sweep = Instant::now();
     let mut burstable_millicores = None;
     loop {

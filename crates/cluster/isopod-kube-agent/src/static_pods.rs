@@ -30,7 +30,8 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
     let Some(directory) = &agent.options.static_pod_directory else { return publish(Vec::new()) };
     let (mut pods, mut errors) = (HashMap::<PathBuf, Pod>::new(), HashMap::new());
     loop {
-        let watch = directory.exists().then(|| DirectoryWatch::new(directory));
+        std::fs::create_dir_all(directory).ok();
+        let watch = DirectoryWatch::new(directory);
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         let visible =
             entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
@@ -61,10 +62,7 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
                 .cloned()
                 .collect(),
         );
-        match watch {
-            Some(watch) => watch.changed(RESCAN_INTERVAL).await,
-            None => tokio::time::sleep(RESCAN_INTERVAL).await,
-        }
+        watch.changed(RESCAN_INTERVAL).await;
         tokio::time::sleep(SETTLE_PAUSE).await;
     }
 }

@@ -89,7 +89,7 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
             return vec![Step::Finish];
         }
         let attempt = observed.sandboxes.first().map_or(0, |sandbox| sandbox.attempt + 1);
-        return vec![Step::RunSandbox { attempt }];
+        return [garbage(observed), vec![Step::RunSandbox { attempt }]].concat();
     }
     let mut steps = garbage(observed);
     let reached = progress(pod, observed);

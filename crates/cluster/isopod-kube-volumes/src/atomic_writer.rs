@@ -116,3 +116,32 @@ fn link_and_prune(volume: &Path, visible: &BTreeSet<&OsStr>) -> io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(volume: &Path, files: &[(&str, &str)]) -> Result<bool, Error> {
+        let file = |text: &str| File { bytes: text.into(), mode: 0o644, user: None };
+        write_payload(
+            volume,
+            &files.iter().map(|(path, text)| (path.into(), file(text))).collect(),
+            None,
+        )
+    }
+
+    #[test]
+    fn an_update_replaces_all_files_and_leaves_no_old_version() {
+        let directory = tempfile::tempdir().unwrap();
+        let volume = directory.path();
+        assert!(write(volume, &[("a", "1"), ("b/c", "2")]).unwrap());
+        assert!(!write(volume, &[("a", "1"), ("b/c", "2")]).unwrap());
+        assert!(write(volume, &[("b/c", "2")]).unwrap());
+        assert!(write(volume, &[("b/c", "3")]).unwrap());
+        assert_eq!(fs::read(volume.join("b/c")).unwrap(), b"3");
+        assert_eq!(fs::read_dir(volume).unwrap().count(), 3);
+        for path in ["../x", "/x", "b/../../x", "..data", "", "."] {
+            assert!(matches!(write(volume, &[(path, "")]), Err(Error::Escapes(_))), "{path}");
+        }
+    }
+}

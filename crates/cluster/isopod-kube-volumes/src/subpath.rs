@@ -74,3 +74,48 @@ fn open_subpath(volume: &Path, subpath: &Path) -> Result<(OwnedFd, FileType), Er
     }
     Ok((current, FileType::from_raw_mode(status.st_mode)))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_subpath_stays_in_its_volume() {
+        let top = tempfile::tempdir().unwrap();
+        let (volume, outside) = (top.path().join("volume"), top.path().join("outside"));
+        fs::create_dir_all(volume.join("real")).unwrap();
+        fs::create_dir(&outside).unwrap();
+        symlink("real", volume.join("inside")).unwrap();
+        symlink(&outside, volume.join("absolute")).unwrap();
+        symlink("../outside", volume.join("relative")).unwrap();
+        symlink("../outside/new", volume.join("dangling")).unwrap();
+        symlink("loop", volume.join("loop")).unwrap();
+        for (subpath, expected) in [("real", "real"), ("./inside/a/b", "real/a/b"), ("new/", "new")]
+        {
+            let (opened, _) = open_subpath(&volume, subpath.as_ref()).unwrap();
+            assert!(
+                fs::read_link(descriptor_path(&opened))
+                    .unwrap()
+                    .ends_with(Path::new("volume").join(expected))
+            );
+        }
+        for subpath in [
+            "absolute",
+            "relative",
+            "relative/new",
+            "dangling",
+            "dangling/a",
+            "loop",
+            "../outside",
+            "/",
+        ] {
+            assert!(
+                matches!(open_subpath(&volume, subpath.as_ref()), Err(Error::Escapes(_))),
+                "{subpath}"
+            );
+        }
+        assert_eq!(fs::read_dir(outside).unwrap().count(), 0);
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use isopod_base::Digest;
-use isopod_base::times::Timestamp;
+
 use isopod_kube_client::{Key, Object, Resource};
 use isopod_kube_pods::{Fields, Pod, SourceKind, api_time};
 use isopod_kube_volumes::csi::Record;
@@ -210,7 +210,7 @@ async fn volume_context(
     }
     let mut tokens = Value::Null;
     for wanted in driver["tokenRequests"].items() {
-        let (token, due): (_, Timestamp) = Tokens::default().get(worker, pod, wanted).await?;
+        let (token, due) = Tokens::default().get(worker, pod, wanted).await?;
         tokens[wanted["audience"].text()] =
             json!({"token": token, "expirationTimestamp": api_time(due)});
     }

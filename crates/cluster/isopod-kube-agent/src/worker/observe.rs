@@ -59,7 +59,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Starts or ends a container's probes. An adopted container keeps its reported health.
+    /// Starts or ends a container's probes. An adopted container keeps its reported health and
+    /// resources.
     fn track(self: &Arc<Self>, state: &mut PodState, container: &Container) {
         let Some((role, spec)) = state.allocated.container(&container.name) else { return };
         let tracked = state.tracked.entry(container.id.clone()).or_insert_with(|| {
@@ -68,7 +69,8 @@ impl Worker {
             let flag = |name| reported.is_some_and(|status| status.flag(name));
             let health =
                 Health { started: flag("started"), ready: flag("ready"), ..Health::default() };
-            Tracked { health, ..Tracked::default() }
+            let resized = reported.and_then(|status| status.get("resources")).cloned();
+            Tracked { health, resized, prober: None }
         });
         if container.state != State::Running {
             tracked.prober = None;

@@ -1,0 +1,122 @@
+//! Admission, resources, expansion, resolver settings and eviction.
+
+use isopod_kube_pods::names::Resolver;
+use isopod_kube_pods::resources::{CgroupLimits, amounts};
+use isopod_kube_pods::*;
+use serde_json::{Value, json};
+
+use super::pod;
+
+fn requesting(requests: Value) -> Value {
+    json!({"containers": [{"resources": {"requests": requests}}]})
+}
+
+#[test]
+fn admission() {
+    let port = |ip| json!({"containers": [{"ports": [{"hostPort": 80, "hostIP": ip}]}]});
+    let sysctl = |name| json!({"securityContext": {"sysctls": [{"name": name}]}});
+    let node = Admission {
+        node: &json!({"metadata": {"labels": {"disk": "ssd"}}}),
+        allocatable: &amounts(&json!({"cpu": "2", "memory": "1Gi", "pods": "3"})),
+        others: &[pod(requesting(json!({"cpu": "1500m"}))), pod(port("192.0.2.1"))],
+        pressure: &[],
+        unsafe_sysctls: &["net.core.*".into(), "vm.*".into()],
+    };
+    for (spec, expected) in [
+        (requesting(json!({"cpu": "500m"})), ""),
+        (requesting(json!({"cpu": "501m"})), "OutOfcpu"),
+        (requesting(json!({"hugepages-2Mi": "2Mi"})), "OutOfhugepages-2Mi"),
+        (json!({"nodeSelector": {"disk": "ssd"}}), ""),
+        (json!({"nodeSelector": {"disk": "hdd"}}), "NodeAffinity"),
+        (port("192.0.2.2"), ""),
+        (port(""), "NodePorts"),
+        (sysctl("net/core/somaxconn"), ""),
+        (sysctl("kernel.msgmax"), "SysctlForbidden"),
+        (sysctl("vm.swappiness"), "SysctlForbidden"),
+        (json!({"hostUsers": false}), "UnsupportedFeature"),
+    ] {
+        assert_eq!(
+            node.admit(&pod(spec.clone())).err().unwrap_or_default().reason,
+            expected,
+            "{spec}"
+        );
+    }
+    for (cpu, expected) in [("500m", ""), ("2", "Deferred"), ("3", "Infeasible")] {
+        let verdict = node.admit_resize(&pod(requesting(json!({"cpu": cpu}))));
+        assert_eq!(verdict.err().unwrap_or_default().reason, expected);
+    }
+}
+
+#[test]
+fn a_pods_cgroup_covers_its_peak_and_is_limited_only_if_each_container_is() {
+    let container = |cpu| json!({"resources": {"requests": {"cpu": cpu}, "limits": {"cpu": cpu}}});
+    let mut sidecar = container("1");
+    sidecar["restartPolicy"] = "Always".into();
+    sidecar["resources"]["limits"]["memory"] = "1Gi".into();
+    let pod =
+        pod(json!({"initContainers": [sidecar, container("3")], "containers": [container("2")]}));
+    let expected =
+        CgroupLimits { cpu_shares: 4096, cpu_quota_us: Some(400_000), memory_bytes: None };
+    assert_eq!(CgroupLimits::of_pod(&pod), expected);
+}
+
+#[test]
+fn expansion() {
+    let environment = Environment(vec![("A".into(), "1".into()), ("B".into(), "$(A)".into())]);
+    for (text, expected) in [
+        ("$(A)$(A)", "11"),
+        ("$(B)", "$(A)"),
+        ("$$(A) $$$(A)", "$(A) $1"),
+        ("$(C) $A $ $(A", "$(C) $A $ $(A"),
+        ("é$", "é$"),
+    ] {
+        assert_eq!(environment.expand(text), expected);
+    }
+    assert_eq!(environment.expand_strictly("$(A)/$(C)"), Err("missing value for C".into()));
+}
+
+#[test]
+fn dns_policies() {
+    let host = Resolver::parse(
+        "# comment\nnameserver 192.0.2.53\nsearch . corp.test.\noptions ndots:1 edns0\n",
+    );
+    for (spec, expected) in [
+        (json!({"dnsPolicy": "ClusterFirst"}), "10.0.0.10 ns.svc.c svc.c c corp.test ndots:5"),
+        (
+            json!({"dnsPolicy": "ClusterFirst", "hostNetwork": true}),
+            "192.0.2.53 corp.test ndots:1 edns0",
+        ),
+        (json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["192.0.2.1"]}}), "192.0.2.1"),
+    ] {
+        let Resolver { servers, searches, options } =
+            host.clone().for_pod(&pod(spec), &["10.0.0.10".into()], "c");
+        assert_eq!([servers, searches, options].concat().join(" "), expected);
+    }
+}
+
+#[test]
+fn eviction_takes_pods_above_their_request_first_and_never_critical_ones() {
+    let user = |request: &str, priority: i64, used| {
+        let mut spec = requesting(json!({"memory": request}));
+        spec["priority"] = priority.into();
+        (pod(spec), used)
+    };
+    let mut usage = vec![
+        user("0", 2_000_000_000, 900),
+        user("900", 0, 800),
+        user("1", 9, 700),
+        user("2", 0, 5),
+        user("1", 0, 6),
+    ];
+    while usage.len() > 1 {
+        assert_eq!(eviction_victim(Signal::Memory, &usage), usage.last().map(|(pod, _)| pod));
+        usage.pop();
+    }
+    assert_eq!(eviction_victim(Signal::Memory, &usage), None);
+    assert_eq!("nodefs.available<5%".parse::<Threshold>().unwrap().minimum(200), 10);
+    assert!(
+        ["memory.available<-1", "memory<1", "pid.available<101%"]
+            .iter()
+            .all(|it| it.parse::<Threshold>().is_err())
+    );
+}

@@ -1,0 +1,193 @@
+//! Plans and statuses for tables of observations.
+
+use isopod_base::times::Timestamp;
+use isopod_kube_pods::*;
+use isopod_kube_schema::Object;
+use serde_json::{Value, json};
+
+/// Builds a pod. A container whose name begins with `i` is an init container, with `s` a sidecar.
+fn pod(policy: &str, names: &str) -> Pod {
+    let spec = |name: &str| match &name[..1] {
+        "s" => json!({"name": name, "restartPolicy": "Always", "startupProbe": {}}),
+        _ => json!({"name": name, "readinessProbe": {}}),
+    };
+    let (init, regular): (Vec<_>, Vec<_>) =
+        names.split(' ').map(spec).partition(|it| it["name"].text() >= "i");
+    super::pod(json!({"restartPolicy": policy, "initContainers": init, "containers": regular}))
+}
+
+fn at(seconds: i128) -> Timestamp {
+    Timestamp::from_nanos(seconds * 1_000_000_000)
+}
+
+/// Builds an observation from runs such as `a:running,ready` and `a:exit=1,crashes=2`, newest
+/// first. Each run ends at the time 1000. The word `down` stops the sandbox.
+fn observe(text: &str) -> Observation {
+    let sandbox = Sandbox { id: "box".into(), ready: !text.contains("down"), ..Sandbox::default() };
+    let run = |(index, (name, facts)): (usize, (&str, &str))| {
+        let mut run = Container {
+            id: format!("{name}{index}"),
+            sandbox_id: "box".into(),
+            name: name.into(),
+            hash: container_hash(&json!({"name": name})),
+            started_at: at(999),
+            finished_at: at(1000),
+            ..Container::default()
+        };
+        for fact in facts.split(',') {
+            match fact.split_once('=').unwrap_or((fact, "")) {
+                ("running", _) => run.state = State::Running,
+                ("created", _) => run.state = State::Created,
+                ("exit", code) => run.exit_code = code.parse().expect("a number"),
+                ("crashes", count) => run.crashes = count.parse().expect("a number"),
+                ("stable", _) => run.started_at = at(100),
+                ("started", _) => run.health.started = true,
+                ("ready", _) => run.health.ready = true,
+                ("dead", _) => run.health.failed = Some(ProbeKind::Liveness),
+                ("replace", _) => run.health.replace = true,
+                ("outdated", _) => run.hash.clear(),
+                ("earlier", _) => run.sandbox_id = "earlier".into(),
+                _ => panic!("unknown fact {fact}"),
+            }
+        }
+        run
+    };
+    let runs = text.split(' ').filter_map(|run| run.split_once(':'));
+    Observation { sandboxes: vec![sandbox], containers: runs.enumerate().map(run).collect() }
+}
+
+fn summary(step: Step) -> String {
+    match step {
+        Step::Start { name, attempt, .. } => format!("start {name}#{attempt}"),
+        Step::BackOff { name, remaining, .. } => format!("wait {name} {remaining:?}"),
+        Step::Stop { id, cause } => format!("stop {id} {cause:?}"),
+        Step::Remove { id } => format!("remove {id}"),
+        other => format!("{other:?}"),
+    }
+}
+
+#[test]
+fn plans() {
+    for (policy, names, observed, expected) in [
+        ("Always", "a b", "", "start a#0; start b#0"),
+        ("Always", "a b", "a:running b:running", ""),
+        ("Always", "a", "a:exit=0", "start a#1"),
+        ("Always", "a", "a:exit=1,crashes=1", "wait a 9s"),
+        ("Always", "a", "a:exit=1,crashes=40", "wait a 299s"),
+        ("Always", "a", "a:exit=1,crashes=40,stable", "start a#1"),
+        ("Always", "a", "a:exit=1,crashes=4,outdated", "start a#1"),
+        ("Always", "a", "a:running,outdated", "stop a0 SpecChanged"),
+        ("Always", "a", "a:running,dead", "stop a0 Probe(Liveness)"),
+        ("Always", "a", "a:created", "remove a0; start a#0"),
+        ("Always", "a", "a:running a:exit=1 a:exit=1", "remove a2"),
+        ("Always", "a", "down a:running", "RunSandbox { attempt: 1 }"),
+        ("Never", "a", "down a:running", "Finish"),
+        ("Never", "a b", "a:exit=1 b:running", ""),
+        ("OnFailure", "a", "a:exit=0", "Finish"),
+        ("OnFailure", "a", "a:exit=0,dead,replace", "start a#1"),
+        ("Always", "i i2 a", "", "start i#0"),
+        ("Always", "i i2 a", "i:running", ""),
+        ("Always", "i i2 a", "i:exit=0", "start i2#0"),
+        ("Always", "i a", "i:exit=1", "start i#1"),
+        ("Never", "i a", "i:exit=1", "Finish"),
+        ("Always", "i a", "i:exit=0,earlier a:exit=137,earlier", "start i#1"),
+        ("Always", "i a", "a:running", ""),
+        ("Never", "s a", "s:running", ""),
+        ("Never", "s a", "s:running,started", "start a#0"),
+        ("Never", "s a", "s:exit=0 a:running", "start s#1"),
+        ("Always", "s a", "s:running a:exit=1", "start a#1"),
+        ("Never", "s a", "s:running,started a:exit=0", "Finish"),
+    ] {
+        let steps = plan(&pod(policy, names), &observe(observed), at(1001));
+        let steps: Vec<_> = steps.into_iter().map(summary).collect();
+        assert_eq!(steps.join("; "), expected, "{policy} [{names}] [{observed}]");
+    }
+}
+
+fn status(
+    pod: &Pod,
+    observed: &Observation,
+    stopped: bool,
+    previous: &Value,
+    now: Timestamp,
+) -> Value {
+    let progress = &Progress { stopping: stopped, stopped, ..Progress::default() };
+    pod_status(&StatusInput { pod, observed, progress, previous, runtime: "r", host_ips: &[], now })
+}
+
+#[test]
+fn phases_and_conditions() {
+    for (policy, names, observed, stopped, expected) in [
+        ("Always", "a", "", false, "Pending, , containers with unready status: [a]"),
+        (
+            "Always",
+            "a b",
+            "a:running,ready b:running",
+            false,
+            "Running, , containers with unready status: [b]",
+        ),
+        ("Always", "a", "a:running,ready", false, "Running, , "),
+        (
+            "Always",
+            "i i2 a",
+            "i:exit=0",
+            false,
+            "Pending, containers with incomplete status: [i2], containers with unready status: [a]",
+        ),
+        (
+            "Always",
+            "s a",
+            "s:exit=1 a:running,ready",
+            false,
+            "Running, , containers with unready status: [s]",
+        ),
+        (
+            "Never",
+            "s a",
+            "s:running,started a:exit=0",
+            false,
+            "Running, , containers with unready status: [a]",
+        ),
+        ("Never", "s a", "s:exit=137 a:exit=0", true, "Succeeded, , "),
+        ("Never", "a b", "a:exit=0 b:exit=2", true, "Failed, , "),
+        ("Never", "i a", "i:exit=1", true, "Failed, containers with incomplete status: [i], "),
+        ("Always", "a", "", true, "Failed, , "),
+    ] {
+        let status =
+            status(&pod(policy, names), &observe(observed), stopped, &Value::Null, at(1001));
+        let message = |kind| status.find("conditions", "type", kind).unwrap()["message"].text();
+        let actual =
+            format!("{}, {}, {}", status["phase"].text(), message("Initialized"), message("Ready"));
+        assert_eq!(actual, expected, "{policy} [{names}] [{observed}]");
+    }
+}
+
+#[test]
+fn a_status_does_not_change_with_time() {
+    let (pod, observed) = (pod("Always", "i a"), observe("a:running,ready a:exit=1 i:exit=0"));
+    let first = status(&pod, &observed, false, &Value::Null, at(1001));
+    assert_eq!(first["containerStatuses"][0]["lastState"]["terminated"]["exitCode"], 1);
+    assert_eq!(status(&pod, &observed, false, &first, at(2000)), first);
+}
+
+#[test]
+fn a_finished_container_that_the_runtime_has_lost_does_not_run_again() {
+    let pod = pod("OnFailure", "a b");
+    let reported = status(&pod, &observe("a:exit=0 b:running"), false, &Value::Null, at(1001));
+    let mut observed = observe("");
+    observed.recall(&pod, &reported);
+    assert_eq!(
+        Vec::from_iter(plan(&pod, &observed, at(1002)).into_iter().map(summary)),
+        ["start b#1"]
+    );
+}
+
+#[test]
+fn conditions_of_others_survive_a_merge() {
+    let current = json!({"qosClass": "Burstable", "conditions": [{"type": "gate"}, {"type": "PodResizePending"}]});
+    let merged = merge_status(&current, &json!({"conditions": [{"type": "Ready"}]}));
+    assert_eq!(
+        merged,
+        json!({"qosClass": "Burstable", "conditions": [{"type": "gate"}, {"type": "Ready"}]})
+    );
+}
