@@ -6,6 +6,8 @@
 mod claims;
 mod planner;
 mod rules;
+#[cfg(test)]
+mod tests;
 
 pub use claims::{Claim, Frontend, Route, claims, healthy_endpoints};
 pub use planner::{Planner, Update};
