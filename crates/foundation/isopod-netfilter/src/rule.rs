@@ -73,7 +73,6 @@ const CT_STATUS: u32 = 2;
 const CT_PROTO_DST: u32 = 12;
 const CT_SRC_IP: u32 = 19;
 const CT_SRC_IP6: u32 = 21;
-const STATE_INVALID: u32 = 0x1;
 const STATE_NEW: u32 = 0x8;
 const ESTABLISHED_OR_RELATED: u32 = 0x6;
 const DESTINATION_CHANGED: u32 = 0x20;
@@ -319,11 +318,6 @@ impl Rule {
     /// Matches packets of a connection that has seen no reply.
     pub fn new_connection(self) -> Self {
         self.connection(CT_STATE, STATE_NEW)
-    }
-
-    /// Matches packets that fit no tracked connection.
-    pub fn invalid_connection(self) -> Self {
-        self.connection(CT_STATE, STATE_INVALID)
     }
 
     fn connection(self, key: u32, bits: u32) -> Self {
