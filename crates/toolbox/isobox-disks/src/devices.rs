@@ -106,6 +106,6 @@ pub(crate) fn partition(path: &OsStr) -> Option<crate::partitions::Names> {
     let device = of_path(path)?;
     let number = device.number("partition") as usize;
     let disk = device.disk()?;
-    let table = crate::partitions::read_path(disk.path().as_os_str()).ok()??;
+    let table = crate::partitions::Table::read(&std::fs::File::open(disk.path()).ok()?).ok()??;
     table.names(number)
 }

@@ -1,6 +1,7 @@
 //! The toolbox's applets about mounts, disks, partitions and file systems.
 
 use isobox_applet::Applet;
+use isopod_block::{partitions, probe, uuid};
 
 pub mod fuzzing;
 
@@ -22,14 +23,11 @@ mod mount;
 mod network;
 mod options;
 mod partition_types;
-mod partitions;
-mod probe;
 mod root;
 mod swap;
 mod table;
 mod tags;
 mod umount;
-mod uuid;
 
 /// The applets of this group.
 pub static APPLETS: &[Applet] = &[

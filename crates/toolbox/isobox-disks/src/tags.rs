@@ -72,7 +72,8 @@ fn facts(path: &OsStr) -> Vec<(&'static str, String)> {
     if let Some(part) = devices::partition(path) {
         facts.extend([("PARTLABEL", part.label), ("PARTUUID", part.uuid)]);
     } else if facts.is_empty()
-        && let Ok(Some(table)) = crate::partitions::read_path(path)
+        && let Ok(file) = std::fs::File::open(path)
+        && let Ok(Some(table)) = crate::partitions::Table::read(&file)
     {
         facts.extend([("PTUUID", table.uuid()), ("PTTYPE", table.kind_name().to_owned())]);
     }

@@ -1,12 +1,10 @@
-//! Partition tables: the PC's old one with its chain of logical partitions, and GPT. Read, and
+//! Partition tables: MBR with its chain of logical partitions, and GPT. A table is read and
 //! written as a whole.
 
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, FileTypeExt};
 
-use isobox_applet::{Error, Result};
 use isopod_sys::requests::{self, exchange};
 
 use crate::uuid;
@@ -24,67 +22,75 @@ const ENTRY_BYTES: usize = 16;
 
 /// A partition, or the lack of one if it has no sectors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Part {
-    pub(crate) start: u64,
-    pub(crate) sectors: u64,
-    /// The old table's type.
-    pub(crate) code: u8,
-    /// GPT's type and identity, as they lie on the disk.
-    pub(crate) guid: [u8; 16],
-    pub(crate) id: [u8; 16],
-    pub(crate) attributes: u64,
-    pub(crate) label: String,
-    pub(crate) is_bootable: bool,
+pub struct Part {
+    /// The first sector.
+    pub start: u64,
+    /// The length in sectors.
+    pub sectors: u64,
+    /// The MBR type.
+    pub code: u8,
+    /// The GPT type GUID, in on-disk byte order.
+    pub guid: [u8; 16],
+    /// The GPT partition GUID, in on-disk byte order.
+    pub id: [u8; 16],
+    /// The GPT attribute bits.
+    pub attributes: u64,
+    /// The GPT partition name.
+    pub label: String,
+    /// The MBR boot flag.
+    pub is_bootable: bool,
     /// Where the table of a logical partition is.
-    pub(crate) own_table: u64,
+    pub own_table: u64,
 }
 
 impl Part {
-    pub(crate) fn end(&self) -> u64 {
+    /// Returns the last sector.
+    pub fn end(&self) -> u64 {
         self.start + self.sectors.saturating_sub(1)
     }
 
-    pub(crate) fn is_extended(&self) -> bool {
+    /// Tells whether this partition holds logical ones.
+    pub fn is_extended(&self) -> bool {
         is_extended(self.code) && self.sectors > 0
     }
 }
 
-pub(crate) fn is_extended(code: u8) -> bool {
+/// Tells whether an MBR type is that of an extended partition.
+pub fn is_extended(code: u8) -> bool {
     matches!(code, 0x05 | 0x0f | 0x85)
 }
 
 /// A whole table. A partition's number is its place, counted from 1; logical ones begin at 5.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Table {
-    pub(crate) is_gpt: bool,
-    pub(crate) sector_bytes: u64,
+pub struct Table {
+    /// GPT, as opposed to MBR.
+    pub is_gpt: bool,
+    /// The logical sector size.
+    pub sector_bytes: u64,
     /// Sectors of the disk.
-    pub(crate) sectors: u64,
+    pub sectors: u64,
     /// The disk's identity: 16 bytes for GPT, 4 for the old table.
-    pub(crate) id: [u8; 16],
-    pub(crate) parts: Vec<Part>,
+    pub id: [u8; 16],
+    /// The entries, used or not.
+    pub parts: Vec<Part>,
 }
 
 /// How a partition is called by those who look for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Names {
-    pub(crate) label: String,
-    pub(crate) uuid: String,
+pub struct Names {
+    /// `PARTLABEL`
+    pub label: String,
+    /// `PARTUUID`
+    pub uuid: String,
 }
 
 /// Size of a disk or image in bytes, and of its sectors.
-pub(crate) fn dimensions(file: &File) -> io::Result<(u64, u64)> {
+pub fn dimensions(file: &File) -> io::Result<(u64, u64)> {
     if !file.metadata()?.file_type().is_block_device() {
         return Ok((file.metadata()?.len(), 512));
     }
     let sector = exchange(file, &requests::SECTOR_BYTES, 0)?;
     Ok((exchange(file, &requests::DISK_BYTES, 0)?, u64::try_from(sector).unwrap_or(512).max(512)))
-}
-
-/// The table of a disk; nothing if it has none.
-pub(crate) fn read_path(path: &OsStr) -> Result<Option<Table>> {
-    let file = File::open(path).map_err(|error| Error::path(path, error))?;
-    Table::read(&file).map_err(|error| Error::path(path, error))
 }
 
 fn number(bytes: &[u8], at: usize, length: usize) -> u64 {
@@ -104,7 +110,7 @@ fn set_number(bytes: &mut [u8], at: usize, length: usize, value: u64) {
 
 impl Table {
     /// An empty one for a disk of these dimensions.
-    pub(crate) fn new(is_gpt: bool, bytes: u64, sector_bytes: u64) -> Self {
+    pub fn new(is_gpt: bool, bytes: u64, sector_bytes: u64) -> Self {
         let mut id = uuid::random();
         if !is_gpt {
             id[4..].fill(0);
@@ -115,7 +121,7 @@ impl Table {
     }
 
     /// Reads the table of an open disk.
-    pub(crate) fn read(file: &File) -> io::Result<Option<Self>> {
+    pub fn read(file: &File) -> io::Result<Option<Self>> {
         let (bytes, sector_bytes) = dimensions(file)?;
         if bytes < 2 * sector_bytes {
             return Ok(None);
@@ -218,7 +224,7 @@ impl Table {
     }
 
     /// The first and last sector that partitions may use.
-    pub(crate) fn usable(&self) -> (u64, u64) {
+    pub fn usable(&self) -> (u64, u64) {
         if !self.is_gpt {
             return (1, (self.sectors - 1).min(u64::from(u32::MAX)));
         }
@@ -231,7 +237,7 @@ impl Table {
     }
 
     /// Writes everything; what boots from the first sector stays.
-    pub(crate) fn write(&mut self, file: &File) -> io::Result<()> {
+    pub fn write(&mut self, file: &File) -> io::Result<()> {
         let mut first = self.sector(file, 0)?;
         first[ENTRIES_AT..510].fill(0);
         first[510..512].copy_from_slice(&[0x55, 0xaa]);
@@ -334,7 +340,7 @@ impl Table {
     }
 
     /// The disk's identity as text.
-    pub(crate) fn uuid(&self) -> String {
+    pub fn uuid(&self) -> String {
         if self.is_gpt {
             uuid::text(&uuid::mixed(self.id))
         } else {
@@ -342,12 +348,13 @@ impl Table {
         }
     }
 
-    pub(crate) fn kind_name(&self) -> &'static str {
+    /// Returns the table's type as blkid names it.
+    pub fn kind_name(&self) -> &'static str {
         if self.is_gpt { "gpt" } else { "dos" }
     }
 
     /// The names of a partition by its number.
-    pub(crate) fn names(&self, number: usize) -> Option<Names> {
+    pub fn names(&self, number: usize) -> Option<Names> {
         let part = self.parts.get(number.checked_sub(1)?).filter(|part| part.sectors > 0)?;
         let uuid = if self.is_gpt {
             uuid::text(&uuid::mixed(part.id))
@@ -379,7 +386,7 @@ fn read_entries(sector: &[u8]) -> Vec<Part> {
 }
 
 /// Cylinder, head and sector of a place, for programs that have not heard of larger disks.
-pub(crate) fn geometry(sector: u64) -> (u64, u64, u64) {
+pub fn geometry(sector: u64) -> (u64, u64, u64) {
     const HEADS: u64 = 255;
     const PER_TRACK: u64 = 63;
     let cylinder = sector / (HEADS * PER_TRACK);
@@ -537,7 +544,12 @@ mod tests {
         for at in (440..1200).step_by(7) {
             for value in [0, 0x05, 0x55, 0xee, 0xff] {
                 let old = std::mem::replace(&mut bytes[at], value);
-                crate::fuzzing::disk(&bytes[..40_000]);
+                let damaged = disk(40_000);
+                damaged.write_all_at(&bytes[..40_000], 0).unwrap();
+                if let Ok(Some(mut table)) = Table::read(&damaged) {
+                    table.names(1);
+                    table.write(&damaged).ok();
+                }
                 bytes[at] = old;
             }
         }

@@ -1,7 +1,7 @@
 //! UUIDs: as text, from text, and new ones.
 
 /// 16 bytes as `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx`.
-pub(crate) fn text(bytes: &[u8]) -> String {
+pub fn text(bytes: &[u8]) -> String {
     let mut shown = String::with_capacity(36);
     for (index, byte) in bytes.iter().enumerate() {
         if matches!(index, 4 | 6 | 8 | 10) {
@@ -15,7 +15,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 }
 
 /// The same back.
-pub(crate) fn parse(text: &str) -> Option<[u8; 16]> {
+pub fn parse(text: &str) -> Option<[u8; 16]> {
     let digits: Vec<u8> = text
         .chars()
         .filter(|letter| *letter != '-')
@@ -32,7 +32,7 @@ pub(crate) fn parse(text: &str) -> Option<[u8; 16]> {
 }
 
 /// GPT stores the first three groups the other way round; the same function leads back.
-pub(crate) fn mixed(mut bytes: [u8; 16]) -> [u8; 16] {
+pub fn mixed(mut bytes: [u8; 16]) -> [u8; 16] {
     bytes[..4].reverse();
     bytes[4..6].reverse();
     bytes[6..8].reverse();
@@ -40,7 +40,7 @@ pub(crate) fn mixed(mut bytes: [u8; 16]) -> [u8; 16] {
 }
 
 /// A new one, of random numbers.
-pub(crate) fn random() -> [u8; 16] {
+pub fn random() -> [u8; 16] {
     let mut bytes = random_bytes();
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
@@ -48,7 +48,7 @@ pub(crate) fn random() -> [u8; 16] {
 }
 
 /// Sixteen random bytes.
-pub(crate) fn random_bytes() -> [u8; 16] {
+pub fn random_bytes() -> [u8; 16] {
     let mut bytes = [0; 16];
     // Cannot fail for so few, once the machine has started.
     rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()).ok();

@@ -1,4 +1,4 @@
-//! What kind of file system, or other content, a device holds, by the marks that each kind leaves.
+//! Signatures of file systems and other contents of a device, as blkid recognizes them.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -6,12 +6,15 @@ use std::os::unix::fs::{FileExt, FileTypeExt};
 
 use crate::uuid;
 
-/// What was found.
+/// A recognized signature.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub(crate) kind: &'static str,
-    pub(crate) label: String,
-    pub(crate) uuid: String,
+pub struct Signature {
+    /// The type as blkid names it.
+    pub kind: &'static str,
+    /// The label, or nothing.
+    pub label: String,
+    /// The UUID, or nothing.
+    pub uuid: String,
 }
 
 /// How a UUID is stored.
@@ -90,7 +93,7 @@ const MARKS: &[Mark] = &[
 const HEAD_BYTES: usize = 66_560;
 
 /// Looks at a device or an image; nothing for what is neither or holds nothing known.
-pub(crate) fn file(path: &OsStr) -> Option<Found> {
+pub fn file(path: &OsStr) -> Option<Signature> {
     let kind = std::fs::metadata(path).ok()?.file_type();
     if !kind.is_file() && !kind.is_block_device() {
         return None;
@@ -110,13 +113,13 @@ pub(crate) fn file(path: &OsStr) -> Option<Found> {
 }
 
 /// Looks at the beginning of a disk.
-pub(crate) fn bytes(disk: &[u8]) -> Option<Found> {
+pub fn bytes(disk: &[u8]) -> Option<Signature> {
     let mut head = disk[..disk.len().min(HEAD_BYTES)].to_vec();
     head.resize(HEAD_BYTES, 0);
     identify(&head)
 }
 
-fn identify(head: &[u8]) -> Option<Found> {
+fn identify(head: &[u8]) -> Option<Signature> {
     let mark = MARKS.iter().find(|mark| {
         head[mark.at..].starts_with(mark.bytes)
             // Other systems' boot sectors lack the two bytes at the end.
@@ -145,7 +148,7 @@ fn identify(head: &[u8]) -> Option<Found> {
         label.clear();
     }
     let kind = if mark.kind == "ext" { ext_kind(head) } else { mark.kind };
-    Some(Found { kind, label, uuid })
+    Some(Signature { kind, label, uuid })
 }
 
 /// Which of the family, by the features that only the later ones read.
