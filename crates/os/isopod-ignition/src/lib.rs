@@ -1,0 +1,76 @@
+//! Provisioning by Ignition: fetching, disks, users, files and units.
+//!
+//! Each stage is a function of a configuration and a [`Root`]. Nothing here knows init or the
+//! layout of the host's disk.
+//!
+//! ```no_run
+//! use isopod_ignition::{Existing, Fetcher, Root, write_files};
+//! # fn example(document: isopod_ignition_config::Document) -> Result<(), isopod_ignition::Error> {
+//! let config = isopod_ignition::render(&document)?.config();
+//! let fetcher = Fetcher::new(&config.ignition)?;
+//! write_files(&config, &Root::new("/sysroot"), &fetcher, Existing::Refuse)
+//! # }
+//! ```
+
+mod disks;
+mod fetch;
+mod files;
+mod filesystems;
+mod passwd;
+mod root;
+mod units;
+
+pub use disks::partition_disks;
+pub use fetch::{Fetcher, render};
+pub use files::{Existing, desired_contents, write_files};
+pub use filesystems::{create_filesystems, mount_filesystems, unmount_filesystems};
+pub use root::Root;
+pub use units::{read_units, unit_files};
+
+use isopod_base::files::FileError;
+use isopod_ignition_config::{Config, Report};
+
+/// A failed stage.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file operation failed.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// A download failed.
+    #[error(transparent)]
+    Http(#[from] isopod_http::Error),
+    /// The configuration cannot be applied to this machine.
+    #[error("{subject}: {reason}")]
+    Refused {
+        /// The path, device, account or URL.
+        subject: String,
+        /// The cause, and what to do.
+        reason: String,
+    },
+}
+
+type Result<T> = std::result::Result<T, Error>;
+
+fn refuse(subject: impl ToString, reason: impl ToString) -> Error {
+    Error::Refused { subject: subject.to_string(), reason: reason.to_string() }
+}
+
+/// Reports the valid settings that this implementation cannot apply, as errors.
+pub fn check_support(config: &Config) -> Report {
+    let mut report = Report::default();
+    let storage = &config.storage;
+    if !storage.raid.is_empty() {
+        report.error("$.storage.raid", "RAID is not supported");
+    }
+    if !storage.luks.is_empty() {
+        report.error("$.storage.luks", "LUKS is not supported");
+    }
+    for (path, node) in storage.nodes() {
+        for source in node.append.iter().chain([&node.contents]).flat_map(|it| &it.source) {
+            if let Some((scheme @ ("tftp" | "s3" | "gs" | "arn"), _)) = source.split_once(':') {
+                report.error(&path, format!("{scheme} URLs are not supported: use http or https"));
+            }
+        }
+    }
+    report
+}

@@ -1,0 +1,87 @@
+//! The unit search path as data: unit files, drop-ins, masks, `.wants` links and presets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::names::{split_instance, suffix};
+use crate::syntax::{Assignment, parse};
+
+/// A file in the unit search path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Entry {
+    /// A file's text, or that of the file that a link leads to.
+    File(String),
+    /// A link to `/dev/null`.
+    Masked,
+}
+
+/// The merged contents of systemd's unit directories, and the machine's identity.
+#[derive(Debug, Clone, Default)]
+pub struct UnitDirectory {
+    /// Files by relative path: `a.service`, `a.service.d/10.conf`, `b.target.wants/a.service`.
+    pub entries: BTreeMap<String, Entry>,
+    /// The preset files, concatenated in order. The first line that names a unit decides.
+    pub presets: String,
+    /// The value of `%H`.
+    pub hostname: String,
+    /// The value of `%m`.
+    pub machine_id: String,
+}
+
+impl UnitDirectory {
+    /// Returns the unit's own file, or its template's.
+    pub(crate) fn file(&self, name: &str) -> Option<&Entry> {
+        self.entries.get(name).or_else(|| self.entries.get(&split_instance(name)?.0))
+    }
+
+    /// Returns the assignments of a unit's file, followed by those of its drop-ins.
+    pub(crate) fn assignments(&self, name: &str, text: &str) -> Result<Vec<Assignment>, String> {
+        let template = split_instance(name).map(|(template, _)| template);
+        // A more specific directory replaces a drop-in of the same name.
+        let mut dropins = BTreeMap::new();
+        for owner in [Some(suffix(name)), template.as_deref(), Some(name)].into_iter().flatten() {
+            dropins.extend(self.children(owner, "d").filter(|(file, _)| file.ends_with(".conf")));
+        }
+        let mut assignments = parse(text).map_err(|error| error.to_string())?;
+        for (file, entry) in dropins {
+            if let Entry::File(text) = entry {
+                assignments.extend(parse(text).map_err(|error| format!("{file}: {error}"))?);
+            }
+        }
+        Ok(assignments)
+    }
+
+    fn children(&self, owner: &str, kind: &str) -> impl Iterator<Item = (&str, &Entry)> {
+        let prefix = format!("{owner}.{kind}/");
+        let entries = self.entries.range(prefix.clone()..);
+        entries.map_while(move |(path, entry)| Some((path.strip_prefix(&prefix)?, entry)))
+    }
+
+    /// Returns the links in `.wants` and `.requires` directories as (owner, unit, is required).
+    pub(crate) fn links(&self) -> impl Iterator<Item = (&str, &str, bool)> {
+        self.entries.keys().filter_map(|path| {
+            let (directory, unit) = path.split_once('/')?;
+            let (owner, kind) = directory.rsplit_once('.')?;
+            matches!(kind, "wants" | "requires").then_some((owner, unit, kind == "requires"))
+        })
+    }
+
+    /// Returns the names of the units that the presets enable.
+    pub(crate) fn enabled(&self) -> BTreeSet<String> {
+        let mut decisions = BTreeMap::new();
+        for line in self.presets.lines() {
+            let words: Vec<_> = line.split_whitespace().collect();
+            let [verb @ ("enable" | "disable"), name, instances @ ..] = &words[..] else {
+                continue;
+            };
+            let mut names: Vec<_> =
+                instances.iter().map(|it| name.replacen('@', &format!("@{it}"), 1)).collect();
+            if names.is_empty() {
+                names.push((*name).to_owned());
+            }
+            for name in names {
+                decisions.entry(name).or_insert(*verb == "enable");
+            }
+        }
+        decisions.into_iter().filter(|(_, enabled)| *enabled).map(|(name, _)| name).collect()
+    }
+}

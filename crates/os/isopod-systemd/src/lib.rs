@@ -1,0 +1,46 @@
+//! systemd unit files, and their translation to the units of isopod-init.
+//!
+//! Ignition configurations describe services as systemd units. This crate translates the common
+//! subset and reports every key that it cannot honour. It does no IO.
+//!
+//! ```
+//! use isopod_systemd::{Entry, UnitDirectory, translate};
+//!
+//! let mut directory = UnitDirectory::default();
+//! let text = "[Service]\nExecStart=/bin/sleep 9\nNice=5\n[Install]\nWantedBy=multi-user.target";
+//! directory.entries.insert("nap.service".into(), Entry::File(text.into()));
+//! directory.presets = "enable nap.service".into();
+//! let (units, notes) = translate(&directory);
+//! assert!(units[0].enabled);
+//! assert_eq!(notes[0].to_string(), "nap.service: Nice= is not supported and is ignored");
+//! ```
+
+mod dependencies;
+mod directory;
+mod names;
+mod settings;
+mod syntax;
+mod values;
+
+pub use dependencies::translate;
+pub use directory::{Entry, UnitDirectory};
+pub use names::{escape_path, split_instance};
+pub use syntax::{Assignment, SyntaxError, parse};
+
+/// The file whose presence makes `ConditionFirstBoot=` true.
+pub const FIRST_BOOT_FLAG: &str = "/run/isopod/host/first-boot";
+
+/// A part of a unit that is not honoured.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Note {
+    /// The unit's name.
+    pub unit: String,
+    /// The key or feature, and the consequence.
+    pub message: String,
+}
+
+impl std::fmt::Display for Note {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}: {}", self.unit, self.message)
+    }
+}

@@ -1,0 +1,131 @@
+//! Values in unit files: quoted words, command lines, booleans and time spans.
+
+use std::iter::Peekable;
+use std::str::Chars;
+
+use isopod_init_config::Command;
+
+use crate::names::Specifiers;
+
+/// Splits a value at white space, with systemd's quotes and C escapes.
+pub(crate) fn words(text: &str) -> Result<Vec<String>, String> {
+    Ok(tokens(text)?.into_iter().map(|word| word.unwrap_or_else(|| ";".into())).collect())
+}
+
+/// Returns the words, and `None` for each bare `;`.
+fn tokens(text: &str) -> Result<Vec<Option<String>>, String> {
+    let mut tokens = Vec::new();
+    let mut letters = text.chars().peekable();
+    loop {
+        while letters.next_if(char::is_ascii_whitespace).is_some() {}
+        let Some(&first) = letters.peek() else { return Ok(tokens) };
+        let (mut word, mut quote) = (String::new(), None);
+        while let Some(letter) = letters.next() {
+            match (letter, quote) {
+                ('\\', _) => push_escape(&mut word, &mut letters),
+                ('"' | '\'', None) => quote = Some(letter),
+                _ if Some(letter) == quote => quote = None,
+                (_, None) if letter.is_ascii_whitespace() => break,
+                _ => word.push(letter),
+            }
+        }
+        if quote.is_some() {
+            return Err("a quote is not closed".into());
+        }
+        tokens.push((first != ';' || word != ";").then_some(word));
+    }
+}
+
+/// Appends the character that follows a backslash. An unknown escape stays as it is.
+fn push_escape(word: &mut String, letters: &mut Peekable<Chars<'_>>) {
+    let Some(letter) = letters.next() else { return word.push('\\') };
+    let mut numeric = |prefix: &str, count: usize, radix: u32| {
+        let digits: String = letters.clone().take(count).collect();
+        let code = u32::from_str_radix(&format!("{prefix}{digits}"), radix).ok();
+        let decoded = char::from_u32(code.filter(|&code| code != 0 && digits.len() == count)?)?;
+        letters.nth(count - 1);
+        Some(decoded)
+    };
+    let decoded = match letter {
+        'a' => Some('\x07'),
+        'b' => Some('\x08'),
+        'f' => Some('\x0c'),
+        'n' => Some('\n'),
+        'r' => Some('\r'),
+        's' => Some(' '),
+        't' => Some('\t'),
+        'v' => Some('\x0b'),
+        '\\' | '"' | '\'' => Some(letter),
+        ';' if word.is_empty() => Some(letter),
+        'x' => numeric("", 2, 16),
+        'u' => numeric("", 4, 16),
+        'U' => numeric("", 8, 16),
+        '0'..='3' => numeric(&letter.to_string(), 2, 8),
+        _ => None,
+    };
+    match decoded {
+        Some(decoded) => word.push(decoded),
+        None => word.extend(['\\', letter]),
+    }
+}
+
+/// Parses the value of an `Exec...=` key, which may hold several commands.
+pub(crate) fn commands(text: &str, specifiers: &Specifiers<'_>) -> Result<Vec<Command>, String> {
+    let mut commands = Vec::new();
+    for line in tokens(text)?.split(Option::is_none) {
+        let words = line.iter().flatten().map(|word| specifiers.expand(word));
+        let mut args = words.collect::<Result<Vec<_>, _>>()?;
+        let Some(first) = args.first_mut() else { continue };
+        let length = first.len() - first.trim_start_matches(['-', '+', '!', ':', '@']).len();
+        let prefixes: String = first.drain(..length).collect();
+        if first.is_empty() {
+            return Err("the program's name is missing".into());
+        }
+        if prefixes.contains('@') {
+            return Err("the prefix @ is not supported".into());
+        }
+        commands.push(Command {
+            ignore_failure: prefixes.contains('-'),
+            privileged: prefixes.contains(['+', '!']),
+            expand: !prefixes.contains(':'),
+            ..Command::new(args)
+        });
+    }
+    Ok(commands)
+}
+
+pub(crate) fn boolean(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "yes" | "y" | "true" | "t" | "on" => Ok(true),
+        "0" | "no" | "n" | "false" | "f" | "off" => Ok(false),
+        _ => Err(format!("{text:?} is not yes or no")),
+    }
+}
+
+/// Parses a time span such as `90` or `1min 30s`. `infinity` gives `None`.
+pub(crate) fn milliseconds(text: &str) -> Result<Option<u64>, String> {
+    if text == "infinity" {
+        return Ok(None);
+    }
+    let invalid = || format!("{text:?} is not a time span");
+    let (mut rest, mut total) = (text, 0.0);
+    while !rest.is_empty() {
+        let tail = rest.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
+        let number: f64 = rest[..rest.len() - tail.len()].parse().map_err(|_| invalid())?;
+        let tail = tail.trim_start();
+        rest = tail.trim_start_matches(char::is_alphabetic);
+        let unit_ms = match &tail[..tail.len() - rest.len()] {
+            "us" | "usec" | "µs" => 0.001,
+            "ms" | "msec" => 1.0,
+            "" | "s" | "sec" | "second" | "seconds" => 1e3,
+            "m" | "min" | "minute" | "minutes" => 6e4,
+            "h" | "hr" | "hour" | "hours" => 3.6e6,
+            "d" | "day" | "days" => 8.64e7,
+            "w" | "week" | "weeks" => 6.048e8,
+            _ => return Err(invalid()),
+        };
+        total += number * unit_ms;
+        rest = rest.trim_start();
+    }
+    Ok(Some(total.ceil().min(f64::from(u32::MAX)) as u64))
+}
