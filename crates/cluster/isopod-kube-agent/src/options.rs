@@ -106,7 +106,7 @@ impl Options {
     }
 
     /// Creates the directories, makes their paths canonical, and locks the root directory.
-    pub(crate) fn claim_root_directory(&mut self) -> Result<File, Error> {
+    pub(crate) async fn claim_root_directory(&mut self) -> Result<File, Error> {
         let create = |path: &Path, mode| {
             let created = DirBuilder::new().recursive(true).mode(mode).create(path);
             created.and_then(|()| path.canonicalize()).map_err(FileError::at("create", path))
@@ -118,7 +118,13 @@ impl Options {
         }
         let path = self.root_directory.join("agent.lock");
         let file = File::create(&path).map_err(FileError::at("create", &path))?;
-        file.try_lock().map_err(|_| Error::Locked(self.root_directory.clone()))?;
-        Ok(file)
+        // An agent that was just killed needs a moment to exit.
+        for _ in 0..100 {
+            if file.try_lock().is_ok() {
+                return Ok(file);
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Err(Error::Locked(self.root_directory.clone()))
     }
 }

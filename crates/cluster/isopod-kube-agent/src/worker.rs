@@ -98,7 +98,11 @@ impl Worker {
                 allocated: resources::with_resources(&pod, reported),
                 is_removed: false,
                 observed: None,
-                progress: Progress { failure: rejection, ..Progress::default() },
+                progress: Progress {
+                    rejected: rejection.is_some(),
+                    failure: rejection,
+                    ..Progress::default()
+                },
                 status: report::counterpart(agent, &pod)
                     .map_or(Value::Null, |it| it["status"].clone()),
                 tracked: HashMap::new(),
@@ -152,9 +156,9 @@ impl Worker {
     /// Returns the pod if it holds resources of the node.
     pub(crate) fn allocation(&self) -> Option<Pod> {
         let state = self.state();
-        let is_rejected = state.progress.failure.is_some() && state.status["startTime"].is_null();
+
         let is_over = state.is_removed || state.progress.stopped || is_terminal(&state.status);
-        (!is_over && !is_rejected).then(|| state.allocated.clone())
+        (!is_over && !state.progress.rejected).then(|| state.allocated.clone())
     }
 
     pub(crate) fn status(&self) -> Value {

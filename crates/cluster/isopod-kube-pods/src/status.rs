@@ -32,6 +32,8 @@ pub struct Progress {
     pub waiting: HashMap<String, Reason>,
     /// The reason for which the agent fails the pod, such as `DeadlineExceeded`.
     pub failure: Option<Reason>,
+    /// The failure is a rejection at admission.
+    pub rejected: bool,
     /// The failure is an eviction or a node shutdown.
     pub disrupted: bool,
     /// No container will start again.
@@ -82,6 +84,10 @@ pub fn pod_status(input: &StatusInput<'_>) -> Value {
         set_nonempty(&mut status, "reason", previous["reason"].text());
         set_nonempty(&mut status, "message", previous["message"].text());
     }
+    // A rejected pod has no container statuses, so that kubectl shows the reason.
+    if progress.rejected || (is_terminal(previous) && previous["containerStatuses"].is_null()) {
+        return status;
+    }
     set_addresses(&mut status, "hostIP", input.host_ips);
     let mut ips = observed.sandboxes.first().map(|sandbox| sandbox.ips.clone()).unwrap_or_default();
     if pod.spec().flag("hostNetwork") {
@@ -114,7 +120,11 @@ pub fn merge_status(current: &Value, owned: &Value) -> Value {
         let kind = condition["type"].text();
         !conditions::OWNED.contains(&kind) && owned.find("conditions", "type", kind).is_none()
     });
-    merged["conditions"] = foreign.chain(owned["conditions"].items()).cloned().collect();
+    set_nonempty(
+        &mut merged,
+        "conditions",
+        foreign.chain(owned["conditions"].items()).cloned().collect::<Value>(),
+    );
     merged
 }
 

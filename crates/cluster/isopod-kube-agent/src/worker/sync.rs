@@ -22,6 +22,8 @@ use crate::volumes::Volumes;
 /// The longest sleep between two syncs.
 const IDLE: Duration = Duration::from_secs(300);
 
+const IMAGE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The state that only the sync loop needs.
 #[derive(Default)]
 pub(super) struct SyncState {
@@ -119,7 +121,9 @@ impl Worker {
             self.invalidate();
             if let Err(error) = result {
                 tracing::debug!(?step, "failed: {error}");
-                let due = Instant::now() + retry_pause(failures + 2);
+                // Pulls have a back-off of their own, and the image may be built meanwhile.
+                let limit = if self.awaits_image(&step) { IMAGE_CHECK_INTERVAL } else { IDLE };
+                let due = Instant::now() + retry_pause(failures + 2).min(limit);
                 sync.failures.insert(subject, (failures + 1, due));
                 alarm.by(due);
             } else {
@@ -155,6 +159,16 @@ impl Worker {
             Step::Remove { id } => self.remove_container(container(id)?).await,
             Step::RemoveSandbox { id } => self.remove_sandbox(id).await,
         }
+    }
+
+    fn awaits_image(&self, step: &Step) -> bool {
+        let Step::Start { name, .. } = step else { return false };
+        let state = self.state();
+        state
+            .progress
+            .waiting
+            .get(name)
+            .is_some_and(|why| matches!(&*why.reason, "ErrImagePull" | "ImagePullBackOff"))
     }
 
     /// Fails the pod if `activeDeadlineSeconds` have passed, and returns whether it may go on.
