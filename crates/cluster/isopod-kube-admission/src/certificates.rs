@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
-use x509_parser::prelude::{FromDer, X509CertificationRequest};
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509CertificationRequest};
 
 use crate::{Request, Verdict, forbid, text};
 
@@ -26,11 +26,13 @@ pub(crate) fn check_subject(request: &Request<'_>, object: &Value) -> Verdict {
     if !request.creates(KIND) || object["spec"]["signerName"] != CLIENT_SIGNER {
         return Ok(());
     }
-    match organizations(text(&object["spec"]["request"])) {
+    match subject(text(&object["spec"]["request"])) {
         None => forbid("failed to parse CSR: not a CERTIFICATE REQUEST in PEM format"),
-        Some(groups) if groups.iter().any(|group| group == "system:masters") => forbid(format!(
-            "use of {CLIENT_SIGNER} signer with system:masters group is not allowed"
-        )),
+        Some(subject) if subject.organizations.iter().any(|group| group == "system:masters") => {
+            forbid(format!(
+                "use of {CLIENT_SIGNER} signer with system:masters group is not allowed"
+            ))
+        }
         Some(_) => Ok(()),
     }
 }
@@ -47,9 +49,15 @@ fn check_signer(request: &Request<'_>, verb: &str) -> Verdict {
     forbid(format!("user not permitted to {verb} requests with signerName {signer:?}"))
 }
 
-/// Returns the subject's organizations. A signer must not be able to read another request from
+/// The names in a certificate request.
+pub(crate) struct Subject {
+    pub(crate) common_names: Vec<String>,
+    organizations: Vec<String>,
+}
+
+/// Returns the subject of a request. A signer must not be able to read another request from
 /// the text, so there may be only one block, and every name must be readable.
-fn organizations(encoded: &str) -> Option<Vec<String>> {
+pub(crate) fn subject(encoded: &str) -> Option<Subject> {
     let pem = BASE64_STANDARD.decode(encoded).ok()?;
     if String::from_utf8_lossy(&pem).matches("-----BEGIN").count() != 1 {
         return None;
@@ -57,5 +65,9 @@ fn organizations(encoded: &str) -> Option<Vec<String>> {
     let (_, block) = x509_parser::pem::parse_x509_pem(&pem).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&block.contents).ok()?;
     let subject = &request.certification_request_info.subject;
-    subject.iter_organization().map(|name| name.as_str().ok().map(str::to_owned)).collect()
+    let read = |name: &AttributeTypeAndValue<'_>| name.as_str().ok().map(str::to_owned);
+    Some(Subject {
+        common_names: subject.iter_common_name().map(read).collect::<Option<_>>()?,
+        organizations: subject.iter_organization().map(read).collect::<Option<_>>()?,
+    })
 }

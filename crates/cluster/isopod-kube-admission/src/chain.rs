@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use crate::{Refusal, Request, Verdict};
 use crate::{
-    certificates, classes, limit_ranger, namespaces, pod_security, scheduling, service_account,
+    certificates, classes, limit_ranger, namespaces, node_restriction, pod_security, scheduling,
+    service_account,
 };
 
 struct Plugin {
@@ -17,7 +18,10 @@ const fn plugin(name: &'static str) -> Plugin {
     Plugin { name, mutate: |_, _| Ok(()), validate: |_, _| Ok(()) }
 }
 
-/// The plugins that are on by default, in upstream's order.
+/// The plugins that run only if they are enabled.
+const OPTIONAL: [&str; 1] = ["NodeRestriction"];
+
+/// The plugins, in upstream's order.
 const PLUGINS: &[Plugin] = &[
     Plugin { mutate: namespaces::check_lifecycle, ..plugin("NamespaceLifecycle") },
     Plugin { name: "LimitRanger", mutate: limit_ranger::mutate, validate: limit_ranger::validate },
@@ -26,6 +30,7 @@ const PLUGINS: &[Plugin] = &[
         mutate: service_account::mutate,
         validate: service_account::validate,
     },
+    Plugin { mutate: node_restriction::check, ..plugin("NodeRestriction") },
     Plugin { mutate: scheduling::taint_new_node, ..plugin("TaintNodesByCondition") },
     Plugin { validate: pod_security::validate, ..plugin("PodSecurity") },
     Plugin {
@@ -62,7 +67,7 @@ pub struct PluginError(String);
 pub struct Chain(Vec<&'static Plugin>);
 
 impl Chain {
-    /// Returns the default plugins without the `disabled` ones. All of `enabled` must exist.
+    /// Returns the default plugins and the `enabled` ones, without the `disabled` ones.
     pub fn new(enabled: &[String], disabled: &[String]) -> Result<Self, PluginError> {
         if let Some(name) =
             enabled.iter().find(|name| PLUGINS.iter().all(|plugin| plugin.name != *name))
@@ -72,6 +77,10 @@ impl Chain {
         Ok(Self(
             PLUGINS
                 .iter()
+                .filter(|plugin| {
+                    !OPTIONAL.contains(&plugin.name)
+                        || enabled.iter().any(|name| name == plugin.name)
+                })
                 .filter(|plugin| disabled.iter().all(|name| name != plugin.name))
                 .collect(),
         ))

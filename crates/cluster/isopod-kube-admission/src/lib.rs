@@ -17,6 +17,7 @@ mod chain;
 mod classes;
 mod limit_ranger;
 mod namespaces;
+mod node_restriction;
 mod pod_security;
 mod quota;
 mod scheduling;
@@ -43,6 +44,9 @@ pub trait Context {
 
     /// Whether the request's user may apply a verb to a cluster-scoped object.
     fn is_allowed(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool;
+
+    /// Returns the resource of some API object that a pod refers to.
+    fn referenced_resource(&self, pod: &Value) -> Option<&'static str>;
 
     /// Appends a random suffix to a prefix.
     fn generate_name(&self, prefix: &str) -> String;
@@ -73,6 +77,10 @@ pub struct Request<'a> {
     pub subresource: &'a str,
     /// The namespace; empty for a cluster-scoped resource.
     pub namespace: &'a str,
+    /// The name in the URL; empty for a collection.
+    pub name: &'a str,
+    /// The requester's node, if it is a kubelet.
+    pub node: Option<&'a str>,
     /// The stored object; null for a create.
     pub old: &'a Value,
     /// The server.
@@ -100,9 +108,9 @@ pub enum Refusal {
     /// A 403 with this cause.
     #[error("{0}")]
     Forbidden(String),
-    /// A 404 for the request's namespace.
-    #[error("the namespace does not exist")]
-    NoNamespace,
+    /// A 404 for this core resource and name.
+    #[error("{0} {1:?} not found")]
+    NotFound(&'static str, String),
     /// A 403 with the cause `NamespaceTerminating`.
     #[error("unable to create new content in namespace {0} because it is being terminated")]
     Terminating(String),

@@ -14,8 +14,10 @@ pub(crate) fn check_lifecycle(request: &Request<'_>, _: &mut Value) -> Verdict {
     if request.namespace.is_empty() {
         return Ok(());
     }
-    let namespace =
-        request.context.get("Namespace", "", request.namespace).ok_or(Refusal::NoNamespace)?;
+    let namespace = request
+        .context
+        .get("Namespace", "", request.namespace)
+        .ok_or(Refusal::NotFound("namespaces", request.namespace.into()))?;
     if request.operation == Operation::Create && namespace["status"]["phase"] == "Terminating" {
         return Err(Refusal::Terminating(request.namespace.into()));
     }

@@ -97,6 +97,8 @@ impl Scope<'_> {
             kind: self.call.served.builtin.map_or("", |resource| resource.kind),
             subresource: &self.call.subresource,
             namespace: &self.call.namespace,
+            name: &self.call.name,
+            node: self.call.user.node(),
             old: old.unwrap_or(&Value::Null),
             context: self,
         }
@@ -117,6 +119,10 @@ impl Context for Scope<'_> {
         self.server.decide(&self.call.user, &action).allowed
     }
 
+    fn referenced_resource(&self, pod: &Value) -> Option<&'static str> {
+        isopod_kube_auth::pod_references(pod).first().map(|(resource, _)| *resource)
+    }
+
     fn generate_name(&self, prefix: &str) -> String {
         crate::verbs::generate_name(prefix)
     }
@@ -133,7 +139,7 @@ fn report(call: &Call, object: &Value, refusal: Refusal) -> ApiError {
     let mut error = ApiError::forbidden(&served.group, &served.plural, name, &refusal.to_string());
     match refusal {
         Refusal::Forbidden(_) => {}
-        Refusal::NoNamespace => error = ApiError::not_found("", "namespaces", &call.namespace),
+        Refusal::NotFound(resource, name) => error = ApiError::not_found("", resource, &name),
         Refusal::Invalid(errors) => {
             error = ApiError::invalid(&served.group, &served.kind, name, &errors)
         }

@@ -36,15 +36,7 @@ impl Server {
         try_join_all(objects.map(|object| self.ensure(object))).await?;
         try_join_all(self.local_api_services().into_iter().map(|object| self.ensure(object)))
             .await?;
-        self.mark_ready("ServiceCIDR", "Ready", "", "Kubernetes default Service CIDR is ready")
-            .await?;
-        self.mark_ready(
-            "APIService",
-            "Available",
-            "Local",
-            "Local APIServices are always available",
-        )
-        .await?;
+        self.mark_default_range_ready().await?;
         try_join_all(self.current_objects().into_iter().map(|object| self.replace(object))).await?;
         Ok(())
     }
@@ -65,32 +57,33 @@ impl Server {
         versions.iter().enumerate().map(service).collect()
     }
 
-    /// Gives a true condition to the server's own objects of a kind, if they have none.
-    async fn mark_ready(
-        &self,
-        kind: &str,
-        condition: &str,
-        reason: &str,
-        message: &str,
-    ) -> Result<()> {
-        let served = self.registry.builtin(kind);
-        let is_pending = |object: &Value| {
-            let is_local = object["spec"]["service"].is_null()
-                && (kind == "APIService" || text(object, "name") == "kubernetes");
-            is_local && object["status"]["conditions"].is_null()
-        };
-        let objects = self.storage.all(&served.collection, "");
-        let pending = objects.iter().filter(|object| is_pending(&object.parse()));
-        let calls: Vec<_> =
-            pending.map(|object| Call::internal(served.clone(), "", object.name())).collect();
-        let edits = calls.iter().map(|call| {
-            self.edit(call, move |object| {
-                object["status"]["conditions"] = json!([{"type": condition, "status": "True",
-                    "reason": reason, "message": message, "lastTransitionTime": call.now}]);
-                Ok(())
-            })
-        });
-        try_join_all(edits).await.map(drop)
+    async fn mark_default_range_ready(&self) -> Result<()> {
+        let call = Call::internal(self.registry.builtin("ServiceCIDR"), "", "kubernetes");
+        self.edit(&call, |range| {
+            if range["status"]["conditions"].is_null() {
+                range["status"]["conditions"] = json!([{"type": "Ready", "status": "True",
+                    "message": "Kubernetes default Service CIDR is ready", "lastTransitionTime": call.now}]);
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the data from which extension servers learn how to authenticate their clients.
+    fn authentication_settings(&self) -> Value {
+        let mut data = json!({"client-ca-file": self.config.client_ca});
+        if let Some(proxy) = &self.config.front_proxy {
+            data["requestheader-client-ca-file"] = proxy.ca.as_str().into();
+            for (key, list) in [
+                ("allowed-names", &proxy.allowed_names),
+                ("username-headers", &proxy.username_headers),
+                ("group-headers", &proxy.group_headers),
+                ("extra-headers-prefix", &proxy.extra_prefixes),
+            ] {
+                data[format!("requestheader-{key}")] = json!(list).to_string().into();
+            }
+        }
+        data
     }
 
     /// Creates the system namespaces and the Service `kubernetes`, if they are missing.
@@ -113,7 +106,7 @@ impl Server {
         let metadata = |label: &str, value: &str| json!({"name": "kubernetes", "namespace": "default", "labels": {label: value}});
         let mut objects = vec![json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
-            "data": {"client-ca-file": self.config.client_ca}})];
+            "data": self.authentication_settings()})];
         // An endpoint may not be a loopback address.
         if !address.is_loopback() {
             objects.push(json!({"apiVersion": "v1", "kind": "Endpoints",

@@ -1,5 +1,6 @@
 //! One request for a resource, after routing.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use isopod_base::times::Timestamp;
@@ -22,23 +23,43 @@ pub(crate) enum FieldValidation {
     Strict,
 }
 
-/// The texts of a response's `Warning` headers. Clones share them.
+/// The texts of a response's `Warning` headers, and the annotations of its audit event. Clones
+/// share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Warnings(Arc<Mutex<Vec<String>>>);
+pub(crate) struct Warnings(Arc<Notes>);
+
+#[derive(Debug, Default)]
+struct Notes {
+    warnings: Mutex<Vec<String>>,
+    annotations: Mutex<BTreeMap<String, String>>,
+}
 
 impl Warnings {
     /// Keeps a hostile body from causing megabytes of headers.
     const COUNT_MAX: usize = 64;
 
     pub(crate) fn add(&self, text: impl Into<String>) {
-        let (mut all, text) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), text.into());
+        let (mut all, text) =
+            (self.0.warnings.lock().unwrap_or_else(PoisonError::into_inner), text.into());
         if all.len() < Self::COUNT_MAX && !all.contains(&text) {
             all.push(text);
         }
     }
 
     pub(crate) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.warnings.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn annotate(&self, key: impl Into<String>, value: impl Into<String>) {
+        self.0
+            .annotations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(key.into(), value.into());
+    }
+
+    pub(crate) fn annotations(&self) -> BTreeMap<String, String> {
+        self.0.annotations.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 

@@ -38,6 +38,16 @@ pub struct Config {
     pub service_account_signing_key: Option<PathBuf>,
     /// Further keys or certificates, in PEM, that verify service account tokens.
     pub service_account_keys: Vec<PathBuf>,
+    /// Whether bootstrap tokens are accepted.
+    pub accepts_bootstrap_tokens: bool,
+    /// The provider whose ID tokens are accepted.
+    pub oidc: Option<Oidc>,
+    /// The settings of request-header authentication, which are published to extension servers.
+    pub front_proxy: Option<FrontProxy>,
+    /// The certificate and the key, in PEM, that this server presents to extension servers.
+    pub proxy_client: Option<(PathBuf, PathBuf)>,
+    /// The audit log.
+    pub audit: Option<crate::Audit>,
 }
 
 impl Default for Config {
@@ -57,7 +67,50 @@ impl Default for Config {
             service_account_issuer: "https://kubernetes.default.svc.cluster.local".into(),
             service_account_signing_key: None,
             service_account_keys: Vec::new(),
+            accepts_bootstrap_tokens: false,
+            oidc: None,
+            front_proxy: None,
+            proxy_client: None,
+            audit: None,
         }
+    }
+}
+
+/// The settings of OpenID Connect authentication.
+#[derive(Debug, Clone)]
+pub struct Oidc {
+    /// The provider.
+    pub provider: crate::OidcProvider,
+    /// The CAs of its certificate, in PEM; empty for the system's.
+    pub ca: String,
+}
+
+/// A proxy that authenticates users itself, and names them in headers.
+#[derive(Debug, Clone)]
+pub struct FrontProxy {
+    /// The CAs of its client certificate, in PEM.
+    pub ca: String,
+    /// The common names that this certificate may have; empty for any.
+    pub allowed_names: Vec<String>,
+    /// The headers with the user's name. The first with a value counts.
+    pub username_headers: Vec<String>,
+    /// The headers with the user's groups.
+    pub group_headers: Vec<String>,
+    /// The prefixes of the headers with the user's `extra`.
+    pub extra_prefixes: Vec<String>,
+}
+
+impl FrontProxy {
+    /// Whether a header, in lower case, is part of the identity.
+    pub(crate) fn reads(&self, header: &str) -> bool {
+        self.username_headers
+            .iter()
+            .chain(&self.group_headers)
+            .any(|name| name.eq_ignore_ascii_case(header))
+            || self
+                .extra_prefixes
+                .iter()
+                .any(|prefix| header.starts_with(&prefix.to_ascii_lowercase()))
     }
 }
 

@@ -4,6 +4,8 @@ use http::HeaderMap;
 use http::header::{ETAG, HeaderValue, VARY};
 use serde_json::{Value, json};
 
+use crate::access::{items, string};
+use crate::aggregation::Extension;
 use crate::encode::{JSON, Response, header, respond, respond_json};
 use crate::registry::Served;
 use crate::tls::sha256_hex;
@@ -11,10 +13,31 @@ use crate::{ApiError, Result, Server};
 
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// The resources of a group by version, the preferred version first.
+/// A group's versions, the preferred one first.
 struct Group<'a> {
     name: &'a str,
-    versions: Vec<Vec<&'a Served>>,
+    versions: Vec<Version<'a>>,
+}
+
+enum Version<'a> {
+    Local(Vec<&'a Served>),
+    Remote(&'a Extension),
+}
+
+impl Version<'_> {
+    fn name(&self) -> &str {
+        match self {
+            Self::Local(resources) => &resources[0].version,
+            Self::Remote(extension) => &extension.version,
+        }
+    }
+
+    fn resource_list(&self) -> Value {
+        match self {
+            Self::Local(resources) => resource_list(resources),
+            Self::Remote(extension) => extension.resources.clone(),
+        }
+    }
 }
 
 impl Server {
@@ -22,16 +45,19 @@ impl Server {
     pub(crate) fn discovery(&self, path: &[&str], headers: &HeaderMap) -> Result<Response> {
         let all = self.registry.all();
         let is_core = path[0] == "api";
-        let groups = groups(
+        let extensions = self.extensions.all();
+        let mut groups = groups(
             all.iter().map(|served| &**served).filter(|served| served.group.is_empty() == is_core),
         );
+        if !is_core {
+            add_extensions(&mut groups, &extensions);
+        }
         let group = |name: &str| {
             groups.iter().find(|group| group.name == name).ok_or_else(ApiError::no_route)
         };
         let resources = |name: &str, version: &str| {
-            let found =
-                group(name)?.versions.iter().find(|resources| resources[0].version == version);
-            found.map(|resources| resource_list(resources)).ok_or_else(ApiError::no_route)
+            let found = group(name)?.versions.iter().find(|own| own.name() == version);
+            found.map(Version::resource_list).ok_or_else(ApiError::no_route)
         };
         let document = match path {
             [_] if wants_aggregated(header(headers, "accept")) => {
@@ -63,6 +89,8 @@ impl Server {
     /// Serves `/`: the list of paths.
     pub(crate) fn index(&self) -> Response {
         let fixed = [
+            "/.well-known/openid-configuration",
+            "/openid/v1/jwks",
             "/api",
             "/apis",
             "/healthz",
@@ -106,25 +134,39 @@ fn wants_aggregated(accept: &str) -> bool {
 fn groups<'a>(resources: impl Iterator<Item = &'a Served>) -> Vec<Group<'a>> {
     let mut groups: Vec<Group<'a>> = Vec::new();
     for served in resources {
-        match groups.iter_mut().find(|group| group.name == served.group) {
-            None => groups.push(Group { name: &served.group, versions: vec![vec![served]] }),
-            Some(group) => {
-                match group.versions.iter_mut().find(|others| others[0].version == served.version) {
-                    Some(others) => others.push(served),
-                    None => group.versions.push(vec![served]),
-                }
-            }
+        let versions = versions_of(&mut groups, &served.group);
+        match versions.iter_mut().find(|version| version.name() == served.version) {
+            Some(Version::Local(others)) => others.push(served),
+            _ => versions.push(Version::Local(vec![served])),
         }
     }
     groups
 }
 
+fn versions_of<'a, 'b>(groups: &'b mut Vec<Group<'a>>, name: &'a str) -> &'b mut Vec<Version<'a>> {
+    let index = groups.iter().position(|group| group.name == name).unwrap_or_else(|| {
+        groups.push(Group { name, versions: Vec::new() });
+        groups.len() - 1
+    });
+    &mut groups[index].versions
+}
+
+/// Adds the versions of extension servers after the local ones, by their priorities.
+fn add_extensions<'a>(groups: &mut Vec<Group<'a>>, extensions: &'a [Extension]) {
+    let mut extensions: Vec<_> = extensions.iter().collect();
+    extensions.sort_by_key(|own| {
+        (std::cmp::Reverse(own.priority), isopod_kube_crd::version_priority(&own.version))
+    });
+    for extension in extensions {
+        let versions = versions_of(groups, &extension.group);
+        versions.retain(|version| version.name() != extension.version);
+        versions.push(Version::Remote(extension));
+    }
+}
+
 fn legacy(group: &Group<'_>) -> Value {
-    let versions = group
-        .versions
-        .iter()
-        .map(|all| json!({"groupVersion": all[0].api_version, "version": all[0].version}));
-    let versions: Value = versions.collect();
+    let version = |own: &Version<'_>| json!({"groupVersion": format!("{}/{}", group.name, own.name()), "version": own.name()});
+    let versions: Value = group.versions.iter().map(version).collect();
     json!({"name": group.name, "preferredVersion": versions[0], "versions": versions})
 }
 
@@ -161,11 +203,35 @@ fn aggregated(group: &Group<'_>) -> Value {
         }
         with_aliases(entry, served)
     };
-    let versions = group.versions.iter().map(|all| {
-        json!({"version": all[0].version, "freshness": "Current", "resources": all.iter().map(resource).collect::<Value>()})
+    let versions = group.versions.iter().map(|version| {
+        let (is_current, resources): (bool, Value) = match version {
+            Version::Local(all) => (true, all.iter().map(resource).collect()),
+            Version::Remote(extension) => (extension.is_available, aggregated_resources(extension)),
+        };
+        json!({"version": version.name(), "freshness": if is_current { "Current" } else { "Stale" }, "resources": resources})
     });
     let metadata = if group.name.is_empty() { json!({}) } else { json!({"name": group.name}) };
     json!({"metadata": metadata, "versions": versions.collect::<Value>()})
+}
+
+/// Converts an extension server's APIResourceList to the aggregated form.
+fn aggregated_resources(extension: &Extension) -> Value {
+    let entries = items(&extension.resources["resources"]);
+    let kind = |entry: &Value| {
+        json!({"group": entry["group"].as_str().unwrap_or(&extension.group),
+            "version": entry["version"].as_str().unwrap_or(&extension.version), "kind": entry["kind"]})
+    };
+    let resource = |entry: &Value| {
+        let prefix = format!("{}/", string(&entry["name"]));
+        let subresources = entries.iter().filter_map(|other| {
+            let name = string(&other["name"]).strip_prefix(&prefix)?;
+            Some(json!({"subresource": name, "responseKind": kind(other), "verbs": other["verbs"]}))
+        });
+        json!({"resource": entry["name"], "responseKind": kind(entry), "singularResource": entry["singularName"],
+            "scope": if entry["namespaced"] == true { "Namespaced" } else { "Cluster" }, "verbs": entry["verbs"],
+            "shortNames": entry["shortNames"], "categories": entry["categories"], "subresources": subresources.collect::<Value>()})
+    };
+    entries.iter().filter(|entry| !string(&entry["name"]).contains('/')).map(resource).collect()
 }
 
 /// Returns the group, version and kind of a subresource's bodies, or of the object itself.

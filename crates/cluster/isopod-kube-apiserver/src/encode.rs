@@ -321,6 +321,7 @@ fn join_json(list: &Value, objects: &[Arc<Object>], with_kind: bool) -> Vec<u8> 
 }
 
 fn json_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
+    out.reserve(object.len() + 32);
     for part in [b"{\"type\":\"", kind.as_bytes(), b"\",\"object\":", object, b"}\n"] {
         out.extend_from_slice(part);
     }

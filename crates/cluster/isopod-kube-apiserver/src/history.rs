@@ -24,7 +24,7 @@ impl Server {
         if info.verb != "get" || !info.is_resource() || !info.subresource.is_empty() {
             return Err(ApiError::no_route());
         }
-        self.authorize(user, &info).await?;
+        self.authorize(user, &info)?;
         let served = self
             .registry
             .find(&info.group, &info.version, &info.resource)

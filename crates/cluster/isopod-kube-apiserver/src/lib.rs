@@ -18,9 +18,12 @@
 
 mod access;
 mod admission;
+mod aggregation;
+mod audit;
 mod bootstrap;
 mod call;
 mod config;
+mod cork;
 mod custom;
 mod decode;
 mod discovery;
@@ -30,8 +33,11 @@ mod filter;
 mod flow_control;
 mod health;
 mod history;
+mod ip_addresses;
+mod metrics;
 mod notices;
 mod openapi;
+mod outbound;
 mod pipeline;
 mod registry;
 mod request;
@@ -43,9 +49,12 @@ mod strategy;
 mod tls;
 mod verbs;
 mod webhooks;
+mod websocket;
 
-pub use config::{Config, ServiceRange};
+pub use audit::{Audit, AuditSink};
+pub use config::{Config, FrontProxy, Oidc, ServiceRange};
 pub use history::HISTORY_PATH;
+pub use isopod_kube_auth::{AuditPolicy, OIDC_ALGORITHMS, OidcProvider};
 pub use server::Server;
 pub use status::ApiError;
 pub use tls::Tls;

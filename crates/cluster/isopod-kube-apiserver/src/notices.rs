@@ -18,9 +18,6 @@ pub(crate) fn deprecation(served: &Served) -> Option<&'static str> {
 /// Returns the warning for a write of an object that will have no effect.
 pub(crate) fn no_effect(served: &Served, object: &Value) -> Option<&'static str> {
     match served.builtin?.kind {
-        "APIService" if !object["spec"]["service"].is_null() => Some(
-            "isopod does not implement API aggregation yet: this APIService is stored but not served",
-        ),
         "FlowSchema" | "PriorityLevelConfiguration" => {
             Some("isopod limits requests by user: this object is stored but has no effect")
         }

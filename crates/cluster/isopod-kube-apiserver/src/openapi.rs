@@ -1,4 +1,4 @@
-//! `/openapi`: the documents are generated at their first request, and kept until a CRD changes.
+//! `/openapi`: the documents are generated at their first request, and kept until the APIs change.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +9,9 @@ use isopod_kube_openapi::{
     Dialect, PROTOBUF_MEDIA_TYPE, Resource, Subresource, document, encode_v2,
 };
 use isopod_kube_patch::Schema;
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
+
+use crate::aggregation::Extension;
 
 use crate::discovery::respond_cached;
 use crate::encode::{JSON, Response, header};
@@ -23,6 +25,7 @@ pub(crate) struct Documents(Mutex<Cache>);
 #[derive(Default)]
 struct Cache {
     resources: Arc<[Arc<Served>]>,
+    extensions: Arc<[Extension]>,
     /// By path and media type.
     bodies: HashMap<(String, &'static str), Bytes>,
 }
@@ -36,19 +39,28 @@ impl Server {
         let media_type = if path == ["v2"] && wants_protobuf { PROTOBUF_MEDIA_TYPE } else { JSON };
         let (resources, key) = (self.registry.all(), (path.join("/"), media_type));
         let lock = || self.documents.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let extensions = self.extensions.all();
+        let is_current = |cache: &Cache| {
+            Arc::ptr_eq(&cache.resources, &resources) && Arc::ptr_eq(&cache.extensions, &extensions)
+        };
         let mut cache = lock();
-        if !Arc::ptr_eq(&cache.resources, &resources) {
-            *cache = Cache { resources: Arc::clone(&resources), bodies: HashMap::new() };
+        if !is_current(&cache) {
+            *cache = Cache {
+                resources: Arc::clone(&resources),
+                extensions: Arc::clone(&extensions),
+                bodies: HashMap::new(),
+            };
         }
         let cached = cache.bodies.get(&key).cloned();
         drop(cache);
         if let Some(body) = cached {
             return Ok(respond_cached(media_type, body, headers));
         }
-        let body =
-            Bytes::from(generate(path, media_type, &resources).ok_or_else(ApiError::no_route)?);
+        let body = Bytes::from(
+            generate(path, media_type, &resources, &extensions).ok_or_else(ApiError::no_route)?,
+        );
         let mut cache = lock();
-        if Arc::ptr_eq(&cache.resources, &resources) {
+        if is_current(&cache) {
             cache.bodies.insert(key, body.clone());
         }
         drop(cache);
@@ -56,16 +68,31 @@ impl Server {
     }
 }
 
-fn generate(path: &[&str], media_type: &str, all: &[Arc<Served>]) -> Option<Vec<u8>> {
+fn generate(
+    path: &[&str],
+    media_type: &str,
+    all: &[Arc<Served>],
+    extensions: &[Extension],
+) -> Option<Vec<u8>> {
     let json = match path {
         ["v2"] => {
-            document(Dialect::V2, KUBERNETES_VERSION, &all.iter().map(describe).collect::<Vec<_>>())
+            let mut merged = document(
+                Dialect::V2,
+                KUBERNETES_VERSION,
+                &all.iter().map(describe).collect::<Vec<_>>(),
+            );
+            extensions.iter().for_each(|extension| merge_v2(&mut merged, extension));
+            merged
         }
         ["v3"] => {
             let entry = |path: String| {
                 (path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}")}))
             };
-            json!({"paths": all.iter().map(|served| entry(served.version_path())).collect::<Map<_, _>>()})
+            let remote = extensions.iter().filter(|extension| extension.has_openapi_v3);
+            let remote =
+                remote.map(|extension| format!("apis/{}/{}", extension.group, extension.version));
+            let paths = all.iter().map(|served| served.version_path()).chain(remote);
+            json!({"paths": paths.map(entry).collect::<Map<_, _>>()})
         }
         ["v3", rest @ ..] => {
             let own: Vec<_> = all
@@ -78,6 +105,20 @@ fn generate(path: &[&str], media_type: &str, all: &[Arc<Served>]) -> Option<Vec<
         _ => return None,
     };
     Some(if media_type == JSON { json.to_string().into() } else { encode_v2(&json) })
+}
+
+/// Adds an extension's own paths, and the definitions that the document lacks.
+fn merge_v2(merged: &mut Value, extension: &Extension) {
+    let document: Value = serde_json::from_slice(&extension.openapi_v2).unwrap_or_default();
+    let prefix = format!("/apis/{}/{}/", extension.group, extension.version);
+    for section in ["paths", "definitions", "parameters"] {
+        for (name, entry) in document[section].as_object().into_iter().flatten() {
+            if merged[section][name].is_null() && (section != "paths" || name.starts_with(&prefix))
+            {
+                merged[section][name] = entry.clone();
+            }
+        }
+    }
 }
 
 fn describe(served: &Arc<Served>) -> Resource<'_> {

@@ -1,5 +1,6 @@
 //! The path of every request: authentication, flow control, authorization, then routing.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,9 +10,11 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
 
 use crate::access::User;
+use crate::audit::Trail;
 use crate::call::{Call, Warnings};
 use crate::decode::Input;
 use crate::encode::{Encoder, Response, header, respond_error};
+use crate::metrics::{AUTHENTICATIONS, REJECTIONS};
 use crate::request::RequestInfo;
 use crate::tls::ClientCertificate;
 use crate::{ApiError, HISTORY_PATH, Result, Server};
@@ -23,23 +26,44 @@ const DISCARD_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 const WARNING_LENGTH_MAX: usize = 1024;
 
+/// A request, and the state that outlives a failure to answer it.
+struct Exchange {
+    parts: Parts,
+    body: Incoming,
+    info: RequestInfo,
+    peer: IpAddr,
+    warnings: Warnings,
+    trail: Option<Trail>,
+}
+
+impl Exchange {
+    async fn input(&mut self) -> Result<Input> {
+        let media_type =
+            header(&self.parts.headers, "content-type").split(';').next().unwrap_or_default();
+        let input = Input {
+            media_type: media_type.trim().to_ascii_lowercase(),
+            bytes: read(&mut self.body).await?,
+        };
+        if let Some(trail) = &mut self.trail {
+            trail.set_request(&input);
+        }
+        Ok(input)
+    }
+}
+
 impl Server {
     pub(crate) async fn handle(
         self: &Arc<Self>,
         request: http::Request<Incoming>,
         certificate: &ClientCertificate,
+        peer: IpAddr,
     ) -> Response {
-        let (started, (parts, mut body)) = (Instant::now(), request.into_parts());
-        let (info, warnings) = (RequestInfo::parse(&parts.method, &parts.uri), Warnings::default());
-        let answer = async {
-            let user = self.authenticate(certificate, &parts.headers, &info).await?;
-            let _seat = self.flow_control.seat(&user.name, &info).await?;
-            self.authorize(&user, &info).await?;
-            match info.is_resource() {
-                true => self.route_resource(user, &info, &parts, &mut body, &warnings).await,
-                false => self.route_path(&user, &info, &parts).await,
-            }
-        };
+        let (started, (parts, body)) = (Instant::now(), request.into_parts());
+        let info = RequestInfo::parse(&parts.method, &parts.uri);
+        let mut exchange =
+            Exchange { parts, body, info, peer, warnings: Warnings::default(), trail: None };
+        // Boxing keeps the state of every verb out of the future that the connection moves around.
+        let answer = Box::pin(self.answer(&mut exchange, certificate));
         let timeout = || {
             ApiError::new(
                 504,
@@ -50,6 +74,7 @@ impl Server {
         let result =
             tokio::time::timeout(REQUEST_TIMEOUT, answer).await.unwrap_or_else(|_| Err(timeout()));
         let mut response = result.unwrap_or_else(|error| respond_error(&error));
+        let Exchange { parts, body, info, warnings, trail, .. } = exchange;
         if !discard(body).await && parts.version < http::Version::HTTP_2 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
@@ -63,7 +88,62 @@ impl Server {
         let code = response.status().as_u16();
         tracing::debug!(method = %parts.method, uri = %parts.uri, code, "request");
         self.record_request(&info, code, started.elapsed());
-        response
+        match trail {
+            Some(trail) => trail.finish(response, &warnings).await,
+            None => response,
+        }
+    }
+
+    async fn answer(
+        self: &Arc<Self>,
+        exchange: &mut Exchange,
+        certificate: &ClientCertificate,
+    ) -> Result<Response> {
+        let user = self.identify(exchange, certificate).await?;
+        let seat = self.flow_control.seat(&user.name, &exchange.info).await;
+        let _seat = seat.inspect_err(|_| self.metrics.count(&REJECTIONS, &["queue-full"]))?;
+        let _inflight = self.metrics.start_request(exchange.info.verb);
+        let verdict = self.authorize(&user, &exchange.info);
+        if exchange.trail.is_some() {
+            exchange.warnings.annotate(
+                "authorization.k8s.io/decision",
+                if verdict.is_ok() { "allow" } else { "forbid" },
+            );
+            exchange
+                .warnings
+                .annotate("authorization.k8s.io/reason", verdict.as_deref().unwrap_or_default());
+        }
+        verdict?;
+        if let Some(service) = self.extension_for(&exchange.info.path) {
+            let body = exchange.input().await?.bytes;
+            return Ok(self.forward(service.value(), &user, &exchange.parts, body).await);
+        }
+        match exchange.info.is_resource() {
+            true => self.route_resource(user, exchange).await,
+            false => self.route_path(&user, &exchange.info, &exchange.parts).await,
+        }
+    }
+
+    /// Returns the user that a request acts as, and starts its audit trail.
+    async fn identify(
+        &self,
+        exchange: &mut Exchange,
+        certificate: &ClientCertificate,
+    ) -> Result<User> {
+        let Exchange { parts, info, peer, trail, .. } = exchange;
+        let caller = self.authenticate(certificate, &parts.headers, info).await;
+        self.metrics.count(&AUTHENTICATIONS, &[if caller.is_ok() { "success" } else { "error" }]);
+        if let Some(audit) = &self.config.audit {
+            *trail = audit.begin(caller.as_ref().unwrap_or(&User::default()), info, parts, *peer);
+        }
+        if !parts.headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
+            return caller;
+        }
+        let user = self.impersonate(&caller?, &parts.headers)?;
+        if let Some(trail) = trail {
+            trail.set_impersonated(&user);
+        }
+        Ok(user)
     }
 
     async fn route_path(&self, user: &User, info: &RequestInfo, parts: &Parts) -> Result<Response> {
@@ -82,6 +162,8 @@ impl Server {
                 self.health(endpoint, Some(check), &info.query).await
             }
             ["version"] => Ok(crate::health::version()),
+            [".well-known", "openid-configuration"] => Ok(self.issuer_configuration()),
+            ["openid", "v1", "jwks"] => Ok(self.issuer_keys()),
             ["metrics"] => Ok(self.metrics_page()),
             ["openapi", ref rest @ ..] => self.openapi(rest, &parts.headers),
             ref path @ ["api" | "apis", ..] => self.discovery(path, &parts.headers),
@@ -92,11 +174,9 @@ impl Server {
     async fn route_resource(
         self: &Arc<Self>,
         user: User,
-        info: &RequestInfo,
-        parts: &Parts,
-        body: &mut Incoming,
-        warnings: &Warnings,
+        exchange: &mut Exchange,
     ) -> Result<Response> {
+        let Exchange { info, parts, warnings, .. } = &*exchange;
         let served = self
             .registry
             .find(&info.group, &info.version, &info.resource)
@@ -132,11 +212,14 @@ impl Server {
             .request_warnings(info.verb)
             .into_iter()
             .for_each(|text| warnings.add(text));
-        let media_type =
-            header(&parts.headers, "content-type").split(';').next().unwrap_or_default();
-        let input =
-            Input { media_type: media_type.trim().to_ascii_lowercase(), bytes: read(body).await? };
-        self.dispatch(call, info, &input, encoder).await
+        let input = exchange.input().await?;
+        let Exchange { info, parts, .. } = &*exchange;
+        let response = self.dispatch(call, info, &input, encoder).await?;
+        Ok(if info.verb == "watch" {
+            crate::websocket::upgrade_watch(parts, response)
+        } else {
+            response
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use http::Method;
+use isopod_kube_auth::Attributes;
 use isopod_kube_kinds::FieldSelector;
 
 use crate::{ApiError, Result};
@@ -53,6 +54,8 @@ pub(crate) struct RequestInfo {
     pub(crate) subresource: String,
     /// Whether the path goes on after the subresource.
     pub(crate) has_suffix: bool,
+    /// The node to which the field selector of a request for a collection restricts it.
+    pub(crate) selected_node: String,
     pub(crate) query: Query,
 }
 
@@ -104,12 +107,28 @@ impl RequestInfo {
             verb @ ("patch" | "delete") => verb,
             _ => "",
         };
-        if is_collection && matches!(info.verb, "list" | "watch") {
+        if is_collection && matches!(info.verb, "list" | "watch" | "deletecollection") {
             let selector: FieldSelector =
                 info.query.get("fieldSelector").parse().unwrap_or_default();
-            info.name = selector.exact("metadata.name").unwrap_or_default().to_owned();
+            info.selected_node = selector.exact("spec.nodeName").unwrap_or_default().to_owned();
+            if info.verb != "deletecollection" {
+                info.name = selector.exact("metadata.name").unwrap_or_default().to_owned();
+            }
         }
         info
+    }
+
+    pub(crate) fn attributes(&self) -> Attributes<'_> {
+        Attributes {
+            verb: self.verb,
+            namespace: &self.namespace,
+            group: &self.group,
+            resource: &self.resource,
+            subresource: &self.subresource,
+            name: &self.name,
+            path: (!self.is_resource()).then_some(&self.path),
+            selected_node: &self.selected_node,
+        }
     }
 
     pub(crate) fn is_resource(&self) -> bool {

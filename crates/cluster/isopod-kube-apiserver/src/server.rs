@@ -8,9 +8,10 @@ use isopod_kube_storage::{Storage, StorageError, Write};
 use tokio::sync::{Mutex, watch};
 
 use crate::access::Access;
+use crate::aggregation::Extensions;
 use crate::custom::Definitions;
 use crate::flow_control::FlowControl;
-use crate::health::Metrics;
+use crate::metrics::Metrics;
 use crate::openapi::Documents;
 use crate::registry::Registry;
 use crate::{Config, Result};
@@ -25,6 +26,7 @@ pub struct Server {
     pub(crate) registry: Registry,
     pub(crate) definitions: Definitions,
     pub(crate) documents: Documents,
+    pub(crate) extensions: Extensions,
     pub(crate) flow_control: FlowControl,
     pub(crate) metrics: Metrics,
     /// Held while a Service is allocated and stored, so that local writers do not conflict.
@@ -43,6 +45,7 @@ impl Server {
             registry: Registry::new(),
             definitions: Definitions::default(),
             documents: Documents::default(),
+            extensions: Extensions::default(),
             metrics: Metrics::default(),
             allocation: Mutex::new(()),
             stopping: watch::Sender::new(false),
@@ -52,6 +55,8 @@ impl Server {
         tokio::spawn(Arc::clone(&server).follow_roles());
         server.refresh_custom_resources();
         tokio::spawn(Arc::clone(&server).reconcile_definitions());
+        tokio::spawn(Arc::clone(&server).follow_api_services());
+        tokio::spawn(Arc::clone(&server).follow_services());
         tokio::spawn(Arc::clone(&server).maintain());
         tokio::spawn(Arc::clone(&server).compact());
         Ok(server)

@@ -22,6 +22,7 @@ use rustls::{
 pub struct Tls {
     pub(crate) server: ServerTls,
     clients: Option<Arc<dyn ClientCertVerifier>>,
+    proxies: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 impl Tls {
@@ -50,18 +51,32 @@ impl Tls {
             config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
             Ok(config)
         })?;
-        Ok(Self { server, clients })
+        Ok(Self { server, clients, proxies: None })
+    }
+
+    /// Also recognizes the certificates of a front proxy.
+    pub(crate) fn with_front_proxy(self, proxy: Option<&crate::FrontProxy>) -> Self {
+        let proxies = proxy.filter(|proxy| !proxy.ca.is_empty()).and_then(|proxy| {
+            let roots = crate::outbound::roots(proxy.ca.as_bytes()).ok()?;
+            WebPkiClientVerifier::builder_with_provider(roots.into(), isopod_tls::provider())
+                .build()
+                .ok()
+        });
+        Self { proxies, ..self }
     }
 
     /// Verifies the chain that a client presented in the handshake.
     pub(crate) fn identify(&self, chain: Option<&[CertificateDer<'_>]>) -> ClientCertificate {
-        let (Some([own, intermediates @ ..]), Some(verifier)) = (chain, &self.clients) else {
-            return ClientCertificate::Absent;
-        };
-        let verified = verifier.verify_client_cert(own, intermediates, UnixTime::now()).ok();
-        verified
-            .and_then(|_| Subject::of(own))
-            .map_or(ClientCertificate::Invalid, ClientCertificate::Verified)
+        let Some([own, intermediates @ ..]) = chain else { return ClientCertificate::Absent };
+        let [is_user, is_proxy] = [&self.clients, &self.proxies].map(|verifier| {
+            verifier.as_ref().is_some_and(|verifier| {
+                verifier.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
+            })
+        });
+        match Subject::of(own).filter(|_| is_user || is_proxy) {
+            Some(subject) => ClientCertificate::Verified(Subject { is_user, is_proxy, ..subject }),
+            None => ClientCertificate::Invalid,
+        }
     }
 }
 
@@ -108,6 +123,10 @@ pub(crate) struct Subject {
     pub(crate) organizations: Vec<String>,
     /// `X509SHA256=` and the certificate's fingerprint.
     pub(crate) credential_id: String,
+    /// Whether the CA of clients signed it.
+    pub(crate) is_user: bool,
+    /// Whether the CA of front proxies signed it.
+    pub(crate) is_proxy: bool,
     not_after_s: i64,
 }
 
@@ -121,6 +140,8 @@ impl Subject {
             common_name: isopod_tls::common_name(der).filter(|name| !name.is_empty())?,
             organizations,
             credential_id: format!("X509SHA256={}", sha256_hex(der)),
+            is_user: false,
+            is_proxy: false,
             not_after_s: certificate.validity().not_after.timestamp(),
         })
     }

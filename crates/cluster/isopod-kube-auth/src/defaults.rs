@@ -9,6 +9,8 @@
 //!
 //! Lists are separated by commas. `READ` and `WRITE` stand for the usual sets of verbs.
 
+use std::sync::LazyLock;
+
 use serde_json::{Value, json};
 
 use crate::{RBAC_GROUP, covers, items, text};
@@ -30,6 +32,15 @@ pub fn default_policy() -> Vec<Value> {
     }
     roles.extend(bindings);
     roles
+}
+
+/// Returns the rules of the role `system:node`, as they are by default.
+pub(crate) fn node_rules() -> &'static [Value] {
+    static ROLE: LazyLock<Value> = LazyLock::new(|| {
+        let mut policy = default_policy().into_iter();
+        policy.find(|role| role["metadata"]["name"] == "system:node").unwrap_or_default()
+    });
+    items(&ROLE["rules"])
 }
 
 /// Restores the default's rules, subjects and labels in a stored role or binding. Additions stay,

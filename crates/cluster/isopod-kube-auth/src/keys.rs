@@ -36,6 +36,8 @@ struct VerifyingKey {
     /// The `alg` of its signatures.
     name: &'static str,
     key: UnparsedPublicKey<Vec<u8>>,
+    /// The key as a JSON Web Key (RFC 7517).
+    jwk: Value,
 }
 
 /// One signing key, and the keys whose signatures are accepted. The first of them is its own.
@@ -91,6 +93,13 @@ impl KeySet {
         Ok(())
     }
 
+    /// Returns the verifying keys as a JSON Web Key Set.
+    pub fn jwks(&self) -> Value {
+        let mut seen = std::collections::HashSet::new();
+        let keys = self.verifying.iter().filter(|key| seen.insert(&key.id));
+        json!({"keys": keys.map(|key| key.jwk.clone()).collect::<Value>()})
+    }
+
     /// Returns a signed token in the compact form; `None` if the system has no randomness.
     pub(crate) fn sign(&self, claims: &Value) -> Option<String> {
         let own = &self.verifying[0];
@@ -133,11 +142,31 @@ impl VerifyingKey {
             _ => return None,
         };
         let id = BASE64.encode(ring::digest::digest(&ring::digest::SHA256, der));
+        let mut jwk = json_web_key(&info.parsed().ok()?)?;
+        (jwk["use"], jwk["kid"], jwk["alg"]) = ("sig".into(), id.as_str().into(), name.into());
         Some(Self {
             id,
             name,
+            jwk,
             key: UnparsedPublicKey::new(algorithm, info.subject_public_key.data.to_vec()),
         })
+    }
+}
+
+fn json_web_key(key: &PublicKey<'_>) -> Option<Value> {
+    match key {
+        PublicKey::RSA(key) => {
+            let modulus = key.modulus.strip_prefix(&[0]).unwrap_or(key.modulus);
+            Some(
+                json!({"kty": "RSA", "n": BASE64.encode(modulus), "e": BASE64.encode(key.exponent)}),
+            )
+        }
+        PublicKey::EC(point) => {
+            let (x, y) = point.data().get(1..)?.split_at_checked(point.key_size() / 8)?;
+            let curve = format!("P-{}", point.key_size());
+            Some(json!({"kty": "EC", "crv": curve, "x": BASE64.encode(x), "y": BASE64.encode(y)}))
+        }
+        _ => None,
     }
 }
 

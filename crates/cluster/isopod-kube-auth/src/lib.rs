@@ -1,4 +1,4 @@
-//! Kubernetes authentication and authorization: RBAC, the default policy and tokens.
+//! Kubernetes authentication and authorization: RBAC, nodes, tokens and audit policies.
 //!
 //! This crate knows nothing of HTTP or storage. It reads the cluster's objects through [`Cluster`].
 //!
@@ -11,9 +11,13 @@
 //! assert!(!Rbac::new(&policy, &user).authorize(&list("secrets")).allowed);
 //! ```
 
+mod audit;
+mod bootstrap_token;
 mod defaults;
 mod escalation;
 mod keys;
+mod node;
+mod oidc;
 mod rbac;
 mod token;
 mod user;
@@ -22,9 +26,13 @@ use std::ops::Deref;
 
 use serde_json::Value;
 
+pub use audit::{AuditDecision, AuditLevel, AuditPolicy, AuditStage};
+pub use bootstrap_token::bootstrap_user;
 pub use defaults::{default_policy, reconcile};
 pub use escalation::covers;
 pub use keys::{KeyError, KeySet};
+pub use node::{NodeAuthorizer, pod_references};
+pub use oidc::{OIDC_ALGORITHMS, OidcError, OidcProvider};
 pub use rbac::{Attributes, Decision, Rbac};
 pub use token::{Grant, Issuer, TokenError};
 pub use user::User;
@@ -42,6 +50,13 @@ pub trait Cluster {
 
     /// Returns the objects of a kind in a namespace.
     fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>>;
+
+    /// Returns the pods of a namespace that are bound to a node.
+    fn pods_on(&self, node: &str, namespace: &str) -> Vec<Stored<'_>> {
+        let mut pods = self.list("Pod", namespace);
+        pods.retain(|pod| pod["spec"]["nodeName"] == node);
+        pods
+    }
 }
 
 impl Cluster for Vec<Value> {

@@ -21,6 +21,8 @@ pub struct Attributes<'a> {
     pub name: &'a str,
     /// The path of a non-resource URL.
     pub path: Option<&'a str>,
+    /// The node to which the field selector restricts `spec.nodeName`, or empty.
+    pub selected_node: &'a str,
 }
 
 /// An authorizer's answer.
@@ -121,7 +123,7 @@ fn account_namespace<'a>(binding: &'a Value, subject: &'a Value) -> &'a str {
     }
 }
 
-fn allows(rule: &Value, action: &Attributes<'_>) -> bool {
+pub(crate) fn allows(rule: &Value, action: &Attributes<'_>) -> bool {
     if !lists(&rule["verbs"], action.verb) {
         return false;
     }

@@ -58,6 +58,12 @@ impl User {
             .then_some((namespace, name))
     }
 
+    /// Returns the node's name, if this is a kubelet.
+    pub fn node(&self) -> Option<&str> {
+        let is_node = self.groups.iter().any(|group| group == "system:nodes");
+        self.name.strip_prefix("system:node:").filter(|_| is_node)
+    }
+
     /// Whether the user is in `system:masters`, which no authorizer can deny.
     pub fn is_privileged(&self) -> bool {
         self.groups.iter().any(|group| group == MASTERS)

@@ -10,6 +10,7 @@ use isopod_command::{Flag, Operands, Parsed, list, switch_on, text, typed};
 use isopod_kube_apiserver::{Config, Tls};
 use isopod_kube_storage::Storage;
 
+use crate::access_flags::{self, AccessFlags};
 use crate::pki::Pki;
 use crate::process::{self, split};
 use crate::{Action, host};
@@ -26,8 +27,6 @@ const FLAGS: &[Flag] = &[
     )
     .default("/var/run/kubernetes"),
     text("client-ca-file", ' ', "CAs of client certificates"),
-    list("disable-admission-plugins", ' ', "Default admission plugins to leave out"),
-    list("enable-admission-plugins", ' ', "Admission plugins to run besides the default ones"),
     text("etcd-cafile", ' ', "CA certificate of etcd"),
     text("etcd-certfile", ' ', "Client certificate for etcd"),
     typed("etcd-compaction-interval", ' ', "duration", "Time between compactions; 0 disables them")
@@ -56,7 +55,7 @@ pub(crate) static COMMAND: Action = Action {
     usage: "--etcd-servers URL [OPTIONS]",
     summary: "Run the API server with kube-apiserver's flags",
     details: "Start it through a link named kube-apiserver. Secrets are not encrypted in this mode.",
-    flags: &[FLAGS],
+    flags: &[FLAGS, access_flags::FLAGS],
     operands: Operands::None,
     run: |(), flags| process::run(flags.int("v") >= Some(3), start(&flags)),
     ..Action::DEFAULT
@@ -68,6 +67,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     ensure!(!endpoints.is_empty(), "--etcd-servers must be specified");
     ensure!(!flags.off("allow-privileged"), "--allow-privileged=false is not supported");
     let mut config = config(flags, bind.ip())?;
+    AccessFlags::from_flags(flags).apply(&mut config)?;
     let (certificate, key) = match (flags.get("tls-cert-file"), flags.get("tls-private-key-file")) {
         (Some(certificate), Some(key)) => (certificate.into(), key.into()),
         (None, None) => {
@@ -114,8 +114,7 @@ fn config(flags: &Parsed, bind: std::net::IpAddr) -> Result<Config> {
         } else {
             modes
         },
-        enabled_admission_plugins: split(flags, "enable-admission-plugins"),
-        disabled_admission_plugins: split(flags, "disable-admission-plugins"),
+
         service_account_issuer: flags
             .get("service-account-issuer")
             .unwrap_or(&defaults.service_account_issuer)

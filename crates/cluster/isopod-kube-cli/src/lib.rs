@@ -7,6 +7,8 @@
 //! assert_eq!(isopod_kube_cli::server_main(vec!["server".into(), "--help".into()]), 0);
 //! ```
 
+mod access_flags;
+mod audit_log;
 mod client;
 mod config_file;
 mod diff;

@@ -48,6 +48,17 @@ impl Pki {
         self.write("apiserver", &self.ca.issue(&request, Timestamp::now())?)
     }
 
+    /// Writes `client.crt` and `client.key`, with which the server passes users on to extensions.
+    pub(crate) fn issue_proxy_client(&self, name: &str) -> Result<()> {
+        let request = Request {
+            purpose: Purpose::Client,
+            name: name.into(),
+            names: Vec::new(),
+            days: LEAF_DAYS,
+        };
+        self.write("client", &self.ca.issue(&request, Timestamp::now())?)
+    }
+
     /// Writes `admin.crt` and `admin.key`, for a member of `system:masters`.
     pub(crate) fn issue_admin(&self) -> Result<Issued> {
         let request = Request {

@@ -38,6 +38,11 @@ pub(crate) const FLAGS: &[Flag] = &[
     boolean("disable-agent", ' ', "Do not run a node; none is run yet in any case"),
     typed("https-listen-port", ' ', "uint16", "Port to listen on; 0 picks a free one")
         .default("6443"),
+    list(
+        "kube-apiserver-arg",
+        ' ',
+        "kube-apiserver flag for OIDC, audit or admission, as NAME=VALUE",
+    ),
     list("node-ip", 'i', "IP addresses of this host (default: that of the default route)")
         .named("ip"),
     boolean("secrets-encryption", ' ', "Encrypt Secrets at rest, which is always done"),
@@ -115,6 +120,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     )?;
     config.client_ca = pki.ca.certificate().to_owned();
     config.service_account_signing_key = Some(pki.service_account_key()?);
+    crate::access_flags::AccessFlags::for_server(flags, &pki)?.apply(&mut config)?;
 
     let local = if bind.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bind.ip() };
     let url = format!("https://{}", SocketAddr::new(local, config.port));

@@ -49,8 +49,10 @@ pub(crate) fn validate(request: &Request<'_>, object: &Value) -> Verdict {
         | "StatefulSet" => &object["spec"]["template"],
         _ => return Ok(()),
     };
-    let namespace =
-        request.context.get("Namespace", "", request.namespace).ok_or(Refusal::NoNamespace)?;
+    let namespace = request
+        .context
+        .get("Namespace", "", request.namespace)
+        .ok_or(Refusal::NotFound("namespaces", request.namespace.into()))?;
     let labels = &namespace["metadata"]["labels"];
     let (enforce, mut warn) = (Standard::of(labels, "enforce"), Standard::of(labels, "warn"));
     if label(labels, "warn").is_none() {

@@ -1,62 +1,110 @@
-//! Authentication by client certificate or bearer token, and impersonation.
+//! Authentication by client certificate, front proxy or bearer token, and impersonation.
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::HeaderMap;
 use isopod_base::times::Timestamp;
-use isopod_kube_auth::{Attributes, User};
+use isopod_kube_auth::{Attributes, User, bootstrap_user};
 
-use super::is_public;
+use super::{TOKEN_PROTOCOL, is_public};
 use crate::encode::header;
 use crate::request::{RequestInfo, percent_decode};
-use crate::tls::ClientCertificate;
+use crate::tls::{ClientCertificate, Subject};
 use crate::{ApiError, Result, Server};
 
 const GROUP: &str = "authentication.k8s.io";
 
 impl Server {
-    /// Returns the user that a request acts as. `certificate` has been verified.
+    /// Returns the user whose credentials a request has. `certificate` has been verified.
     pub(crate) async fn authenticate(
         &self,
         certificate: &ClientCertificate,
         headers: &HeaderMap,
         info: &RequestInfo,
     ) -> Result<User> {
-        let user = match certificate.subject() {
-            Some(subject) => User {
-                extra: [(
-                    "authentication.kubernetes.io/credential-id".into(),
-                    vec![subject.credential_id.clone()],
-                )]
-                .into(),
-                ..User::authenticated(&subject.common_name, subject.organizations.iter().cloned())
-            },
-            None if headers.contains_key("authorization") => {
-                self.bearer(headers).ok_or_else(ApiError::unauthorized)?
+        if let Some(user) =
+            certificate.subject().and_then(|subject| self.proxied_user(subject, headers))
+        {
+            return Ok(user);
+        }
+        if let Some(subject) = certificate.subject().filter(|subject| subject.is_user) {
+            let id = (
+                "authentication.kubernetes.io/credential-id".into(),
+                vec![subject.credential_id.clone()],
+            );
+            let user =
+                User::authenticated(&subject.common_name, subject.organizations.iter().cloned());
+            return Ok(User { extra: [id].into(), ..user });
+        }
+        match bearer_token(headers) {
+            Some(token) => {
+                self.authenticate_token(&token, &[]).await.map(|(user, _)| user).map_err(|error| {
+                    tracing::debug!(error, "token refused");
+                    ApiError::unauthorized()
+                })
             }
-            None if certificate.is_absent() && is_public(info) => User::anonymous(),
-            None => return Err(ApiError::unauthorized()),
-        };
-        match headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
-            true => self.impersonate(&user, headers),
-            false => Ok(user),
+            None if certificate.is_absent() && is_public(info) => Ok(User::anonymous()),
+            None => Err(ApiError::unauthorized()),
         }
     }
 
-    fn bearer(&self, headers: &HeaderMap) -> Option<User> {
-        let (scheme, token) = header(headers, "authorization").trim().split_once(' ')?;
-        if !scheme.eq_ignore_ascii_case("bearer") {
+    /// Returns a token's user, and those of `audiences` that it is valid for.
+    pub(super) async fn authenticate_token(
+        &self,
+        token: &str,
+        audiences: &[String],
+    ) -> std::result::Result<(User, Vec<String>), String> {
+        let (issuer, now_s) = (&self.access.issuer, Timestamp::now().seconds());
+        let refusal = match issuer.authenticate(self, token, audiences, now_s) {
+            Ok(found) => return Ok(found),
+            Err(error) => error.to_string(),
+        };
+        // The other kinds of token are meant only for the API server.
+        if !audiences.is_empty() && !audiences.contains(&issuer.name) {
+            return Err(refusal);
+        }
+        let user = match self.config.oidc.as_ref().filter(|oidc| oidc.provider.is_issuer_of(token))
+        {
+            Some(oidc) => {
+                let user = self.access.provider_keys.authenticate(oidc, token, now_s).await;
+                user.map_err(|error| format!("[invalid bearer token, {error}]"))?
+            }
+            None if self.config.accepts_bootstrap_tokens => {
+                bootstrap_user(self, token, now_s).ok_or(refusal)?
+            }
+            None => return Err(refusal),
+        };
+        Ok((user, vec![issuer.name.clone()]))
+    }
+
+    /// Returns the user that a front proxy names.
+    fn proxied_user(&self, subject: &Subject, headers: &HeaderMap) -> Option<User> {
+        let proxy = self.config.front_proxy.as_ref().filter(|_| subject.is_proxy)?;
+        if !proxy.allowed_names.is_empty() && !proxy.allowed_names.contains(&subject.common_name) {
             return None;
         }
-        let result = self.access.issuer.authenticate(self, token, &[], Timestamp::now().seconds());
-        result
-            .map(|(user, _)| user)
-            .inspect_err(|error| tracing::debug!(%error, "token refused"))
-            .ok()
+        let name = proxy
+            .username_headers
+            .iter()
+            .flat_map(|name| headers.get(name))
+            .find(|name| !name.is_empty())?;
+        let groups = proxy.group_headers.iter().flat_map(|name| headers.get_all(name)).map(decode);
+        let mut user = User::authenticated(&decode(name), groups);
+        for prefix in proxy.extra_prefixes.iter().map(|prefix| prefix.to_ascii_lowercase()) {
+            for (name, value) in headers {
+                if let Some(key) = name.as_str().strip_prefix(&prefix) {
+                    user.extra
+                        .entry(percent_decode(key).into_owned())
+                        .or_default()
+                        .push(decode(value));
+                }
+            }
+        }
+        Some(user)
     }
 
     /// Returns the user in the `Impersonate-*` headers, if `caller` may assume each part of it.
-    fn impersonate(&self, caller: &User, headers: &HeaderMap) -> Result<User> {
-        let decode =
-            |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+    pub(crate) fn impersonate(&self, caller: &User, headers: &HeaderMap) -> Result<User> {
         let first = |name: &str| headers.get(name).map(decode).unwrap_or_default();
         let base = Attributes { verb: "impersonate", ..Attributes::default() };
         let named = User::authenticated(
@@ -108,4 +156,18 @@ impl Server {
         }
         Ok(user)
     }
+}
+
+fn decode(value: &http::HeaderValue) -> String {
+    String::from_utf8_lossy(value.as_bytes()).into_owned()
+}
+
+/// Returns the token in the `Authorization` header or in a WebSocket subprotocol.
+fn bearer_token(headers: &HeaderMap) -> Option<String> {
+    if let Some((scheme, token)) = header(headers, "authorization").trim().split_once(' ') {
+        return scheme.eq_ignore_ascii_case("bearer").then(|| token.to_owned());
+    }
+    let mut protocols = header(headers, "sec-websocket-protocol").split(',');
+    let encoded = protocols.find_map(|protocol| protocol.trim().strip_prefix(TOKEN_PROTOCOL))?;
+    String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()
 }

@@ -1,6 +1,7 @@
 //! Authentication and authorization of requests, and the resources that ask about them.
 
 mod authenticate;
+mod oidc;
 mod policy;
 mod reviews;
 mod tokens;
@@ -11,21 +12,26 @@ use std::sync::Arc;
 
 use isopod_kube_admission::Chain;
 pub(crate) use isopod_kube_auth::User;
-use isopod_kube_auth::{Attributes, Cluster, Decision, Issuer, KeySet, Rbac, Stored};
+use isopod_kube_auth::{
+    Attributes, Cluster, Decision, Issuer, KeySet, NodeAuthorizer, Rbac, Stored,
+};
 use isopod_kube_storage::Object;
 use serde_json::Value;
 
 use crate::request::RequestInfo;
 use crate::{ApiError, Config, Result, Server};
 
-/// `Node` is accepted but allows nothing, so that a kubelet has only what RBAC gives it.
+/// The prefix of the WebSocket subprotocol in which a browser sends its token.
+pub(crate) const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 const MODES: [&str; 4] = ["AlwaysAllow", "AlwaysDeny", "Node", "RBAC"];
 
 /// The settings of access control, checked and loaded.
 pub(crate) struct Access {
     pub(crate) admission: Chain,
     issuer: Issuer,
+    provider_keys: oidc::ProviderKeys,
     allows_all: bool,
+    authorizes_nodes: bool,
     uses_rbac: bool,
 }
 
@@ -53,6 +59,8 @@ impl Access {
             )
             .map_err(bad_setting)?,
             issuer: Issuer { name: config.service_account_issuer.clone(), keys },
+            provider_keys: oidc::ProviderKeys::default(),
+            authorizes_nodes: modes.iter().any(|mode| mode == "Node"),
             allows_all: modes.iter().any(|mode| mode == "AlwaysAllow"),
             uses_rbac: modes.iter().any(|mode| mode == "RBAC"),
         })
@@ -75,34 +83,32 @@ fn bad_setting(message: impl ToString) -> ApiError {
 }
 
 impl Server {
-    /// Decides whether a user may make a request.
-    pub(crate) async fn authorize(&self, user: &User, info: &RequestInfo) -> Result<()> {
-        if is_public(info) {
-            return Ok(());
-        }
-        let action = Attributes {
-            verb: info.verb,
-            namespace: &info.namespace,
-            group: &info.group,
-            resource: &info.resource,
-            subresource: &info.subresource,
-            name: &info.name,
-            path: (!info.is_resource()).then_some(&info.path),
-        };
-        self.require(user, &action)
+    /// Decides whether a user may make a request. Returns the reason for allowing it.
+    pub(crate) fn authorize(&self, user: &User, info: &RequestInfo) -> Result<String> {
+        if is_public(info) { Ok(String::new()) } else { self.require(user, &info.attributes()) }
     }
 
     /// Asks the authorizers.
     pub(crate) fn decide(&self, user: &User, action: &Attributes<'_>) -> Decision {
         let allowed = user.is_privileged() || self.access.allows_all;
-        if allowed || !self.access.uses_rbac {
-            return Decision { allowed, reason: String::new() };
+        let mut decision = Decision { allowed, reason: String::new() };
+        if let Some(node) = user.node().filter(|_| !allowed && self.access.authorizes_nodes) {
+            decision = NodeAuthorizer::new(self, node).authorize(action);
         }
-        Rbac::new(self, user).authorize(action)
+        if decision.allowed || !self.access.uses_rbac {
+            return decision;
+        }
+        match Rbac::new(self, user).authorize(action) {
+            Decision { allowed: false, reason } if reason.is_empty() => decision,
+            other => other,
+        }
     }
 
-    fn require(&self, user: &User, action: &Attributes<'_>) -> Result<()> {
-        let Decision { allowed: false, reason } = self.decide(user, action) else { return Ok(()) };
+    fn require(&self, user: &User, action: &Attributes<'_>) -> Result<String> {
+        let Decision { allowed, reason } = self.decide(user, action);
+        if allowed {
+            return Ok(reason);
+        }
         let resource = [action.resource, action.subresource].join("/");
         let resource = format!(
             "resource {:?} in API group {:?}",
@@ -160,16 +166,26 @@ impl Cluster for Server {
         let objects = self.storage.all(&self.registry.builtin(kind).collection, namespace);
         objects.into_iter().map(|object| share(kind, object)).collect()
     }
+
+    fn pods_on(&self, node: &str, namespace: &str) -> Vec<Stored<'_>> {
+        let served = self.registry.builtin("Pod");
+        let is_on_node = |pod: &Arc<Object>| {
+            let fields = pod.fields.get_or_init(|| served.strategy.selectable_fields(&pod.parse()));
+            fields.iter().any(|(field, value)| field == "spec.nodeName" && value == node)
+        };
+        let pods = self.storage.all(&served.collection, namespace).into_iter();
+        pods.filter(is_on_node).map(|pod| share("Pod", pod)).collect()
+    }
 }
 
-fn string(value: &Value) -> &str {
+pub(crate) fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn items(value: &Value) -> &[Value] {
+pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-fn strings(list: &Value) -> Vec<String> {
+pub(crate) fn strings(list: &Value) -> Vec<String> {
     items(list).iter().map(|item| string(item).to_owned()).collect()
 }

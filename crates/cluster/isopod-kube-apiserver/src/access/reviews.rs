@@ -17,7 +17,7 @@ impl Server {
             "SelfSubjectAccessReview" | "SubjectAccessReview" | "LocalSubjectAccessReview" => {
                 self.review_access(call, &object["spec"])?
             }
-            "TokenReview" => self.review_token(call, &object["spec"])?,
+            "TokenReview" => self.review_token(&object["spec"]).await?,
             "TokenRequest" => self.issue_token(call, &mut object).await?,
             kind => return Err(ApiError::not_implemented(kind)),
         };
@@ -39,7 +39,14 @@ impl Server {
             },
         };
         let (url, resource) = (spec.get("nonResourceAttributes"), &spec["resourceAttributes"]);
+        let requirements = items(&resource["fieldSelector"]["requirements"]);
+        let node = requirements.iter().find(|term| {
+            term["key"] == "spec.nodeName"
+                && term["operator"] == "In"
+                && items(&term["values"]).len() == 1
+        });
         let action = Attributes {
+            selected_node: node.map_or("", |term| string(&term["values"][0])),
             verb: string(&url.unwrap_or(resource)["verb"]),
             namespace: string(&resource["namespace"]),
             group: string(&resource["group"]),
@@ -74,25 +81,18 @@ impl Server {
         )
     }
 
-    fn review_token(&self, call: &Call, spec: &Value) -> Result<Value> {
+    async fn review_token(&self, spec: &Value) -> Result<Value> {
         let Some(token) = spec["token"].as_str() else {
             return Err(ApiError::bad_request(
                 "token is required for TokenReview in authentication",
             ));
         };
-        Ok(
-            match self.access.issuer.authenticate(
-                self,
-                token,
-                &strings(&spec["audiences"]),
-                call.now_s,
-            ) {
-                Ok((user, audiences)) => {
-                    json!({"authenticated": true, "user": user.info(), "audiences": audiences})
-                }
-                Err(error) => json!({"error": error.to_string()}),
-            },
-        )
+        Ok(match self.authenticate_token(token, &strings(&spec["audiences"])).await {
+            Ok((user, audiences)) => {
+                json!({"authenticated": true, "user": user.info(), "audiences": audiences})
+            }
+            Err(error) => json!({"error": error}),
+        })
     }
 }
 

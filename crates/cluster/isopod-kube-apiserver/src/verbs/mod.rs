@@ -196,7 +196,17 @@ impl Server {
             () if call.dry_run => Ok(detached()),
             () if is_released => self.storage.delete(write).await.map(|_| detached()),
             () if is_unchanged => Ok(detached()),
-            () => self.storage.put(write, &object).await,
+            () => {
+                let started = std::time::Instant::now();
+                let result = self.storage.put(write, &object).await;
+                let labels = [
+                    call.served.group.as_str(),
+                    if old.is_some() { "update" } else { "create" },
+                    &call.served.plural,
+                ];
+                self.metrics.observe(&crate::metrics::STORE_DURATION, &labels, started.elapsed());
+                result
+            }
         };
         match result {
             Err(StorageError::Conflict) => Ok(None),

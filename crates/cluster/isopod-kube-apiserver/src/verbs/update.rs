@@ -66,7 +66,7 @@ impl Server {
             name: call.name.clone(),
             ..RequestInfo::default()
         };
-        self.authorize(&call.user, &creation).await?;
+        self.authorize(&call.user, &creation)?;
         let mut object = change.apply_to(call, &call.empty_object())?;
         let uid = text(&object, "uid");
         if !uid.is_empty() {

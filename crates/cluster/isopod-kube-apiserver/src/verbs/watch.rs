@@ -47,6 +47,8 @@ struct Watcher {
     next_bookmark: Instant,
     deadline: Instant,
     timer: Pin<Box<Sleep>>,
+    /// The server's shutdown. Subscribing for each event would take a lock that all watchers share.
+    stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
     is_first: bool,
     has_ended: bool,
 }
@@ -84,7 +86,9 @@ impl Server {
         let allows_bookmarks = query.boolean("allowWatchBookmarks") == Some(true);
         let mut response = respond(200, encoder.watch_content_type(), "");
         self.metrics.watches.fetch_add(1, Ordering::Relaxed);
+        let server = Arc::clone(self);
         let watcher = Watcher {
+            stopped: Box::pin(async move { server.stopped().await }),
             server: Arc::clone(self),
             served: Arc::clone(&call.served),
             filter,
@@ -145,7 +149,7 @@ impl Watcher {
                         self.has_ended = true;
                     }
                 },
-                () = self.server.stopped() => self.has_ended = true,
+                () = &mut self.stopped => self.has_ended = true,
             }
         }
     }

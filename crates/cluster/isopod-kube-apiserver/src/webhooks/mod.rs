@@ -1,7 +1,6 @@
 //! Admission webhooks: the AdmissionReview that is sent, and the effect of the answer.
 
 mod matching;
-mod transport;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use futures_util::future::join_all;
 use isopod_kube_storage::Object;
 use serde_json::{Value, json};
 
-use crate::access::User;
+use crate::access::{User, string};
 use crate::admission::Operation;
 use crate::call::Call;
 use crate::registry::Served;
@@ -140,6 +139,7 @@ impl Server {
     ) -> Result<Value> {
         let (name, review) = (&hook["name"], review(hook, target, write, object));
         let limit = Duration::from_secs(hook["timeoutSeconds"].as_u64().unwrap_or(10));
+        let started = std::time::Instant::now();
         let answer =
             match tokio::time::timeout(limit, self.post_to_webhook(&hook["clientConfig"], &review))
                 .await
@@ -149,6 +149,10 @@ impl Server {
                 Ok(Err(cause)) => Err(format!("failed to call webhook: {cause}")),
                 Err(_) => Err("failed to call webhook: context deadline exceeded".into()),
             };
+        let is_rejected = !answer.as_ref().is_ok_and(|(response, _)| response["allowed"] == true);
+        let labels =
+            [string(name), string(&review["request"]["operation"]), &is_rejected.to_string()];
+        self.metrics.observe(&crate::metrics::WEBHOOK_DURATION, &labels, started.elapsed());
         let (response, patch) = match answer {
             Ok(answer) => answer,
             Err(cause) if hook["failurePolicy"] == "Ignore" => {

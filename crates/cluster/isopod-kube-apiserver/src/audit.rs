@@ -1,0 +1,161 @@
+//! The audit log: one JSON line for each stage of a request that the policy selects.
+
+use std::fmt::Debug;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::request::Parts;
+use http_body_util::{BodyExt, Full};
+use hyper::body::Body;
+use isopod_kube_auth::{AuditDecision, AuditLevel, AuditPolicy, AuditStage, User};
+use serde_json::{Value, json};
+
+use crate::call::Warnings;
+use crate::decode::{Input, set_metadata};
+use crate::encode::{Response, header};
+use crate::request::RequestInfo;
+use crate::verbs::new_uid;
+
+/// The destination of audit events.
+pub trait AuditSink: Debug + Send + Sync {
+    /// Records one event: a line of JSON with its newline.
+    fn write(&self, line: &[u8]);
+}
+
+/// The settings of the audit log.
+#[derive(Debug, Clone)]
+pub struct Audit {
+    /// The requests to record.
+    pub policy: AuditPolicy,
+    /// The log.
+    pub sink: Arc<dyn AuditSink>,
+}
+
+/// The record of one request. Dropping it writes the last event, also if the client has left.
+pub(crate) struct Trail {
+    sink: Arc<dyn AuditSink>,
+    decision: AuditDecision,
+    event: Value,
+}
+
+impl Audit {
+    /// Starts the record of a request, if the policy selects it. `user` is empty after a 401.
+    pub(crate) fn begin(
+        &self,
+        user: &User,
+        info: &RequestInfo,
+        parts: &Parts,
+        peer: IpAddr,
+    ) -> Option<Trail> {
+        let decision = self.policy.decide(user, &info.attributes())?;
+        let forwarded = header(&parts.headers, "x-forwarded-for")
+            .split(',')
+            .filter_map(|ip| ip.trim().parse().ok());
+        let mut event = json!({"kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": format!("{:?}", decision.level),
+            "auditID": new_uid(), "requestURI": parts.uri.path_and_query().map(|path| path.as_str()), "verb": info.verb,
+            "user": without_empty(user.info()), "sourceIPs": forwarded.chain([peer]).collect::<Vec<IpAddr>>(),
+            "userAgent": header(&parts.headers, "user-agent"), "requestReceivedTimestamp": now()});
+        if info.is_resource() {
+            event["objectRef"] = without_empty(
+                json!({"resource": info.resource, "namespace": info.namespace, "name": info.name,
+                "apiGroup": info.group, "apiVersion": info.version, "subresource": info.subresource}),
+            );
+        }
+        let mut trail = Trail { sink: Arc::clone(&self.sink), decision, event };
+        trail.write(AuditStage::RequestReceived);
+        Some(trail)
+    }
+}
+
+impl Trail {
+    pub(crate) fn set_impersonated(&mut self, user: &User) {
+        self.event["impersonatedUser"] = without_empty(user.info());
+    }
+
+    pub(crate) fn set_request(&mut self, input: &Input) {
+        let body = input.parse().or_else(|_| input.parse_yaml()).unwrap_or_default();
+        if let (Some(name), Some(reference)) =
+            (body["metadata"].get("name"), self.event.get_mut("objectRef"))
+            && reference["name"].is_null()
+        {
+            reference["name"] = name.clone();
+        }
+        self.set_object("requestObject", AuditLevel::Request, body);
+    }
+
+    /// Records a response. A stream keeps the trail until it ends.
+    pub(crate) async fn finish(mut self, response: Response, notes: &Warnings) -> Response {
+        let (mut head, body) = response.into_parts();
+        if let Some(id) = self.event["auditID"].as_str().and_then(|id| id.parse().ok()) {
+            head.headers.insert("audit-id", id);
+        }
+        self.event["responseStatus"] = json!({"metadata": {}, "code": head.status.as_u16()});
+        self.event["annotations"] = json!(notes.annotations());
+        if body.size_hint().exact().is_none() {
+            self.write(AuditStage::ResponseStarted);
+            let body = body.map_frame(move |frame| {
+                let _until_the_end = &self;
+                frame
+            });
+            return Response::from_parts(head, body.boxed_unsync());
+        }
+        let Ok(bytes) = body.collect().await.map(|collected| collected.to_bytes());
+        let is_failure = head.status.as_u16() >= 400;
+        if is_failure || self.decision.level == AuditLevel::RequestResponse {
+            let input = Input {
+                media_type: header(&head.headers, "content-type").into(),
+                bytes: bytes.clone(),
+            };
+            let object = input.parse().unwrap_or_default();
+            for field in
+                ["status", "message", "reason", "details"].into_iter().filter(|_| is_failure)
+            {
+                if let Some(value) = object.get(field) {
+                    self.event["responseStatus"][field] = value.clone();
+                }
+            }
+            self.set_object("responseObject", AuditLevel::RequestResponse, object);
+        }
+        Response::from_parts(head, Full::new(bytes).boxed_unsync())
+    }
+
+    fn set_object(&mut self, field: &str, level: AuditLevel, mut object: Value) {
+        if self.decision.level < level || object.is_null() || self.event["objectRef"].is_null() {
+            return;
+        }
+        if self.decision.omits_managed_fields {
+            set_metadata(&mut object, "managedFields", Value::Null);
+            let items = object.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten();
+            items.for_each(|item| set_metadata(item, "managedFields", Value::Null));
+        }
+        self.event[field] = object;
+    }
+
+    fn write(&mut self, stage: AuditStage) {
+        if !self.decision.omitted_stages.contains(&stage) {
+            (self.event["stage"], self.event["stageTimestamp"]) =
+                (format!("{stage:?}").into(), now().into());
+            self.sink.write(format!("{}\n", self.event).as_bytes());
+        }
+    }
+}
+
+impl Drop for Trail {
+    fn drop(&mut self) {
+        self.write(AuditStage::ResponseComplete);
+    }
+}
+
+fn without_empty(mut object: Value) -> Value {
+    if let Some(members) = object.as_object_mut() {
+        members.retain(|_, value| ![json!(""), json!([]), json!({})].contains(value));
+    }
+    object
+}
+
+/// Returns the time as a MicroTime.
+fn now() -> String {
+    let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let seconds = isopod_kube_schema::format_time(elapsed.as_secs() as i64).unwrap_or_default();
+    format!("{}.{:06}Z", seconds.trim_end_matches('Z'), elapsed.subsec_micros())
+}

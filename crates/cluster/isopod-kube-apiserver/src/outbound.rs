@@ -1,0 +1,174 @@
+//! HTTPS requests to webhooks, extension servers and identity providers. Each has a CA of its own,
+//! and a Service is reached at another address than its name, so the shared client does not fit.
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use url::{Position, Url};
+
+use crate::Server;
+use crate::access::{items, string};
+
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+
+pub(crate) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// A server to connect to.
+pub(crate) struct Target {
+    /// The URL, whose host the certificate must name.
+    pub(crate) url: Url,
+    /// The host and the port of the connection.
+    address: (String, u16),
+    tls: Arc<ClientConfig>,
+}
+
+impl Target {
+    pub(crate) fn new(url: &str, tls: ClientConfig) -> Outcome<Self> {
+        let url = Url::parse(url)?;
+        Ok(Self { address: (bare_host(&url), url.port().unwrap_or(443)), url, tls: tls.into() })
+    }
+
+    /// Sends a request on a new HTTP/1.1 connection, which may be upgraded.
+    pub(crate) async fn send(
+        &self,
+        mut request: http::Request<Full<Bytes>>,
+    ) -> Outcome<http::Response<Incoming>> {
+        let (host, port) = &self.address;
+        let addresses: Vec<_> = isopod_http::lookup(host)
+            .await?
+            .into_iter()
+            .map(|ip| SocketAddr::new(ip, *port))
+            .collect();
+        let stream = TcpStream::connect(&addresses[..]).await;
+        let stream =
+            stream.map_err(|error| format!("{} \"{}\": {error}", request.method(), self.url))?;
+        stream.set_nodelay(true)?;
+        let name = ServerName::try_from(bare_host(&self.url))?;
+        let stream =
+            tokio_rustls::TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await?;
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        // The task ends when the response, or this future, is dropped.
+        tokio::spawn(connection.with_upgrades());
+        request
+            .headers_mut()
+            .insert("host", self.url[Position::BeforeHost..Position::AfterPort].parse()?);
+        Ok(sender.send_request(request).await?)
+    }
+
+    /// Sends a request, and returns the JSON of a successful answer.
+    pub(crate) async fn json(
+        &self,
+        request: http::request::Builder,
+        body: Bytes,
+    ) -> Outcome<Value> {
+        let request =
+            request.header("content-type", "application/json").header("accept", "application/json");
+        let response = self.send(request.body(Full::new(body))?).await?;
+        if !response.status().is_success() {
+            return Err(format!("the server answered {}", response.status()).into());
+        }
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await?;
+        Ok(serde_json::from_slice(&body.to_bytes())?)
+    }
+}
+
+impl Server {
+    /// Posts JSON to the webhook of a `clientConfig`, and returns the JSON of the answer.
+    pub(crate) async fn post_to_webhook(&self, config: &Value, body: &Value) -> Outcome<Value> {
+        let tls = isopod_tls::client(bundle_roots(config)?, None)?;
+        let target = match config["url"].as_str() {
+            Some(url) => Target::new(url, tls)?,
+            None => self.service_target(&config["service"], tls)?,
+        };
+        target.json(http::Request::post(target.url.path()), body.to_string().into()).await
+    }
+
+    /// Returns the target for a ServiceReference: a ready endpoint, which needs no Service proxy
+    /// on this host, or else the Service's own address.
+    pub(crate) fn service_target(&self, reference: &Value, tls: ClientConfig) -> Outcome<Target> {
+        let [namespace, name, path] =
+            ["namespace", "name", "path"].map(|field| string(&reference[field]));
+        let service = self.storage.get(&self.registry.builtin("Service").key(namespace, name));
+        let service = service.ok_or_else(|| format!("service {name:?} not found"))?;
+        let (spec, port) = (&service.value()["spec"], reference["port"].as_u64().unwrap_or(443));
+        let mut target = Target::new(&format!("https://{name}.{namespace}.svc:{port}"), tls)?;
+        target.url.set_path(path);
+        let mut endpoints = self.ready_endpoints(service.value(), port);
+        if endpoints.is_empty() {
+            let host = spec["clusterIP"]
+                .as_str()
+                .or(spec["externalName"].as_str())
+                .filter(|host| *host != "None");
+            target.address.0 =
+                host.ok_or("cannot route to service with ClusterIP \"None\"")?.into();
+        } else {
+            let index = usize::from_le_bytes(isopod_base::id::random_bytes()) % endpoints.len();
+            target.address = endpoints.swap_remove(index);
+        }
+        Ok(target)
+    }
+
+    /// Returns the addresses behind a port of a Service, from its EndpointSlices.
+    pub(crate) fn ready_endpoints(&self, service: &Value, port: u64) -> Vec<(String, u16)> {
+        let Some(port) = items(&service["spec"]["ports"]).iter().find(|own| own["port"] == port)
+        else {
+            return Vec::new();
+        };
+        let [namespace, name] =
+            ["namespace", "name"].map(|field| string(&service["metadata"][field]));
+        let mut found = Vec::new();
+        for slice in self.storage.all(&self.registry.builtin("EndpointSlice").collection, namespace)
+        {
+            if slice.label("kubernetes.io/service-name") != Some(name) {
+                continue;
+            }
+            let slice = slice.parse();
+            let own = items(&slice["ports"])
+                .iter()
+                .find(|own| string(&own["name"]) == string(&port["name"]));
+            let Some(number) = own.and_then(|own| own["port"].as_u64()) else { continue };
+            let ready = items(&slice["endpoints"])
+                .iter()
+                .filter(|endpoint| endpoint["conditions"]["ready"] != false);
+            found.extend(
+                ready.map(|endpoint| (string(&endpoint["addresses"][0]).to_owned(), number as u16)),
+            );
+        }
+        found
+    }
+}
+
+fn bare_host(url: &Url) -> String {
+    url.host_str().unwrap_or_default().trim_matches(['[', ']']).into()
+}
+
+/// Returns the CAs in an object's `caBundle`, or the system's.
+pub(crate) fn bundle_roots(config: &Value) -> Outcome<RootCertStore> {
+    roots(&BASE64_STANDARD.decode(string(&config["caBundle"]))?)
+}
+
+/// Returns the CAs in a PEM text, or the system's if it is empty.
+pub(crate) fn roots(pem: &[u8]) -> Outcome<RootCertStore> {
+    if pem.is_empty() {
+        return Ok(isopod_tls::system_roots());
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).flatten());
+    if roots.is_empty() {
+        return Err("the caBundle has no certificate in PEM format".into());
+    }
+    Ok(roots)
+}

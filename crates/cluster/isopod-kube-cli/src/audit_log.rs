@@ -1,0 +1,84 @@
+//! The audit log's file, and its rotation by size.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
+
+use isopod_kube_apiserver::AuditSink;
+
+const DAY_MS: u128 = 24 * 3600 * 1000;
+
+/// The limits of the log and of its rotated files. Zero `backups` or `age_days` is no limit.
+#[derive(Debug)]
+pub(crate) struct Rotation {
+    pub(crate) size_bytes: u64,
+    pub(crate) backups: u64,
+    pub(crate) age_days: u64,
+}
+
+/// A log whose rotated files are named `PATH.MILLISECONDS`, by the Unix time of their rotation.
+#[derive(Debug)]
+pub(crate) struct AuditLog {
+    path: PathBuf,
+    rotation: Rotation,
+    /// `None` for standard output.
+    file: Option<Mutex<File>>,
+}
+
+impl AuditLog {
+    pub(crate) fn open(path: &Path, rotation: Rotation) -> io::Result<Self> {
+        let is_file = path != Path::new("-");
+        let path = std::path::absolute(path)?;
+        let file = is_file.then(|| open(&path)).transpose()?;
+        Ok(Self { path, rotation, file: file.map(Mutex::new) })
+    }
+
+    fn append(&self, line: &[u8]) -> io::Result<()> {
+        let Some(file) = &self.file else { return io::stdout().write_all(line) };
+        let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
+        file.write_all(line)?;
+        if file.metadata()?.len() < self.rotation.size_bytes {
+            return Ok(());
+        }
+        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        fs::rename(&self.path, self.path.with_added_extension(now_ms.to_string()))?;
+        *file = open(&self.path)?;
+        self.remove_old(now_ms)
+    }
+
+    fn remove_old(&self, now_ms: u128) -> io::Result<()> {
+        let entries = fs::read_dir(self.path.parent().unwrap_or(&self.path))?
+            .flatten()
+            .map(|entry| entry.path());
+        let mut rotated: Vec<(u128, PathBuf)> = entries
+            .filter(|path| path.with_extension("") == self.path)
+            .filter_map(|path| Some((path.extension()?.to_str()?.parse().ok()?, path)))
+            .collect();
+        rotated.sort();
+        let Rotation { backups, age_days, .. } = self.rotation;
+        for (newer, (time_ms, path)) in (0..).zip(rotated.iter().rev()) {
+            let is_old =
+                age_days > 0 && now_ms.saturating_sub(*time_ms) > u128::from(age_days) * DAY_MS;
+            if is_old || (backups > 0 && newer >= backups) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl AuditSink for AuditLog {
+    fn write(&self, line: &[u8]) {
+        if let Err(error) = self.append(line) {
+            tracing::error!(%error, path = %self.path.display(), "cannot write the audit log");
+        }
+    }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    File::options().append(true).create(true).mode(0o600).open(path)
+}
