@@ -12,7 +12,7 @@ mod networks;
 pub(crate) mod settings;
 mod tls;
 
-use crate::extension::Extension;
+use crate::extension::{Extension, FrontEnd};
 use crate::listen::{ListenError, Listener, Owner};
 use crate::server::serve;
 use error::DaemonError;
@@ -44,6 +44,15 @@ const LAST_WORK: Duration = Duration::from_secs(1);
 /// `args[0]` is the name of the part. Executes the program anew, then starts threads: to be called
 /// once, first thing in `main`.
 pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32 {
+    engine_main_with(args, extensions, &[])
+}
+
+/// [`engine_main`] with further front ends.
+pub fn engine_main_with(
+    args: Vec<OsString>,
+    extensions: &'static [Extension],
+    front_ends: &[FrontEnd],
+) -> i32 {
     isopod_sys::allocator::limit_thread_caches(THREAD_CACHE_BYTES).ok();
     let (given, settings) = match flags::parse(args).and_then(|command| match command {
         Command::Print(text) => Ok(Err(text)),
@@ -75,7 +84,7 @@ pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32
     } else {
         log::to_stderr(settings.log_level, !settings.raw_logs)
     };
-    match run(settings, extensions, Reload { given, log_level }) {
+    match run(settings, extensions, front_ends, Reload { given, log_level }) {
         Ok(()) => 0,
         Err(error) => fail(&error),
     }
@@ -113,6 +122,7 @@ impl Reload {
 fn run(
     settings: Settings,
     extensions: &'static [Extension],
+    front_ends: &[FrontEnd],
     reload: Reload,
 ) -> Result<(), DaemonError> {
     // Memory that is freed goes back to the system, whichever thread had it. The engine asks for
@@ -125,7 +135,7 @@ fn run(
         .enable_all()
         .build()
         .map_err(DaemonError::Runtime)?;
-    let result = runtime.block_on(daemon(settings, extensions, reload));
+    let result = runtime.block_on(daemon(settings, extensions, front_ends, reload));
     // Blocking work that is still under way is cut short, which the engine must survive anyway.
     runtime.shutdown_timeout(LAST_WORK);
     result
@@ -134,6 +144,7 @@ fn run(
 async fn daemon(
     settings: Settings,
     extensions: &'static [Extension],
+    front_ends: &[FrontEnd],
     reload: Reload,
 ) -> Result<(), DaemonError> {
     isopod_engine::check_data_root(&settings.engine.data_root).map_err(DaemonError::Open)?;
@@ -153,6 +164,9 @@ async fn daemon(
     );
     host::log_warnings();
     let engine = Engine::open(settings.engine).await.map_err(DaemonError::Open)?;
+    for start in front_ends {
+        start(engine.clone()).await;
+    }
     for name in &names {
         tracing::info!("API listen on {name}");
     }

@@ -29,6 +29,10 @@ pub struct Extension {
     pub serve: fn(Arc<Images>, Bytes, mpsc::Sender<Bytes>) -> Serving,
 }
 
+/// A second front end of the engine, such as CRI. Its future is awaited before the Docker API is
+/// served, and spawns the tasks that go on.
+pub type FrontEnd = fn(Arc<isopod_engine::Engine>) -> Serving;
+
 /// `POST /isopod/{name}`
 pub(crate) async fn start(mut call: Call) -> ApiResult<Reply> {
     let extension = call

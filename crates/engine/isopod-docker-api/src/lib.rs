@@ -40,7 +40,7 @@ mod unsaid;
 mod upgrade;
 mod version;
 
-pub use daemon::engine_main;
-pub use extension::{Extension, Serving};
+pub use daemon::{engine_main, engine_main_with};
+pub use extension::{Extension, FrontEnd, Serving};
 pub use listen::{ListenError, Listener, Owner};
 pub use server::serve;

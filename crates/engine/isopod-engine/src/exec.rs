@@ -288,7 +288,7 @@ impl Engine {
     }
 
     /// Kills the process of a session, if it runs.
-    pub(crate) fn kill_exec(&self, id: &str) {
+    pub fn kill_exec(&self, id: &str) {
         let Ok(session) = self.execs.find(id) else {
             return;
         };

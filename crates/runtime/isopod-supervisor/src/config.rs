@@ -80,6 +80,8 @@ pub enum LogFormat {
     Json,
     /// Docker's `local`: see [`local_log`](crate::local_log).
     Local,
+    /// Kubernetes' CRI format: `TIME STREAM F|P TEXT`, where `P` marks a partial line.
+    Cri,
 }
 
 /// A daemon for logs.

@@ -7,7 +7,7 @@
 use crate::config::{LogConfig, LogFormat};
 use crate::local_log;
 use crate::outlet::Outlet;
-use crate::record::{RecordWriter, next_record};
+use crate::record::{RecordWriter, next_record, write_cri};
 use flate2::{Compression, GzBuilder, read::GzDecoder};
 use isopod_base::times::Timestamp;
 use std::fs::{self, File};
@@ -40,12 +40,14 @@ struct Target {
 enum Writer {
     Json(RecordWriter),
     Local { attributes: Vec<u8> },
+    Cri,
 }
 
 impl Writer {
     fn new(config: &LogConfig) -> Self {
         match config.format {
             LogFormat::Json => Self::Json(RecordWriter::new(&config.attributes)),
+            LogFormat::Cri => Self::Cri,
             LogFormat::Local => {
                 Self::Local { attributes: local_log::attributes(&config.attributes) }
             }
@@ -56,6 +58,7 @@ impl Writer {
         match self {
             Self::Json(writer) => writer.write(line, stream, now.0, out),
             Self::Local { attributes } => local_log::encode(line, stream, now.1, attributes, out),
+            Self::Cri => write_cri(line, stream, now.0, out),
         }
     }
 }
@@ -71,6 +74,14 @@ impl Log {
             }
         }
         Ok(log)
+    }
+
+    /// Opens the file again by its path, after another program has renamed it.
+    pub(crate) fn reopen(&mut self) -> io::Result<()> {
+        if let Some(target) = &mut self.target {
+            (target.file, target.length, target.begun) = open_file(&target.config.path)?;
+        }
+        Ok(())
     }
 
     /// Bytes in the present file.

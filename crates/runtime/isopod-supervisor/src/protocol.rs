@@ -46,6 +46,8 @@ pub enum Request {
         /// Columns.
         width: u16,
     },
+    /// Open the log file again by its path. Answered by `Done`.
+    ReopenLog,
 }
 
 /// Which streams to attach.

@@ -1,4 +1,4 @@
-//! The lines of a log in Docker's json-file format.
+//! The lines of a log in Docker's json-file format and in CRI's format.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -47,6 +47,19 @@ impl RecordWriter {
         out.extend_from_slice(time.as_bytes());
         out.extend_from_slice(b"\"}\n");
     }
+}
+
+/// Appends a record in CRI's format. A short piece without a line feed is the end of the output,
+/// and counts as a full line, as in containerd.
+pub(crate) fn write_cri(line: &[u8], stream: &str, time: &str, out: &mut Vec<u8>) {
+    let (tag, text) = match line.strip_suffix(b"\n") {
+        Some(text) => ('F', text),
+        None if line.len() < RECORD_LIMIT_BYTES => ('F', line),
+        None => ('P', line),
+    };
+    write!(out, "{time} {stream} {tag} ").expect("writing to memory");
+    out.extend_from_slice(text);
+    out.push(b'\n');
 }
 
 /// Escapes as Go's encoder does; bytes that are not UTF-8 become U+FFFD, one each.

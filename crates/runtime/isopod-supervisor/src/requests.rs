@@ -84,6 +84,10 @@ impl Server {
                     .map_err(|error| Failure::other(format!("set the terminal's size: {error}")))?;
                 Ok((Reply::Done, None))
             }
+            Request::ReopenLog => {
+                self.log.reopen().map_err(|error| Failure::other(error.to_string()))?;
+                Ok((Reply::Done, None))
+            }
         }
     }
 

@@ -109,6 +109,7 @@ impl Border {
             name: String::new(),
             created: Some(Timestamp::now()),
             image_id: String::new(),
+            pod: None,
             config: ContainerConfig {
                 // Fixed, as in BuildKit, so that programs that record it build reproducibly.
                 hostname: "buildkitsandbox".to_owned(),

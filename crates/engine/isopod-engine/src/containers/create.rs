@@ -20,7 +20,16 @@ impl Engine {
     /// Makes a container; nothing of it runs yet.
     pub async fn create_container(
         self: &Arc<Self>,
+        request: CreateContainer,
+    ) -> Result<CreatedContainer> {
+        self.create(request, None).await
+    }
+
+    /// Creates a container, in a pod or outside of any.
+    pub(crate) async fn create(
+        self: &Arc<Self>,
         mut request: CreateContainer,
+        pod: Option<Arc<crate::PodMember>>,
     ) -> Result<CreatedContainer> {
         let mut warnings = self.check(&mut request)?;
         let image = self.find_image(&request.config.image, request.platform.as_deref()).await?;
@@ -52,6 +61,7 @@ impl Engine {
             mounts: Vec::new(),
             networks,
             state: ContainerState::default(),
+            pod,
         };
         match self.build(record, &image, shallow_read_only, &mut warnings).await {
             Ok(container) => {

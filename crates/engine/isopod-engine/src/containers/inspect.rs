@@ -38,6 +38,7 @@ impl Engine {
             mounts,
             networks,
             mut state,
+            pod: _,
         } = record.clone();
         for link in &mut host.links {
             let (other, alias) = split_link(link);

@@ -21,7 +21,7 @@ impl Engine {
         let all = options.all || options.limit.is_some() || by_state;
         let mut list: Vec<_> = self
             .containers
-            .all()
+            .outside_pods()
             .iter()
             .map(|container| self.details(container))
             .filter(|details| {

@@ -297,12 +297,16 @@ impl Engine {
         match Settings::read(&record.host.log).ok().and_then(|settings| settings.format) {
             Some(LogFormat::Json) => directory.join(format!("{}-json.log", record.id)),
             Some(LogFormat::Local) => directory.join("local-logs").join("container.log"),
-            None => PathBuf::new(),
+            Some(LogFormat::Cri) | None => PathBuf::new(),
         }
     }
 
     /// What a container's supervisor is to do with what it prints.
     pub(crate) fn log_plan(&self, record: &Record) -> Result<Option<isopod_supervisor::LogConfig>> {
+        if let Some(member) = &record.pod {
+            let (path, format) = (member.log_path.clone(), LogFormat::Cri);
+            return Ok(Some(isopod_supervisor::LogConfig { path, format, ..Default::default() }));
+        }
         let settings = Settings::read(&record.host.log)?;
         let outlet = collectors::outlet(record, &settings)?;
         let path = self.log_path(record);

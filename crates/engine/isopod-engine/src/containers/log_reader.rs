@@ -78,7 +78,7 @@ impl Reader {
                 continue;
             }
             let (position, found) = match format {
-                LogFormat::Json => last_lines(&opened.0, left)?,
+                LogFormat::Json | LogFormat::Cri => last_lines(&opened.0, left)?,
                 LogFormat::Local => last_entries(&opened.0, left)?,
             };
             left -= found;
@@ -107,7 +107,7 @@ impl Reader {
     pub(super) fn next(&mut self) -> io::Result<Option<LogLine>> {
         loop {
             let read = match self.format {
-                LogFormat::Json => self.next_record()?,
+                LogFormat::Json | LogFormat::Cri => self.next_record()?,
                 LogFormat::Local => self.next_message()?,
             };
             match read {
@@ -126,6 +126,8 @@ impl Reader {
         match self.format {
             LogFormat::Json => parse_record(&self.record),
             LogFormat::Local => parse_message(&self.record),
+            // The node agent reads the logs of pods.
+            LogFormat::Cri => None,
         }
     }
 

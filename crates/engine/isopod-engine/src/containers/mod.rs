@@ -65,6 +65,9 @@ pub(crate) struct Record {
     pub(crate) mounts: Vec<MountPoint>,
     pub(crate) networks: ContainerNetworks,
     pub(crate) state: ContainerState,
+    /// Present if the container belongs to a pod.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pod: Option<Arc<crate::PodMember>>,
 }
 
 impl Record {
@@ -293,6 +296,13 @@ impl Containers {
         self.read().by_id.values().cloned().collect()
     }
 
+    /// Returns the containers that belong to no pod.
+    pub(crate) fn outside_pods(&self) -> Vec<Arc<Container>> {
+        let mut all = self.all();
+        all.retain(|container| container.look(|record| record.pod.is_none()));
+        all
+    }
+
     /// Takes a name for a container to come. On failure: who has it.
     pub(crate) fn reserve_name(&self, name: &str, id: &str) -> Result<()> {
         let mut index = self.write();
@@ -347,6 +357,9 @@ impl crate::Engine {
         more: &[(&str, String)],
     ) {
         let record = container.lock();
+        if let Some(member) = &record.pod {
+            return self.emit_pod_event(&container.id, member, &action.into());
+        }
         let mut attributes = record.config.labels.clone();
         attributes.insert("name".into(), record.name.clone());
         attributes.insert("image".into(), record.config.image.clone());

@@ -13,7 +13,7 @@ impl Engine {
         check_filters(filters, &["label", "label!", "until"])?;
         let until = crate::times::until(filters)?;
         let mut pruned = Pruned::default();
-        for container in self.containers.all() {
+        for container in self.containers.outside_pods() {
             let record = container.record();
             let dead =
                 matches!(record.state.status, Status::Created | Status::Exited | Status::Dead);

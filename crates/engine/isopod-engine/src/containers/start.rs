@@ -124,6 +124,9 @@ impl Engine {
             record.state.exit_code = exit_code;
             record.state.error = error.full_message();
             record.state.pid = 0;
+            if record.pod.is_some() {
+                record.state.finished_at = Some(Timestamp::now());
+            }
         });
         container.life.send_modify(|life| {
             life.alive = false;
@@ -198,11 +201,13 @@ impl Engine {
         }
         make_directory(&directory, 0o700)?;
         crate::failpoint::reach("start.directory");
-        self.write_files(record)?;
+        if record.pod.is_none() {
+            self.write_files(record)?;
+        }
         super::mounts::make_bind_sources(&record.host)?;
-        // One that removes itself does so after a power cut, too.
+        // One that removes itself does so after a power cut, too. A pod's never starts twice.
         let options = isopod_images::MountOptions {
-            volatile: record.host.auto_remove,
+            volatile: record.host.auto_remove || record.pod.is_some(),
             ..isopod_images::MountOptions::default()
         };
         let root = self
@@ -214,8 +219,17 @@ impl Engine {
                 Error::internal(format_args!("mount the root file system of {}", record.id))
                     .because(source)
             })?;
-        super::files::furnish(&root);
+        if record.pod.is_none() {
+            super::files::furnish(&root);
+        }
         let (spec, prepared) = spec::build(self, record, root.as_fd())?;
+        if let (Some(_), Some(process)) = (&record.pod, &spec.process) {
+            self.containers.find(&record.id)?.change(|record| {
+                if let Some(member) = &mut record.pod {
+                    Arc::make_mut(member).user = Some(process.user.clone());
+                }
+            });
+        }
         let (destinations, mounts): (Vec<_>, Vec<_>) = prepared.into_iter().unzip();
         let mut config = self.supervisor_config(record)?;
         config.mounts = destinations;

@@ -9,6 +9,7 @@ mod failures;
 mod files;
 mod list;
 mod names;
+mod origin;
 mod progress;
 mod prune;
 mod pull;

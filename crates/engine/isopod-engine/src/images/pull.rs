@@ -49,6 +49,7 @@ impl Engine {
     ) -> Result<()> {
         let transfer = self.registries().transfer.clone();
         let pulled = transfer.pull(self.images_store(), reference, options, report).await?;
+        self.record_pull(reference, pulled.image.id.to_string()).await?;
         let mut attributes =
             if pulled.up_to_date { BTreeMap::new() } else { pulled.image.config.config.labels };
         attributes.insert("name".to_owned(), reference.familiar_name());

@@ -75,7 +75,9 @@ pub(crate) fn build(
     let mut limits = limits(engine, record)?;
     limits.devices.extend(devices.rules);
     let (masked_paths, readonly_paths) = hidden_paths(&record.host, &security);
-    let hostname = (!namespaces.shares(isopod_oci::runtime::NamespaceKind::Uts))
+    // A pod's sandbox has set the host name and the sysctls.
+    let pod = record.pod.as_deref();
+    let hostname = (pod.is_none() && !namespaces.shares(isopod_oci::runtime::NamespaceKind::Uts))
         .then(|| engine.hostname_of(record));
     let domainname = Some(record.config.domainname.clone())
         .filter(|name| !name.is_empty() && hostname.is_some());
@@ -92,7 +94,7 @@ pub(crate) fn build(
         hooks: None,
         annotations: record.host.annotations.clone(),
         linux: Some(Linux {
-            sysctl: namespaces::sysctls(&record.host),
+            sysctl: pod.map_or_else(|| namespaces::sysctls(&record.host), |_| Default::default()),
             resources: Some(limits),
             cgroups_path: cgroups_path(engine, record),
             namespaces: namespaces.list(),
@@ -146,13 +148,24 @@ pub(crate) fn check(engine: &Engine, record: &Record) -> Result<Vec<String>> {
 }
 
 fn limits(engine: &Engine, record: &Record) -> Result<LinuxResources> {
-    let mut limits = resources::limits(&record.host.resources)?;
+    let limits = match &record.pod {
+        Some(member) => member.resources.clone(),
+        None => resources::limits(&record.host.resources)?,
+    };
+    Ok(without_unsupported_swap(engine, limits))
+}
+
+/// Drops the swap limit if the kernel does not account for swap.
+pub(crate) fn without_unsupported_swap(
+    engine: &Engine,
+    mut limits: LinuxResources,
+) -> LinuxResources {
     if !engine.host.swap_limit
         && let Some(memory) = &mut limits.memory
     {
         memory.swap = None;
     }
-    Ok(limits)
+    limits
 }
 
 /// The limits that an update writes: what it names, with what that makes of the rest.

@@ -171,6 +171,10 @@ fn kernel_mounts(
 }
 
 fn engine_files(engine: &Engine, record: &Record) -> Vec<Mount> {
+    if record.pod.is_some() {
+        // The sandbox's files are among its mounts.
+        return Vec::new();
+    }
     let directory = engine.data_dir(&record.id);
     ["resolv.conf", "hostname", "hosts"]
         .into_iter()

@@ -76,6 +76,9 @@ pub(crate) fn of(engine: &Engine, record: &Record) -> Result<Namespaces> {
     if private {
         own.insert(NamespaceKind::Cgroup, None);
     }
+    for joined in record.pod.iter().flat_map(|member| &member.namespaces) {
+        own.insert(joined.kind, joined.path.clone());
+    }
     Ok(Namespaces { own, ipc_of })
 }
 

@@ -16,11 +16,11 @@ pub(crate) fn build(
     security: &Security,
     capabilities: &[String],
 ) -> Result<Process> {
-    let user = passwd::resolve(root, &record.config.user, &record.host.group_add)?;
+    let user = user_of(record, root, &record.config.user)?;
     Ok(Process {
         terminal: record.config.tty,
         console_size: console_size(record.host.console_size),
-        capabilities: Some(sets(capabilities, &user)),
+        capabilities: Some(sets(record, capabilities, &user)),
         user,
         args: record.command_line(),
         env: environment(engine, record, record.config.tty),
@@ -62,7 +62,26 @@ pub(crate) fn exec_user(
     request: &CreateExec,
 ) -> Result<User> {
     let user = if request.user.is_empty() { &record.config.user } else { &request.user };
-    passwd::resolve(root, user, &record.host.group_add)
+    user_of(record, root, user)
+}
+
+/// Resolves `user[:group]`. In a pod, the supplemental groups policy decides whether the image's
+/// `/etc/group` counts; for Docker, it counts unless a group is named.
+fn user_of(record: &Record, root: BorrowedFd<'_>, user: &str) -> Result<User> {
+    let extra = &record.host.group_add;
+    let resolved = passwd::resolve(root, user, extra)?;
+    let Some(member) = &record.pod else { return Ok(resolved) };
+    let name = user.split(':').next().unwrap_or_default();
+    let mut strict = passwd::resolve(root, &format!("{name}:{}", resolved.gid), extra)?;
+    if !member.strict_groups {
+        // The first is the primary group of the passwd entry.
+        for gid in passwd::resolve(root, name, &[])?.additional_gids.into_iter().skip(1) {
+            if !strict.additional_gids.contains(&gid) {
+                strict.additional_gids.push(gid);
+            }
+        }
+    }
+    Ok(strict)
 }
 
 /// The process of an exec session.
@@ -91,7 +110,7 @@ pub(crate) fn exec_process(
     Ok(Process {
         terminal: request.tty,
         console_size: console_size(console.unwrap_or(request.console_size)),
-        capabilities: Some(sets(&capabilities, &user)),
+        capabilities: Some(sets(record, &capabilities, &user)),
         user,
         args: request.cmd.clone(),
         env,
@@ -136,13 +155,16 @@ fn directory(path: &str) -> String {
 }
 
 /// Who is not root has only the bounding set, as after any exec.
-fn sets(capabilities: &[String], user: &User) -> LinuxCapabilities {
-    let held = if user.uid == 0 { capabilities.to_vec() } else { Vec::new() };
+fn sets(record: &Record, capabilities: &[String], user: &User) -> LinuxCapabilities {
+    let ambient =
+        record.pod.as_ref().map(|pod| pod.ambient_capabilities.clone()).unwrap_or_default();
+    let held = if user.uid == 0 { capabilities.to_vec() } else { ambient.clone() };
     LinuxCapabilities {
         bounding: capabilities.to_vec(),
         effective: held.clone(),
         permitted: held,
-        ..LinuxCapabilities::default()
+        inheritable: ambient.clone(),
+        ambient,
     }
 }
 
