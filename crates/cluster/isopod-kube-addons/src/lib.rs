@@ -61,7 +61,7 @@ pub struct Options {
     pub manifests: Option<PathBuf>,
     /// The directory of the default storage class's volumes.
     pub storage_directory: PathBuf,
-    /// The directory with `ca.crt`, and `kubelet-client.crt` and `.key` for calls of kubelets.
+    /// The directory with the cluster's `ca.crt` and `ca.key`. The metrics API needs it.
     pub pki_directory: Option<PathBuf>,
 }
 

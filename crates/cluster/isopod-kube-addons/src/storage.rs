@@ -195,8 +195,10 @@ async fn reclaim(context: &Context, key: &Key) -> Result<()> {
     }
     spawn_blocking(move || remove(&directory)).await??;
     let options = json!({"preconditions": {"uid": volume.uid()}});
-    context.client.delete(&Resource::PERSISTENT_VOLUMES, key, &options).await?;
-    Ok(())
+    match context.client.delete(&Resource::PERSISTENT_VOLUMES, key, &options).await {
+        Err(error) if !error.is_not_found() => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Creates a volume under a temporary name and renames it, so that one that exists is complete.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use http::{Method, StatusCode};
-use isopod_kube_client::{Error, Key, Object, Query, Resource};
+use isopod_kube_client::{Config, Error, Key, Object, Query, Resource};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -26,8 +26,8 @@ pub(super) struct Api {
 }
 
 impl Api {
-    pub(super) fn new(context: Arc<Context>) -> Self {
-        Self { context, scraper: Scraper::default() }
+    pub(super) fn new(context: Arc<Context>, kubelet_access: Config) -> Self {
+        Self { context, scraper: Scraper::new(kubelet_access) }
     }
 
     pub(super) async fn respond(self: Arc<Self>, request: Parts) -> Reply {
@@ -122,29 +122,27 @@ impl Api {
         Ok(metrics.collect())
     }
 
-    async fn reports(
-        self: &Arc<Self>,
-        mut names: BTreeSet<String>,
-    ) -> BTreeMap<String, Arc<Report>> {
+    async fn reports(self: &Arc<Self>, names: BTreeSet<String>) -> BTreeMap<String, Arc<Report>> {
         let nodes = self.context.informers.get(&Resource::NODES);
         nodes.synced().await;
-        let exists = |name: &str| nodes.get(&Key::new("", name)).is_some();
-        self.scraper.retain(exists);
-        names.retain(|name| exists(name));
+        let find = |name: &str| nodes.get(&Key::new("", name));
+        self.scraper.retain(|name| find(name).is_some());
+        let mut pending = Vec::from_iter(names.iter().filter_map(|name| find(name)));
         let (mut reports, mut scrapes) = (BTreeMap::new(), JoinSet::new());
         loop {
             while scrapes.len() < PARALLEL_SCRAPES
-                && let Some(name) = names.pop_first()
+                && let Some(node) = pending.pop()
             {
                 let api = Arc::clone(self);
-                scrapes.spawn(async move {
-                    (api.scraper.report(&api.context.client, &name).await, name)
-                });
+                scrapes.spawn(
+                    async move { (api.scraper.report(&node).await, node.name().to_owned()) },
+                );
             }
             match scrapes.join_next().await {
                 Some(Ok((Ok(report), name))) => drop(reports.insert(name, report)),
                 Some(Ok((Err(error), node))) => {
-                    tracing::warn!(node, "cannot read the kubelet's metrics: {error}")
+                    let error = isopod_base::chain(&*error);
+                    tracing::warn!(node, "cannot read the kubelet's metrics: {error}");
                 }
                 Some(Err(_)) => {}
                 None => return reports,

@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use isopod_base::times::Timestamp;
 use isopod_certificates::{Authority, Issued, Purpose, Request};
 use isopod_http::listener::{Listener, ServerTls};
-use isopod_kube_client::{Informer, Key, Query, Resource};
+use isopod_kube_client::{Config, Informer, Key, Query, Resource};
 use isopod_kube_network::SERVICE_NAME_LABEL;
 use isopod_tls::{Identity, Policy};
 use rustls::pki_types::pem::PemObject;
@@ -30,7 +30,7 @@ const NAMESPACE: &str = "kube-system";
 const SERVICE: &str = "metrics-server";
 const API_SERVICE: &str = "v1beta1.metrics.k8s.io";
 const READER_ROLE: &str = "system:aggregated-metrics-reader";
-/// The key exists only in this process's memory, so the certificate may live as long as the CA.
+/// The keys exist only in this process's memory, so the certificates may live as long as the CA.
 const CERTIFICATE_DAYS: u32 = 3650;
 
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
@@ -48,7 +48,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     else {
         return Ok(());
     };
-    let (ca, issued) = issue_certificate(pki)?;
+    let (ca, issued, kubelet_access) = issue_certificates(pki)?;
     let key = Key::new(NAMESPACE, "extension-apiserver-authentication");
     let authentication =
         Informer::start(&context.client, &Resource::CONFIG_MAPS, Query::named(&key));
@@ -57,7 +57,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     authentication.on_change(move |_| changed.add(()));
     authentication.synced().await;
 
-    let api = Arc::new(api::Api::new(Arc::clone(&context)));
+    let api = Arc::new(api::Api::new(Arc::clone(&context), kubelet_access));
     let handler: Handler = Arc::new(move |request| Box::pin(Arc::clone(&api).respond(request)));
     let (mut _server, mut current) = (None, None);
     loop {
@@ -80,12 +80,18 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     }
 }
 
-fn issue_certificate(pki: &Path) -> Result<(String, Issued)> {
+/// Returns the CA, the serving certificate, and the credentials for kubelets.
+fn issue_certificates(pki: &Path) -> Result<(String, Issued, Config)> {
     let authority = Authority::load(&pki.join("ca.crt"), &pki.join("ca.key"))?;
     let names = vec![format!("{SERVICE}.{NAMESPACE}.svc")];
     let request =
         Request { purpose: Purpose::Server, name: SERVICE.into(), names, days: CERTIFICATE_DAYS };
-    Ok((authority.certificate().to_owned(), authority.issue(&request, Timestamp::now())?))
+    let serving = authority.issue(&request, Timestamp::now())?;
+    let request = Request { purpose: Purpose::Client, names: Vec::new(), ..request };
+    let client = authority.issue_in_organization(&request, "system:masters", Timestamp::now())?;
+    let ca = authority.certificate().to_owned();
+    let identity = Some((client.certificate.into(), client.key.into()));
+    Ok((ca.clone(), serving, Config { ca: Some(ca.into()), identity, ..Config::default() }))
 }
 
 /// Builds TLS settings that demand the front proxy's client certificate.

@@ -1,11 +1,13 @@
 //! Reads the kubelets' summaries when a client asks, so that an idle cluster does no work.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use http::Method;
-use isopod_kube_client::{Client, Key, Resource};
+use isopod_kube_client::{Client, Config, Object};
+use isopod_kube_network::{Node, port_number};
 use serde_json::Value;
 
 use super::usage::{Report, Sample};
@@ -17,6 +19,7 @@ const FRESH: Duration = Duration::from_secs(5);
 /// The longest window of a CPU rate. With only an older sample, two new ones are taken.
 const WINDOW_MAX: Duration = Duration::from_secs(50);
 const WINDOW_MIN: Duration = Duration::from_secs(1);
+const KUBELET_PORT: u16 = 10_250;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Scraped {
@@ -28,31 +31,44 @@ struct Scraped {
 type Slot = Arc<tokio::sync::Mutex<Option<Scraped>>>;
 
 /// The last sample of each node.
-#[derive(Default)]
 pub(super) struct Scraper {
+    /// The credentials for kubelets, without a server.
+    access: Config,
     nodes: Mutex<HashMap<String, Slot>>,
 }
 
 impl Scraper {
+    pub(super) fn new(access: Config) -> Self {
+        Self { access, nodes: Mutex::default() }
+    }
+
     /// Returns a node's current usage. Concurrent callers share one reading.
-    pub(super) async fn report(&self, client: &Client, node: &str) -> Result<Arc<Report>> {
-        let slot = Arc::clone(lock(&self.nodes).entry(node.to_owned()).or_default());
+    pub(super) async fn report(&self, node: &Value) -> Result<Arc<Report>> {
+        let slot = Arc::clone(lock(&self.nodes).entry(node.name().to_owned()).or_default());
         let mut slot = slot.lock().await;
         if let Some(last) = slot.as_ref().filter(|last| last.at.elapsed() < FRESH) {
             return Ok(Arc::clone(&last.report));
         }
+        let client = self.connect(node)?;
         let (earlier, began) = match slot.take().filter(|last| last.at.elapsed() < WINDOW_MAX) {
             Some(last) => (last.sample, last.at),
             None => {
-                let first = (read(client, node).await?, Instant::now());
+                let first = (read(&client).await?, Instant::now());
                 tokio::time::sleep(WINDOW_MIN).await;
                 first
             }
         };
-        let (sample, at) = (read(client, node).await?, Instant::now());
+        let (sample, at) = (read(&client).await?, Instant::now());
         let report = Arc::new(sample.since(&earlier, (at - began).as_millis() as u64));
         *slot = Some(Scraped { at, sample, report: Arc::clone(&report) });
         Ok(report)
+    }
+
+    fn connect(&self, node: &Value) -> Result<Client> {
+        let address = *Node::read("", node).addresses.first().ok_or("the node has no address")?;
+        let port = port_number(&node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]);
+        let server = format!("https://{}", SocketAddr::new(address, port.unwrap_or(KUBELET_PORT)));
+        Ok(Client::new(&Config { server, ..self.access.clone() }, "metrics-server")?)
     }
 
     /// Forgets the nodes that no longer exist.
@@ -61,10 +77,7 @@ impl Scraper {
     }
 }
 
-async fn read(client: &Client, node: &str) -> Result<Sample> {
-    let node = Resource::NODES.path(&Key::new("", node));
-    let path = format!("{node}/proxy/stats/summary?only_cpu_and_memory=true");
-    let summary =
-        tokio::time::timeout(TIMEOUT, client.send(Method::GET, &path, &Value::Null)).await??;
-    Ok(Sample::read(&summary))
+async fn read(client: &Client) -> Result<Sample> {
+    let summary = client.send(Method::GET, "/stats/summary?only_cpu_and_memory=true", &Value::Null);
+    Ok(Sample::read(&tokio::time::timeout(TIMEOUT, summary).await??))
 }

@@ -169,6 +169,12 @@ impl Node {
         ))
     }
 
+    /// Reads any path. A failure is its message.
+    pub(crate) fn read(&self, path: &str) -> Value {
+        let response = self.runtime.block_on(self.client.get_as(path, "application/json"));
+        response.unwrap_or_else(|error| error.to_string().into())
+    }
+
     /// Returns an object, or null.
     pub(crate) fn get(&self, kind: &str, name: &str) -> Value {
         let found =

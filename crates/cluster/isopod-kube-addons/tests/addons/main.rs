@@ -6,6 +6,7 @@ mod dns;
 mod fixture;
 mod ingress;
 mod manifests;
+mod metrics;
 mod policy;
 mod services;
 mod storage;
