@@ -29,7 +29,7 @@ use isopod_kube_schema::{FieldError, Quantity};
 use serde_json::{Value, json};
 
 pub use chain::{Chain, PluginError};
-pub use quota::charge_quota;
+pub use quota::{charge_quota, quota_usage};
 
 /// An object of the cluster, which need not be copied to be read.
 pub type Stored<'a> = Box<dyn Deref<Target = Value> + 'a>;

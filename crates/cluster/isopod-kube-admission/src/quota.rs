@@ -76,6 +76,11 @@ pub fn charge_quota(
     ))
 }
 
+/// Returns what an object consumes, or nothing if it is outside the quota's scopes.
+pub fn quota_usage(quota: &Value, kind: &str, resource: &str, object: &Value) -> Usage {
+    if is_in_scope(quota, kind, object) { usage(kind, resource, object) } else { Usage::new() }
+}
+
 /// Refuses containers without an amount of CPU or memory that the quota bounds.
 fn check_specified(quota: &Value, spec: &Value) -> Verdict {
     let mut missing = Vec::new();

@@ -43,6 +43,14 @@ impl Planned<'_> {
         self
     }
 
+    /// Records a warning if the write succeeds.
+    pub(crate) fn report_warning(mut self, reason: &'static str, message: &str) -> Self {
+        if let Some(write) = &mut self.write {
+            write.on_success = Some(event(self.subject, true, reason, message.into()));
+        }
+        self
+    }
+
     /// Records a warning if the write fails.
     pub(crate) fn or_warn(mut self, reason: &'static str, message: impl Into<String>) -> Self {
         if let Some(write) = &mut self.write {

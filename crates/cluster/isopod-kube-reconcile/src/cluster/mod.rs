@@ -1,7 +1,12 @@
 //! The controllers that keep the cluster itself in order.
 
 pub(crate) mod accounts;
+pub(crate) mod binding;
+pub(crate) mod certificates;
+pub(crate) mod claims;
 pub(crate) mod garbage;
 pub(crate) mod namespace;
 pub(crate) mod node_lifecycle;
 pub(crate) mod pod_cidr;
+pub(crate) mod pod_removal;
+pub(crate) mod quota;
