@@ -3,6 +3,13 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use isopod_http::listener::ServerTls;
+
 use crate::fixture::{Host, NODE_IP, Node, eventually, on_node};
 
 /// Starts a pod that answers with its number and the request's head, and echoes after an upgrade.
@@ -163,6 +170,77 @@ fn tls_works_while_port_80_is_busy() {
                     .all(|line| head.contains(line)),
                 "{head}"
             );
+        }
+    });
+}
+
+/// Starts a server that answers with the request's body and HTTP version.
+fn start_echo(pod: &Host, tls: Option<ServerTls>) {
+    let listener = pod.enter(|| TcpListener::bind("0.0.0.0:8080").unwrap());
+    listener.set_nonblocking(true).unwrap();
+    let serve = async move {
+        let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+        while let Ok((stream, peer)) = listener.accept().await {
+            let echo = service_fn(move |request: Request<Incoming>| {
+                let seen = format!("{:?} {}", request.version(), peer.port());
+                std::future::ready(
+                    Response::builder().header("seen", seen).body(request.into_body()),
+                )
+            });
+            let tls = tls.clone();
+            tokio::spawn(async move {
+                let server = auto::Builder::new(TokioExecutor::new());
+                match tls {
+                    Some(tls) => {
+                        server.serve_connection(TokioIo::new(tls.accept(stream).await?), echo).await
+                    }
+                    None => server.serve_connection(TokioIo::new(stream), echo).await,
+                }
+            });
+        }
+    };
+    std::thread::spawn(|| tokio::runtime::Runtime::new().unwrap().block_on(serve));
+}
+
+#[test]
+fn bodies_reach_backends_of_each_protocol() {
+    on_node(|node| {
+        let pods = [2, 3].map(Host::bare_pod);
+        start_echo(&pods[0], None);
+        start_echo(&pods[1], Some(isopod_kube_ingress::Proxy::new().tls()));
+        let (sent, received) = (node.directory.join("sent"), node.directory.join("received"));
+        let body = Vec::from_iter((0..3_000_000_u32).map(|index| (index % 251) as u8));
+        std::fs::write(&sent, &body).unwrap();
+        ingress(
+            node,
+            "name: app",
+            &format!("rules: [{}]", rule("app.test", &[("Prefix", "/", "echo")])),
+        );
+        for (protocol, endpoint, version) in [
+            ("http", "10.42.0.2", "HTTP/1.1"),
+            ("kubernetes.io/h2c", "10.42.0.2", "HTTP/2.0"),
+            ("https", "10.42.0.3", "HTTP/1.1"),
+        ] {
+            node.service(
+                "echo",
+                &format!("ports: [{{name: tcp, port: 80, appProtocol: {protocol}}}]"),
+            );
+            node.set_endpoints("echo", &[endpoint]);
+            let seen = || curl(node, "-w '%header{seen}' app.test");
+            eventually(protocol, true, || seen().starts_with(version));
+            eventually("a connection that is used twice", true, || seen() == seen());
+            for client in ["http://app.test", "-k https://app.test"] {
+                curl(
+                    node,
+                    &format!(
+                        "--data-binary @{} -o {} {client}",
+                        sent.display(),
+                        received.display()
+                    ),
+                );
+                assert!(std::fs::read(&received).unwrap() == body, "{protocol} from {client}");
+                std::fs::remove_file(&received).unwrap();
+            }
         }
     });
 }
