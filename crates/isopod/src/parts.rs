@@ -58,6 +58,8 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "engine")]
     Part::internal("supervisor", isopod_supervisor::main),
     #[cfg(feature = "engine")]
+    Part::internal("pod-init", isopod_pods::init_main),
+    #[cfg(feature = "engine")]
     Part::internal("container-init", isopod_supervisor::init_main),
     #[cfg(feature = "engine")]
     Part::internal("build-step", isopod_build::step_main),
@@ -72,7 +74,7 @@ fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
 
     const EXTENSIONS: &[Extension] =
         &[Extension { name: "registry", serve: isopod_registry_server::ride }];
-    isopod_docker_api::engine_main(arguments, EXTENSIONS)
+    isopod_docker_api::engine_main_with(arguments, EXTENSIONS, &[isopod_cri_server::start])
 }
 
 /// Executes the toolbox, which is a small binary of its own, beside this one or on `PATH`.

@@ -1,0 +1,69 @@
+//! The engine's CRI v1 front end: the runtime and image services and the streaming server.
+//!
+//! It converts CRI's messages at the edge. Sandboxes are `isopod-pods`'s, and containers and images
+//! are the engine's. The binary passes [`start`] to the engine's process.
+
+mod container_config;
+mod containers;
+mod images;
+mod resources;
+mod runtime;
+mod sandboxes;
+mod service;
+mod stats;
+
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use isopod_engine::Engine;
+use tokio::net::{UnixListener, UnixStream};
+
+use crate::service::Service;
+
+const SOCKET: &str = "cri.sock";
+
+/// Recovers the sandboxes and serves `EXEC_ROOT/cri.sock` in the background. A failure is logged
+/// and leaves the Docker API working. A rootless engine serves no CRI.
+pub fn start(engine: Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(async move {
+        if engine.config().rootless {
+            return;
+        }
+        let exec_root = engine.config().exec_root.clone();
+        match (Service::open(engine).await, bind(&exec_root)) {
+            (Ok(service), Ok(listener)) => drop(tokio::spawn(accept(listener, service))),
+            (Err(status), _) => tracing::error!(error = status.message(), "cannot serve CRI"),
+            (_, Err(error)) => tracing::error!(%error, "cannot listen on {SOCKET}"),
+        }
+    })
+}
+
+/// Binds by way of the directory's descriptor, since socket paths are limited to 107 bytes.
+fn bind(exec_root: &Path) -> io::Result<UnixListener> {
+    let directory = std::fs::File::open(exec_root)?;
+    let path = format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd());
+    let _ = std::fs::remove_file(&path);
+    let listener = UnixListener::bind(&path)?;
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+async fn accept(listener: UnixListener, service: Service) {
+    let service = Arc::new(service);
+    let is_root = |stream: &UnixStream| stream.peer_cred().is_ok_and(|peer| peer.uid() == 0);
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) if is_root(&stream) => {
+                tokio::spawn(isopod_cri::serve_connection(stream, Arc::clone(&service)));
+            }
+            Ok(_) => {}
+            // Descriptors may be free again soon.
+            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The sandbox calls, and their messages.
+
+use isopod_cri::Status;
+use isopod_cri::v1::{self, NamespaceMode};
+use isopod_network::Protocol;
+use isopod_pods::{Dns, PidScope, PortMapping, Sandbox, SandboxConfig};
+
+use crate::service::{Result, Service, blocking};
+
+impl Service {
+    pub(crate) async fn run_sandbox(self, request: v1::RunPodSandboxRequest) -> Result<String> {
+        let config = sandbox_config(request)?;
+        blocking(move || self.pods.run(config)).await
+    }
+
+    /// Kills a sandbox's containers and releases its network; with `remove`, forgets both too.
+    pub(crate) async fn end_sandbox(self, id: String, remove: bool) -> Result<()> {
+        let Ok(sandbox) = self.pods.find(&id) else { return Ok(()) };
+        let _alone = self.sandbox_lock(&sandbox.id).write_owned().await;
+        if self.pods.find(&sandbox.id).is_err() {
+            return Ok(());
+        }
+        for container in self.containers_of(&sandbox.id) {
+            if remove {
+                self.clone().remove(container.id).await?;
+            } else {
+                self.clone().stop(container.id, 0).await?;
+            }
+        }
+        blocking(
+            move || {
+                if remove { self.pods.remove(&sandbox.id) } else { self.pods.stop(&sandbox.id) }
+            },
+        )
+        .await
+    }
+}
+
+fn sandbox_config(request: v1::RunPodSandboxRequest) -> Result<SandboxConfig> {
+    if !matches!(request.runtime_handler.as_str(), "" | "isopod" | "runc") {
+        let handler = request.runtime_handler;
+        return Err(Status::invalid_argument(format!("no runtime for {handler:?} is configured")));
+    }
+    let config = request.config.unwrap_or_default();
+    let metadata =
+        config.metadata.ok_or_else(|| Status::invalid_argument("the sandbox has no metadata"))?;
+    let linux = config.linux.unwrap_or_default();
+    let security = linux.security_context.unwrap_or_default();
+    let namespaces = security.namespace_options.unwrap_or_default();
+    if namespaces.userns_options.as_ref().is_some_and(|user| user.mode() != NamespaceMode::Node) {
+        return Err(Status::unimplemented("user namespaces (hostUsers: false) are not supported"));
+    }
+    let ports = config.port_mappings.iter().filter(|port| port.host_port != 0);
+    Ok(SandboxConfig {
+        name: metadata.name,
+        namespace: metadata.namespace,
+        uid: metadata.uid,
+        attempt: metadata.attempt,
+        hostname: config.hostname,
+        log_directory: config.log_directory.into(),
+        dns: config.dns_config.map(|v1::DnsConfig { servers, searches, options }| Dns {
+            servers,
+            searches,
+            options,
+        }),
+        ports: ports.map(port_mapping).collect::<Result<_>>()?,
+        labels: config.labels,
+        annotations: config.annotations,
+        cgroup_parent: linux.cgroup_parent,
+        sysctls: linux.sysctls,
+        host_network: namespaces.network() == NamespaceMode::Node,
+        host_ipc: namespaces.ipc() == NamespaceMode::Node,
+        pid: match namespaces.pid() {
+            NamespaceMode::Pod => PidScope::Pod,
+            NamespaceMode::Node => PidScope::Node,
+            NamespaceMode::Container | NamespaceMode::Target => PidScope::Container,
+        },
+        privileged: security.privileged,
+        runtime_handler: request.runtime_handler,
+    })
+}
+
+fn port_mapping(port: &v1::PortMapping) -> Result<PortMapping> {
+    let invalid = || Status::invalid_argument(format!("invalid port mapping: {port:?}"));
+    let address = Some(&port.host_ip).filter(|text| !text.is_empty());
+    Ok(PortMapping {
+        protocol: match port.protocol() {
+            v1::Protocol::Tcp => Protocol::Tcp,
+            v1::Protocol::Udp => Protocol::Udp,
+            v1::Protocol::Sctp => Protocol::Sctp,
+        },
+        host_ip: address.map(|text| text.parse()).transpose().map_err(|_| invalid())?,
+        host_port: port.host_port.try_into().map_err(|_| invalid())?,
+        container_port: port.container_port.try_into().map_err(|_| invalid())?,
+    })
+}
+
+/// Returns a sandbox's entry in a list.
+pub(crate) fn summary(sandbox: &Sandbox) -> v1::PodSandbox {
+    use v1::PodSandboxState::{SandboxNotready, SandboxReady};
+    let config = &sandbox.config;
+    v1::PodSandbox {
+        id: sandbox.id.clone(),
+        metadata: Some(v1::PodSandboxMetadata {
+            name: config.name.clone(),
+            uid: config.uid.clone(),
+            namespace: config.namespace.clone(),
+            attempt: config.attempt,
+        }),
+        state: if sandbox.ready { SandboxReady } else { SandboxNotready }.into(),
+        created_at: sandbox.created_at_ns,
+        labels: config.labels.clone(),
+        annotations: config.annotations.clone(),
+        runtime_handler: config.runtime_handler.clone(),
+    }
+}
+
+pub(crate) fn sandbox_status(sandbox: &Sandbox) -> v1::PodSandboxStatus {
+    let v1::PodSandbox { id, metadata, state, created_at, labels, annotations, runtime_handler } =
+        summary(sandbox);
+    let mut addresses = sandbox.addresses.iter().map(|one| one.address().to_string());
+    let network = Some(v1::PodSandboxNetworkStatus {
+        ip: addresses.next().unwrap_or_default(),
+        additional_ips: addresses.map(|ip| v1::PodIp { ip }).collect(),
+    });
+    let mode = |on_node| if on_node { NamespaceMode::Node } else { NamespaceMode::Pod };
+    let pid = match sandbox.config.pid {
+        PidScope::Container => NamespaceMode::Container,
+        scope => mode(scope == PidScope::Node),
+    };
+    let options = Some(v1::NamespaceOption {
+        network: mode(sandbox.config.host_network).into(),
+        ipc: mode(sandbox.config.host_ipc).into(),
+        pid: pid.into(),
+        ..Default::default()
+    });
+    let linux = Some(v1::LinuxPodSandboxStatus { namespaces: Some(v1::Namespace { options }) });
+    v1::PodSandboxStatus {
+        id,
+        metadata,
+        state,
+        created_at,
+        network,
+        linux,
+        labels,
+        annotations,
+        runtime_handler,
+    }
+}

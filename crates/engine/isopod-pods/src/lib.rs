@@ -1,0 +1,31 @@
+//! Pod sandboxes: their records, namespaces, files and networks.
+//!
+//! A sandbox has no process: its namespaces are pinned by bind mounts in the exec root. Its
+//! containers are the engine's. Every call blocks. `DESIGN.md` has the order of writes.
+//!
+//! ```no_run
+//! # fn example(engine: std::sync::Arc<isopod_engine::Engine>) -> isopod_engine::Result<()> {
+//! let pods = isopod_pods::Pods::open(engine)?;
+//! pods.set_pod_cidrs(vec!["10.42.0.0/24".parse().expect("a CIDR")], Vec::new())?;
+//! let id = pods.run(isopod_pods::SandboxConfig::default())?;
+//! println!("{:?}", pods.find(&id)?.addresses);
+//! # Ok(()) }
+//! ```
+
+mod cni;
+mod init;
+mod namespaces;
+mod network;
+mod pods;
+mod sandbox;
+
+pub use init::init_main;
+pub use pods::Pods;
+pub use sandbox::{Dns, PidScope, PortMapping, Sandbox, SandboxConfig};
+
+use isopod_engine::{Error, ErrorKind};
+
+/// Returns a function that wraps a failed system call in the action that needed it.
+fn failed<E: Into<std::io::Error>>(action: impl std::fmt::Display) -> impl FnOnce(E) -> Error {
+    move |source| Error::new(ErrorKind::Internal, action).because(source.into())
+}

@@ -1,0 +1,240 @@
+//! A sandbox's directory in the exec root: pinned namespaces, `/dev/shm` and the files of `/etc`.
+
+use std::fs;
+use std::io::Read;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use isopod_engine::{Error, ErrorKind, Result};
+use isopod_network::Namespace;
+use isopod_supervisor::start_ticks;
+use isopod_sys::clone;
+use rustix::mount::{MountFlags, UnmountFlags};
+use rustix::process::{Pid, PidfdFlags, Signal};
+
+use crate::{PidScope, Sandbox, SandboxConfig, failed};
+
+/// Holds the boot id once the sandbox is complete.
+const READY: &str = "ready";
+/// Holds the id and start time of the pod's init.
+const INIT: &str = "init";
+
+/// As in containerd 2, any user of a pod may listen on any port and ping.
+const NETWORK_DEFAULTS: [(&str, &str); 2] =
+    [("net/ipv4/ip_unprivileged_port_start", "0"), ("net/ipv4/ping_group_range", "0 2147483647")];
+
+/// Creates the directory, its files and the namespaces. Returns the network namespace, if any.
+pub(crate) fn create(
+    directory: &Path,
+    config: &SandboxConfig,
+    program: &Path,
+) -> Result<Option<Namespace>> {
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    made.map_err(failed(format!("create {}", directory.display())))?;
+    write_files(directory, config)?;
+    // A thread keeps the namespaces that it unshares, so this one ends with the work.
+    let pinned =
+        std::thread::scope(|scope| scope.spawn(|| pin_all(directory, config, program)).join());
+    pinned.map_err(|_| Error::new(ErrorKind::Internal, "a thread of the engine failed"))??;
+    let network = Namespace::mounted_at(&directory.join("net"))?;
+    if let Some(network) = &network {
+        network.set_loopback_up()?;
+    }
+    Ok(network)
+}
+
+fn pin_all(directory: &Path, config: &SandboxConfig, program: &Path) -> Result<()> {
+    let own = [
+        ("net", clone::NEW_NETWORK, !config.host_network),
+        ("uts", clone::NEW_UTS, !config.host_network),
+        ("ipc", clone::NEW_IPC, !config.host_ipc),
+    ];
+    for (name, flag, _) in own.into_iter().filter(|(.., wanted)| *wanted) {
+        clone::unshare(flag).map_err(failed(format!("create the {name} namespace")))?;
+        pin(&format!("/proc/thread-self/ns/{name}"), &directory.join(name))?;
+    }
+    if !config.host_network {
+        if !config.hostname.is_empty() {
+            rustix::system::sethostname(config.hostname.as_bytes())
+                .map_err(failed(format!("set the host name {:?}", config.hostname)))?;
+        }
+        for (path, value) in NETWORK_DEFAULTS {
+            // The second is refused in a user namespace that lacks some groups.
+            let _ = fs::write(format!("/proc/sys/{path}"), value);
+        }
+    }
+    if !config.host_ipc {
+        let shm = directory.join("shm");
+        fs::create_dir(&shm).map_err(failed("create the pod's /dev/shm"))?;
+        let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+        rustix::mount::mount("shm", &shm, "tmpfs", flags, c"mode=1777,size=65536k")
+            .map_err(failed("mount the pod's /dev/shm"))?;
+    }
+    for (name, value) in &config.sysctls {
+        let path = Path::new("/proc/sys").join(sysctl_path(name, config)?);
+        fs::write(path, value).map_err(failed(format!("set sysctl {name} to {value:?}")))?;
+    }
+    if config.pid == PidScope::Pod {
+        start_init(directory, program)?;
+    }
+    Ok(())
+}
+
+fn pin(namespace: &str, file: &Path) -> Result<()> {
+    fs::write(file, "").map_err(failed(format!("create {}", file.display())))?;
+    rustix::mount::mount_bind(namespace, file)
+        .map_err(failed(format!("pin a namespace at {}", file.display())))
+}
+
+/// Returns a sysctl's path below `/proc/sys`. Refuses one that would change the node.
+pub(crate) fn sysctl_path(name: &str, config: &SandboxConfig) -> Result<String> {
+    // The first separator is the separator; the other kind is part of an interface's name.
+    let path = if name.find('/').is_some_and(|slash| name.find('.').is_none_or(|dot| slash < dot)) {
+        name.to_owned()
+    } else {
+        name.split('.').map(|part| part.replace('/', ".")).collect::<Vec<_>>().join("/")
+    };
+    let is_ipc = path == "kernel/sem"
+        || ["kernel/shm", "kernel/msg", "fs/mqueue/"].iter().any(|start| path.starts_with(start));
+    let is_own = if is_ipc {
+        !config.host_ipc
+    } else {
+        (path.starts_with("net/") || path == "kernel/domainname") && !config.host_network
+    };
+    if is_own && !path.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        return Ok(path);
+    }
+    let message = format!("sysctl {name:?} is not in a namespace that the pod has to itself");
+    Err(Error::new(ErrorKind::InvalidParameter, message))
+}
+
+fn start_init(directory: &Path, program: &Path) -> Result<()> {
+    clone::unshare(clone::NEW_PID).map_err(failed("create the pid namespace"))?;
+    let mut command = Command::new(program);
+    command.arg0("isopod").arg("pod-init").env_clear().current_dir("/").stdin(Stdio::null());
+    let spawned = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let mut child = spawned.map_err(failed("start the pod's init"))?;
+    let pid = child.id().cast_signed();
+    let identity = format!("{pid} {}", start_ticks(pid).unwrap_or_default());
+    let recorded = fs::write(directory.join(INIT), identity).is_ok();
+    if recorded && child.stdout.take().is_some_and(|mut output| output.read_exact(&mut [0]).is_ok())
+    {
+        return pin(&format!("/proc/{pid}/ns/pid"), &directory.join("pid"));
+    }
+    let _ = child.kill();
+    let complaint = child.wait_with_output().map(|output| output.stderr).unwrap_or_default();
+    let complaint = String::from_utf8_lossy(&complaint);
+    Err(Error::new(ErrorKind::Internal, format!("the pod's init failed: {}", complaint.trim())))
+}
+
+/// Returns the id and start time of the pod's init, if it runs.
+pub(crate) fn running_init(directory: &Path) -> Option<(i32, u64)> {
+    let text = fs::read_to_string(directory.join(INIT)).ok()?;
+    let (pid, ticks) = text.split_once(' ')?;
+    let (pid, ticks) = (pid.parse().ok()?, ticks.parse().ok()?);
+    (start_ticks(pid) == Some(ticks)).then_some((pid, ticks))
+}
+
+fn stop_init(directory: &Path) -> Option<()> {
+    let pid = Pid::from_raw(running_init(directory)?.0)?;
+    let process = rustix::process::pidfd_open(pid, PidfdFlags::empty()).ok()?;
+    running_init(directory)?;
+    rustix::process::pidfd_send_signal(&process, Signal::KILL).ok()?;
+    // It exits only after the other processes of its namespace were reaped.
+    std::thread::spawn(move || {
+        use rustix::process::{WaitId, WaitIdOptions, waitid};
+        let _ = waitid(WaitId::PidFd(std::os::fd::AsFd::as_fd(&process)), WaitIdOptions::EXITED);
+    });
+    Some(())
+}
+
+fn write_files(directory: &Path, config: &SandboxConfig) -> Result<()> {
+    let of_node = |path| fs::read_to_string(path).unwrap_or_default();
+    let resolver = config.dns.as_ref().map_or_else(
+        || of_node("/etc/resolv.conf"),
+        |dns| {
+            let line = |key: &str, words: &[String]| match words {
+                [] => String::new(),
+                _ => format!("{key} {}\n", words.join(" ")),
+            };
+            let servers: String =
+                dns.servers.chunks(1).map(|one| line("nameserver", one)).collect();
+            line("search", &dns.searches) + &servers + &line("options", &dns.options)
+        },
+    );
+    let hostname = match config.hostname.as_str() {
+        "" => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        name => name.to_owned(),
+    };
+    let files = [
+        ("resolv.conf", resolver),
+        ("hostname", hostname + "\n"),
+        ("hosts", of_node("/etc/hosts")),
+    ];
+    for (name, contents) in files {
+        let path = directory.join(name);
+        fs::write(&path, contents)
+            .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o644)))
+            .map_err(failed(format!("write {}", path.display())))?;
+    }
+    Ok(())
+}
+
+fn boot_id() -> Vec<u8> {
+    fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+}
+
+/// Marks the sandbox as complete, until the next boot.
+pub(crate) fn mark_ready(directory: &Path) -> Result<()> {
+    fs::write(directory.join(READY), boot_id()).map_err(failed("mark the sandbox as ready"))
+}
+
+/// Returns whether the sandbox was completed in this boot and its namespaces are still pinned.
+pub(crate) fn is_intact(directory: &Path, sandbox: &Sandbox) -> bool {
+    let has_network = || matches!(Namespace::mounted_at(&directory.join("net")), Ok(Some(_)));
+    fs::read(directory.join(READY)).is_ok_and(|marked| marked == boot_id())
+        && (sandbox.config.host_network || has_network())
+        && (sandbox.config.pid != PidScope::Pod || running_init(directory).is_some())
+}
+
+/// Ends the init and removes the mounts and the directory, as far as they exist.
+pub(crate) fn remove(directory: &Path) -> Result<()> {
+    let _ = fs::remove_file(directory.join(READY));
+    stop_init(directory);
+    for name in ["net", "uts", "ipc", "pid", "shm"] {
+        // One that stays mounted makes the removal below fail.
+        let _ = rustix::mount::unmount(directory.join(name), UnmountFlags::DETACH);
+    }
+    match fs::remove_dir_all(directory) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(failed(format!("remove {}", directory.display()))(error))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_pods_own_sysctls_are_accepted() {
+        for (name, on_host, expected) in [
+            ("net.core.somaxconn", false, Some("net/core/somaxconn")),
+            ("net.ipv4.conf.eth0/1.rp_filter", false, Some("net/ipv4/conf/eth0.1/rp_filter")),
+            ("net/ipv4/conf/eth0.1/rp_filter", false, Some("net/ipv4/conf/eth0.1/rp_filter")),
+            ("kernel.shm_rmid_forced", false, Some("kernel/shm_rmid_forced")),
+            ("net.core.somaxconn", true, None),
+            ("kernel.sem", true, None),
+            ("kernel.panic", false, None),
+            ("net/../kernel/panic", false, None),
+            ("net.//.kernel.panic", false, None),
+        ] {
+            let config =
+                SandboxConfig { host_network: on_host, host_ipc: on_host, ..Default::default() };
+            assert_eq!(sysctl_path(name, &config).ok().as_deref(), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The built-in pod network: the bridge `cni0`, its addresses and host ports.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::{Arc, Weak};
+
+use isopod_engine::{Engine, Error, ErrorKind, Result};
+use isopod_network::{
+    Attachment, Bridge, ContainerPort, Fabric, GatewayMode, Mac, Namespace, Publication,
+    PublishRequest, Subnet, Watch, Zone,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::Sandbox;
+
+const BRIDGE: &str = "cni0";
+
+/// The journal's record `pod-network`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Cidrs {
+    /// This node's, one for each family.
+    pub(crate) node: Vec<Subnet>,
+    /// Those of the whole cluster.
+    pub(crate) cluster: Vec<Subnet>,
+}
+
+/// The bridge and its rules, in a table apart from Docker's networks.
+#[derive(Debug)]
+pub(crate) struct Network {
+    fabric: Fabric,
+    bridge: Bridge,
+}
+
+impl Network {
+    /// Creates or repairs the bridge and the rules for the sandboxes that are ready.
+    pub(crate) fn open(engine: &Engine, cidrs: &Cidrs, all: &[Arc<Sandbox>]) -> Result<Arc<Self>> {
+        enable_bridge_netfilter();
+        let config = engine.config();
+        // The bridge is the node's, whichever data root has pods on it.
+        let fabric = Fabric::new("pods", "isopod-pods", config.exec_root.join("pod-network"))
+            .with_firewall_mode(config.network.firewall_mode)
+            .for_cluster(cidrs.cluster.clone());
+        let gateway = |cidr: &Subnet| cidr.with_address(cidr.with_bits(cidr.first() + 1));
+        let bridge = Bridge {
+            // Other CIDRs make it another network, whose old bridge `reconcile` removes.
+            network_id: Vec::from_iter(cidrs.node.iter().map(Subnet::to_string)).join(","),
+            addresses: cidrs.node.iter().map(gateway).collect(),
+            mtu: None,
+            icc: true,
+            zone: Zone {
+                bridge: BRIDGE.into(),
+                subnets: cidrs.node.clone(),
+                internal: false,
+                masquerade: true,
+                source_v4: None,
+                source_v6: None,
+                gateway_v4: GatewayMode::NatUnprotected,
+                gateway_v6: GatewayMode::NatUnprotected,
+            },
+        };
+        let ready = || all.iter().filter(|sandbox| sandbox.ready && sandbox.cni.is_none());
+        let ports: BTreeMap<_, _> =
+            ready().map(|one| (one.host_interface(), BRIDGE.into())).collect();
+        let published: Vec<_> = ready().flat_map(|one| one.published.iter().copied()).collect();
+        fabric.retake(&published);
+        let bridges = std::slice::from_ref(&bridge);
+        fabric.reconcile(bridges, bridges, &ports, &published)?;
+        let network = Arc::new(Self { fabric, bridge });
+        let watched = Arc::downgrade(&network);
+        std::thread::spawn(move || {
+            if let Err(error) = watch_rules(&watched) {
+                tracing::warn!(%error, "cannot watch the pods' firewall rules");
+            }
+        });
+        Ok(network)
+    }
+
+    /// Chooses a free address in each CIDR. Addresses rotate, so that connection tracking and
+    /// stale endpoints do not lead to a new pod.
+    pub(crate) fn allocate(&self, all: &[Arc<Sandbox>], cursor: &mut u128) -> Result<Vec<Subnet>> {
+        let start = *cursor;
+        let mut addresses = Vec::new();
+        for cidr in &self.bridge.zone.subnets {
+            // The network address, the gateway and the broadcast address are reserved.
+            let size = (cidr.last() - cidr.first()).saturating_sub(2);
+            let at = |turn: u128| cidr.with_address(cidr.with_bits(cidr.first() + 2 + turn % size));
+            let is_free = |turn: &u128| !all.iter().any(|one| one.addresses.contains(&at(*turn)));
+            let turn = (start..start.saturating_add(size)).find(is_free).ok_or_else(|| {
+                Error::new(
+                    ErrorKind::Conflict,
+                    format!("no IP addresses available in range {cidr}"),
+                )
+            })?;
+            *cursor = turn + 1;
+            addresses.push(at(turn));
+        }
+        Ok(addresses)
+    }
+
+    /// Reserves the sandbox's host ports.
+    pub(crate) fn take_ports(&self, sandbox: &Sandbox) -> Result<Vec<Publication>> {
+        let requests = sandbox.config.ports.iter().map(|port| {
+            let pairs = sandbox.addresses.iter().filter_map(|pod| {
+                let any: IpAddr = if pod.is_v6() {
+                    Ipv6Addr::UNSPECIFIED.into()
+                } else {
+                    Ipv4Addr::UNSPECIFIED.into()
+                };
+                let host = port.host_ip.unwrap_or(any);
+                (host.is_ipv6() == pod.is_v6()).then_some((host, pod.address()))
+            });
+            PublishRequest {
+                addresses: pairs.collect(),
+                host_ports: Some(port.host_port..=port.host_port),
+                port: ContainerPort { port: port.container_port, protocol: port.protocol },
+            }
+        });
+        Ok(self.fabric.ports.take(&requests.collect::<Vec<_>>())?)
+    }
+
+    /// Gives the namespace its `eth0` and publishes the host ports.
+    pub(crate) fn attach(&self, sandbox: &Sandbox, namespace: &Namespace) -> Result<()> {
+        // A MAC address that follows from the IP address keeps neighbours' caches right.
+        let mac = match sandbox.addresses.first().map(Subnet::address) {
+            Some(IpAddr::V4(address)) => Mac::of_address(address),
+            _ => Mac::local(isopod_base::id::random_bytes()),
+        };
+        let attachment = Attachment {
+            host_name: sandbox.host_interface(),
+            name: "eth0".into(),
+            mac,
+            addresses: sandbox.addresses.clone(),
+            gateways: self.bridge.addresses.iter().map(Subnet::address).collect(),
+        };
+        self.fabric.attach(namespace, &self.bridge, &attachment)?;
+        Ok(self.fabric.publish(&sandbox.published)?)
+    }
+
+    /// Undoes [`Self::attach`] and [`Self::take_ports`], as far as they were done.
+    pub(crate) fn detach(&self, sandbox: &Sandbox) -> Result<()> {
+        self.fabric.withdraw(&sandbox.published)?;
+        self.fabric.ports.release(&sandbox.published);
+        Ok(self.fabric.detach(&sandbox.host_interface())?)
+    }
+}
+
+/// Services and NetworkPolicy need bridged packets to pass netfilter.
+fn enable_bridge_netfilter() {
+    let directory = std::path::Path::new("/proc/sys/net/bridge");
+    if !directory.exists() {
+        let _ = std::process::Command::new("modprobe").arg("br_netfilter").output();
+    }
+    let _ = std::fs::write(directory.join("bridge-nf-call-ip6tables"), "1");
+    if let Err(error) = std::fs::write(directory.join("bridge-nf-call-iptables"), "1") {
+        tracing::warn!(%error, "no br_netfilter: NetworkPolicy does not apply between this node's pods");
+    }
+}
+
+/// Restores the rules after a reload of the host's firewall.
+fn watch_rules(network: &Weak<Network>) -> isopod_network::Result<()> {
+    let watch = Watch::open()?;
+    loop {
+        let changed = watch.wait()?;
+        let Some(network) = network.upgrade() else { return Ok(()) };
+        if changed && let Err(error) = network.fabric.repair() {
+            tracing::error!(error = %isopod_base::chain(&error), "cannot restore the pods' rules");
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! The sandboxes of an engine: creation, teardown and recovery.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use isopod_base::times::Timestamp;
+use isopod_engine::{Engine, Error, ErrorKind, Result};
+use isopod_journal::Batch;
+use isopod_network::{Namespace, Subnet};
+
+use crate::network::{Cidrs, Network};
+use crate::{Sandbox, SandboxConfig, cni, failed, namespaces};
+
+const PREFIX: &str = "sandbox/";
+const NETWORK_KEY: &str = "pod-network";
+const FORMATS: &[(&str, u32)] = &[("sandbox", 1)];
+
+/// The sandboxes of an engine. The caller runs one operation at a time on each sandbox.
+#[derive(Debug)]
+pub struct Pods {
+    engine: Arc<Engine>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    sandboxes: BTreeMap<String, Arc<Sandbox>>,
+    /// Sandboxes that are being created. They hold their names and addresses, but are not listed.
+    pending: BTreeMap<String, Arc<Sandbox>>,
+    cidrs: Cidrs,
+    network: Option<Arc<Network>>,
+    /// Where the search for a free address begins.
+    cursor: u128,
+}
+
+impl State {
+    fn all(&self) -> Vec<Arc<Sandbox>> {
+        self.sandboxes.values().chain(self.pending.values()).cloned().collect()
+    }
+
+    fn network(&mut self, engine: &Engine) -> Result<Arc<Network>> {
+        if let Some(network) = &self.network {
+            return Ok(Arc::clone(network));
+        }
+        if self.cidrs.node.is_empty() {
+            return Err(Error::new(ErrorKind::Conflict, "the node has no pod CIDR yet"));
+        }
+        Ok(Arc::clone(self.network.insert(Network::open(engine, &self.cidrs, &self.all())?)))
+    }
+}
+
+impl Pods {
+    /// Loads the records. A sandbox that a crash or a reboot left incomplete is not ready.
+    pub fn open(engine: Arc<Engine>) -> Result<Self> {
+        let journal = Arc::clone(engine.journal());
+        journal.declare_formats(FORMATS)?;
+        let pods = Self { engine, state: Mutex::default() };
+        let mut state = pods.lock();
+        if let Some(bytes) = journal.get(NETWORK_KEY) {
+            state.cidrs = serde_json::from_slice(&bytes).map_err(failed("read the pod CIDRs"))?;
+        }
+        for (key, bytes) in journal.scan(PREFIX) {
+            let mut sandbox: Sandbox =
+                serde_json::from_slice(&bytes).map_err(failed(format!("read the record {key}")))?;
+            let directory = pods.directory(&sandbox.id);
+            sandbox.ready = !sandbox.stopped && namespaces::is_intact(&directory, &sandbox);
+            sandbox.init = namespaces::running_init(&directory);
+            if !sandbox.ready {
+                // Another sandbox may have these ports by the time this one is stopped.
+                sandbox.published.clear();
+            }
+            state.sandboxes.insert(sandbox.id.clone(), Arc::new(sandbox));
+        }
+        let on_bridge =
+            |one: &Arc<Sandbox>| one.ready && one.cni.is_none() && !one.addresses.is_empty();
+        if state.sandboxes.values().any(on_bridge)
+            && let Err(error) = state.network(&pods.engine)
+        {
+            tracing::error!(error = %error.full_message(), "failed to restore the pod network");
+        }
+        drop(state);
+        Ok(pods)
+    }
+
+    /// Sets this node's pod CIDRs and those of the whole cluster, and creates the bridge.
+    pub fn set_pod_cidrs(&self, node: Vec<Subnet>, cluster: Vec<Subnet>) -> Result<()> {
+        if let Some(small) = node.iter().find(|cidr| cidr.last() - cidr.first() < 3) {
+            let message = format!("the pod CIDR {small} has no room for a pod");
+            return Err(Error::new(ErrorKind::InvalidParameter, message));
+        }
+        let cidrs = Cidrs { node: node.iter().map(Subnet::network).collect(), cluster };
+        let mut state = self.lock();
+        if state.cidrs != cidrs {
+            let bytes = serde_json::to_vec(&cidrs).expect("plain data");
+            self.engine.journal().commit(Batch::new().put(NETWORK_KEY, bytes))?;
+            if state.cidrs.node != cidrs.node {
+                // Their addresses lead nowhere now, so the agent has to create them again.
+                for one in state.sandboxes.values_mut() {
+                    Arc::make_mut(one).ready &= one.cni.is_some() || one.addresses.is_empty();
+                }
+            }
+            (state.cidrs, state.network) = (cidrs, None);
+        }
+        if cni::configured()?.is_none() {
+            state.network(&self.engine)?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless a pod can be given a network.
+    pub fn check_network(&self) -> Result<()> {
+        if cni::configured()?.is_none() && self.lock().cidrs.node.is_empty() {
+            let message = "the node has neither a pod CIDR nor a CNI configuration";
+            return Err(Error::new(ErrorKind::Conflict, message));
+        }
+        Ok(())
+    }
+
+    /// Creates a sandbox and returns its id.
+    pub fn run(&self, config: SandboxConfig) -> Result<String> {
+        for name in config.sysctls.keys() {
+            namespaces::sysctl_path(name, &config)?;
+        }
+        let mut sandbox = self.reserve(config)?;
+        let outcome = self.set_up(&mut sandbox);
+        // The record of a failed teardown stays, so that the client can stop and remove it.
+        let undone = outcome.is_err()
+            && self.tear_down(&sandbox).and_then(|()| self.delete_record(&sandbox.id)).is_ok();
+        let id = sandbox.id.clone();
+        let mut state = self.lock();
+        state.pending.remove(&id);
+        if !undone {
+            state.sandboxes.insert(id.clone(), Arc::new(sandbox));
+        }
+        outcome.map(|()| id)
+    }
+
+    /// Takes the sandbox's name, addresses and host ports, in memory.
+    fn reserve(&self, config: SandboxConfig) -> Result<Sandbox> {
+        let mut sandbox = Sandbox {
+            id: isopod_base::id::full(),
+            created_at_ns: i64::try_from(Timestamp::now().nanos()).unwrap_or(i64::MAX),
+            cni: if config.host_network { None } else { cni::configured()? },
+            config,
+            ..Sandbox::default()
+        };
+        let name = |Sandbox { config, .. }: &Sandbox| {
+            format!("{}_{}_{}_{}", config.name, config.namespace, config.uid, config.attempt)
+        };
+        let mut state = self.lock();
+        let (all, own) = (state.all(), name(&sandbox));
+        if let Some(other) = all.iter().find(|other| name(other) == own) {
+            let message = format!("sandbox name {own:?} is reserved for {:?}", other.id);
+            return Err(Error::new(ErrorKind::Conflict, message));
+        }
+        if !sandbox.config.host_network && sandbox.cni.is_none() {
+            let network = state.network(&self.engine)?;
+            sandbox.addresses = network.allocate(&all, &mut state.cursor)?;
+            sandbox.published = network.take_ports(&sandbox)?;
+        }
+        state.pending.insert(sandbox.id.clone(), Arc::new(sandbox.clone()));
+        Ok(sandbox)
+    }
+
+    fn set_up(&self, sandbox: &mut Sandbox) -> Result<()> {
+        self.commit(sandbox)?;
+        let directory = self.directory(&sandbox.id);
+        let program = self.engine.sealed_program();
+        let namespace = namespaces::create(&directory, &sandbox.config, &program)?;
+        if let Some(mut attachment) = sandbox.cni.clone() {
+            sandbox.addresses = attachment.add(sandbox, &directory.join("net"))?;
+            sandbox.cni = Some(attachment);
+            self.commit(sandbox)?;
+        } else if let Some(namespace) = namespace {
+            let network = self.lock().network(&self.engine)?;
+            network.attach(sandbox, &namespace)?;
+        }
+        namespaces::mark_ready(&directory)?;
+        sandbox.init = namespaces::running_init(&directory);
+        sandbox.ready = true;
+        Ok(())
+    }
+
+    /// Releases a sandbox's network and namespaces. Its containers must have stopped.
+    pub fn stop(&self, id: &str) -> Result<()> {
+        let mut sandbox = Sandbox::clone(&*self.find(id)?);
+        if sandbox.stopped {
+            return Ok(());
+        }
+        sandbox.ready = false;
+        self.lock().sandboxes.insert(sandbox.id.clone(), Arc::new(sandbox.clone()));
+        self.tear_down(&sandbox)?;
+        sandbox.stopped = true;
+        sandbox.addresses.clear();
+        sandbox.published.clear();
+        self.commit(&sandbox)?;
+        self.lock().sandboxes.insert(sandbox.id.clone(), Arc::new(sandbox));
+        Ok(())
+    }
+
+    /// Stops and forgets a sandbox. Its containers must have been removed.
+    pub fn remove(&self, id: &str) -> Result<()> {
+        let id = self.find(id)?.id.clone();
+        self.stop(&id)?;
+        self.delete_record(&id)?;
+        self.lock().sandboxes.remove(&id);
+        Ok(())
+    }
+
+    fn tear_down(&self, sandbox: &Sandbox) -> Result<()> {
+        let directory = self.directory(&sandbox.id);
+        let network = self.lock().network.clone();
+        if let Some(attachment) = &sandbox.cni {
+            let pin = directory.join("net");
+            let netns = Namespace::mounted_at(&pin)?.map(|_| pin).unwrap_or_default();
+            attachment.delete(sandbox, &netns)?;
+        } else if let Some(network) = network.filter(|_| !sandbox.config.host_network) {
+            network.detach(sandbox)?;
+        }
+        namespaces::remove(&directory)
+    }
+
+    /// Finds a sandbox by its id or a unique prefix of it.
+    pub fn find(&self, id: &str) -> Result<Arc<Sandbox>> {
+        let state = self.lock();
+        let mut matches =
+            state.sandboxes.range(id.to_owned()..).take_while(|(key, _)| key.starts_with(id));
+        match (matches.next(), matches.next()) {
+            (Some((_, sandbox)), None) if !id.is_empty() => Ok(observed(sandbox)),
+            _ => Err(Error::new(ErrorKind::NotFound, format!("sandbox {id:?} not found"))),
+        }
+    }
+
+    /// Lists the sandboxes.
+    pub fn list(&self) -> Vec<Arc<Sandbox>> {
+        self.lock().sandboxes.values().map(observed).collect()
+    }
+
+    /// The directory that holds `net`, `uts`, `ipc`, `pid`, `shm`, `hostname`, `hosts` and
+    /// `resolv.conf` of a ready sandbox.
+    pub fn directory(&self, id: &str) -> PathBuf {
+        self.engine.config().exec_root.join("pods").join(id)
+    }
+
+    fn commit(&self, sandbox: &Sandbox) -> Result<()> {
+        let bytes = serde_json::to_vec(sandbox).expect("plain data");
+        Ok(self
+            .engine
+            .journal()
+            .commit(Batch::new().put(format!("{PREFIX}{}", sandbox.id), bytes))?)
+    }
+
+    fn delete_record(&self, id: &str) -> Result<()> {
+        Ok(self.engine.journal().commit(Batch::new().delete(format!("{PREFIX}{id}")))?)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A sandbox whose init has died is not ready: no process can join its PID namespace.
+fn observed(sandbox: &Arc<Sandbox>) -> Arc<Sandbox> {
+    let has_died = |(pid, ticks)| isopod_supervisor::start_ticks(pid) != Some(ticks);
+    if sandbox.ready && sandbox.init.is_some_and(has_died) {
+        return Arc::new(Sandbox { ready: false, ..Sandbox::clone(sandbox) });
+    }
+    Arc::clone(sandbox)
+}
