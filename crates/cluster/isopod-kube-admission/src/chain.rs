@@ -53,6 +53,7 @@ const PLUGINS: &[Plugin] = &[
     Plugin { mutate: classes::set_ingress_class, ..plugin("DefaultIngressClass") },
     // These do IO, so the server runs them itself after each phase.
     plugin("MutatingAdmissionWebhook"),
+    plugin("ValidatingAdmissionPolicy"),
     plugin("ValidatingAdmissionWebhook"),
     plugin("ResourceQuota"),
 ];
@@ -98,25 +99,6 @@ impl Chain {
 
     /// Runs the validating phase on a valid object.
     pub fn validate(&self, request: &Request<'_>, object: &Value) -> Result<(), Refusal> {
-        self.0.iter().try_for_each(|plugin| (plugin.validate)(request, object))?;
-        warn_of_cel(request, object);
-        Ok(())
+        self.0.iter().try_for_each(|plugin| (plugin.validate)(request, object))
     }
-}
-
-/// Warns of the objects whose CEL expressions would be ignored.
-fn warn_of_cel(request: &Request<'_>, object: &Value) {
-    let has_conditions =
-        || crate::items(&object["webhooks"]).iter().any(|hook| !hook["matchConditions"].is_null());
-    let consequence = match request.kind {
-        kind if !request.writes(kind) => return,
-        "ValidatingAdmissionPolicy" | "ValidatingAdmissionPolicyBinding" => {
-            "this policy is stored but not enforced"
-        }
-        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" if has_conditions() => {
-            "the webhook is called regardless of its matchConditions"
-        }
-        _ => return,
-    };
-    request.context.warn(format!("isopod does not evaluate CEL yet: {consequence}"));
 }

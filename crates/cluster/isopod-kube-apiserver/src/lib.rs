@@ -39,6 +39,7 @@ mod notices;
 mod openapi;
 mod outbound;
 mod pipeline;
+mod policies;
 mod registry;
 mod request;
 mod serve;

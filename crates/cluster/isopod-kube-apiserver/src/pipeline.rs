@@ -207,11 +207,7 @@ impl Server {
             Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), &info.query)?;
         let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
         let call = Call { warnings: warnings.clone(), ..call };
-        call.served
-            .strategy
-            .request_warnings(info.verb)
-            .into_iter()
-            .for_each(|text| warnings.add(text));
+        call.served.strategy.deprecation_warning().into_iter().for_each(|text| warnings.add(text));
         let input = exchange.input().await?;
         let Exchange { info, parts, .. } = &*exchange;
         let response = self.dispatch(call, info, &input, encoder).await?;

@@ -28,6 +28,8 @@ pub(crate) struct Served {
     pub(crate) collection: String,
     /// `None` for a custom resource.
     pub(crate) builtin: Option<&'static Resource>,
+    /// The webhook that converts a custom resource between versions.
+    pub(crate) conversion: Option<crate::custom::Conversion>,
     pub(crate) strategy: Box<dyn Strategy>,
 }
 
@@ -49,6 +51,7 @@ impl Served {
             subresources: resource.subresources.clone(),
             collection: qualified(resource.plural, resource.storage().group),
             builtin: Some(resource),
+            conversion: None,
             strategy: Box::new(Builtin(resource)),
         }
     }

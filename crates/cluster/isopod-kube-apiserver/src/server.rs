@@ -27,6 +27,7 @@ pub struct Server {
     pub(crate) definitions: Definitions,
     pub(crate) documents: Documents,
     pub(crate) extensions: Extensions,
+    pub(crate) programs: crate::policies::Programs,
     pub(crate) flow_control: FlowControl,
     pub(crate) metrics: Metrics,
     /// Held while a Service is allocated and stored, so that local writers do not conflict.
@@ -46,6 +47,7 @@ impl Server {
             definitions: Definitions::default(),
             documents: Documents::default(),
             extensions: Extensions::default(),
+            programs: Default::default(),
             metrics: Metrics::default(),
             allocation: Mutex::new(()),
             stopping: watch::Sender::new(false),

@@ -39,9 +39,9 @@ pub(crate) trait Strategy: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the warnings for every request with this verb.
-    fn request_warnings(&self, _verb: &str) -> Vec<String> {
-        Vec::new()
+    /// Returns the warning for every request to a deprecated version.
+    fn deprecation_warning(&self) -> Option<String> {
+        None
     }
 
     /// Whether [`Self::read_stored`] would leave every stored object as it is. If so, stored

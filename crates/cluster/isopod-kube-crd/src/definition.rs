@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::pattern::Patterns;
 use crate::status::{APPROVAL_ANNOTATION, has_condition, is_protected};
 use crate::structural::{any_node, validate_schema};
-use crate::{RULES, formats, items, json_path, member_schema, text};
+use crate::{formats, items, json_path, member_schema, text};
 
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const ONE_STORAGE_VERSION: &str = "must have exactly one version marked as storage version";
@@ -236,9 +236,16 @@ fn conversion(definition: &Value, errors: &mut Vec<FieldError>) {
         (false, true) => {
             errors.push(at.forbidden("should not be set when strategy is not set to Webhook"))
         }
-        (true, true) if items(&definition["status"]["storedVersions"]).len() > 1 => {
-            let detail = "isopod does not call conversion webhooks, so it cannot read objects of more than one stored version";
-            errors.push(path.child("strategy").forbidden(detail));
+        (true, true) => {
+            let versions = &conversion["webhook"]["conversionReviewVersions"];
+            let at = path.child("conversionReviewVersions");
+            if versions.is_null() {
+                errors.push(at.required(""));
+            } else if !items(versions).iter().any(|version| version == "v1" || version == "v1beta1")
+            {
+                errors
+                    .push(at.invalid(versions.clone(), "must include at least one of v1, v1beta1"));
+            }
         }
         _ => {}
     }
@@ -279,14 +286,7 @@ pub fn definition_warnings(definition: &Value) -> Vec<String> {
         versions.iter().any(|version| any_node(&version["schema"]["openAPIV3Schema"], predicate))
     };
     let mut warnings = Vec::new();
-    if has(&|schema| schema.get(RULES).is_some()) {
-        warnings.push(rules_warning(name));
-    }
-    if spec["conversion"]["strategy"] == "Webhook" && versions.len() > 1 {
-        warnings.push(format!(
-            "isopod does not call conversion webhooks: only the storage version of {name} is served"
-        ));
-    }
+
     for format in
         formats::UNCHECKED.iter().filter(|format| has(&|schema| schema["format"] == **format))
     {
@@ -294,8 +294,4 @@ pub fn definition_warnings(definition: &Value) -> Vec<String> {
             .push(format!("isopod does not check the string format {format:?}, which {name} uses"));
     }
     warnings
-}
-
-pub(crate) fn rules_warning(name: &str) -> String {
-    format!("isopod does not evaluate CEL: the {RULES} rules of {name} are not enforced")
 }

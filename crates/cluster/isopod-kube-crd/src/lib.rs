@@ -1,7 +1,6 @@
 //! CustomResourceDefinitions: their validation and status, and the schemas of custom resources.
 //!
-//! Everything here is a pure function on JSON objects. CEL rules are not evaluated and conversion
-//! webhooks are not called; both cause warnings.
+//! Everything here is a pure function on JSON objects. The server calls conversion webhooks.
 //!
 //! ```
 //! use isopod_kube_crd::Version;
@@ -24,6 +23,7 @@ mod formats;
 mod json_path;
 mod pattern;
 mod prune;
+mod rules;
 mod scale;
 mod status;
 mod structural;

@@ -46,6 +46,9 @@ pub(crate) fn validate_schema(
     let mut checker = Checker { patterns, errors: Vec::new() };
     checker.root(schema, path);
     checker.node(schema, path, "at the root");
+    if checker.errors.is_empty() {
+        crate::rules::check_rules(schema, path, None, &mut checker.errors);
+    }
     checker.errors
 }
 

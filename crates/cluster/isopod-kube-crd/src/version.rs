@@ -1,18 +1,17 @@
 //! One version of a custom resource: the rules for its objects.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use isopod_kube_kinds::{names, validate_metadata};
 use isopod_kube_schema::{DecodeError, FieldError, FieldPath};
 use serde_json::Value;
 
-use crate::definition::rules_warning;
 use crate::pattern::Patterns;
 use crate::prune::{prune, set_defaults};
-use crate::structural::any_node;
+use crate::rules::Rules;
 use crate::validate::validate;
-use crate::{RULES, items, members, text};
+use crate::{items, members, text};
 
 /// One entry of a valid definition's `spec.versions`.
 #[derive(Debug, Clone)]
@@ -23,19 +22,19 @@ pub struct Version {
 
 #[derive(Debug)]
 struct Definition {
-    name: String,
     spec: Value,
     patterns: Patterns,
+    /// The rules of each version, which its first write compiles.
+    rules: Vec<OnceLock<Rules>>,
 }
 
 impl Version {
     /// Returns the versions of a definition.
     pub fn all(definition: &Value) -> Vec<Self> {
-        let name = text(&definition["metadata"]["name"]).to_owned();
         let definition = Arc::new(Definition {
-            name,
             spec: definition["spec"].clone(),
             patterns: Patterns::default(),
+            rules: items(&definition["spec"]["versions"]).iter().map(|_| OnceLock::new()).collect(),
         });
         let indexes = 0..items(&definition.spec["versions"]).len();
         indexes.map(|index| Self { definition: Arc::clone(&definition), index }).collect()
@@ -65,10 +64,16 @@ impl Version {
         self.spec()["storage"] == true
     }
 
-    /// Returns whether clients may use it. A version that needs a conversion webhook is not served.
+    /// Returns whether clients may use it.
     pub fn is_served(&self) -> bool {
         self.spec()["served"] == true
-            && (self.is_storage() || self.definition.spec["conversion"]["strategy"] != "Webhook")
+    }
+
+    /// Returns the definition's `conversion.webhook`, and the `apiVersion` of stored objects.
+    pub fn conversion_webhook(&self) -> Option<(Value, String)> {
+        let conversion =
+            Some(&self.definition.spec["conversion"]).filter(|own| own["strategy"] == "Webhook")?;
+        Some((conversion["webhook"].clone(), self.sibling(Self::is_storage)?.api_version()))
     }
 
     /// Returns whether it has the subresource `status` or `scale`.
@@ -132,13 +137,9 @@ impl Version {
             &FieldPath::default(),
         ));
         errors.extend(self.validate_replicas(new));
+        let rules = self.definition.rules[self.index].get_or_init(|| Rules::new(self.schema()));
+        rules.validate(self.schema(), new, old, &mut errors);
         errors
-    }
-
-    /// Returns the warning for every write, if the schema has rules that are not enforced.
-    pub fn rules_warning(&self) -> Option<String> {
-        any_node(self.schema(), &|schema| schema.get(RULES).is_some())
-            .then(|| rules_warning(&self.definition.name))
     }
 
     /// Returns the warning for every request, if the version is deprecated.

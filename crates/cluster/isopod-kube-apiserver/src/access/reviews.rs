@@ -38,6 +38,11 @@ impl Server {
                 ..User::default()
             },
         };
+        Ok(self.answer_access(&user, spec))
+    }
+
+    /// Returns the status of an access review's spec.
+    pub(crate) fn answer_access(&self, user: &User, spec: &Value) -> Value {
         let (url, resource) = (spec.get("nonResourceAttributes"), &spec["resourceAttributes"]);
         let requirements = items(&resource["fieldSelector"]["requirements"]);
         let node = requirements.iter().find(|term| {
@@ -55,8 +60,8 @@ impl Server {
             name: string(&resource["name"]),
             path: url.map(|url| string(&url["path"])),
         };
-        let decision = self.decide(&user, &action);
-        Ok(json!({"allowed": decision.allowed, "reason": decision.reason}))
+        let decision = self.decide(user, &action);
+        json!({"allowed": decision.allowed, "reason": decision.reason})
     }
 
     fn review_rules(&self, call: &Call, spec: &Value) -> Result<Value> {

@@ -1,6 +1,7 @@
 //! Custom resources: keeps the registry equal to the stored CustomResourceDefinitions.
 
 mod controller;
+mod conversion;
 mod strategy;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use isopod_kube_storage::{Key, Object};
 use serde_json::Value;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
+pub(crate) use self::conversion::Conversion;
 use crate::call::Call;
 use crate::decode::text;
 use crate::registry::Served;

@@ -6,6 +6,7 @@ use isopod_kube_patch::Schema;
 use isopod_kube_schema::{DecodeError, FieldError};
 use serde_json::Value;
 
+use super::Conversion;
 use crate::Result;
 use crate::decode::text;
 use crate::registry::Served;
@@ -47,13 +48,15 @@ pub(super) fn served(definition: &Value, version: Version) -> Served {
             .collect(),
         collection: text(definition, "name").to_owned(),
         builtin: None,
-        strategy: Box::new(Custom { rules_warning: version.rules_warning(), version }),
+        conversion: version
+            .conversion_webhook()
+            .map(|(webhook, stored_version)| Conversion { webhook, stored_version }),
+        strategy: Box::new(Custom { version }),
     }
 }
 
 struct Custom {
     version: Version,
-    rules_warning: Option<String>,
 }
 
 impl Strategy for Custom {
@@ -85,10 +88,8 @@ impl Strategy for Custom {
         self.version.validate(new, old)
     }
 
-    fn request_warnings(&self, verb: &str) -> Vec<String> {
-        let rules =
-            self.rules_warning.clone().filter(|_| matches!(verb, "create" | "update" | "patch"));
-        rules.into_iter().chain(self.version.deprecation_warning()).collect()
+    fn deprecation_warning(&self) -> Option<String> {
+        self.version.deprecation_warning()
     }
 
     fn serves_stored_form(&self) -> bool {

@@ -71,8 +71,11 @@ impl Server {
         let mut metadata = json!({"resourceVersion": page.revision.to_string()});
         let mut rest = page.objects.into_iter();
         let limit = limit.map_or(usize::MAX, |limit| limit as usize);
-        let objects: Vec<_> =
+        let mut objects: Vec<_> =
             rest.by_ref().filter(|object| filter.matches(object)).take(limit).collect();
+        if call.served.conversion.is_some() {
+            self.convert_stored(&call.served, objects.iter_mut().collect()).await?;
+        }
         if let Some(last) = objects.last().filter(|_| rest.len() > 0) {
             metadata["continue"] = encode_token(page.revision, last.path()).into();
             if !filter.has_selectors() {

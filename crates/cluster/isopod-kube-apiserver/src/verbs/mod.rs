@@ -49,7 +49,7 @@ impl Server {
             ("watch", _) => self.watch(&call, query, encoder).await?,
             ("get", subresource) => {
                 self.reach(list::resource_version(query)?).await?;
-                let object = self.storage.get(&call.key()).ok_or_else(|| call.not_found())?;
+                let object = self.cached(&call).await?.ok_or_else(|| call.not_found())?;
                 match subresource {
                     "scale" => {
                         encoder.value(200, &call.served.strategy.scale(&call.served.view(&object))?)
@@ -104,7 +104,13 @@ impl Server {
     /// Returns the current version of the call's object.
     async fn load(&self, call: &Call) -> Result<Option<Arc<Object>>> {
         self.storage.sync().await?;
-        Ok(self.storage.get(&call.key()))
+        self.cached(call).await
+    }
+
+    async fn cached(&self, call: &Call) -> Result<Option<Arc<Object>>> {
+        let mut object = self.storage.get(&call.key());
+        self.convert_stored(&call.served, object.iter_mut().collect()).await?;
+        Ok(object)
     }
 
     /// The last steps of a create or an update: allocation, validation, validating admission and
@@ -145,7 +151,10 @@ impl Server {
 
     fn validate(&self, call: &Call, object: &Value, old: Option<&Value>) -> Result<()> {
         let served = &call.served;
-        let errors = served.strategy.validate(&call.subresource, object, old);
+        let mut errors = served.strategy.validate(&call.subresource, object, old);
+        if served.group == "admissionregistration.k8s.io" && call.subresource.is_empty() {
+            errors.extend(self.programs.check(object));
+        }
         if !errors.is_empty() {
             return Err(ApiError::invalid(
                 &served.group,
@@ -180,7 +189,7 @@ impl Server {
         let expected = old.map_or(0, |(stored, _)| stored.revision);
         let is_released = old.is_some_and(|(_, old)| delete::is_released(call, &object, old));
         let is_unchanged = old.is_some_and(|(_, old)| update::keep_if_equivalent(&mut object, old));
-        call.served.strategy.write_stored(&mut object);
+        let object = self.convert_for_storage(&call.served, object).await?;
         if exceeds_depth(&object, STORED_DEPTH_MAX) {
             return Err(ApiError::bad_request(format!(
                 "the object is nested deeper than {STORED_DEPTH_MAX} levels"
@@ -210,7 +219,11 @@ impl Server {
         };
         match result {
             Err(StorageError::Conflict) => Ok(None),
-            result => Ok(Some(result?)),
+            result => {
+                let mut stored = result?;
+                self.convert_stored(&call.served, vec![&mut stored]).await?;
+                Ok(Some(stored))
+            }
         }
     }
 }

@@ -75,6 +75,8 @@ impl Server {
                 ..Range::default()
             })?;
             (initial, revision) = (page.objects, page.revision);
+            initial.retain(|object| filter.matches(object));
+            self.convert_stored(&call.served, initial.iter_mut().collect()).await?;
         }
         let timeout_s = match query.integer("timeoutSeconds")? {
             Some(seconds @ 1..) => (seconds as u64).min(TIMEOUT_MAX_S),
@@ -139,9 +141,9 @@ impl Watcher {
             }
             tokio::select! {
                 biased;
-                () = &mut self.timer => self.tick(&mut out),
+                () = &mut self.timer => self.tick(&mut out).await,
                 events = self.cursor.next() => match events {
-                    Ok(events) => self.events = events.into_iter(),
+                    Ok(events) => self.events = self.convert(events, &mut out).await.into_iter(),
                     Err(_) => {
                         let (version, current) = (self.cursor.revision(), self.server.storage.revision());
                         let error = ApiError::expired(format!("too old resource version: {version} ({current})"));
@@ -154,13 +156,27 @@ impl Watcher {
         }
     }
 
+    /// Passes events through the conversion webhook, if there is one. A failure ends the watch.
+    async fn convert(&mut self, mut events: Vec<Event>, out: &mut Vec<u8>) -> Vec<Event> {
+        if self.served.conversion.is_none() {
+            return events;
+        }
+        let objects = events
+            .iter_mut()
+            .flat_map(|event| event.previous.iter_mut().chain([&mut event.object]))
+            .collect();
+        if let Err(error) = Box::pin(self.server.convert_stored(&self.served, objects)).await {
+            self.encoder.frame(out, "ERROR", &error.status());
+            (self.has_ended, self.allows_bookmarks, events) = (true, false, Vec::new());
+        }
+        events
+    }
+
     /// Writes initial objects and events until there are no more or the chunk is full.
     fn write_pending(&mut self, out: &mut Vec<u8>) {
         while out.len() < CHUNK_BYTES {
             if let Some(object) = self.initial.next() {
-                if self.filter.matches(&object) {
-                    self.write(out, "ADDED", &object);
-                }
+                self.write(out, "ADDED", &object);
             } else if std::mem::take(&mut self.owes_initial_bookmark) {
                 let version = self.cursor.revision().to_string();
                 self.encoder.bookmark(out, json!({"resourceVersion": version, "annotations": {"k8s.io/initial-events-end": "true"}}));
@@ -191,13 +207,14 @@ impl Watcher {
     }
 
     /// Handles the timer: bookmarks, the deadline, and a CRD that changed.
-    fn tick(&mut self, out: &mut Vec<u8>) {
+    async fn tick(&mut self, out: &mut Vec<u8>) {
         let now = Instant::now();
         self.has_ended = now >= self.deadline || !self.server.registry.contains(&self.served);
         if self.has_ended || now >= self.next_bookmark {
             self.next_bookmark = now + BOOKMARK_INTERVAL;
             // Polling moves the cursor past the revisions of other collections.
             if let Ok(events) = self.cursor.poll() {
+                let events = self.convert(events, out).await;
                 events.iter().for_each(|event| self.write_event(out, event));
                 if self.allows_bookmarks {
                     self.encoder.bookmark(

@@ -1,4 +1,4 @@
-//! The rules and selectors that decide whether a webhook sees a write.
+//! The rules and selectors that decide whether a webhook or a policy sees a write.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::Write;
 use crate::Server;
+use crate::access::items;
 use crate::registry::Served;
 
 impl Server {
@@ -18,15 +19,35 @@ impl Server {
         write: Write<'_>,
         object: &Value,
     ) -> Option<Arc<Served>> {
+        hook.get("rules").and_then(|_| self.match_request(hook, "rules", write, object))
+    }
+
+    /// Does the same for anything with selectors and a list of rules. No rules match everything.
+    pub(crate) fn match_request(
+        &self,
+        hook: &Value,
+        list: &str,
+        write: Write<'_>,
+        object: &Value,
+    ) -> Option<Arc<Served>> {
         let (call, all) = (write.call, self.registry.all());
         let equivalents = all.iter().filter(|other| {
             hook["matchPolicy"] == "Equivalent" && other.collection == call.served.collection
         });
-        let rules = hook["rules"].as_array()?;
-        let target = [&call.served]
-            .into_iter()
-            .chain(equivalents)
-            .find(|served| rules.iter().any(|rule| matches(rule, served, write)))?;
+        let name =
+            if call.name.is_empty() { crate::decode::text(object, "name") } else { &call.name };
+        let covers = |list: &str, served: &Served| {
+            items(&hook[list]).iter().any(|rule| {
+                let names = items(&rule["resourceNames"]);
+                matches(rule, served, write)
+                    && (names.is_empty() || names.iter().any(|own| own == name))
+            })
+        };
+        let mut candidates = [&call.served].into_iter().chain(equivalents);
+        if candidates.clone().any(|served| covers("excludeResourceRules", served)) {
+            return None;
+        }
+        let target = candidates.find(|served| hook[list].is_null() || covers(list, served))?;
         let selects = |selector: &str, object: &Value| {
             // A selector that cannot be read must not exempt anything.
             LabelSelector::from_json(&hook[selector])

@@ -138,6 +138,18 @@ impl Server {
         object: &Value,
     ) -> Result<Value> {
         let (name, review) = (&hook["name"], review(hook, target, write, object));
+        match self.meets_conditions(hook, &write.call.user, &review["request"]) {
+            Ok(true) => {}
+            Err(cause) if hook["failurePolicy"] != "Ignore" => {
+                return Err(ApiError::forbidden(
+                    &target.group,
+                    &target.plural,
+                    string(&review["request"]["name"]),
+                    &cause,
+                ));
+            }
+            _ => return Ok(Value::Null),
+        }
         let limit = Duration::from_secs(hook["timeoutSeconds"].as_u64().unwrap_or(10));
         let started = std::time::Instant::now();
         let answer =
@@ -194,7 +206,7 @@ fn convert(call: &Call, object: &Value, from: &Served, to: &Served) -> Value {
     object
 }
 
-fn review(hook: &Value, target: &Served, write: Write<'_>, object: &Value) -> Value {
+pub(crate) fn review(hook: &Value, target: &Served, write: Write<'_>, object: &Value) -> Value {
     let (call, operation) = (write.call, format!("{:?}", write.operation));
     let kind = |served: &Served| {
         let (api_version, kind) = served.body_kind(&call.subresource);

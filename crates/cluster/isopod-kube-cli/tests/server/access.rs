@@ -59,8 +59,11 @@ fn run_script(script: &str) -> Result<()> {
                 let (request, expected) = rest.split_once(" => ").context("no expectation")?;
                 let (path, body) = request.split_once(' ').unwrap_or((request, "null"));
                 let (code, parts) = expected.split_once(' ').unwrap_or((expected, ""));
-                let headers =
+                let mut headers =
                     Vec::from_iter(user.as_deref().map(|name| ("impersonate-user", name)));
+                if user.as_deref().is_some_and(|name| name.starts_with("system:node:")) {
+                    headers.push(("impersonate-group", "system:nodes"));
+                }
                 let (found, answer) = exchange(
                     &api,
                     &format!("{method} {path}"),
@@ -89,6 +92,16 @@ fn rbac_allows_and_denies_as_upstream() -> Result<()> {
 #[test]
 fn admission_changes_and_refuses_as_upstream() -> Result<()> {
     run_script(include_str!("admission.txt"))
+}
+
+#[test]
+fn a_node_reaches_only_its_own_objects() -> Result<()> {
+    run_script(include_str!("nodes.txt"))
+}
+
+#[test]
+fn cel_rules_policies_and_conditions_are_enforced() -> Result<()> {
+    run_script(include_str!("cel.txt"))
 }
 
 /// Returns a token of the service account `app`.

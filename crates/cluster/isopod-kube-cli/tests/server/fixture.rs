@@ -26,7 +26,7 @@ impl Cluster {
             Self { process: None, directory: temp_dir("server")?, url: String::new() };
         std::fs::write(
             cluster.path("config.yaml"),
-            "bind-address: 127.0.0.1\nhttps-listen-port: 0\n",
+            "bind-address: 127.0.0.1\nhttps-listen-port: 0\ndisable-agent: true\ndisable-scheduler: true\ndisable-controller-manager: true\n",
         )?;
         cluster.restart(flags)?;
         Ok(cluster)

@@ -1,0 +1,294 @@
+//! ValidatingAdmissionPolicy, and the match conditions that webhooks share with it.
+
+mod programs;
+
+use isopod_kube_auth::{Cluster, User};
+use isopod_kube_cel::{Evaluator, Value as Cel};
+use isopod_kube_kinds::LabelSelector;
+use isopod_kube_storage::Object;
+use serde_json::{Value, json};
+
+use self::programs::Expressions;
+pub(crate) use self::programs::Programs;
+use crate::access::{items, string};
+use crate::decode::text;
+use crate::webhooks::{Write, review};
+use crate::{ApiError, Result, Server};
+
+const KIND: &str = "ValidatingAdmissionPolicy";
+
+/// The message and the reason of a failed validation.
+type Failure = (String, Value);
+
+impl Server {
+    /// Applies every binding whose policy matches a write.
+    pub(crate) fn enforce_policies(&self, write: Write<'_>, object: &Value) -> Result<()> {
+        let call = write.call;
+        let is_exempt = call.user == User::apiserver()
+            || call.served.is(KIND)
+            || call.served.is("ValidatingAdmissionPolicyBinding");
+        if is_exempt || !self.access.admission.runs(KIND) {
+            return Ok(());
+        }
+        for binding in
+            self.storage.all("validatingadmissionpolicybindings.admissionregistration.k8s.io", "")
+        {
+            let Some(policy) =
+                Cluster::get(self, KIND, "", string(&binding.value()["spec"]["policyName"]))
+            else {
+                continue;
+            };
+            let scope = &binding.value()["spec"]["matchResources"];
+            let target = self.match_request(
+                &policy["spec"]["matchConstraints"],
+                "resourceRules",
+                write,
+                object,
+            );
+            let is_bound = || {
+                scope.is_null()
+                    || self.match_request(scope, "resourceRules", write, object).is_some()
+            };
+            if let Some(target) = target.filter(|_| is_bound()) {
+                let request = review(&Value::Null, &target, write, object)["request"].take();
+                self.apply_binding(&policy, &binding, write, &request)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_binding(
+        &self,
+        policy: &Value,
+        binding: &Object,
+        write: Write<'_>,
+        request: &Value,
+    ) -> Result<()> {
+        let (name, spec, call) = (text(policy, "name"), &binding.value()["spec"], write.call);
+        let deny = |(message, reason): &Failure| {
+            let cause = format!(
+                "{KIND} '{name}' with binding '{}' denied request: {message}",
+                binding.name()
+            );
+            let mut error = ApiError::forbidden(
+                &call.served.group,
+                &call.served.plural,
+                string(&request["name"]),
+                &cause,
+            );
+            (error.code, error.reason) = match string(reason) {
+                "Forbidden" => (403, "Forbidden"),
+                "Unauthorized" => (401, "Unauthorized"),
+                "RequestEntityTooLarge" => (413, "RequestEntityTooLarge"),
+                _ => (422, "Invalid"),
+            };
+            error.details["causes"] = json!([{"message": cause}]);
+            Err(error)
+        };
+        let parameters =
+            match self.parameters(&policy["spec"]["paramKind"], &spec["paramRef"], &call.namespace)
+            {
+                Ok(parameters) => parameters,
+                Err(_) if policy["spec"]["failurePolicy"] == "Ignore" => return Ok(()),
+                Err(cause) => {
+                    return deny(&(format!("failed to configure binding: {cause}"), Value::Null));
+                }
+            };
+        let failures: Vec<_> = parameters
+            .iter()
+            .flat_map(|parameter| self.evaluate_policy(policy, parameter, write, request))
+            .collect();
+        let takes =
+            |action: &str| items(&spec["validationActions"]).iter().any(|own| own == action);
+        if takes("Audit") && !failures.is_empty() {
+            let entry = |(message, _): &Failure| json!({"message": message, "policy": name, "binding": binding.name(), "validationActions": spec["validationActions"]});
+            call.warnings.annotate(
+                "validation.policy.admission.k8s.io/validation_failure",
+                failures.iter().map(entry).collect::<Value>().to_string(),
+            );
+        }
+        for (message, _) in failures.iter().filter(|_| takes("Warn")) {
+            call.warnings.add(format!(
+                "Validation failed for {KIND} '{name}' with binding '{}': {message}",
+                binding.name()
+            ));
+        }
+        failures.first().filter(|_| takes("Deny")).map_or(Ok(()), deny)
+    }
+
+    /// Returns the objects that a binding's `paramRef` selects; one null if there is none to select.
+    fn parameters(
+        &self,
+        kind: &Value,
+        reference: &Value,
+        request_namespace: &str,
+    ) -> std::result::Result<Vec<Value>, String> {
+        if kind.is_null() || reference.is_null() {
+            return Ok(vec![Value::Null]);
+        }
+        let all = self.registry.all();
+        let served = all
+            .iter()
+            .find(|served| kind["apiVersion"] == served.api_version && kind["kind"] == served.kind);
+        let served = served.ok_or_else(|| {
+            format!("failed to find resource referenced by paramKind: {}", kind["kind"])
+        })?;
+        let namespace = if served.namespaced {
+            reference["namespace"].as_str().unwrap_or(request_namespace)
+        } else {
+            ""
+        };
+        if served.namespaced && namespace.is_empty() {
+            return Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".into());
+        }
+        let selector =
+            LabelSelector::from_json(&reference["selector"]).map_err(|error| error.to_string())?;
+        let mut objects = self.storage.all(&served.collection, namespace);
+        objects.retain(|object| {
+            reference["name"].as_str().map_or_else(
+                || selector.matches(|key| object.label(key)),
+                |name| name == object.name(),
+            )
+        });
+        if objects.is_empty() && reference["parameterNotFoundAction"] == "Deny" {
+            return Err(
+                "no params found for policy binding with `Deny` parameterNotFoundAction".into()
+            );
+        }
+        Ok(objects.iter().map(|object| served.view(object)).collect())
+    }
+
+    fn evaluate_policy(
+        &self,
+        policy: &Value,
+        parameter: &Value,
+        write: Write<'_>,
+        request: &Value,
+    ) -> Vec<Failure> {
+        let (spec, call) = (&policy["spec"], write.call);
+        let namespace = Cluster::get(self, "Namespace", "", &call.namespace);
+        let (expressions, authorizer) =
+            (self.programs.of(spec), |review: &Value| self.check_access(&call.user, review));
+        let mut evaluator = evaluator(request, &authorizer);
+        evaluator.bind("params", Cel::from_json(parameter, &Value::Null));
+        evaluator.bind(
+            "namespaceObject",
+            Cel::from_json(namespace.as_ref().map_or(&Value::Null, |own| own), &Value::Null),
+        );
+        for variable in items(&spec["variables"]) {
+            if let Ok(program) = expressions.get(&variable["expression"]) {
+                evaluator.define(string(&variable["name"]), program);
+            }
+        }
+        let on_error =
+            |cause: String| (spec["failurePolicy"] != "Ignore").then_some((cause, Value::Null));
+        match conditions_hold(&mut evaluator, &expressions, spec) {
+            Ok(true) => {}
+            outcome => return outcome.err().and_then(on_error).into_iter().collect(),
+        }
+        let mut failures = Vec::new();
+        for validation in items(&spec["validations"]) {
+            match test(&mut evaluator, &expressions, &validation["expression"]) {
+                Ok(true) => {}
+                Ok(false) => {
+                    let message =
+                        line(&mut evaluator, &expressions, &validation["messageExpression"]);
+                    let message =
+                        message.or(validation["message"].as_str().map(|own| own.trim().to_owned()));
+                    let fallback = || {
+                        format!("failed expression: {}", string(&validation["expression"]).trim())
+                    };
+                    failures.push((message.unwrap_or_else(fallback), validation["reason"].clone()));
+                }
+                Err(cause) => failures.extend(on_error(cause)),
+            }
+        }
+        for annotation in items(&spec["auditAnnotations"]) {
+            if let Some(value) = line(&mut evaluator, &expressions, &annotation["valueExpression"])
+            {
+                call.warnings.annotate(
+                    format!("{}/{}", text(policy, "name"), string(&annotation["key"])),
+                    value,
+                );
+            }
+        }
+        failures
+    }
+
+    /// Evaluates a webhook's `matchConditions` on an AdmissionRequest.
+    pub(crate) fn meets_conditions(
+        &self,
+        hook: &Value,
+        user: &User,
+        request: &Value,
+    ) -> std::result::Result<bool, String> {
+        let (expressions, authorizer) =
+            (self.programs.of(hook), |review: &Value| self.check_access(user, review));
+        conditions_hold(&mut evaluator(request, &authorizer), &expressions, hook)
+    }
+
+    fn check_access(&self, requester: &User, review: &Value) -> Value {
+        let named = User::authenticated(string(&review["user"]), []);
+        let account =
+            named.account().map(|(namespace, name)| User::service_account(namespace, name));
+        self.answer_access(
+            if named.name.is_empty() { requester } else { account.as_ref().unwrap_or(&named) },
+            review,
+        )
+    }
+}
+
+fn evaluator<'a>(request: &'a Value, authorizer: &'a dyn Fn(&Value) -> Value) -> Evaluator<'a> {
+    let mut evaluator = Evaluator::new();
+    for (name, value) in
+        [("request", request), ("object", &request["object"]), ("oldObject", &request["oldObject"])]
+    {
+        evaluator.bind(name, Cel::from_json(value, &Value::Null));
+    }
+    let resource = json!({"group": request["resource"]["group"], "resource": request["resource"]["resource"],
+        "subresource": request["subResource"], "namespace": request["namespace"], "name": request["name"]});
+    evaluator.bind("authorizer", Cel::authorizer(Value::Null));
+    evaluator.bind("authorizer.requestResource", Cel::authorizer(resource));
+    evaluator.set_authorizer(authorizer);
+    evaluator
+}
+
+/// A false condition outweighs one that fails.
+fn conditions_hold<'a>(
+    evaluator: &mut Evaluator<'a>,
+    expressions: &'a Expressions<'_>,
+    parent: &Value,
+) -> std::result::Result<bool, String> {
+    let mut outcome = Ok(true);
+    for condition in items(&parent["matchConditions"]) {
+        match test(evaluator, expressions, &condition["expression"]) {
+            Ok(false) => return Ok(false),
+            result => outcome = outcome.and(result),
+        }
+    }
+    outcome
+}
+
+fn test<'a>(
+    evaluator: &mut Evaluator<'a>,
+    expressions: &'a Expressions<'_>,
+    source: &Value,
+) -> std::result::Result<bool, String> {
+    let result = expressions.get(source).and_then(|program| evaluator.test(program));
+    result.map_err(|error| format!("expression '{}' resulted in error: {error}", string(source)))
+}
+
+/// Returns an expression's result, if that is one short line.
+fn line<'a>(
+    evaluator: &mut Evaluator<'a>,
+    expressions: &'a Expressions<'_>,
+    source: &Value,
+) -> Option<String> {
+    const BYTES_MAX: usize = 5 << 10;
+    let result = evaluator.run(expressions.get(source).ok()?).ok()?;
+    result
+        .as_str()
+        .map(str::trim)
+        .filter(|own| (1..=BYTES_MAX).contains(&own.len()) && !own.contains('\n'))
+        .map(String::from)
+}

@@ -1,0 +1,95 @@
+//! The compiled expressions of admission policies and of webhooks' match conditions.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use isopod_kube_cel::{Error, Program};
+use isopod_kube_schema::{FieldError, FieldPath};
+use serde_json::Value;
+
+use crate::access::items;
+
+const CACHED_MAX: usize = 4096;
+const VARIABLES: [&str; 7] =
+    ["object", "oldObject", "request", "authorizer", "params", "namespaceObject", "variables"];
+/// The lists with expressions, the field that holds one, and its type if that is fixed.
+const PLACES: [(&str, &str, Option<&str>); 5] = [
+    ("matchConditions", "expression", Some("boolean")),
+    ("variables", "expression", None),
+    ("validations", "expression", Some("boolean")),
+    ("validations", "messageExpression", Some("string")),
+    ("auditAnnotations", "valueExpression", Some("string")),
+];
+
+type Compiled = Result<Arc<Program>, Error>;
+
+/// A cache of expressions by their text.
+#[derive(Default)]
+pub(crate) struct Programs(Mutex<HashMap<String, Compiled>>);
+
+/// The expressions of one policy or webhook.
+pub(super) struct Expressions<'a>(HashMap<&'a str, Compiled>);
+
+impl Expressions<'_> {
+    pub(super) fn get(&self, source: &Value) -> Result<&Program, Error> {
+        let compiled = source.as_str().and_then(|source| self.0.get(source));
+        compiled
+            .ok_or_else(|| Error::Compile("there is no expression".into()))?
+            .as_deref()
+            .map_err(Error::clone)
+    }
+}
+
+impl Programs {
+    /// Compiles the expressions of a policy's spec or of a webhook.
+    pub(super) fn of<'a>(&self, parent: &'a Value) -> Expressions<'a> {
+        let sources = PLACES.iter().flat_map(|(list, field, _)| {
+            items(&parent[list]).iter().filter_map(move |item| item[field].as_str())
+        });
+        Expressions(sources.map(|source| (source, self.compile(source))).collect())
+    }
+
+    /// Reports the expressions of a policy or a webhook configuration that do not compile.
+    pub(crate) fn check(&self, object: &Value) -> Vec<FieldError> {
+        let hooks = items(&object["webhooks"])
+            .iter()
+            .enumerate()
+            .map(|(index, hook)| (hook, FieldPath::new("webhooks").at(index)));
+        let mut errors = Vec::new();
+        for (parent, path) in hooks.chain([(&object["spec"], FieldPath::new("spec"))]) {
+            for (list, field, expected) in PLACES {
+                for (index, item) in items(&parent[list]).iter().enumerate() {
+                    let Some(source) =
+                        item[field].as_str().filter(|source| !source.trim().is_empty())
+                    else {
+                        continue;
+                    };
+                    let detail = match (self.compile(source), expected) {
+                        (Err(error), _) => error.to_string(),
+                        (Ok(program), Some(expected)) if !program.may_return(expected) => {
+                            format!("must evaluate to {}", expected.replace("boolean", "bool"))
+                        }
+                        _ => continue,
+                    };
+                    errors.push(path.child(list).at(index).child(field).invalid(source, detail));
+                }
+            }
+        }
+        errors
+    }
+
+    fn compile(&self, source: &str) -> Compiled {
+        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = lock().get(source) {
+            return known.clone();
+        }
+        let compiled =
+            Program::compile(source, &VARIABLES.map(|name| (name, &Value::Null))).map(Arc::new);
+        let mut cache = lock();
+        if cache.len() >= CACHED_MAX {
+            cache.clear();
+        }
+        cache.insert(source.to_owned(), compiled.clone());
+        compiled
+    }
+}

@@ -1,0 +1,188 @@
+//! Compilation: parsing, and the checks of names, of a schema's fields and of depth.
+
+use cel::common::ast::{CallExpr, EntryExpr, Expr, IdedExpr, LiteralValue, SourceInfo};
+use serde_json::Value as Json;
+
+use crate::value::unescape;
+use crate::{Error, Result, library, macros};
+
+const LENGTH_MAX: usize = 100_000;
+const DEPTH_MAX: usize = 250;
+pub(crate) const TYPE_NAMES: &str = "bool int uint double string bytes list map null_type type optional_type \
+    google.protobuf.Duration google.protobuf.Timestamp";
+
+/// A compiled expression.
+#[derive(Debug)]
+pub struct Program {
+    pub(crate) root: IdedExpr,
+    used: Vec<String>,
+    result_type: Option<String>,
+}
+
+impl Program {
+    /// Compiles an expression over variables, each with its OpenAPI schema or null.
+    pub fn compile(source: &str, variables: &[(&str, &Json)]) -> Result<Self> {
+        if source.len() > LENGTH_MAX {
+            return Err(Error::Compile(format!(
+                "the expression is longer than {LENGTH_MAX} bytes"
+            )));
+        }
+        let parser = cel::parser::Parser::new()
+            .enable_optional_syntax(true)
+            .enable_ident_escape_syntax(true);
+        let (root, positions) = parser.parse_with_source_info(source).map_err(|errors| {
+            Error::Compile(
+                errors
+                    .errors
+                    .first()
+                    .map(|first| first.to_string().replace("\n|", "\n |"))
+                    .unwrap_or_default(),
+            )
+        })?;
+        let mut checker =
+            Checker { positions: &positions, scope: variables.to_vec(), used: Vec::new() };
+        let schema = checker.check(&root, 0)?;
+        let result_type = match &root.expr {
+            Expr::Literal(LiteralValue::String(_)) => Some("string"),
+            Expr::Literal(LiteralValue::Int(_)) => Some("integer"),
+            Expr::Literal(LiteralValue::Boolean(_)) => Some("boolean"),
+            Expr::List(_) => Some("array"),
+            _ => schema["type"].as_str(),
+        };
+        let (result_type, used) = (result_type.map(String::from), checker.used);
+        Ok(Self { root, used, result_type })
+    }
+
+    /// Whether the expression refers to a variable.
+    pub fn uses(&self, variable: &str) -> bool {
+        self.used.iter().any(|name| name == variable)
+    }
+
+    /// Whether the result can have an OpenAPI type. Only literals and fields have a known one.
+    pub fn may_return(&self, expected: &str) -> bool {
+        self.result_type.as_ref().is_none_or(|own| own == expected)
+    }
+}
+
+struct Checker<'a> {
+    positions: &'a SourceInfo,
+    scope: Vec<(&'a str, &'a Json)>,
+    used: Vec<String>,
+}
+
+impl<'a> Checker<'a> {
+    /// Returns the schema of an expression's value, or null if it is not known.
+    fn check(&mut self, node: &'a IdedExpr, depth: usize) -> Result<&'a Json> {
+        if depth > DEPTH_MAX {
+            return Err(
+                self.error(node, format!("expression recursion limit exceeded: {DEPTH_MAX}"))
+            );
+        }
+        let depth = depth + 1;
+        match &node.expr {
+            Expr::Ident(name) => match self.scope.iter().rfind(|(own, _)| own == name) {
+                Some((_, schema)) => {
+                    self.used.push(name.clone());
+                    return Ok(schema);
+                }
+                None if type_constant(node).is_some() => {}
+                None => return Err(self.undeclared(node, name)),
+            },
+            Expr::Select(_) if type_constant(node).is_some() => {}
+            Expr::Select(select) => {
+                let parent = self.check(&select.operand, depth)?;
+                let field = field_schema(parent, &select.field);
+                let field = field.ok_or_else(|| {
+                    self.error(node, format!("undefined field '{}'", select.field))
+                })?;
+                return Ok(if select.test { &Json::Null } else { field });
+            }
+            Expr::Call(call) => self.call(node, call, depth)?,
+            Expr::Comprehension(each) => {
+                let (range, outer) = (self.check(&each.iter_range, depth)?, self.scope.len());
+                self.scope.extend([
+                    (each.iter_var.as_str(), &range["items"]),
+                    (&each.accu_var, &Json::Null),
+                ]);
+                self.all([&each.accu_init, &each.loop_cond, &each.loop_step, &each.result], depth)?;
+                self.scope.truncate(outer);
+            }
+            Expr::List(list) => self.all(&list.elements, depth)?,
+            Expr::Map(map) => {
+                for entry in &map.entries {
+                    if let EntryExpr::MapEntry(entry) = &entry.expr {
+                        self.all([&entry.key, &entry.value], depth)?;
+                    }
+                }
+            }
+            Expr::Struct(object) => return Err(self.undeclared(node, &object.type_name)),
+            Expr::Literal(_) | Expr::Unspecified => {}
+        }
+        Ok(&Json::Null)
+    }
+
+    fn all(&mut self, nodes: impl IntoIterator<Item = &'a IdedExpr>, depth: usize) -> Result<()> {
+        nodes.into_iter().try_for_each(|node| self.check(node, depth).map(drop))
+    }
+
+    fn call(&mut self, node: &'a IdedExpr, call: &'a CallExpr, depth: usize) -> Result<()> {
+        let (name, target) = library::resolve(call);
+        self.all(target, depth)?;
+        let (variables, outer) = (macros::variables(call), self.scope.len());
+        let is_operator = !name.starts_with(char::is_alphabetic);
+        if variables.is_empty() && !is_operator && !library::exists(&name) {
+            return Err(self.undeclared(node, &name));
+        }
+        self.scope.extend(variables.iter().map(|name| (*name, &Json::Null)));
+        self.all(&call.args, depth)?;
+        self.scope.truncate(outer);
+        Ok(())
+    }
+
+    fn undeclared(&self, node: &IdedExpr, name: &str) -> Error {
+        self.error(node, format!("undeclared reference to '{name}' (in container '')"))
+    }
+
+    fn error(&self, node: &IdedExpr, message: String) -> Error {
+        let (source, offset) = (
+            &self.positions.source,
+            self.positions.offset_for(node.id).map_or(0, |(start, _)| start),
+        );
+        let before = source.get(..offset as usize).unwrap_or_default();
+        let (row, column) =
+            (before.matches('\n').count(), before.chars().rev().take_while(|c| *c != '\n').count());
+        let (line, dots) = (source.lines().nth(row).unwrap_or_default(), ".".repeat(column));
+        Error::Compile(format!(
+            "ERROR: <input>:{}:{}: {message}\n | {line}\n | {dots}^",
+            row + 1,
+            column + 1
+        ))
+    }
+}
+
+/// Returns the schema of a field; `None` if the parent is known not to have it.
+fn field_schema<'a>(parent: &'a Json, field: &str) -> Option<&'a Json> {
+    match parent.get("properties") {
+        Some(_) if matches!(field, "apiVersion" | "kind" | "metadata") => Some(&Json::Null),
+        Some(properties) => properties.get(&*unescape(field)).or(properties.get(field)),
+        None => Some(&parent["additionalProperties"]),
+    }
+}
+
+/// Returns the type that a name stands for, such as `int` or `google.protobuf.Duration`.
+pub(crate) fn type_constant(node: &IdedExpr) -> Option<&'static str> {
+    let name = match &node.expr {
+        Expr::Ident(name) => name.clone(),
+        Expr::Select(last) => match &last.operand.expr {
+            Expr::Select(middle)
+                if middle.field == "protobuf"
+                    && middle.operand.expr == Expr::Ident("google".into()) =>
+            {
+                format!("google.protobuf.{}", last.field)
+            }
+            _ => return None,
+        },
+        _ => return None,
+    };
+    TYPE_NAMES.split_whitespace().find(|own| *own == name)
+}

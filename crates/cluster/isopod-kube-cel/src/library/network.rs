@@ -1,0 +1,167 @@
+//! IP addresses, CIDR blocks and URLs.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::rc::Rc;
+
+use crate::Value::{self, Bool, Cidr, Int, Ip, Opaque, String as Text};
+use crate::value::Key;
+use crate::{Error, Evaluator, Result, fail};
+
+pub(super) const NAMES: &str = "ip isIP ip.isCanonical family isUnspecified isLoopback isLinkLocalMulticast \
+    isLinkLocalUnicast isGlobalUnicast cidr isCIDR containsIP containsCIDR masked prefixLength \
+    url isURL getScheme getHost getHostname getPort getEscapedPath getQuery";
+const URL: &str = "kubernetes.URL";
+
+pub(super) fn call<'a>(
+    _: &mut Evaluator<'a>,
+    name: &str,
+    arguments: &[Value<'a>],
+) -> Result<Value<'a>> {
+    Ok(match (name, arguments) {
+        ("isIP", [text @ Text(_)]) => Bool(address(text).is_ok()),
+        ("isCIDR", [text @ Text(_)]) => Bool(block(text).is_ok()),
+        ("ip", [Cidr(address, _)]) => Ip(*address),
+        ("ip", [text]) => Ip(address(text)?),
+        ("cidr", [text]) => block(text).map(|(address, length)| Cidr(address, length))?,
+        ("ip.isCanonical", [text]) => Bool(text.as_str() == Some(&address(text)?.to_string())),
+        ("family", [Ip(address)]) => Int(if address.is_ipv4() { 4 } else { 6 }),
+        (_, [Ip(address)]) => Bool(has_property(name, *address).ok_or(Error::Overload)?),
+        ("prefixLength", [Cidr(_, length)]) => Int((*length).into()),
+        ("masked", [Cidr(address, length)]) => Cidr(mask(*address, *length), *length),
+        ("containsIP", [Cidr(own, length), other]) => {
+            Bool(mask(address(other)?, *length) == mask(*own, *length))
+        }
+        ("containsCIDR", [Cidr(own, length), other]) => {
+            let (other, other_length) = block(other)?;
+            Bool(other_length >= *length && mask(other, *length) == mask(*own, *length))
+        }
+        ("isURL", [Text(text)]) => Bool(is_url(text)),
+        ("url", [Text(text)]) if is_url(text) => Opaque(URL, (&***text).into()),
+        ("url", [Text(text)]) => {
+            return fail(format!(
+                "URL parse error during conversion from string: parse {text:?}: invalid URI for request"
+            ));
+        }
+        (_, [Opaque(URL, url)]) => url_part(name, url)?,
+        _ => return Err(Error::Overload),
+    })
+}
+
+fn address(value: &Value<'_>) -> Result<IpAddr> {
+    match value {
+        Ip(address) => Ok(*address),
+        Text(text) => match text.parse::<IpAddr>() {
+            Ok(address) if address == address.to_canonical() => Ok(address),
+            _ => fail(format!("IP Address {text:?} parse error during conversion from string")),
+        },
+        _ => Err(Error::Overload),
+    }
+}
+
+fn block(value: &Value<'_>) -> Result<(IpAddr, u8)> {
+    if let Cidr(address, length) = value {
+        return Ok((*address, *length));
+    }
+    let text = value.as_str().ok_or(Error::Overload)?;
+    let parsed = text.split_once('/').and_then(|(network, digits)| {
+        let (network, length) = (address(&Value::text(network)).ok()?, digits.parse::<u8>().ok()?);
+        (length.to_string() == digits && length <= if network.is_ipv4() { 32 } else { 128 })
+            .then_some((network, length))
+    });
+    parsed.map_or_else(
+        || fail(format!("network address {text:?} parse error during conversion from string")),
+        Ok,
+    )
+}
+
+fn mask(address: IpAddr, length: u8) -> IpAddr {
+    match address {
+        IpAddr::V4(own) => {
+            Ipv4Addr::from_bits(own.to_bits() & !u32::MAX.unbounded_shr(length.into())).into()
+        }
+        IpAddr::V6(own) => {
+            Ipv6Addr::from_bits(own.to_bits() & !u128::MAX.unbounded_shr(length.into())).into()
+        }
+    }
+}
+
+fn has_property(name: &str, address: IpAddr) -> Option<bool> {
+    let (is_link_local, is_local_multicast) = match address {
+        IpAddr::V4(own) => (own.is_link_local(), own.octets()[..3] == [224, 0, 0]),
+        IpAddr::V6(own) => (own.is_unicast_link_local(), own.segments()[0] & 0xff0f == 0xff02),
+    };
+    Some(match name {
+        "isUnspecified" => address.is_unspecified(),
+        "isLoopback" => address.is_loopback(),
+        "isLinkLocalUnicast" => is_link_local,
+        "isLinkLocalMulticast" => is_local_multicast,
+        "isGlobalUnicast" => {
+            !(address.is_unspecified()
+                || address.is_loopback()
+                || address.is_multicast()
+                || is_link_local
+                || address == Ipv4Addr::BROADCAST)
+        }
+        _ => return None,
+    })
+}
+
+/// Returns a URL's scheme, host with port, path and query.
+fn split_url(url: &str) -> [&str; 4] {
+    let url = url.split('#').next().unwrap_or_default();
+    let (url, query) = url.split_once('?').unwrap_or((url, ""));
+    let (scheme, rest) = url.split_once(':').filter(|_| !url.starts_with('/')).unwrap_or(("", url));
+    let (authority, path) = match rest.strip_prefix("//") {
+        Some(rest) => rest.split_at(rest.find('/').unwrap_or(rest.len())),
+        None => ("", rest),
+    };
+    [scheme, authority.rsplit('@').next().unwrap_or_default(), path, query]
+}
+
+fn split_host(host: &str) -> (&str, &str) {
+    host.rsplit_once(':').filter(|_| !host.ends_with(']')).unwrap_or((host, ""))
+}
+
+/// Whether a text is an absolute URL or an absolute path.
+pub(super) fn is_url(text: &str) -> bool {
+    let [scheme, host, ..] = split_url(text);
+    let has_scheme = scheme.starts_with(|c: char| c.is_ascii_alphabetic())
+        && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+    (has_scheme || text.starts_with('/'))
+        && !text.contains(char::is_control)
+        && !host.contains([' ', '\\', '^', '`', '{', '|', '}'])
+        && split_host(host).1.bytes().all(|digit| digit.is_ascii_digit())
+}
+
+fn url_part<'a>(name: &str, url: &str) -> Result<Value<'a>> {
+    let [scheme, host, path, query] = split_url(url);
+    Ok(Value::text(match name {
+        "getScheme" => scheme.to_ascii_lowercase(),
+        "getHost" => host.into(),
+        "getHostname" => split_host(host).0.trim_matches(['[', ']']).into(),
+        "getPort" => split_host(host).1.into(),
+        "getEscapedPath" => {
+            let escape = |byte: u8| {
+                if byte.is_ascii_graphic() {
+                    char::from(byte).into()
+                } else {
+                    format!("%{byte:02X}")
+                }
+            };
+            path.bytes().map(escape).collect()
+        }
+        "getQuery" => {
+            let mut all: BTreeMap<Key, Vec<Value<'a>>> = BTreeMap::new();
+            for (key, value) in url::form_urlencoded::parse(query.as_bytes()) {
+                all.entry(Key::String(key.into()))
+                    .or_default()
+                    .push(Value::text(value.into_owned()));
+            }
+            return Ok(Value::Map(Rc::new(
+                all.into_iter().map(|(key, values)| (key, Value::list(values))).collect(),
+            )));
+        }
+        _ => return Err(Error::Overload),
+    }))
+}

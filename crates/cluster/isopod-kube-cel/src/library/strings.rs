@@ -1,0 +1,194 @@
+//! Strings and regular expressions. Indexes count code points.
+
+use std::rc::Rc;
+
+use regex::{Regex, RegexBuilder};
+
+use crate::Value::{self, Bool, Double, Int, List, String as Text, Uint};
+use crate::{Error, Evaluator, Result, fail};
+
+pub(super) const NAMES: &str = "contains startsWith endsWith matches find findAll charAt indexOf lastIndexOf \
+    lowerAscii upperAscii trim replace split substring join format strings.quote";
+const PATTERN_BYTES_MAX: usize = 2 << 20;
+/// The cost of compiling a pattern, which an evaluator does once for each.
+const PATTERN_COST: usize = 20_000;
+const FORMAT_DEPTH_MAX: usize = 32;
+
+pub(super) fn call<'a>(
+    evaluator: &mut Evaluator<'a>,
+    name: &str,
+    arguments: &[Value<'a>],
+) -> Result<Value<'a>> {
+    let (text, rest): (&str, _) = match (name, arguments) {
+        ("join", [List(items, _), separator @ ..]) => {
+            let separator = separator.first().and_then(Value::as_str).unwrap_or_default();
+            evaluator
+                .charge(items.iter().map(|item| item.weight() + separator.len() / 10).sum())?;
+            let items: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
+            return Ok(Value::text(items.ok_or(Error::Overload)?.join(separator)));
+        }
+        (_, [Text(text), rest @ ..]) => (text, rest),
+        _ => return Err(Error::Overload),
+    };
+    let limit = |rest: &[Value<'_>]| {
+        if let [Int(count @ 0..)] = rest { *count as usize } else { usize::MAX }
+    };
+    let owned = |part: &str| Value::text(part.to_owned());
+    Ok(match (name, rest) {
+        ("contains", [Text(part)]) => Bool(text.contains(&***part)),
+        ("startsWith", [Text(part)]) => Bool(text.starts_with(&***part)),
+        ("endsWith", [Text(part)]) => Bool(text.ends_with(&***part)),
+        ("matches", [Text(pattern)]) => Bool(regex(evaluator, pattern, text)?.is_match(text)),
+        ("find", [Text(pattern)]) => {
+            owned(regex(evaluator, pattern, text)?.find(text).map_or("", |found| found.as_str()))
+        }
+        ("findAll", [Text(pattern), rest @ ..]) => {
+            evaluator.charge(text.len())?;
+            Value::list(
+                regex(evaluator, pattern, text)?
+                    .find_iter(text)
+                    .take(limit(rest))
+                    .map(|found| owned(found.as_str())),
+            )
+        }
+        ("lowerAscii", []) => Value::text(text.to_ascii_lowercase()),
+        ("upperAscii", []) => Value::text(text.to_ascii_uppercase()),
+        ("trim", []) => owned(text.trim()),
+        ("strings.quote", []) => Value::text(serde_json::Value::from(text).to_string()),
+        ("charAt", [Int(index)]) => {
+            Value::text(text[offset(text, *index)?..].chars().take(1).collect::<String>())
+        }
+        ("substring", [Int(start)]) => owned(&text[offset(text, *start)?..]),
+        ("substring", [Int(start), Int(end)]) if start <= end => {
+            owned(&text[offset(text, *start)?..offset(text, *end)?])
+        }
+        ("substring", [Int(start), Int(end)]) => {
+            return fail(format!("invalid substring range. start: {start}, end: {end}"));
+        }
+        ("indexOf" | "lastIndexOf", [Text(part), from @ ..]) => {
+            let from = if let [Int(index)] = from { Some(offset(text, *index)?) } else { None };
+            let found = match (name, from.unwrap_or(0)) {
+                ("indexOf", start) => text[start..].find(&***part).map(|at| start + at),
+                _ => text[..text
+                    .floor_char_boundary(from.map_or(text.len(), |start| start + part.len()))]
+                    .rfind(&***part),
+            };
+            Int(found.map_or(-1, |at| text[..at].chars().count() as i64))
+        }
+        ("replace", [Text(old), Text(new), rest @ ..]) => {
+            evaluator.charge(
+                text.matches(&***old).take(limit(rest)).count().saturating_mul(new.len()) / 10,
+            )?;
+            Value::text(text.replacen(&***old, new, limit(rest)))
+        }
+        ("split", [Text(separator), rest @ ..]) => {
+            evaluator.charge(text.matches(&***separator).count())?;
+            match separator.is_empty() {
+                true => Value::list(text.chars().map(|c| Value::text(c.to_string()))),
+                false => Value::list(text.splitn(limit(rest), &***separator).map(owned)),
+            }
+        }
+        ("format", [list @ List(values, _)]) => {
+            evaluator.traverse(list, FORMAT_DEPTH_MAX)?;
+            Value::text(format(text, values)?)
+        }
+        _ => return Err(Error::Overload),
+    })
+}
+
+/// Converts an index of code points, which may be the length, to one of bytes.
+fn offset(text: &str, index: i64) -> Result<usize> {
+    let mut offsets = text.char_indices().map(|(offset, _)| offset).chain([text.len()]);
+    usize::try_from(index)
+        .ok()
+        .and_then(|index| offsets.nth(index))
+        .map_or_else(|| fail(format!("index out of range: {index}")), Ok)
+}
+
+fn regex(evaluator: &mut Evaluator<'_>, pattern: &str, text: &str) -> Result<Rc<Regex>> {
+    evaluator.charge((1 + text.len() / 10) * (1 + pattern.len() / 4))?;
+    if let Some(known) = evaluator.patterns.get(pattern) {
+        return Ok(Rc::clone(known));
+    }
+    evaluator.charge(PATTERN_COST)?;
+    let compiled = RegexBuilder::new(&ascii_classes(pattern)).size_limit(PATTERN_BYTES_MAX).build();
+    let compiled =
+        Rc::new(compiled.or_else(|error| fail(format!("error parsing regexp: {error}")))?);
+    evaluator.patterns.insert(pattern.to_owned(), Rc::clone(&compiled));
+    Ok(compiled)
+}
+
+/// In RE2, the Perl classes cover only ASCII.
+fn ascii_classes(pattern: &str) -> String {
+    let (mut out, mut chars) = (String::new(), pattern.chars());
+    while let Some(c) = chars.next() {
+        match (c == '\\').then(|| chars.next()).flatten() {
+            Some('d') => out.push_str("[0-9]"),
+            Some('w') => out.push_str("[0-9A-Za-z_]"),
+            Some('s') => out.push_str(r"[\t\n\f\r ]"),
+            escaped => out.extend([c].into_iter().chain(escaped)),
+        }
+    }
+    out
+}
+
+fn format(template: &str, values: &[Value<'_>]) -> Result<String> {
+    let (mut out, mut rest, mut values) = (String::new(), template, values.iter());
+    while let Some((before, clause)) = rest.split_once('%') {
+        out.push_str(before);
+        let mut after = clause.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit()).chars();
+        let precision = clause[..clause.len() - after.as_str().len()]
+            .trim_start_matches('.')
+            .parse::<u8>()
+            .map_or(6, usize::from);
+        let verb = after.next().unwrap_or('?');
+        rest = after.as_str();
+        out.push_str(&match (verb, if verb == '%' { None } else { values.next() }) {
+            ('%', _) => "%".into(),
+            ('s', Some(value)) | ('d', Some(value @ (Int(_) | Uint(_)))) => show(value),
+            ('f', Some(Double(number))) => format!("{number:.precision$}"),
+            ('e', Some(Double(number))) => format!("{number:.precision$e}"),
+            ('x', Some(Int(number))) => format!("{number:x}"),
+            ('X', Some(Int(number))) => format!("{number:X}"),
+            ('o', Some(Int(number))) => format!("{number:o}"),
+            ('b', Some(Int(number))) => format!("{number:b}"),
+            _ => {
+                return fail(format!(
+                    "the formatting clause %{verb} has no argument of a type that it takes"
+                ));
+            }
+        });
+    }
+    Ok(out + rest)
+}
+
+/// Returns a value as `string()` and `%s` write it. The members of a JSON object are left out.
+pub(crate) fn show(value: &Value<'_>) -> String {
+    let quoted =
+        |item: &Value<'_>| item.as_str().map_or_else(|| show(item), |text| format!("{text:?}"));
+    match value {
+        Value::Null => "null".into(),
+        Bool(value) => value.to_string(),
+        Int(number) => number.to_string(),
+        Uint(number) => number.to_string(),
+        Double(number) => number.to_string(),
+        Text(text) => text.to_string(),
+        Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Value::Duration(span) => format!("{}s", span.as_seconds_f64()),
+        Value::Timestamp(time) => time.to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true),
+        Value::Quantity(quantity) => quantity.to_string(),
+        Value::Ip(address) => address.to_string(),
+        Value::Cidr(address, length) => format!("{address}/{length}"),
+        Value::Opaque(_, text) => text.to_string(),
+        List(items, _) => format!("[{}]", items.iter().map(quoted).collect::<Vec<_>>().join(", ")),
+        Value::Map(_) => {
+            let entries = value.entries().unwrap_or_default();
+            let entries: Vec<_> = entries
+                .iter()
+                .map(|(key, item)| format!("{}:{}", quoted(key), quoted(item)))
+                .collect();
+            format!("{{{}}}", entries.join(", "))
+        }
+        Value::Object(..) | Value::Optional(_) | Value::Check(_) => value.type_name().into(),
+    }
+}
