@@ -35,6 +35,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-store",
         ],
     ),
+    ("os", &["isopod-etcd-client", "isopod-registry"]),
     // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.
     ("images", &["isopod-client", "isopod-dockerfile"]),
 ];

@@ -43,14 +43,25 @@ pub(crate) const PARTS: &[Part] = &[
     )
     .when(isopod_package_build::names_image_file),
     #[cfg(feature = "cluster")]
-    Part::new("server", "Run a Kubernetes API server", isopod_kube_cli::server_main)
+    Part::new("server", "Run a Kubernetes cluster", isopod_kube_cli::server_main)
         .links(&["kube-apiserver"]),
+    #[cfg(feature = "cluster")]
+    Part::new("agent", "Run the pods of one Kubernetes node", isopod_kube_cli::component_main),
+    #[cfg(feature = "cluster")]
+    Part::internal("kube-control", isopod_kube_cli::component_main),
+    #[cfg(feature = "cluster")]
+    Part::internal("kube-network", isopod_kube_cli::component_main),
     #[cfg(feature = "cluster")]
     Part::new(
         "cluster",
         "Show and revert changes to Kubernetes objects",
         isopod_kube_cli::cluster_main,
     ),
+    #[cfg(feature = "os")]
+    Part::new("host", "Provision, install and update the container host OS", isopod_host::main),
+    #[cfg(feature = "os")]
+    Part::new("ignition", "Run one stage of Ignition", isopod_host::ignition_main)
+        .links(&["ignition"]),
     #[cfg(feature = "toolbox")]
     Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
     #[cfg(feature = "engine")]

@@ -1,1 +1,87 @@
-//! The command lines of isopod host and ignition.
+//! The command lines of `isopod host` and `ignition`.
+//!
+//! This crate joins provisioning, updates and init, and knows where the host keeps its state.
+//!
+//! ```
+//! assert_eq!(isopod_host::main(vec!["host".into(), "--help".into()]), 0);
+//! ```
+
+mod agent;
+mod apply;
+mod boot;
+mod check;
+mod data;
+mod diff;
+mod host;
+mod ignition;
+mod input;
+mod platform;
+mod releases;
+mod services;
+mod settings;
+mod updates;
+
+use std::ffi::OsString;
+use std::io::Write;
+
+use isopod_command::{Command, Program, Request};
+use isopod_daemon::log::LevelFilter;
+
+pub use ignition::ignition_main;
+
+type Action = Command<(), anyhow::Result<()>>;
+
+const USAGE_CODE: i32 = 2;
+
+const COMMANDS: &[&Action] = &[
+    &check::VALIDATE,
+    &check::TRANSLATE,
+    &apply::PLAN,
+    &apply::APPLY,
+    &updates::STATUS,
+    &updates::UPDATE,
+    &updates::ROLLBACK,
+    &releases::INSTALL,
+    &releases::RELEASE,
+    &releases::KEYGEN,
+    &releases::PUBLISH,
+    &services::FLEETLOCK,
+    &services::DISCOVER,
+    &services::SSHD,
+    &services::SSH_SESSION,
+    &boot::BOOT,
+    &agent::AGENT,
+];
+
+/// Runs `isopod host`.
+pub fn main(arguments: Vec<OsString>) -> i32 {
+    let program = Program {
+        commands: COMMANDS.iter().map(|command| command.spec()).collect(),
+        usage_code: USAGE_CODE,
+        ..Program::new("isopod host", "Provision, install and update the container host OS")
+    };
+    match program.select(&words(arguments)) {
+        Ok(Request::Command { index, flags }) => finish(|| (COMMANDS[index].run)((), flags)),
+        Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
+        Err(reply) => reply.print(),
+    }
+}
+
+fn words(arguments: Vec<OsString>) -> Vec<String> {
+    arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect()
+}
+
+/// Runs a command with logging, and returns its exit status.
+fn finish(command: impl FnOnce() -> anyhow::Result<()>) -> i32 {
+    isopod_daemon::log::to_stderr(LevelFilter::INFO, false);
+    let Err(error) = command() else { return 0 };
+    if !isopod_command::output::is_broken_pipe(error.as_ref()) {
+        writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
+    }
+    1
+}
+
+/// Writes a line to standard output.
+fn say(line: impl std::fmt::Display) -> anyhow::Result<()> {
+    Ok(writeln!(isopod_command::output::stdout(), "{line}")?)
+}

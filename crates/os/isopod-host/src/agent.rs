@@ -1,0 +1,126 @@
+//! `agent`: judges a new release's health, then polls for updates and coordinates reboots.
+
+use std::process::{Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use isopod_base::times::Timestamp;
+use isopod_command::Operands;
+use isopod_fleet::FleetLock;
+use isopod_init_config::{Request, State};
+
+use crate::Action;
+use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
+use crate::settings::{SETTINGS, Settings};
+use crate::updates::{KNOWN_FAILURES, stage};
+
+/// Every program in this directory must succeed for a release to be healthy.
+const HEALTH_CHECKS: &str = "/etc/isopod/health.d";
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause between attempts to reboot or to free the reboot slot.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(crate) static AGENT: Action = Action {
+    names: &["agent"],
+    usage: "[OPTIONS]",
+    summary: "Confirm or reject a new release, and update automatically (init runs this)",
+    flags: &[ROOT_FLAGS, DISK_FLAGS],
+    operands: Operands::None,
+    run: |(), flags| run(&Host::with_disk(&flags)),
+    ..Action::DEFAULT
+};
+
+fn run(host: &Host) -> Result<()> {
+    let read = || Settings::parse(&host.root.read(SETTINGS)?);
+    if host.slots()?.running().tries_left.is_some() {
+        // Unreadable settings must not keep a release on trial for ever.
+        if let Err(reason) = await_health(host, &read().unwrap_or_default()) {
+            tracing::error!("the new release is not healthy, so the host falls back: {reason:#}");
+            host.slots()?.roll_back()?;
+            return reboot(host);
+        }
+        host.slots()?.confirm()?;
+        tracing::info!("the new release is healthy");
+    }
+    let (mut is_steady, mut last_check) = (false, None::<Instant>);
+    loop {
+        let settings = read()?;
+        let id = host.root.read("/etc/machine-id")?;
+        let lock =
+            settings.fleet_lock.as_ref().map(|url| FleetLock::new(url, &settings.group, id.trim()));
+        is_steady = is_steady || succeeds(lock.as_ref().map_or(Ok(()), |lock| Ok(lock.release()?)));
+        if let Some(image) = &settings.image
+            && last_check.is_none_or(|time| time.elapsed() >= settings.interval)
+        {
+            last_check = Some(Instant::now());
+            succeeds(stage(host, image, false).map(drop));
+        }
+        let is_staged = host.slots()?.passive().is_some_and(|entry| entry.tries_left > Some(0));
+        let now = Timestamp::now().seconds();
+        let is_open =
+            settings.windows.is_empty() || settings.windows.iter().any(|it| it.contains(now));
+        if is_staged && is_open && settings.reboot && settings.image.is_some() {
+            if succeeds(lock.map_or(Ok(()), |lock| Ok(lock.acquire()?))) {
+                return reboot(host);
+            }
+            // The request may have taken the slot although its answer was lost.
+            is_steady = false;
+        }
+        sleep(settings.interval.clamp(HEALTH_INTERVAL, RETRY_INTERVAL));
+    }
+}
+
+fn succeeds(outcome: Result<()>) -> bool {
+    outcome.inspect_err(|error| tracing::warn!("{error:#}")).is_ok()
+}
+
+fn reboot(host: &Host) -> Result<()> {
+    Ok(host.init()?.send(&Request::Reboot).map(drop)?)
+}
+
+/// Returns once the host has been healthy without a break, or the last problem at the deadline.
+fn await_health(host: &Host, settings: &Settings) -> Result<()> {
+    let deadline = Instant::now() + settings.health_timeout;
+    let (mut since, mut last_restarts) = (Instant::now(), None);
+    loop {
+        let outcome = check_health(host, deadline + settings.healthy_for);
+        let restarts = outcome.as_ref().ok().copied();
+        if restarts.is_some() && restarts == last_restarts {
+            if since.elapsed() >= settings.healthy_for {
+                return Ok(());
+            }
+        } else if Instant::now() > deadline {
+            outcome?;
+            bail!("units keep restarting");
+        } else {
+            (since, last_restarts) = (Instant::now(), restarts);
+        }
+        sleep(HEALTH_INTERVAL);
+    }
+}
+
+/// Tells whether a unit in this state counts as healthy.
+pub(crate) fn is_settled(state: State) -> bool {
+    matches!(state, State::Active | State::Finished | State::Skipped | State::Inactive)
+}
+
+/// Checks the units and runs the health programs. Returns the number of restarts so far.
+fn check_health(host: &Host, deadline: Instant) -> Result<u32> {
+    let known = host.root.read(KNOWN_FAILURES)?;
+    let mut units = host.init()?.status()?;
+    units.retain(|unit| !known.lines().any(|name| name == unit.name));
+    for unit in &units {
+        ensure!(is_settled(unit.state), "{} is {}", unit.name, unit.state.as_str());
+    }
+    for program in std::fs::read_dir(host.path(HEALTH_CHECKS)?).into_iter().flatten() {
+        let path = program?.path();
+        let mut child = Command::new(&path).stdin(Stdio::null()).spawn()?;
+        while child.try_wait()?.is_none() && Instant::now() < deadline {
+            sleep(Duration::from_millis(50));
+        }
+        child.kill()?;
+        ensure!(child.wait()?.success(), "{} failed", path.display());
+    }
+    Ok(units.iter().map(|unit| unit.restarts).sum())
+}

@@ -1,0 +1,270 @@
+//! `plan` and `apply`: the difference between a configuration and a host, and removing it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_command::{Operands, Parsed, boolean, text};
+use isopod_ignition::{
+    Existing, Fetcher, Root, desired_contents, read_units, render, unit_files, write_files,
+};
+use isopod_ignition_config::{Config, Node, Resource, encode_data_url};
+use isopod_init_config::{CONTROL_SOCKET, Request, State};
+use serde::Serialize;
+
+use crate::check::wants_json;
+use crate::diff::changed_lines;
+use crate::host::{APPLIED_CONFIG, Host, PREVIOUS_CONFIG, ROOT_FLAGS, kernel_arguments};
+use crate::input::{FILE_FLAGS, load};
+use crate::{Action, say};
+
+pub(crate) static PLAN: Action = Action {
+    names: &["plan"],
+    usage: "[OPTIONS] FILE",
+    summary: "Show the effects of a configuration",
+    details: "On a provisioned host it shows what apply would change, and elsewhere what a first boot\nwould do. It fetches the URLs in the configuration.",
+    flags: &[FILE_FLAGS, ROOT_FLAGS, &[text("output", 'o', "Output format: json").named("FORMAT")]],
+    operands: Operands::Exactly(1),
+    run: |(), flags| plan(&flags),
+    ..Action::DEFAULT
+};
+
+pub(crate) static APPLY: Action = Action {
+    names: &["apply"],
+    usage: "[OPTIONS] FILE",
+    summary: "Apply a changed configuration to this host",
+    examples: &[("Go back", "isopod host apply /var/lib/isopod-host/previous.ign")],
+    flags: &[FILE_FLAGS, ROOT_FLAGS, &[boolean("no-restart", ' ', "Leave changed units running")]],
+    operands: Operands::Exactly(1),
+    run: |(), flags| apply(&flags),
+    ..Action::DEFAULT
+};
+
+#[derive(Serialize)]
+struct Change {
+    action: &'static str,
+    kind: &'static str,
+    name: String,
+    details: Vec<String>,
+}
+
+impl Change {
+    fn new(action: &'static str, kind: &'static str, name: &str, details: Vec<String>) -> Self {
+        Self { action, kind, name: name.into(), details }
+    }
+}
+
+fn plan(flags: &Parsed) -> Result<()> {
+    let new = render(&load(&flags.operands[0], flags, true)?)?.config();
+    let (host, empty) = (Host::new(flags), tempfile::tempdir()?);
+    let changes = match host.applied()? {
+        Some(old) => changes(&old.config(), &new, &host.root)?,
+        None => changes(&Config::default(), &new, &Root::new(empty.path()))?,
+    };
+    if wants_json(flags)? { say(serde_json::to_string_pretty(&changes)?) } else { print(&changes) }
+}
+
+fn print(changes: &[Change]) -> Result<()> {
+    for Change { action, kind, name, details } in changes {
+        say(format_args!("{action} {kind} {name}"))?;
+        details.iter().try_for_each(|line| say(format_args!("    {line}")))?;
+    }
+    if changes.is_empty() { say("No changes.") } else { Ok(()) }
+}
+
+fn apply(flags: &Parsed) -> Result<()> {
+    let host = Host::new(flags);
+    let previous = host.applied()?.context("this is not a provisioned isopod host")?;
+    let document = render(&load(&flags.operands[0], flags, true)?)?;
+    let (old, new) = (previous.config(), document.config());
+    if let Some(entry) = isopod_ignition::check_support(&new).entries.first() {
+        bail!("{}", entry.message);
+    }
+    let same_disks = old.storage.disks == new.storage.disks
+        && old.storage.filesystems == new.storage.filesystems;
+    ensure!(
+        same_disks,
+        "disks and file systems are set up only on the first boot: leave them as they were"
+    );
+    let changes = changes(&old, &new, &host.root)?;
+    print(&changes)?;
+    let old_units = isopod_systemd::translate(&read_units(&host.root)?).0;
+    write_files(&new, &host.root, &Fetcher::new(&new.ignition)?, Existing::Converge)?;
+    for change in changes.iter().filter(|change| change.action == "delete") {
+        match change.kind {
+            "file" | "link" => fs::remove_file(host.root.join(&change.name)?)?,
+            _ => {}
+        }
+    }
+    if old.kernel_arguments != new.kernel_arguments {
+        let mut arguments = kernel_arguments(&new);
+        arguments.absent.extend(old.kernel_arguments.should_exist.iter().cloned());
+        host.slots()?.change_arguments(&arguments)?;
+        say("The kernel arguments take effect at the next boot.")?;
+    }
+    if previous != document {
+        host.record(PREVIOUS_CONFIG, &previous)?;
+        host.record(APPLIED_CONFIG, &document)?;
+    }
+    let units = host.generate_units()?;
+    if !host.path(CONTROL_SOCKET)?.exists() {
+        return Ok(());
+    }
+    let init = host.init()?;
+    let before = init.status()?;
+    init.send(&Request::Reload)?;
+    for unit in units.iter().filter(|unit| !old_units.contains(unit) && !flags.on("no-restart")) {
+        let was_enabled = old_units.iter().any(|old| old.name == unit.name && old.enabled);
+        if before.iter().any(|it| it.name == unit.name && it.state != State::Inactive) {
+            let request =
+                if was_enabled && !unit.enabled { Request::Stop } else { Request::Restart };
+            init.send(&request(unit.name.clone())).with_context(|| unit.name.clone())?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists what applying `new` does to a root that `old` has provisioned.
+fn changes(old: &Config, new: &Config, root: &Root) -> Result<Vec<Change>> {
+    let mut changes = settings_changes(old, new);
+    let fetcher = Fetcher::new(&new.ignition)?;
+    let (old_nodes, new_nodes) = (nodes(old), nodes(new));
+    for (path, (kind, node)) in &new_nodes {
+        let place = root.join(path)?;
+        let found = fs::symlink_metadata(&place).ok();
+        let mut details = Vec::new();
+        if *kind == "file" {
+            let (before, after) =
+                (fs::read(&place).unwrap_or_default(), desired_contents(node, &place, &fetcher)?);
+            if node.mode.is_some_and(|mode| mode & 0o004 == 0) && before != after {
+                details.push("the contents are not shown, because the file is private".into());
+            } else if before != after {
+                details = changed_lines(&before, &after);
+                details.extend(details.is_empty().then(|| "the line endings change".into()));
+            }
+        }
+        let target = node.target.as_deref().filter(|_| !node.hard || found.is_none());
+        if let Some(target) =
+            target.filter(|target| fs::read_link(&place).ok() != Some(target.into()))
+        {
+            details.push(format!("target {target}"));
+        }
+        let mode = found.as_ref().map(|found| i64::from(found.permissions().mode() & 0o7777));
+        details.extend(
+            node.mode.filter(|new| mode != Some(*new)).map(|mode| format!("mode {mode:04o}")),
+        );
+        if old_nodes
+            .get(path)
+            .is_some_and(|(_, old)| (&old.user, &old.group) != (&node.user, &node.group))
+        {
+            details.push("the owner changes".into());
+        }
+        if found.is_none() || !details.is_empty() {
+            changes.push(Change::new(
+                if found.is_some() { "change" } else { "create" },
+                kind,
+                path,
+                details,
+            ));
+        }
+    }
+    for (path, (kind, node)) in old_nodes.iter().filter(|(path, _)| !new_nodes.contains_key(*path))
+    {
+        let place = root.join(path)?;
+        if place.symlink_metadata().is_err() {
+            continue;
+        }
+        // Only what is exactly as the old configuration wrote it can be deleted without loss.
+        let is_untouched = match (&node.target, &node.contents.source) {
+            (Some(target), _) => {
+                fs::read_link(&place).is_ok_and(|found| found.as_os_str() == target.as_str())
+            }
+            (_, Some(source)) if source.starts_with("data:") => {
+                desired_contents(node, &place, &fetcher).ok() == fs::read(&place).ok()
+            }
+            _ => false,
+        };
+        changes.push(Change::new(
+            if is_untouched { "delete" } else { "keep" },
+            kind,
+            path,
+            Vec::new(),
+        ));
+    }
+    Ok(changes)
+}
+
+/// Returns the files, directories and links of a configuration, including those of its units.
+fn nodes(config: &Config) -> BTreeMap<String, (&'static str, Node)> {
+    let mut nodes = Vec::new();
+    for (path, text) in unit_files(&config.systemd.units) {
+        let contents = Resource::at(encode_data_url(text.as_bytes()));
+        nodes.push(("file", Node { path, contents, ..Node::default() }));
+    }
+    for unit in config.systemd.units.iter().filter(|unit| unit.mask == Some(true)) {
+        let path = format!("/etc/systemd/system/{}", unit.name);
+        nodes.push(("link", Node { path, target: Some("/dev/null".into()), ..Node::default() }));
+    }
+    let storage = &config.storage;
+    for (kind, list) in
+        [("directory", &storage.directories), ("file", &storage.files), ("link", &storage.links)]
+    {
+        nodes.extend(list.iter().map(|node| (kind, node.clone())));
+    }
+    nodes.into_iter().map(|(kind, node)| (node.path.clone(), (kind, node))).collect()
+}
+
+fn settings_changes(old: &Config, new: &Config) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for disk in new.storage.disks.iter().filter(|disk| !old.storage.disks.contains(disk)) {
+        let describe = |it: &isopod_ignition_config::Partition| {
+            let size = it
+                .size_mib
+                .filter(|&size| size > 0)
+                .map_or("largest size".into(), |size| format!("{size} MiB"));
+            format!("partition {} {:?}, {size}", it.number, it.label.as_deref().unwrap_or_default())
+        };
+        let action = if disk.wipe_table { "erase and partition" } else { "partition" };
+        changes.push(Change::new(
+            action,
+            "disk",
+            &disk.device,
+            disk.partitions.iter().map(describe).collect(),
+        ));
+    }
+    for it in new.storage.filesystems.iter().filter(|it| !old.storage.filesystems.contains(it)) {
+        let action = if it.wipe_filesystem { "erase and format" } else { "format" };
+        changes.push(Change::new(action, "device", &it.device, vec![it.format.clone()]));
+    }
+    let verb = |should_exist| if should_exist == Some(false) { "delete" } else { "set up" };
+    for group in new.passwd.groups.iter().filter(|group| !old.passwd.groups.contains(group)) {
+        changes.push(Change::new(verb(group.should_exist), "group", &group.name, Vec::new()));
+    }
+    let keys = |config: &Config, name: &str| {
+        let user = config.passwd.users.iter().find(|user| user.name == name);
+        user.map(|user| user.ssh_authorized_keys.join("\n")).unwrap_or_default()
+    };
+    for user in new.passwd.users.iter().filter(|user| !old.passwd.users.contains(user)) {
+        let details =
+            changed_lines(keys(old, &user.name).as_bytes(), keys(new, &user.name).as_bytes());
+        changes.push(Change::new(verb(user.should_exist), "user", &user.name, details));
+    }
+    for user in old
+        .passwd
+        .users
+        .iter()
+        .filter(|user| !new.passwd.users.iter().any(|it| it.name == user.name))
+    {
+        let hint = "the account and its keys stay: set should_exist to false to delete it";
+        changes.push(Change::new("keep", "user", &user.name, vec![hint.into()]));
+    }
+    if old.kernel_arguments != new.kernel_arguments {
+        let arguments = &new.kernel_arguments;
+        let added = arguments.should_exist.iter().map(|argument| format!("+{argument}"));
+        let details =
+            added.chain(arguments.should_not_exist.iter().map(|argument| format!("-{argument}")));
+        changes.push(Change::new("change", "kernel", "arguments", details.collect()));
+    }
+    changes
+}

@@ -1,0 +1,82 @@
+//! `boot`: the unit that mounts the host's state, provisions a first boot, and generates units.
+
+use anyhow::{Context, Result, bail};
+use isopod_command::Operands;
+use isopod_ignition::{self as stages, Existing, Fetcher};
+use isopod_init_config::Request;
+use isopod_systemd::FIRST_BOOT_FLAG;
+use isopod_update::INSTALLED_CONFIG;
+
+use crate::host::{APPLIED_CONFIG, DISK_FLAGS, ESP, Host, ROOT_FLAGS, kernel_arguments};
+use crate::{Action, data, platform};
+
+/// Exists from a first boot's provisioning until its units are generated, across a reboot for
+/// kernel arguments.
+const UNITS_PENDING: &str = "/var/lib/isopod-host/first-boot";
+
+pub(crate) static BOOT: Action = Action {
+    names: &["boot"],
+    usage: "[OPTIONS]",
+    summary: "Mount the data partition and provision the host (init runs this)",
+    flags: &[ROOT_FLAGS, DISK_FLAGS],
+    operands: Operands::None,
+    run: |(), flags| boot(&Host::with_disk(&flags)),
+    ..Action::DEFAULT
+};
+
+fn boot(host: &Host) -> Result<()> {
+    data::mount_esp(host)?;
+    data::mount_data(host)?;
+    if host.root.read("/etc/machine-id")?.trim().is_empty() {
+        let id = format!("{}\n", &isopod_base::id::full()[..32]);
+        host.root.write("/etc/machine-id", id.as_bytes(), 0o444)?;
+    }
+    if !host.path(APPLIED_CONFIG)?.exists()
+        && provision(host).context("provisioning failed; the next boot tries again")?
+    {
+        tracing::info!("rebooting with the new kernel arguments");
+        return Ok(host.init()?.send(&Request::Reboot).map(drop)?);
+    }
+    if std::fs::remove_file(host.path(UNITS_PENDING)?).is_ok() {
+        host.root.write(FIRST_BOOT_FLAG, b"", 0o644)?;
+    }
+    let hostname = host.root.read("/etc/hostname")?;
+    if !hostname.trim().is_empty() && host.path("/")? == std::path::Path::new("/") {
+        rustix::system::sethostname(hostname.trim().as_bytes())
+            .context("cannot set the hostname")?;
+    }
+    host.generate_units()?;
+    Ok(host.init()?.send(&Request::Reload).map(drop)?)
+}
+
+/// Runs Ignition's stages, and returns whether the kernel arguments need a reboot. No unit starts
+/// unless all of them succeed, and each can be repeated after a failure or a power cut.
+fn provision(host: &Host) -> Result<bool> {
+    let Some(document) = platform::find_config(host)? else {
+        tracing::warn!("no Ignition configuration was found; the next boot looks again");
+        return Ok(false);
+    };
+    let document = stages::render(&document)?;
+    let config = document.config();
+    if let Some(entry) = stages::check_support(&config).entries.first() {
+        bail!("{}: {}", entry.path, entry.message);
+    }
+    let filesystems = &config.storage.filesystems;
+    stages::partition_disks(&config.storage.disks)?;
+    stages::create_filesystems(filesystems)?;
+    stages::mount_filesystems(filesystems, &host.root)?;
+    let written = stages::write_files(
+        &config,
+        &host.root,
+        &Fetcher::new(&config.ignition)?,
+        Existing::Converge,
+    );
+    written.and(stages::unmount_filesystems(filesystems, &host.root))?;
+    let arguments = kernel_arguments(&config);
+    host.slots()?.change_arguments(&arguments)?;
+    host.root.write(UNITS_PENDING, b"", 0o644)?;
+    host.record(APPLIED_CONFIG, &document)?;
+    std::fs::remove_file(host.path(&format!("{ESP}/{INSTALLED_CONFIG}"))?).ok();
+    let cmdline = host.cmdline()?;
+    Ok(!arguments.apply(&cmdline).split_whitespace().eq(cmdline.split_whitespace()))
+}

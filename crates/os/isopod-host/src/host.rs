@@ -1,0 +1,105 @@
+//! The host's files: the applied configuration, the ESP, the boot disk and init's units.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use isopod_block::devices::Device;
+use isopod_command::{Flag, Parsed, text};
+use isopod_ignition::{Root, read_units};
+use isopod_ignition_config::{Config, Document, parse_ignition};
+use isopod_init_config::{CONTROL_SOCKET, Client, ROOT_DEVICES, RUNTIME_UNITS, Unit};
+use isopod_update::{KernelArguments, Slots};
+
+pub(crate) const ROOT_FLAGS: &[Flag] =
+    &[text("root", ' ', "Root directory of the host").named("DIR").default("/")];
+pub(crate) const DISK_FLAGS: &[Flag] =
+    &[text("disk", ' ', "Boot disk (default: the one that holds the root)").named("DISK")];
+
+/// The applied configuration, with its references merged in. It marks the first boot as done.
+pub(crate) const APPLIED_CONFIG: &str = "/var/lib/isopod-host/config.ign";
+pub(crate) const PREVIOUS_CONFIG: &str = "/var/lib/isopod-host/previous.ign";
+pub(crate) const ESP: &str = "/boot";
+/// The names of the units that were generated from systemd's, one a line.
+const GENERATED_UNITS: &str = "/run/isopod/host/units";
+
+pub(crate) struct Host {
+    pub(crate) root: Root,
+    disk: Option<PathBuf>,
+}
+
+impl Host {
+    pub(crate) fn new(flags: &Parsed) -> Self {
+        Self { root: Root::new(flags.text("root")), disk: None }
+    }
+
+    pub(crate) fn with_disk(flags: &Parsed) -> Self {
+        Self {
+            disk: flags.get("disk").filter(|it| !it.is_empty()).map(Into::into),
+            ..Self::new(flags)
+        }
+    }
+
+    pub(crate) fn path(&self, path: &str) -> Result<PathBuf> {
+        Ok(self.root.follow(path)?)
+    }
+
+    pub(crate) fn cmdline(&self) -> Result<String> {
+        Ok(self.root.read("/proc/cmdline")?)
+    }
+
+    pub(crate) fn disk(&self) -> Result<PathBuf> {
+        let devices = self.root.read(ROOT_DEVICES)?;
+        let from_root = || Some(Device::at(Path::new(devices.lines().next()?))?.disk()?.path());
+        self.disk.clone().or_else(from_root).context("this system did not boot from a host disk")
+    }
+
+    /// Returns the slots, locked against other changes.
+    pub(crate) fn slots(&self) -> Result<Slots> {
+        Slots::lock(&self.path(ESP)?, &self.cmdline()?)
+            .context("cannot read the host's boot entries")
+    }
+
+    pub(crate) fn init(&self) -> Result<Client> {
+        Ok(Client::new(self.path(CONTROL_SOCKET)?))
+    }
+
+    pub(crate) fn applied(&self) -> Result<Option<Document>> {
+        let text = self.root.read(APPLIED_CONFIG)?;
+        if text.is_empty() {
+            return Ok(None);
+        }
+        let document = parse_ignition(text.as_bytes()).0;
+        Ok(Some(
+            document
+                .with_context(|| format!("{APPLIED_CONFIG} is damaged, or from a newer isopod"))?,
+        ))
+    }
+
+    pub(crate) fn record(&self, path: &str, document: &Document) -> Result<()> {
+        Ok(self.root.write(path, format!("{:#}\n", document.json()).as_bytes(), 0o600)?)
+    }
+
+    /// Translates the host's systemd units into init's runtime directory, and returns them.
+    pub(crate) fn generate_units(&self) -> Result<Vec<Unit>> {
+        let (units, notes) = isopod_systemd::translate(&read_units(&self.root)?);
+        notes.iter().for_each(|note| tracing::warn!("{note}"));
+        let file = |name: &str| format!("{RUNTIME_UNITS}/{name}.json");
+        for name in self.root.read(GENERATED_UNITS)?.lines() {
+            if !units.iter().any(|unit| unit.name == name) {
+                fs::remove_file(self.path(&file(name))?).ok();
+            }
+        }
+        for unit in &units {
+            self.root.write(&file(&unit.name), unit.to_json().as_bytes(), 0o600)?;
+        }
+        let names: String = units.iter().map(|unit| format!("{}\n", unit.name)).collect();
+        self.root.write(GENERATED_UNITS, names.as_bytes(), 0o644)?;
+        Ok(units)
+    }
+}
+
+pub(crate) fn kernel_arguments(config: &Config) -> KernelArguments {
+    let arguments = config.kernel_arguments.clone();
+    KernelArguments { present: arguments.should_exist, absent: arguments.should_not_exist }
+}

@@ -1,0 +1,143 @@
+//! `status`, `update` and `rollback`.
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_command::{Flag, Operands, Parsed, boolean, text};
+use isopod_init_config::Request;
+use isopod_update::{Entry, Remote, Source};
+use serde_json::json;
+
+use crate::check::wants_json;
+use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS, kernel_arguments};
+use crate::settings::{SETTINGS, Settings};
+use crate::{Action, say};
+
+const KEYS: &str = "/etc/isopod/update-keys";
+/// The units that were unhealthy before the last update, which is not to blame for them.
+pub(crate) const KNOWN_FAILURES: &str = "/var/lib/isopod-host/known-failures";
+const REBOOT_FLAGS: &[Flag] =
+    &[boolean("reboot", 'r', "Reboot at once, without windows or FleetLock")];
+
+pub(crate) static STATUS: Action = Action {
+    names: &["status"],
+    usage: "[OPTIONS]",
+    summary: "Show the releases in both slots",
+    flags: &[ROOT_FLAGS, &[text("output", 'o', "Output format: json").named("FORMAT")]],
+    operands: Operands::None,
+    run: |(), flags| status(&flags),
+    ..Action::DEFAULT
+};
+
+pub(crate) static UPDATE: Action = Action {
+    names: &["update"],
+    usage: "[OPTIONS] [IMAGE]",
+    summary: "Write a signed release to the other slot",
+    examples: &[("Update and reboot", "isopod host update -r registry.example.com/os:stable")],
+    flags: &[
+        ROOT_FLAGS,
+        DISK_FLAGS,
+        REBOOT_FLAGS,
+        &[boolean("force", 'f', "Accept an older or rejected release")],
+    ],
+    operands: Operands::AtMost(1),
+    run: |(), flags| update(&flags),
+    ..Action::DEFAULT
+};
+
+pub(crate) static ROLLBACK: Action = Action {
+    names: &["rollback"],
+    usage: "[OPTIONS]",
+    summary: "Boot the previous release next, or cancel a staged update",
+    flags: &[ROOT_FLAGS, REBOOT_FLAGS],
+    operands: Operands::None,
+    run: |(), flags| {
+        let host = Host::new(&flags);
+        let version = host.slots()?.roll_back()?.version.clone();
+        conclude(&host, &flags, &version)
+    },
+    ..Action::DEFAULT
+};
+
+fn status(flags: &Parsed) -> Result<()> {
+    let host = Host::new(flags);
+    let slots = isopod_update::Slots::read(&host.path(crate::host::ESP)?, &host.cmdline()?)?;
+    let mut rows = Vec::new();
+    let mut table = String::from("SLOT\tVERSION\tSTATE\tRUNNING\tNEXT\n");
+    for entry @ Entry { slot, version, .. } in [slots.running()].into_iter().chain(slots.passive())
+    {
+        let (running, next) = (entry == slots.running(), *slot == slots.next().slot);
+        let state = match (entry.tries_left, running) {
+            (None, _) => "good",
+            (_, true) => "trial",
+            (Some(0), false) => "rejected",
+            (Some(_), false) => "staged",
+        };
+        let word = |truth| if truth { "yes" } else { "no" };
+        table += &format!("{slot:?}\t{version}\t{state}\t{}\t{}\n", word(running), word(next));
+        rows.push(json!({"slot": slot, "version": version, "state": state, "running": running, "next": next, "cmdline": entry.options}));
+    }
+    say(if wants_json(flags)? {
+        format!("{:#}", json!(rows))
+    } else {
+        isopod_command::output::align(&table).trim_end().into()
+    })
+}
+
+fn update(flags: &Parsed) -> Result<()> {
+    let host = Host::with_disk(flags);
+    let image = match flags.operands.first() {
+        Some(image) => image.clone(),
+        None => Settings::parse(&host.root.read(SETTINGS)?)?
+            .image
+            .with_context(|| format!("name an image, or set one in {SETTINGS}"))?,
+    };
+    match stage(&host, &image, flags.on("force"))? {
+        Some(version) => conclude(&host, flags, &version),
+        None => say("The host is up to date."),
+    }
+}
+
+fn conclude(host: &Host, flags: &Parsed, version: &str) -> Result<()> {
+    say(format_args!("The next boot uses version {version}."))?;
+    if flags.on("reboot") {
+        host.init()?.send(&Request::Reboot)?;
+    }
+    Ok(())
+}
+
+/// Stages the release at `image`, and returns its version unless it is running already.
+pub(crate) fn stage(host: &Host, image: &str, force: bool) -> Result<Option<String>> {
+    let files = std::fs::read_dir(host.path(KEYS)?).into_iter().flatten().flatten();
+    let keys: Vec<_> = files.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
+    ensure!(!keys.is_empty(), "no key is trusted to sign updates: put a public key in {KEYS}");
+    let remote = Remote::open(image, &keys)?;
+    let (release, mut slots) = (remote.release(), host.slots()?);
+    let holds = |entry: &&Entry| entry.root_hash() == Some(&release.root_hash);
+    if holds(&slots.running()) {
+        return Ok(None);
+    }
+    let (version, running) = (&release.version, &slots.running().version);
+    match slots.passive().filter(holds) {
+        Some(entry) if entry.slot == slots.next().slot => return Ok(Some(version.clone())),
+        _ if force => {}
+        // Replaying an old signed release must not bring back its vulnerabilities.
+        _ if !release.is_newer_than(running) => {
+            bail!("version {version} is not newer than {running}: use --force")
+        }
+        Some(_) => bail!("version {version} was rolled back: use --force to try it again"),
+        None => {}
+    }
+    let units = host.init()?.status().unwrap_or_default();
+    let failed = units.iter().filter(|unit| !crate::agent::is_settled(unit.state));
+    host.root.write(
+        KNOWN_FAILURES,
+        failed.map(|unit| format!("{}\n", unit.name)).collect::<String>().as_bytes(),
+        0o644,
+    )?;
+    tracing::info!(
+        "writing version {version} ({})",
+        isopod_base::units::human_size(release.root.size)
+    );
+    let arguments = kernel_arguments(&host.applied()?.unwrap_or_default().config());
+    slots.stage(&host.disk()?, &remote, &arguments)?;
+    Ok(Some(version.clone()))
+}

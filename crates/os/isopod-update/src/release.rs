@@ -1,0 +1,181 @@
+//! A release: a root image, its hash tree, a unified kernel image, and their description.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+
+use isopod_base::files::FileError;
+use isopod_base::{Digest, Hasher};
+use isopod_block::uuid;
+use isopod_boot_image::Verity;
+use serde::{Deserialize, Serialize};
+
+use crate::{Result, refuse};
+
+const FORMAT: u64 = 1;
+const DESCRIPTION: &str = "release.json";
+const BOOT_LOADER: &str = "loader.efi";
+
+/// The description of a release. Its bytes are what is signed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Release {
+    format: u64,
+    /// Numbers separated by dots.
+    pub version: String,
+    /// The processor architecture, as `uname -m` names it.
+    pub architecture: String,
+    /// The dm-verity root hash, in hexadecimal.
+    pub root_hash: String,
+    /// The kernel command line, without `roothash=`.
+    pub cmdline: String,
+    /// The root file system.
+    pub root: Blob,
+    /// The dm-verity hash tree.
+    pub verity: Blob,
+    /// The unified kernel image.
+    pub kernel: Blob,
+}
+
+/// One file of a release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Blob {
+    /// The digest of the file.
+    pub digest: Digest,
+    /// The size in bytes.
+    pub size: u64,
+}
+
+/// A release and a way to read its files.
+pub trait Source {
+    /// Returns the description.
+    fn release(&self) -> &Release;
+
+    /// Passes a file's bytes to `sink`, piece by piece and unchecked.
+    fn read(&self, blob: &Blob, sink: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()>;
+
+    /// Copies a file and checks its digest. Never writes more than the file's stated size.
+    fn copy(&self, blob: &Blob, output: &mut dyn Write) -> Result<()> {
+        let damaged = || refuse(format!("the release is damaged: {} does not match", blob.digest));
+        let (mut hasher, mut left) = (Hasher::new(blob.digest.algorithm()), blob.size);
+        self.read(blob, &mut |bytes| {
+            left = left.checked_sub(bytes.len() as u64).ok_or_else(damaged)?;
+            hasher.update(bytes);
+            output
+                .write_all(bytes)
+                .map_err(|error| refuse(format!("cannot write the release: {error}")))
+        })?;
+        if hasher.finish() == blob.digest { Ok(()) } else { Err(damaged()) }
+    }
+}
+
+impl Release {
+    /// Reads and checks a description.
+    pub fn parse(bytes: &[u8]) -> Result<Self> {
+        let invalid = |error| refuse(format!("invalid release description: {error}"));
+        let json: serde_json::Value = serde_json::from_slice(bytes).map_err(invalid)?;
+        if json["format"].as_u64() > Some(FORMAT) {
+            return Err(refuse("the release has a newer format than this isopod reads"));
+        }
+        let release = Self::deserialize(json).map_err(invalid)?;
+        numbers(&release.version)
+            .ok_or_else(|| refuse("a version is numbers separated by dots"))?;
+        release
+            .partition_ids()
+            .ok_or_else(|| refuse("the root hash is not 64 hexadecimal digits"))?;
+        if release.cmdline.contains(char::is_control) {
+            return Err(refuse("the kernel command line has a control character"));
+        }
+        Ok(release)
+    }
+
+    /// Tells whether this release's version is higher than `version`.
+    pub fn is_newer_than(&self, version: &str) -> bool {
+        numbers(&self.version) > numbers(version)
+    }
+
+    pub(crate) fn partition_ids(&self) -> Option<[[u8; 16]; 2]> {
+        let (data, hashes) = self.root_hash.split_at_checked(32)?;
+        Some([uuid::parse(data)?, uuid::parse(hashes)?])
+    }
+
+    pub(crate) fn files(&self) -> [(&'static str, &Blob); 3] {
+        [("root.img", &self.root), ("verity.img", &self.verity), ("kernel.efi", &self.kernel)]
+    }
+}
+
+fn numbers(version: &str) -> Option<Vec<u64>> {
+    version.split('.').map(|number| number.parse().ok()).collect()
+}
+
+/// A release in a directory, with the boot loader that an installation needs.
+#[derive(Debug)]
+pub struct Directory {
+    pub(crate) path: PathBuf,
+    pub(crate) description: Vec<u8>,
+    release: Release,
+}
+
+impl Directory {
+    /// Writes a release for this machine's architecture.
+    pub fn create(
+        path: &Path,
+        version: &str,
+        cmdline: &str,
+        [root, kernel, loader]: [&[u8]; 3],
+    ) -> Result<Self> {
+        let verity = Verity::new(root)?;
+        let blob = |bytes: &[u8]| Blob { digest: Digest::sha256(bytes), size: bytes.len() as u64 };
+        let release = Release {
+            format: FORMAT,
+            version: version.into(),
+            architecture: std::env::consts::ARCH.into(),
+            root_hash: verity.root_hash_hex(),
+            cmdline: cmdline.into(),
+            root: blob(root),
+            verity: blob(&verity.hash_image),
+            kernel: blob(kernel),
+        };
+        let description = serde_json::to_vec_pretty(&release).map_err(refuse)?;
+        Release::parse(&description)?;
+        fs::create_dir_all(path).map_err(FileError::at("create", path))?;
+        let files = release.files().map(|(name, _)| name).into_iter().zip([
+            root,
+            &verity.hash_image,
+            kernel,
+        ]);
+        for (name, bytes) in files.chain([(BOOT_LOADER, loader), (DESCRIPTION, &description)]) {
+            isopod_base::files::replace(&path.join(name), bytes, 0o644)?;
+        }
+        Ok(Self { path: path.into(), description, release })
+    }
+
+    /// Opens a release.
+    pub fn open(path: &Path) -> Result<Self> {
+        let file = path.join(DESCRIPTION);
+        let description = fs::read(&file).map_err(FileError::at("read", &file))?;
+        Ok(Self { path: path.into(), release: Release::parse(&description)?, description })
+    }
+
+    pub(crate) fn boot_loader(&self) -> Result<Vec<u8>> {
+        let file = self.path.join(BOOT_LOADER);
+        Ok(fs::read(&file).map_err(FileError::at("read", &file))?)
+    }
+}
+
+impl Source for Directory {
+    fn release(&self) -> &Release {
+        &self.release
+    }
+
+    fn read(&self, blob: &Blob, sink: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        let file = self.release.files().into_iter().find(|(_, other)| *other == blob);
+        let path = self.path.join(file.ok_or_else(|| refuse("the release has no such file"))?.0);
+        let mut file = File::open(&path).map_err(FileError::at("open", &path))?;
+        let mut buffer = vec![0; 1 << 20];
+        while let count @ 1.. = file.read(&mut buffer).map_err(FileError::at("read", &path))? {
+            sink(&buffer[..count])?;
+        }
+        Ok(())
+    }
+}
