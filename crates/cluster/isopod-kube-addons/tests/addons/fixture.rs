@@ -77,6 +77,7 @@ impl Node {
             "--service-cidr",
             "10.43.0.0/16,fd43::/112",
         ]);
+        server.args(["--disable-scheduler", "--disable-controller-manager"]);
         server.args(["--cluster-cidr", "10.42.0.0/16,fd42::/56"]);
         server.arg("-d").arg(directory.join("data")).arg("-o").arg(&kubeconfig);
         let server = ProcessGuard::spawn(server.stderr(Stdio::null())).unwrap();
