@@ -62,6 +62,9 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "os")]
     Part::new("ignition", "Run one stage of Ignition", isopod_host::ignition_main)
         .links(&["ignition"]),
+    #[cfg(feature = "devbox")]
+    Part::new("devbox", "Run development machines, as vagrant does", isopod_devbox::main)
+        .links(&["vagrant"]),
     #[cfg(feature = "toolbox")]
     Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
     #[cfg(feature = "engine")]

@@ -1,0 +1,200 @@
+//! The store of boxes: `boxes/NAME/VERSION/` holds `metadata.json` and `box.img` in qcow2.
+
+pub(crate) mod build;
+pub(crate) mod download;
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::host;
+
+const SLASH: &str = "-VAGRANTSLASH-";
+
+#[derive(Clone)]
+pub(crate) struct InstalledBox {
+    pub(crate) name: String,
+    pub(crate) version: String,
+    pub(crate) directory: PathBuf,
+}
+
+/// Returns all boxes, each name's versions in ascending order.
+pub(crate) fn list() -> Result<Vec<InstalledBox>> {
+    let last =
+        |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().replace(SLASH, "/");
+    let mut boxes = Vec::new();
+    for named in host::children(&host::home()?.join("boxes")) {
+        let versions = host::children(&named).into_iter();
+        boxes.extend(versions.map(|directory| InstalledBox {
+            name: last(&named),
+            version: last(&directory),
+            directory,
+        }));
+    }
+    boxes.sort_by_key(|it| (it.name.clone(), version_key(&it.version)));
+    Ok(boxes)
+}
+
+pub(crate) fn find(name: &str, constraints: &str) -> Result<Option<InstalledBox>> {
+    Ok(list()?.into_iter().rfind(|it| it.name == name && satisfies(&it.version, constraints)))
+}
+
+fn version_key(version: &str) -> [u64; 6] {
+    let mut parts = version.split(['.', '-']).map(|part| part.parse().unwrap_or(0));
+    std::array::from_fn(|_| parts.next().unwrap_or(0))
+}
+
+/// Checks constraints such as `>= 1.2, ~> 1.4`.
+pub(crate) fn satisfies(version: &str, constraints: &str) -> bool {
+    constraints.split(',').map(str::trim).filter(|it| !it.is_empty()).all(|constraint| {
+        let bound = constraint.trim_start_matches(['<', '>', '=', '!', '~', ' ']);
+        let (own, other) = (version_key(version), version_key(bound));
+        let fixed = bound.matches('.').count().clamp(1, 6);
+        match constraint[..constraint.len() - bound.len()].trim() {
+            "" | "=" => own == other,
+            "!=" => own != other,
+            "<" => own < other,
+            "<=" => own <= other,
+            ">" => own > other,
+            ">=" => own >= other,
+            "~>" => own >= other && own[..fixed] == other[..fixed],
+            _ => false,
+        }
+    })
+}
+
+/// Returns a directory from which a box can be renamed into the store.
+pub(crate) fn staging() -> Result<TempDir> {
+    let parent = host::home()?.join("tmp");
+    fs::create_dir_all(&parent)?;
+    Ok(tempfile::tempdir_in(parent)?)
+}
+
+/// Unpacks a box in libvirt or VirtualBox format.
+pub(crate) fn unpack(archive: &Path) -> Result<TempDir> {
+    let staged = staging()?;
+    let directory = staged.path();
+    for entry in open_tar(archive)?.entries()? {
+        let mut entry =
+            entry.with_context(|| format!("{} is not a tar archive", archive.display()))?;
+        let kind = entry.header().entry_type();
+        if kind.is_file() || kind.is_gnu_sparse() {
+            entry.unpack_in(directory)?;
+        }
+    }
+    let mut metadata = host::read_json(&directory.join("metadata.json"))
+        .unwrap_or_else(|_| json!({ "provider": "virtualbox" }));
+    ensure!(metadata.is_object(), "the box's metadata.json is not an object");
+    let has_suffix = |suffixes: &[&str]| {
+        let mut files = host::children(directory).into_iter();
+        files.find(|path| {
+            path.extension().is_some_and(|it| suffixes.iter().any(|suffix| it == *suffix))
+        })
+    };
+    let image = directory.join("box.img");
+    if let Some(disk) = has_suffix(&["img", "qcow2"]) {
+        inspect(&disk, "qcow2")?;
+        fs::rename(disk, &image)?;
+    } else if let Some(disk) = has_suffix(&["vmdk"]) {
+        inspect(&disk, "vmdk")?;
+        host::output(
+            Command::new("qemu-img")
+                .args(["convert", "-f", "vmdk", "-O", "qcow2"])
+                .args([&disk, &image]),
+        )?;
+        fs::remove_file(disk)?;
+        metadata["provider"] = "virtualbox".into();
+    } else {
+        bail!(
+            "{} holds no disk image: only libvirt and VirtualBox boxes are supported",
+            archive.display()
+        );
+    }
+    host::write(&directory.join("metadata.json"), &metadata.to_string())?;
+    Ok(staged)
+}
+
+/// Refuses an image that refers to other files, which would hand the host's files to the guest.
+fn inspect(disk: &Path, format: &str) -> Result<()> {
+    let report = host::output(
+        Command::new("qemu-img").args(["info", "--output=json", "-f", format]).arg(disk),
+    )?;
+    let report: Value = serde_json::from_str(&report)?;
+    let details = &report["format-specific"]["data"];
+    let mut extents = details["extents"].as_array().into_iter().flatten();
+    let is_whole = report["backing-filename"].is_null()
+        && details["data-file"].is_null()
+        && extents.all(|it| it["filename"] == report["filename"]);
+    ensure!(is_whole, "the box's disk image refers to another file");
+    Ok(())
+}
+
+/// Opens a tar archive that may be compressed with gzip.
+fn open_tar(path: &Path) -> Result<tar::Archive<Box<dyn Read>>> {
+    let mut file = BufReader::new(
+        File::open(path).with_context(|| format!("cannot open {}", path.display()))?,
+    );
+    let is_gzip = file.fill_buf()?.starts_with(b"\x1f\x8b");
+    Ok(tar::Archive::new(if is_gzip {
+        Box::new(flate2::bufread::MultiGzDecoder::new(file))
+    } else {
+        Box::new(file)
+    }))
+}
+
+/// Moves a staged box into the store. Existing machines keep the files that they were cloned from.
+pub(crate) fn install(
+    staged: TempDir,
+    name: &str,
+    version: &str,
+    replaces: bool,
+) -> Result<InstalledBox> {
+    let is_valid = |part: &str| !part.trim_matches('.').is_empty();
+    ensure!(
+        is_valid(name) && is_valid(version) && !version.contains('/'),
+        "invalid box name or version: {name} {version}"
+    );
+    let named = host::home()?.join("boxes").join(name.replace('/', SLASH));
+    let directory = named.join(version);
+    ensure!(
+        replaces || !directory.exists(),
+        "the box {name} ({version}) exists: use --force to replace it"
+    );
+    host::children(staged.path()).iter().try_for_each(|file| File::open(file)?.sync_all())?;
+    fs::remove_dir_all(&directory).ok();
+    fs::create_dir_all(&named)?;
+    fs::rename(staged.keep(), &directory)?;
+    Ok(InstalledBox { name: name.to_owned(), version: version.to_owned(), directory })
+}
+
+/// Writes a directory's files as a `.box` archive.
+pub(crate) fn pack(directory: &Path, output: &Path) -> Result<()> {
+    let file =
+        File::create_new(output).with_context(|| format!("cannot create {}", output.display()))?;
+    let mut archive = tar::Builder::new(file);
+    archive.append_dir_all(".", directory)?;
+    Ok(archive.into_inner()?.sync_all()?)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn version_constraints() {
+        let cases = [
+            ("", true),
+            ("1.10", true),
+            ("> 1.9", true),
+            ("~> 1.2", true),
+            ("~> 1.2.0", false),
+            (">= 1, < 1.10", false),
+        ];
+        for (constraints, expected) in cases {
+            assert_eq!(super::satisfies("1.10.0", constraints), expected, "{constraints}");
+        }
+    }
+}

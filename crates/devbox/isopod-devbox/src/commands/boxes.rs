@@ -1,0 +1,149 @@
+//! The `box` commands, and `package`.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use isopod_command::{Command, Flag, Operands, Parsed, boolean, text};
+
+use super::{Action, on_machines};
+use crate::boxes::download::{self, BoxSource};
+use crate::guest::{Guest, INSECURE_KEY};
+use crate::project::Project;
+use crate::{NONE, boxes, host, lifecycle, ui};
+
+const VERSION: &[Flag] = &[
+    text("box-version", NONE, "Version constraints, such as '~> 1.2'"),
+    boolean("force", 'f', "Replace or remove without objection"),
+];
+const ADD: &[Flag] = &[
+    text("name", NONE, "The box's name"),
+    text("checksum", NONE, "The expected digest"),
+    text("checksum-type", NONE, "md5, sha1, sha256, sha384 or sha512"),
+    text("provider", NONE, "Ignored: libvirt is preferred to virtualbox"),
+];
+const BUILD: &[Flag] = &[
+    text("kernel", NONE, "The kernel image (required)"),
+    text("initrd", NONE, "An initramfs; without one the kernel needs NVMe and ext4 built in"),
+    text("size", NONE, "The disk's size (default 10G)"),
+    boolean("force", 'f', "Replace an existing box"),
+];
+
+pub(super) const COMMANDS: &[Action] = &[
+    Command {
+        usage: "[OPTIONS] [NAME] FILE|URL|USER/BOX",
+        operands: Operands::Between(1, 2),
+        flags: &[ADD, VERSION],
+        ..on_machines(&["box add"], "Add a box from a file, a URL or a catalog", |(), flags| {
+            add(&flags)
+        })
+    },
+    Command {
+        usage: "[OPTIONS] NAME IMAGE|DIRECTORY|TAR",
+        operands: Operands::Exactly(2),
+        flags: &[BUILD],
+        ..on_machines(
+            &["box build"],
+            "Build a box from an image, a Dockerfile or a root file system",
+            |(), flags| {
+                let kernel = Path::new(flags.get("kernel").context("name a kernel with --kernel")?);
+                let size = isopod_base::units::parse_bytes(flags.get("size").unwrap_or("10G"))?;
+                let staged = boxes::build::build(
+                    &flags.operands[1],
+                    kernel,
+                    flags.get("initrd").map(Path::new),
+                    size,
+                )?;
+                boxes::install(staged, &flags.operands[0], "0", flags.on("force"))
+                    .map(|it| ui::say("box", &format!("Built {}", it.name)))
+            },
+        )
+    },
+    Command {
+        usage: "",
+        operands: Operands::None,
+        ..on_machines(&["box list"], "List boxes", |(), _| {
+            for it in boxes::list()? {
+                for (kind, value) in [
+                    ("box-name", it.name.as_str()),
+                    ("box-provider", "qemu"),
+                    ("box-version", &it.version),
+                ] {
+                    ui::record("", kind, &[value]);
+                }
+                ui::print(&format!("{} (qemu, {})", it.name, it.version));
+            }
+            Ok(())
+        })
+    },
+    Command {
+        usage: "[OPTIONS] NAME",
+        operands: Operands::Exactly(1),
+        flags: &[VERSION, &[boolean("all", NONE, "Remove all matching versions")]],
+        ..on_machines(&["box remove"], "Remove a box; its machines keep working", |(), flags| {
+            let mut found = boxes::list()?;
+            found.retain(|it| {
+                it.name == flags.operands[0]
+                    && boxes::satisfies(&it.version, &flags.text("box-version"))
+            });
+            ensure!(!found.is_empty(), "the box {} is not installed", flags.operands[0]);
+            ensure!(
+                found.len() == 1 || flags.on("all"),
+                "several versions are installed: use --box-version or --all"
+            );
+            Ok(found.iter().try_for_each(|it| fs::remove_dir_all(&it.directory))?)
+        })
+    },
+    Command {
+        flags: &[&[text("output", NONE, "The file to write (default package.box)")]],
+        ..on_machines(&["package"], "Stop a machine and save it as a box", |(), flags| {
+            package(&flags)
+        })
+    },
+];
+
+fn add(flags: &Parsed) -> Result<()> {
+    let (address, name) = flags.operands.split_last().context("name the box")?;
+    let added = download::add(BoxSource {
+        address: address.clone(),
+        name: name.first().cloned().or(flags.get("name").map(str::to_owned)),
+        constraints: flags.text("box-version"),
+        checksum: flags
+            .get("checksum")
+            .map(|digest| (flags.text("checksum-type"), digest.to_owned())),
+        replaces: flags.on("force"),
+    })?;
+    ui::say("box", &format!("Added {} ({})", added.name, added.version));
+    Ok(())
+}
+
+fn package(flags: &Parsed) -> Result<()> {
+    let (project, output) =
+        (Project::load(None, false)?, Path::new(flags.get("output").unwrap_or("package.box")));
+    let machine = project.single(flags.operands.first())?;
+    ensure!(
+        machine.id().is_some() && !machine.is_container(),
+        "{} is not a created virtual machine",
+        machine.name
+    );
+    ensure!(!output.exists(), "{} exists", output.display());
+    let _lock = machine.lock()?;
+    // Clones of the box log in with the published key. This machine drops it at its next boot.
+    lifecycle::boot(&machine)?;
+    let key = isopod_ssh::quote(&isopod_ssh::KeyPair::parse(INSECURE_KEY)?.public);
+    fs::remove_file(machine.directory.join("key_inserted")).ok();
+    Guest::connect(&machine)?.succeed(&format!("echo {key} >>~/.ssh/authorized_keys"), false)?;
+    lifecycle::halt(&machine, false)?;
+    let staged = boxes::staging()?;
+    for file in host::children(&machine.directory.join("box"))
+        .iter()
+        .filter(|file| !file.ends_with("box.img"))
+    {
+        fs::copy(file, staged.path().join(file.file_name().unwrap_or_default()))?;
+    }
+    let disks = [machine.directory.join("disk0.qcow2"), staged.path().join("box.img")];
+    host::output(
+        std::process::Command::new("qemu-img").args(["convert", "-c", "-O", "qcow2"]).args(disks),
+    )?;
+    boxes::pack(staged.path(), output)
+}

@@ -1,0 +1,181 @@
+//! Commands that describe a project, and `init`.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use isopod_command::{Command, Operands, Parsed, boolean, text};
+use serde_json::json;
+
+use super::{Action, on_machines};
+use crate::project::{Machine, Project};
+use crate::{NONE, container, host, qemu, ui};
+
+pub(super) const COMMANDS: &[Action] = &[
+    Command {
+        usage: "[OPTIONS] [BOX [URL]]",
+        operands: Operands::AtMost(2),
+        flags: &[&[
+            boolean("force", 'f', "Replace an existing Vagrantfile"),
+            boolean("minimal", 'm', "Write no comments (default)"),
+        ]],
+        ..on_machines(&["init"], "Create a Vagrantfile", |(), flags| init(&flags))
+    },
+    on_machines(&["status"], "Show the state of this project's machines", |(), flags| {
+        status(&flags)
+    }),
+    Command {
+        flags: &[&[boolean("prune", NONE, "Forget machines that no longer exist")]],
+        ..on_machines(&["global-status"], "Show the machines of all projects", |(), flags| {
+            global_status(&flags)
+        })
+    },
+    Command {
+        flags: &[&[boolean("ignore-provider", 'p', "Do not check provider settings (default)")]],
+        ..on_machines(&["validate"], "Check the Vagrantfile", |(), flags| {
+            Project::load(None, false)?
+                .select(&flags.operands)?
+                .iter()
+                .try_for_each(Machine::validate)?;
+            ui::print("Vagrantfile validated successfully.");
+            Ok(())
+        })
+    },
+    Command {
+        flags: &[&[
+            text("format", 'o', "Output format: json"),
+            text("provider", NONE, "Apply this provider's blocks"),
+        ]],
+        ..on_machines(&["config"], "Print the merged configuration", |(), flags| {
+            ensure!(
+                flags.get("format").is_none_or(|format| format == "json"),
+                "the only format is json"
+            );
+            let project = Project::load(flags.get("provider"), true)?;
+            let machines: Vec<_> =
+                project.select(&flags.operands)?.iter().map(|it| it.config.summary()).collect();
+            ui::print(&format!("{:#}", json!({ "machines": machines })));
+            Ok(())
+        })
+    },
+    Command {
+        flags: &[&[text("host", NONE, "Name the host differently")]],
+        ..on_machines(&["ssh-config"], "Print OpenSSH configuration for machines", |(), flags| {
+            ssh_config(&flags)
+        })
+    },
+    Command {
+        flags: &[&[text("guest", NONE, "Print only the host port for this guest port")]],
+        ..on_machines(&["port"], "Show a machine's forwarded ports", |(), flags| port(&flags))
+    },
+];
+
+fn init(flags: &Parsed) -> Result<()> {
+    ensure!(
+        flags.on("force") || !Path::new("Vagrantfile").exists(),
+        "a Vagrantfile exists: use --force to replace it"
+    );
+    let mut content = "Vagrant.configure(\"2\") do |config|\n".to_owned();
+    for (setting, value) in [
+        ("box", flags.operands.first().map(String::as_str).or(Some("base"))),
+        ("box_url", flags.operands.get(1).map(String::as_str)),
+    ] {
+        content.extend(value.map(|value| {
+            format!("  config.vm.{setting} = {}\n", json!(value).to_string().replace('#', "\\#"))
+        }));
+    }
+    std::fs::write("Vagrantfile", content + "end\n")?;
+    ui::print("Created a Vagrantfile. Start the machine with `isopod devbox up`.");
+    Ok(())
+}
+
+fn status(flags: &Parsed) -> Result<()> {
+    let project = Project::load(None, false)?;
+    let machines = project.select(&flags.operands)?;
+    ui::print("Current machine states:\n");
+    for machine in machines {
+        let (state, provider) =
+            (machine.state(), if machine.is_container() { "docker" } else { "qemu" });
+        let words = state.replace('_', " ");
+        for (kind, value) in
+            [("provider-name", provider), ("state", state), ("state-human-short", &words)]
+        {
+            ui::record(&machine.name, kind, &[value]);
+        }
+        ui::print(&format!("{:25} {words} ({provider})", machine.name));
+    }
+    Ok(())
+}
+
+fn global_status(flags: &Parsed) -> Result<()> {
+    ui::print(&format!("{:16} {:8} {:12} directory", "name", "provider", "state"));
+    for file in host::children(&host::home()?.join("machines")) {
+        let entry = host::read_json(&file)?;
+        let [name, project, directory] =
+            ["name", "project", "directory"].map(|field| entry[field].as_str().unwrap_or_default());
+        let directory = Path::new(directory);
+        let (provider, state) = if directory.ends_with("docker") {
+            ("docker", container::state(directory))
+        } else {
+            ("qemu", qemu::state(directory))
+        };
+        if state == "not_created" && flags.on("prune") {
+            std::fs::remove_file(file)?;
+        } else {
+            ui::print(&format!("{name:16} {provider:8} {state:12} {project}"));
+        }
+    }
+    Ok(())
+}
+
+fn ssh_config(flags: &Parsed) -> Result<()> {
+    for machine in Project::load(None, true)?.select(&flags.operands)? {
+        let (target, alias) = (machine.ssh_target()?, flags.get("host").unwrap_or(&machine.name));
+        let mut text = format!(
+            "Host {alias}\n  HostName {}\n  User {}\n  Port {}\n",
+            target.host, target.user, target.port
+        );
+        text += "  UserKnownHostsFile /dev/null\n  StrictHostKeyChecking no\n  PasswordAuthentication no\n";
+        let key = machine.key_files()?[0].display().to_string();
+        writeln!(
+            text,
+            "  IdentityFile {}\n  IdentitiesOnly yes\n  LogLevel FATAL",
+            if key.contains(' ') { format!("\"{key}\"") } else { key }
+        )?;
+        if machine.config.ssh("forward_agent") == true {
+            text += "  ForwardAgent yes\n";
+        }
+        ui::record(&machine.name, "ssh-config", &[&text]);
+        ui::print(&text);
+    }
+    Ok(())
+}
+
+fn port(flags: &Parsed) -> Result<()> {
+    let project = Project::load(None, true)?;
+    let machine = project.single(flags.operands.first())?;
+    ensure!(
+        qemu::is_alive(&machine.directory),
+        "{} is not a running virtual machine",
+        machine.name
+    );
+    let state = qemu::recorded(&machine.directory)?;
+    let pairs = state["ports"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|pair| [pair[0].to_string(), pair[1].to_string()]);
+    let pairs: Vec<_> = pairs
+        .filter(|[guest, _]| flags.get("guest").is_none_or(|wanted| wanted == guest))
+        .collect();
+    ensure!(!pairs.is_empty(), "no such port is forwarded");
+    for [guest, host] in pairs {
+        ui::record(&machine.name, "forwarded_port", &[&guest, &host]);
+        ui::print(&if flags.given("guest") {
+            host
+        } else {
+            format!("{guest:>6} (guest) => {host} (host)")
+        });
+    }
+    Ok(())
+}

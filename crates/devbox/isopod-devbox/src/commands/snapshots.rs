@@ -1,0 +1,152 @@
+//! Snapshots of all machines at one moment, and injected faults.
+
+use std::path::Path;
+use std::process;
+
+use anyhow::{Context, Result, ensure};
+use isopod_command::{Command, Operands, Parsed};
+use serde_json::{Value, json};
+
+use super::{Action, on_machines};
+use crate::project::{Machine, Project};
+use crate::{host, lifecycle, qemu, ui};
+
+const fn named(
+    names: &'static [&'static str],
+    summary: &'static str,
+    run: fn((), Parsed) -> Result<()>,
+) -> Action {
+    Command {
+        usage: "[MACHINE...] NAME",
+        operands: Operands::AtLeast(1),
+        ..on_machines(names, summary, run)
+    }
+}
+
+pub(super) const COMMANDS: &[Action] = &[
+    named(&["snapshot save"], "Save the disks of machines at one moment", |(), flags| {
+        with_machines(&flags, false, save)
+    }),
+    named(&["snapshot restore"], "Boot machines from a snapshot", |(), flags| {
+        with_machines(&flags, true, restore)
+    }),
+    named(&["snapshot delete"], "Delete a snapshot", |(), flags| {
+        with_machines(&flags, true, |machines, name| {
+            machines
+                .iter()
+                .try_for_each(|it| change(it, name, "blockdev-snapshot-delete-internal-sync", "-d"))
+        })
+    }),
+    on_machines(&["snapshot list"], "List snapshots", |(), flags| {
+        for machine in Project::load(None, true)?
+            .select(&flags.operands)?
+            .iter()
+            .filter(|it| it.id().is_some())
+        {
+            machine.say("");
+            names(machine)?.iter().for_each(|name| ui::print(name));
+        }
+        Ok(())
+    }),
+    Command {
+        usage: "MACHINE...",
+        operands: Operands::AtLeast(1),
+        ..on_machines(
+            &["fault partition"],
+            "Cut these machines off from the others on private networks",
+            |(), flags| {
+                let project = Project::load(None, false)?;
+                let side: String = project
+                    .select(&flags.operands)?
+                    .iter()
+                    .map(|it| host::short_hash(&it.name) + "\n")
+                    .collect();
+                host::write(&project.runtime.join("partition"), &side)
+            },
+        )
+    },
+    on_machines(&["fault heal"], "End a partition", |(), _| {
+        host::write(&Project::load(None, false)?.runtime.join("partition"), "")
+    }),
+    on_machines(&["fault power-off"], "Cut the power of machines", |(), flags| {
+        Project::load(None, false)?
+            .select(&flags.operands)?
+            .iter()
+            .try_for_each(|it| lifecycle::halt(it, true))
+    }),
+];
+
+/// Locks the created machines, and checks for each whether the snapshot `exists`.
+fn with_machines(
+    flags: &Parsed,
+    exists: bool,
+    action: fn(&[Machine<'_>], &str) -> Result<()>,
+) -> Result<()> {
+    let project = Project::load(None, false)?;
+    let (name, selected) = flags.operands.split_last().context("name the snapshot")?;
+    let mut machines = project.select(selected)?;
+    machines.retain(|machine| machine.id().is_some());
+    ensure!(!machines.is_empty(), "no machine is created: run `up`");
+    let _locks = machines.iter().map(Machine::lock).collect::<Result<Vec<_>>>()?;
+    for machine in &machines {
+        ensure!(
+            names(machine)?.contains(name) == exists,
+            "{} has {} snapshot named {name}",
+            machine.name,
+            if exists { "no" } else { "already a" }
+        );
+    }
+    action(&machines, name)
+}
+
+fn names(machine: &Machine<'_>) -> Result<Vec<String>> {
+    ensure!(!machine.is_container(), "containers have no snapshots");
+    let disk = machine.directory.join("disk0.qcow2");
+    let report: Value = serde_json::from_str(&host::output(
+        process::Command::new("qemu-img").args(["info", "-U", "--output=json"]).arg(disk),
+    )?)?;
+    Ok(report["snapshots"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it["name"].as_str().map(str::to_owned))
+        .collect())
+}
+
+fn save(machines: &[Machine<'_>], name: &str) -> Result<()> {
+    let running: Vec<_> = machines.iter().filter(|it| it.state() == "running").collect();
+    for machine in &running {
+        isopod_ssh::Session::connect(&machine.ssh_target()?)?.output("sync")?;
+    }
+    let paused = running.iter().try_for_each(|it| lifecycle::pause(it, true));
+    let saved = paused.and_then(|()| {
+        machines.iter().try_for_each(|it| change(it, name, "blockdev-snapshot-internal-sync", "-c"))
+    });
+    running.iter().try_for_each(|it| lifecycle::pause(it, false)).and(saved)
+}
+
+fn restore(machines: &[Machine<'_>], name: &str) -> Result<()> {
+    machines.iter().try_for_each(|it| lifecycle::halt(it, true))?;
+    for disk in machines.iter().flat_map(|it| qemu::disks(&it.directory)) {
+        offline(&disk, "-a", name)?;
+    }
+    machines.iter().try_for_each(lifecycle::boot)
+}
+
+/// Applies a QMP command to each disk of a running machine, or `qemu-img snapshot` otherwise.
+fn change(machine: &Machine<'_>, name: &str, command: &str, flag: &str) -> Result<()> {
+    for (index, disk) in qemu::disks(&machine.directory).iter().enumerate() {
+        if qemu::is_alive(&machine.directory) {
+            qemu::monitor(&machine.directory)?
+                .execute(command, json!({ "device": format!("disk{index}"), "name": name }))?;
+        } else {
+            offline(disk, flag, name)?;
+        }
+    }
+    Ok(())
+}
+
+fn offline(disk: &Path, flag: &str, name: &str) -> Result<()> {
+    host::output(process::Command::new("qemu-img").args(["snapshot", flag, name]).arg(disk))
+        .map(drop)
+}

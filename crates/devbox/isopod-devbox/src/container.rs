@@ -1,0 +1,79 @@
+//! The `docker` provider. It runs isopod's own docker commands, since `create_args` are their flags.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use isopod_vagrantfile::{text, texts};
+
+use crate::host;
+use crate::project::Machine;
+
+/// Runs an engine command on the machine's container.
+pub(crate) fn control(directory: &Path, command: &[&str]) -> Result<String> {
+    host::output(host::isopod()?.args(command).arg(std::fs::read_to_string(directory.join("id"))?))
+}
+
+pub(crate) fn state(directory: &Path) -> &'static str {
+    match control(directory, &["inspect", "--format", "{{.State.Status}}"]).as_deref() {
+        Ok("running") => "running",
+        Ok("paused") => "paused",
+        Ok(_) => "stopped",
+        Err(_) => "not_created",
+    }
+}
+
+pub(crate) fn create(machine: &Machine<'_>) -> Result<()> {
+    let settings = &machine.config.provider;
+    let image = match settings.text("build_dir") {
+        Some(path) => {
+            let file = settings
+                .text("dockerfile")
+                .map(|name| format!("--file={}", machine.path(&path).join(name).display()));
+            host::output(
+                host::isopod()?
+                    .args(["build", "--quiet"])
+                    .args(file)
+                    .args(texts(settings.get("build_args")))
+                    .arg(machine.path(&path)),
+            )?
+        }
+        None => {
+            settings.text("image").context("the docker provider needs `image` or `build_dir`")?
+        }
+    };
+    let name = settings.text("name").unwrap_or_else(|| {
+        format!("devbox-{}", host::short_hash(&machine.directory.to_string_lossy()))
+    });
+    let mut flags = vec![format!("--name={name}")];
+    flags.extend(machine.config.vm.text("hostname").map(|name| format!("--hostname={name}")));
+    flags.extend(settings.text("privileged").map(|_| "--privileged".to_owned()));
+    for (setting, flag) in [("ports", "publish"), ("volumes", "volume"), ("expose", "expose")] {
+        flags.extend(texts(settings.get(setting)).iter().map(|value| format!("--{flag}={value}")));
+    }
+    flags.extend(
+        settings
+            .get("env")
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, value)| format!("--env={name}={}", text(value).unwrap_or_default())),
+    );
+    for forward in crate::network::forwards(machine)? {
+        let protocol = if forward.protocol == isopod_vm::Protocol::Udp { "udp" } else { "tcp" };
+        flags.push(format!("--publish={}:{}/{protocol}", forward.host, forward.guest_port));
+    }
+    for (_, folder) in crate::folders::enabled(machine) {
+        let [source, target] =
+            ["hostpath", "guestpath"].map(|name| text(&folder[name]).unwrap_or_default());
+        flags.push(format!("--volume={}:{target}", machine.path(&source).display()));
+    }
+    let id = host::output(
+        host::isopod()?
+            .arg("create")
+            .args(flags)
+            .args(texts(settings.get("create_args")))
+            .arg(image)
+            .args(texts(settings.get("cmd"))),
+    )?;
+    host::write(&machine.directory.join("id"), &id)
+}

@@ -1,0 +1,83 @@
+//! Programs and directories on the host.
+
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use isopod_base::{Digest, user_places};
+use serde_json::Value;
+
+/// Returns the directory of boxes and of the index of machines. Vagrant's own is left alone.
+pub(crate) fn home() -> Result<PathBuf> {
+    match std::env::var_os("VAGRANT_HOME") {
+        Some(home) => Ok(std::path::absolute(home)?.join("isopod")),
+        None => Ok(user_places::data_directory().context("HOME is not set")?.join("isopod/devbox")),
+    }
+}
+
+/// Returns twelve hexadecimal digits that stand for `text` in socket paths and MAC addresses.
+pub(crate) fn short_hash(text: &str) -> String {
+    Digest::sha256(text.as_bytes()).hex()[..12].to_owned()
+}
+
+/// Returns a command that runs this binary, whatever name it was called by.
+pub(crate) fn isopod() -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg0("isopod");
+    Ok(command)
+}
+
+/// Runs a program and returns its trimmed output.
+pub(crate) fn output(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let output =
+        command.output().with_context(|| format!("cannot run {program}: is it installed?"))?;
+    ensure!(
+        output.status.success(),
+        "{program} failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Runs a program on our own streams, and returns its exit code.
+pub(crate) fn status(command: &mut Command) -> Result<i32> {
+    let program = command.get_program().display().to_string();
+    Ok(command
+        .status()
+        .with_context(|| format!("cannot run {program}: is it installed?"))?
+        .code()
+        .unwrap_or(255))
+}
+
+/// Starts a background service of [`crate::services`], and waits until it listens.
+pub(crate) fn start_service(request: &Value) -> Result<()> {
+    let mut command = isopod()?;
+    command.args(["devbox", crate::services::COMMAND, &request.to_string()]);
+    let mut child =
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let mut line = String::new();
+    BufReader::new(child.stdout.take().context("no pipe")?).read_line(&mut line)?;
+    ensure!(line == "ready\n", "a background service did not start: {}", line.trim());
+    Ok(())
+}
+
+pub(crate) fn read_json(path: &Path) -> Result<Value> {
+    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    serde_json::from_slice(&text).with_context(|| format!("{} is not valid JSON", path.display()))
+}
+
+pub(crate) fn write(path: &Path, content: &str) -> Result<()> {
+    std::fs::create_dir_all(path.parent().unwrap_or(path))?;
+    Ok(isopod_base::files::replace(path, content.as_bytes(), 0o600)?)
+}
+
+/// Returns a directory's entries, sorted. A missing directory has none.
+pub(crate) fn children(directory: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> =
+        directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}

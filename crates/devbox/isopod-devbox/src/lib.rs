@@ -1,0 +1,75 @@
+//! Vagrant's command line: boxes, machines and provisioners.
+
+mod boxes;
+mod commands;
+mod container;
+mod folders;
+mod guest;
+mod host;
+mod lifecycle;
+mod network;
+mod project;
+mod provision;
+mod qemu;
+mod services;
+mod ui;
+
+use std::ffi::OsString;
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
+
+use isopod_command::{Group, Program, Request};
+
+/// A flag without a short form.
+const NONE: char = ' ';
+/// The command line, which Vagrantfiles read as `ARGV`.
+static WORDS: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Runs `isopod devbox`, and returns its exit code.
+pub fn main(arguments: Vec<OsString>) -> i32 {
+    let mut words: Vec<_> =
+        arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    if let [command, request] = words.as_slice()
+        && command == services::COMMAND
+    {
+        return services::run(request)
+            .map_err(|error| ui::print(&format!("{error:#}")))
+            .map_or(1, |()| 0);
+    }
+    // These may stand anywhere before `--`. Output has no colours or terminal codes to turn off.
+    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let is_global = |word: &mut String| {
+        matches!(word.as_str(), "--machine-readable" | "--no-color" | "--color")
+    };
+    let global: Vec<_> = words.extract_if(..end, is_global).collect();
+    ui::MACHINE_READABLE
+        .store(global.iter().any(|word| word == "--machine-readable"), Ordering::Relaxed);
+    let commands = commands::all();
+    let program = Program {
+        commands: commands.iter().map(|command| command.spec()).collect(),
+        groups: &[
+            Group { name: "box", summary: "Manage boxes" },
+            Group { name: "snapshot", summary: "Manage snapshots" },
+            Group { name: "fault", summary: "Inject faults" },
+        ],
+        usage_code: 1,
+        ..Program::new("isopod devbox", "Run development machines from a Vagrantfile")
+    };
+    match program.select(WORDS.get_or_init(|| words)) {
+        Ok(Request::Command { index, flags }) => {
+            (commands[index].run)((), flags).map_or_else(report, |()| 0)
+        }
+        Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
+        Err(reply) => reply.print(),
+    }
+}
+
+fn report(error: anyhow::Error) -> i32 {
+    if let Some(isopod_vagrantfile::Error::Exit(code)) = error.downcast_ref() {
+        return *code;
+    }
+    let message = isopod_base::chain(error.as_ref()).to_string();
+    ui::record("", "error-exit", &["Vagrant::Errors::VagrantError", &message]);
+    ui::warn(&format!("isopod: {message}"));
+    1
+}

@@ -1,0 +1,124 @@
+//! Creating, starting, stopping and destroying machines of either provider.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::Result;
+use isopod_vagrantfile::texts;
+use serde_json::json;
+
+use crate::boxes::download::{self, BoxSource};
+use crate::guest::Guest;
+use crate::project::{Machine, find_box};
+use crate::{container, host, qemu};
+
+/// Adds the machine's box if it will be needed and is missing.
+pub(crate) fn ensure_box(machine: &Machine<'_>) -> Result<()> {
+    if machine.is_container() || machine.id().is_some() || find_box(&machine.config)?.is_some() {
+        return Ok(());
+    }
+    let vm = &machine.config.vm;
+    let address =
+        texts(vm.get("box_url")).into_iter().next().or(vm.text("box")).unwrap_or_default();
+    let local = Some(machine.path(&address)).filter(|path| path.is_file());
+    let source = BoxSource {
+        address: local.map_or(address, |path| path.display().to_string()),
+        name: vm.text("box"),
+        constraints: vm.text("box_version").unwrap_or_default(),
+        checksum: vm
+            .text("box_download_checksum")
+            .map(|digest| (vm.text("box_download_checksum_type").unwrap_or_default(), digest)),
+        replaces: false,
+    };
+    download::add(source).map(drop)
+}
+
+/// Brings a machine from any state to running and configured. An interrupted boot is completed.
+pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
+    let (state, configured) = (machine.state(), machine.directory.join("configured"));
+    if state == "not_created" {
+        let entry = json!({ "name": machine.name, "project": machine.project.root, "directory": machine.directory });
+        host::write(&machine.index_entry()?, &entry.to_string())?;
+        match find_box(&machine.config)? {
+            _ if machine.is_container() => container::create(machine)?,
+            Some(source) => qemu::create(machine, &source)?,
+            None => anyhow::bail!("the box is not installed: run `up`"),
+        }
+    }
+    match state {
+        "running" => machine.say("The machine is running."),
+        "paused" => pause(machine, false)?,
+        _ => {
+            machine.say("Booting...");
+            fs::remove_file(&configured).ok();
+            if machine.is_container() {
+                container::control(&machine.directory, &["start"]).map(drop)
+            } else {
+                qemu::start(machine)
+            }?;
+        }
+    }
+    if configured.exists()
+        || machine.is_container() && machine.config.provider.get("has_ssh") != true
+    {
+        return Ok(());
+    }
+    let guest = Guest::connect(machine)?;
+    guest.insert_key()?;
+    if !machine.is_container() {
+        guest.configure()?;
+    }
+    machine.say("Machine booted and ready!");
+    Ok(fs::write(configured, "")?)
+}
+
+pub(crate) fn pause(machine: &Machine<'_>, pauses: bool) -> Result<()> {
+    match machine.state() {
+        state if state != if pauses { "running" } else { "paused" } => {}
+        _ if machine.is_container() => drop(container::control(
+            &machine.directory,
+            &[if pauses { "pause" } else { "unpause" }],
+        )?),
+        _ => drop(
+            qemu::monitor(&machine.directory)?
+                .execute(if pauses { "stop" } else { "cont" }, json!({}))?,
+        ),
+    }
+    Ok(())
+}
+
+pub(crate) fn halt(machine: &Machine<'_>, forces: bool) -> Result<()> {
+    if !matches!(machine.state(), "running" | "paused") {
+        return Ok(());
+    }
+    machine.say("Stopping...");
+    pause(machine, false)?;
+    if machine.is_container() {
+        return container::control(&machine.directory, &[if forces { "kill" } else { "stop" }])
+            .map(drop);
+    }
+    if !forces {
+        qemu::monitor(&machine.directory)?.execute("system_powerdown", json!({}))?;
+        // Not every guest listens to the power button. The connection ends with the guest.
+        if let Ok(session) =
+            machine.ssh_target().and_then(|target| Ok(isopod_ssh::Session::connect(&target)?))
+        {
+            session.output("PATH=$PATH:/sbin; sync; sudo -n poweroff || poweroff").ok();
+        }
+        let limit = machine.config.vm.get("graceful_halt_timeout").as_u64().unwrap_or(60);
+        qemu::wait_for_exit(&machine.directory, Duration::from_secs(limit));
+    }
+    qemu::power_off(&machine.directory)
+}
+
+pub(crate) fn destroy(machine: &Machine<'_>) -> Result<()> {
+    halt(machine, true)?;
+    if machine.is_container() && machine.state() != "not_created" {
+        container::control(&machine.directory, &["rm", "--force", "--volumes"])?;
+    }
+    machine.say("Deleting the machine...");
+    fs::remove_file(machine.directory.join("id")).ok();
+    fs::remove_dir_all(&machine.directory)?;
+    fs::remove_file(machine.index_entry()?).ok();
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! Provisioners and triggers.
+
+mod ansible;
+pub(crate) mod triggers;
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use isopod_ssh::quote;
+use isopod_vagrantfile::{Provisioner, Settings, text, texts};
+use serde_json::Value;
+
+use crate::guest::Guest;
+use crate::project::Machine;
+use crate::{host, lifecycle};
+
+/// The provisioners that a command asks for.
+#[derive(Default)]
+pub(crate) struct Selection {
+    /// `--provision` or `--no-provision`.
+    pub(crate) forced: Option<bool>,
+    /// Names or types.
+    pub(crate) only: Vec<String>,
+}
+
+pub(crate) fn run(machine: &Machine<'_>, selection: &Selection) -> Result<()> {
+    let marker = machine.directory.join("action_provision");
+    let is_due = selection.forced.unwrap_or(!marker.exists() || !selection.only.is_empty());
+    for provisioner in &machine.config.provisioners {
+        let is_named = provisioner.name.as_ref().is_some_and(|name| selection.only.contains(name));
+        let is_selected =
+            selection.only.is_empty() || is_named || selection.only.contains(&provisioner.kind);
+        let runs = match provisioner.run.as_deref() {
+            Some("never") => is_named,
+            Some("always") => selection.forced != Some(false),
+            _ => is_due,
+        };
+        if is_selected && runs {
+            machine.say(&format!(
+                "Running provisioner: {}...",
+                provisioner.name.as_ref().unwrap_or(&provisioner.kind)
+            ));
+            run_one(machine, provisioner).with_context(|| {
+                format!("the {} provisioner at {} failed", provisioner.kind, provisioner.location)
+            })?;
+        }
+    }
+    if is_due && selection.only.is_empty() { host::write(&marker, "") } else { Ok(()) }
+}
+
+fn run_one(machine: &Machine<'_>, provisioner: &Provisioner) -> Result<()> {
+    let (settings, guest) = (&provisioner.settings, Guest::connect(machine)?);
+    match provisioner.kind.as_str() {
+        "shell" => shell(&guest, &settings.values.clone().into())?,
+        "file" => upload(
+            &guest,
+            &machine.path(&settings.text("source").unwrap_or_default()),
+            &settings.text("destination").unwrap_or_default(),
+        )?,
+        "ansible" => ansible::on_host(machine, settings)?,
+        "ansible_local" => ansible::in_guest(&guest, settings)?,
+        "docker" => guest.succeed(&docker_script(settings), true)?,
+        _ => {}
+    }
+    if provisioner.kind == "reload" || settings.get("reboot") == true {
+        drop(guest);
+        lifecycle::halt(machine, false)?;
+        lifecycle::boot(machine)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn upload(guest: &Guest<'_>, source: &Path, destination: &str) -> Result<()> {
+    let name = source.file_name().filter(|_| destination.ends_with('/')).unwrap_or_default();
+    let destination = format!("{}{}", destination.replacen("$HOME", "~", 1), name.display());
+    if let Some((parent, _)) =
+        destination.trim_start_matches("~/").rsplit_once('/').filter(|it| !it.0.is_empty())
+    {
+        guest.succeed(&format!("mkdir -p {}", quote(parent)), false)?;
+    }
+    Ok(guest.session.upload(source, &destination)?)
+}
+
+/// Returns `args` as shell words. A string is split by the shell.
+fn shell_arguments(options: &Value) -> String {
+    let words =
+        || texts(&options["args"]).iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
+    options["args"].as_str().map_or_else(words, str::to_owned)
+}
+
+fn environment(options: &Value) -> impl Iterator<Item = (&String, String)> {
+    let value =
+        |it: &Value| if it == false { "false".to_owned() } else { text(it).unwrap_or_default() };
+    options["env"].as_object().into_iter().flatten().map(move |(name, it)| (name, value(it)))
+}
+
+fn shell(guest: &Guest<'_>, options: &Value) -> Result<()> {
+    let script = match (text(&options["inline"]), text(&options["path"])) {
+        (Some(inline), _) => inline.into_bytes(),
+        (_, Some(url)) if url.contains("://") => {
+            isopod_http::blocking::Client::from_environment()?.get(&url)?.bytes(64 << 20)?
+        }
+        (_, Some(path)) => std::fs::read(guest.machine.path(&path))
+            .with_context(|| format!("cannot read {path}"))?,
+        _ => return Ok(()),
+    };
+    let script = match String::from_utf8(script) {
+        Ok(text) if options["binary"] != true => text.replace("\r\n", "\n").into_bytes(),
+        other => other.map_or_else(|error| error.into_bytes(), String::into_bytes),
+    };
+    let path = text(&options["upload_path"]).unwrap_or_else(|| "/tmp/vagrant-shell".to_owned());
+    guest.session.write_file(&path, &mut script.as_slice())?;
+    let variables: String =
+        environment(options).map(|(name, value)| format!("{name}={} ", quote(&value))).collect();
+    let command =
+        format!("chmod +x {0} && {variables}{0} {1}", quote(&path), shell_arguments(options));
+    let login = text(guest.machine.config.ssh("shell"))
+        .unwrap_or_else(|| "\"$(command -v bash || echo sh)\" -l".to_owned());
+    guest.succeed(&format!("{login} -c {}", quote(&command)), options["privileged"] != false)
+}
+
+fn docker_script(settings: &Settings) -> String {
+    let mut lines = vec!["set -e; command -v docker >/dev/null || { echo 'install docker in the guest first'; exit 1; }".to_owned()];
+    for (call, arguments) in &settings.calls {
+        let (first, options) = (
+            arguments.first().and_then(text).unwrap_or_default(),
+            arguments.get(1).unwrap_or(&Value::Null),
+        );
+        let option = |name: &str| text(&options[name]).unwrap_or_default();
+        match call.as_str() {
+            "images=" | "pull_images" => lines.extend(
+                arguments
+                    .iter()
+                    .flat_map(texts)
+                    .map(|image| format!("docker pull {}", quote(&image))),
+            ),
+            "build_image" => {
+                lines.push(format!("docker build {} {}", option("args"), quote(&first)))
+            }
+            "run" => {
+                let (name, image) = (
+                    quote(&first.replace(['/', ':'], "-")),
+                    quote(&text(&options["image"]).unwrap_or(first)),
+                );
+                let mode = if options["daemonize"] == false { "" } else { "-d" };
+                let restart = text(&options["restart"]).unwrap_or_else(|| "always".to_owned());
+                let flags = format!("--name {name} {mode} --restart={restart} {}", option("args"));
+                lines.push(format!(
+                    "docker start {name} 2>/dev/null || docker run {flags} {image} {}",
+                    option("cmd")
+                ));
+            }
+            other => lines.push(format!("echo {} is not supported; exit 1", quote(other))),
+        }
+    }
+    lines.join("\n")
+}

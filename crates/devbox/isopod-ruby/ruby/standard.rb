@@ -1,0 +1,208 @@
+# The parts of the standard library that configuration files use. Loaded on first use.
+module YAML
+  SyntaxError = YAMLSyntaxError
+  class << self
+    def load_file(path, **options) = load(File.read(path), **options)
+    def load_stream(text) = System.parse_yaml(text)
+    # JSON is valid YAML.
+    def dump(data) = "---\n#{JSON.pretty_generate(data)}\n"
+
+    def load(source, *, symbolize_names: false, **)
+      data = System.parse_yaml(source.respond_to?(:read) ? source.read : source).fetch(0, false)
+      symbolize_names ? JSON.symbolize(data) : data
+    end
+    alias safe_load load
+    alias unsafe_load load
+    alias safe_load_file load_file
+  end
+end
+Psych = YAML
+
+class Pathname
+  def self.pwd = new(Dir.pwd)
+  def initialize(path) = @path = '' + path
+  def to_s = @path
+  def ==(other) = other.is_a?(Pathname) && @path == other.to_s
+  def absolute? = @path.start_with?('/')
+  def relative? = !absolute?
+  def +(other) = other.to_s.start_with?('/') ? Pathname.new(other) : Pathname.new(File.join(@path, other)).cleanpath
+  def join(*parts) = parts.inject(self, :+)
+  def parent = self + '..'
+  def children = Dir.children(@path).map { |name| self + name }
+  def mkpath = System.mkdir(@path)
+  alias to_path to_s
+  alias / +
+  %w[exist? file? directory? symlink? read readlines write open extname size delete].each do |name|
+    define_method(name) { |*arguments, &block| File.send(name, @path, *arguments, &block) }
+  end
+  %w[dirname basename expand_path realpath].each { |name| define_method(name) { |*arguments| Pathname.new(File.send(name, @path, *arguments)) } }
+
+  def cleanpath
+    return expand_path if absolute?
+    parts = (@path.split('/') - ['', '.']).each_with_object([]) { |part, kept| part == '..' && kept.last && kept.last != '..' ? kept.pop : kept << part }
+    Pathname.new(parts.empty? ? '.' : parts.join('/'))
+  end
+
+  def relative_path_from(base)
+    own, other = [self, base].map { |path| File.expand_path(path).split('/') }
+    [own, other].each(&:shift) while own[0] && own[0] == other[0]
+    Pathname.new((other.map { '..' } + own).join('/')).cleanpath
+  end
+end
+
+module FileUtils
+  { mkdir_p: %w[mkdir -p], makedirs: %w[mkdir -p], mkdir: %w[mkdir], cp: %w[cp], copy: %w[cp], copy_file: %w[cp], cp_r: %w[cp -R], mv: %w[mv], rm: %w[rm],
+    rm_f: %w[rm -f], rm_r: %w[rm -r], rm_rf: %w[rm -rf], touch: %w[touch], ln_s: %w[ln -s], ln_sf: %w[ln -sf] }.each do |name, command|
+    define_method(name) do |*paths|
+      _, errors = System.execute([*command, '--', *paths.flatten], 'capture', true) unless paths.flatten.empty?
+      raise SystemCallError, errors.strip if errors && !$?.success?
+    end
+  end
+  def chmod(mode, paths) = File.chmod(mode, *[paths].flatten)
+  extend self
+end
+
+class Set
+  include Enumerable
+  def self.[](*items) = new(items)
+  def initialize(items = nil) = @items = items.to_a.uniq
+  def each(&block) = @items.each(&block)
+  def add(item) = tap { @items |= [item] }
+  def size = @items.size
+  def empty? = @items.empty?
+  alias << add
+end
+
+class OpenStruct
+  def initialize(fields = {}) = @fields = fields.transform_keys(&:to_sym)
+  def [](name) = @fields[name.to_sym]
+  def to_h = @fields
+  def method_missing(name, value = nil) = name.end_with?('=') ? @fields[name[0..-2].to_sym] = value : @fields[name]
+end
+
+class Struct
+  def self.new(*fields)
+    System.fatal('Struct.new with a block or options is not supported') if block_given? || fields.last.is_a?(Hash)
+    Class.new.tap do |type|
+      type.attr_accessor(*fields)
+      type.define_method(:initialize) { |*values| fields.zip(values) { |field, value| send("#{field}=", value) } }
+      type.define_method(:[]) { |field| send(field) }
+    end
+  end
+end
+
+# IPv4 only.
+class IPAddr
+  include Comparable
+  attr_reader :to_i, :prefix
+  def to_s = [24, 16, 8, 0].map { |shift| @to_i >> shift & 255 }.join('.')
+  def succ = IPAddr.new(@to_i + 1).__with_prefix(@prefix)
+  def __with_prefix(prefix) = tap { @prefix = prefix }
+  def <=>(other) = @to_i <=> other.to_i
+  def ==(other) = to_s == other.to_s
+  def |(other) = IPAddr.new(@to_i | IPAddr.new(other).to_i).__with_prefix(@prefix)
+  def mask(prefix) = IPAddr.new("#{self}/#{prefix}")
+  def netmask = IPAddr.new('255.255.255.255').mask(@prefix).to_s
+  def to_range = mask(@prefix)..(self | (1 << 32 - @prefix) - 1)
+  def include?(other) = IPAddr.new(other).mask(@prefix) == mask(@prefix)
+  def ipv4? = true
+
+  def initialize(address, _family = nil)
+    return (@to_i, @prefix = address, 32) if address.is_a?(Integer)
+    System.fatal('IPv6 addresses are not supported in IPAddr') if address.to_s.include?(':')
+    address, prefix = address.to_s.split('/')
+    raise ArgumentError, "invalid address: #{address}" unless address&.match?(/\A\d+(\.\d+){3}\z/)
+    @prefix = prefix&.include?('.') ? IPAddr.new(prefix).to_i.to_s(2).count('1') : (prefix || 32).to_i
+    @to_i = address.split('.').inject(0) { |number, byte| number * 256 + byte.to_i } >> 32 - @prefix << 32 - @prefix
+  end
+end
+
+class Time
+  attr_reader :to_f
+  def self.now = new
+  def initialize = @to_f = System.now
+  def to_i = @to_f.to_i
+  def utc = tap { @zone = ['-u'] }
+  def -(other) = @to_f - other.to_f
+  def strftime(format) = System.execute(['date', *@zone, '-d', "@#{to_i}", "+#{format}"], 'capture')[0].chomp
+  def to_s = strftime('%F %T %z')
+  def year = strftime('%Y').to_i
+end
+
+class ERB
+  def initialize(template, *, trim_mode: nil) = @template = template
+
+  def result(context = binding)
+    code = @template.split(/(<%.*?(?:-%>\n?|%>))/m).map do |part|
+      tag = part.match(/\A<%([=#-]?)(.*?)-?%>/m)
+      next "_erb << #{part.inspect}" unless tag
+      { '=' => "_erb << (#{tag[2]}).to_s", '#' => '' }.fetch(tag[1], tag[2])
+    end
+    eval(["_erb = ''", *code, '_erb'].join("\n"), context, '(erb)')
+  end
+end
+
+module Gem
+  def self.win_platform? = false
+
+  class Version
+    include Comparable
+    def initialize(text) = @text = text.to_s.strip
+    def to_s = @text
+    def segments = @text.split('.').map(&:to_i)
+    def <=>(other) = (segments + [0] * 4).first(5) <=> (other.segments + [0] * 4).first(5)
+    def ==(other) = (self <=> other) == 0
+  end
+
+  class Requirement
+    def initialize(*constraints) = @constraints = constraints.flatten.flat_map { |text| text.split(',') }
+
+    def satisfied_by?(version)
+      @constraints.all? do |constraint|
+        operator, bound = constraint.match(/([<>=!~]*)\s*(\d\S*)/).captures
+        bound = Version.new(bound)
+        next version >= bound && version.to_s.start_with?(bound.segments[0...-1].map { |part| "#{part}." }.join) if operator == '~>'
+        version.send(['', '='].include?(operator) ? '==' : operator, bound)
+      end
+    end
+  end
+end
+
+module RbConfig
+  CONFIG = { 'host_os' => 'linux-gnu', 'host_cpu' => System.architecture, 'arch' => RUBY_PLATFORM }
+end
+
+module Etc
+  def self.nprocessors = System.processors
+  def self.getlogin = ENV['USER']
+end
+
+class Socket
+  AF_INET = 2
+  def self.gethostname = File.read('/proc/sys/kernel/hostname').strip
+end
+
+module SecureRandom
+  def self.hex(bytes = 16) = Array.new(bytes) { '%02x' % rand(256) }.join
+  def self.uuid = [4, 2, 2, 2, 6].map { |bytes| hex(bytes) }.join('-')
+end
+
+module Random
+  def self.rand(limit = nil) = Kernel.rand(limit)
+end
+
+module Shellwords
+  def self.escape(text) = text.to_s.empty? ? "''" : text.to_s.gsub(%r{[^A-Za-z0-9_\-.,:+/@\n]}) { |special| "\\#{special}" }.gsub("\n", "'\n'")
+  def self.join(words) = words.map { |word| escape(word) }.join(' ')
+end
+
+module Open3
+  def self.capture3(*command) = [*System.execute(command, 'capture', true), $?]
+  def self.capture2(*command) = [System.execute(command, 'capture')[0], $?]
+end
+
+module Digest
+  module SHA256
+    def self.hexdigest(text) = System.sha256(text)
+  end
+end

@@ -1,0 +1,87 @@
+# Runs the recorded blocks in Vagrant's order, and merges their settings into plain data.
+module Vagrant
+  ROOTS = {}
+  CALLBACKS = []
+
+  class << self
+    # Loads a Vagrantfile and runs its `configure` blocks, once.
+    def roots(path)
+      ROOTS[path] ||= begin
+        load path
+        BLOCKS.shift(BLOCKS.size).map { |block| Root.new.tap(&block) }
+      end
+    end
+
+    def machines(files)
+      definitions = files.flat_map { |path| roots(path) }.flat_map { |root| root.vm.__machines }.group_by(&:first)
+      definitions.empty? ? { 'default' => [] } : definitions
+    end
+
+    # `providers` are the names whose blocks apply, weakest first.
+    def describe(files, box_files, name, providers)
+      definitions = machines(files).fetch(name)
+      own = ROOTS[[name]] ||= definitions.filter_map { |_, _, block| block && Root.new.tap(&block) }
+      layers = (box_files + files).flat_map { |path| roots(path) } + own
+      declared = layers.flat_map { |root| root.vm.__providers }
+      provider = Settings.new
+      # A file that configures several providers is read as the first one that we can stand in for.
+      chosen = providers.find { |wanted| declared.assoc(wanted) } || providers[0]
+      declared.each do |provider_name, block|
+        next unless block && provider_name == chosen
+        override = Root.new
+        block.call(provider, override)
+        layers += [override] if block.arity == 2
+      end
+      options = definitions.inject({}) { |all, (_, more)| all.merge(more) }
+      JSON.generate(merge(layers, name).merge(name: name, primary: !!options[:primary], autostart: !!options.fetch(:autostart, true),
+                                              provider_name: chosen, provider: plain(provider), declared_providers: declared.map(&:first)))
+    end
+
+    def plain(*settings)
+      { values: {}.merge(*settings.map(&:__values)), places: {}.merge(*settings.map(&:__places)), calls: settings.flat_map(&:__calls).map { |call| call.first(2) } }
+    end
+
+    def merge(layers, name)
+      vms = layers.map(&:vm)
+      sections = layers.flat_map { |root| root.__sections.to_a }.group_by(&:first)
+      sections = sections.transform_values { |parts| plain(*parts.map { |_, (settings)| settings }).merge(location: parts[0][1][1]) }
+      { vm: plain(*vms), sections: sections.except(*PLUGINS), plugins: sections.slice(*PLUGINS), networks: networks(vms), synced_folders: folders(vms),
+        provisioners: provisioners(vms), triggers: triggers(layers, name) }
+    end
+
+    def networks(vms)
+      all = {}.merge(*vms.map(&:__networks))
+      all[%w[forwarded_port ssh]] ||= { guest: 22, host: 2222, host_ip: '127.0.0.1', id: 'ssh', auto_correct: true, protocol: 'tcp' }
+      all.map do |(type), options|
+        ports = type == 'forwarded_port' ? options.slice(:guest, :host).compact.transform_values(&:to_i) : {}
+        { type: type, options: options.merge(ports) }
+      end
+    end
+
+    def folders(vms)
+      all = {}.merge(*vms.map(&:__folders)) { |_, earlier, later| earlier.merge(later) }
+      all['/vagrant'] ||= { hostpath: '.', guestpath: '/vagrant', disabled: false } if all.values.none? { |folder| folder[:hostpath] == '.' }
+      all.values.map { |folder| folder.merge(disabled: !!folder[:disabled]) }
+    end
+
+    def provisioners(vms)
+      merged = vms.flat_map(&:__provisioners).each_with_object([]) do |entry, list|
+        index = entry[:name] && list.index { |other| other[:name] == entry[:name] }
+        earlier = index ? list.delete_at(index) : { layers: [] }
+        list.insert(index && entry[:preserve_order] ? index : -1, entry.merge(run: entry[:run] || earlier[:run], layers: earlier[:layers] + [entry[:settings]]))
+      end
+      merged.map { |entry| entry.slice(:name, :type, :run, :location).merge(settings: plain(*entry[:layers])) }
+    end
+
+    def triggers(layers, name)
+      all = layers.flat_map { |root| root.trigger.entries }
+      all.select { |entry| entry['only_on'].empty? || entry['only_on'].any? { |pattern| name.match?(pattern.is_a?(Regexp) ? pattern : pattern.to_s) } }
+         .map { |entry| entry.except('only_on').merge('ruby' => entry['ruby'] && CALLBACKS.push(entry['ruby']).size - 1) }
+    end
+
+    def call_back(index, name, id)
+      environment = OpenStruct.new(ui: UI::Colored.new)
+      CALLBACKS[index].call(environment, OpenStruct.new(name: name.to_sym, id: id, ui: environment.ui, env: environment))
+    end
+  end
+end

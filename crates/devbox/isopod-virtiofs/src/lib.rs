@@ -1,0 +1,20 @@
+//! A virtiofs server that needs no privileges.
+//!
+//! It shares one directory with one QEMU over vhost-user. Files belong to the serving user on the
+//! host, and all appear to belong to one [`Owner`] in the guest. Nothing is cached, so both sides
+//! see each other's changes at once.
+//!
+//! ```no_run
+//! let listener = std::os::unix::net::UnixListener::bind("share.socket")?;
+//! let owner = isopod_virtiofs::Owner::default();
+//! isopod_virtiofs::serve(listener.accept()?.0, "project".as_ref(), owner)?;
+//! # Ok::<(), std::io::Error>(())
+//! ```
+
+mod fuse;
+mod queue;
+mod vhost;
+mod wire;
+
+pub use fuse::Owner;
+pub use vhost::serve;
