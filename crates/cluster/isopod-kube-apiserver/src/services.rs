@@ -287,9 +287,11 @@ impl Allocator<'_> {
         let given = items(&spec["ports"]).enumerate().map(|(index, port)| {
             (FieldPath::new("spec.ports").at(index).child("nodePort"), &port["nodePort"])
         });
-        for (path, port) in given
-            .chain([(FieldPath::new("spec.healthCheckNodePort"), &spec["healthCheckNodePort"])])
-        {
+        for (path, port) in given.chain(
+            [(FieldPath::new("spec.healthCheckNodePort"), &spec["healthCheckNodePort"])]
+                .into_iter()
+                .filter(|_| has_health_check(spec)),
+        ) {
             if let Some(port) = port.as_u64().filter(|port| !before.contains(port)) {
                 self.check_port(&path, port)?;
             }

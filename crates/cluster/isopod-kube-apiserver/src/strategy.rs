@@ -116,8 +116,8 @@ impl Strategy for Builtin {
         errors
     }
 
-    fn warnings(&self, new: &Value, _old: Option<&Value>) -> Vec<String> {
-        if self.0.kind == DEFINITION { definition_warnings(new) } else { Vec::new() }
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        if self.0.kind == DEFINITION { definition_warnings(new) } else { self.0.warnings(new, old) }
     }
 
     fn serves_stored_form(&self) -> bool {

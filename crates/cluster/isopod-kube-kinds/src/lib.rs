@@ -14,6 +14,7 @@
 mod columns;
 mod convert;
 mod defaults;
+mod disabled_fields;
 mod fields;
 mod metadata;
 mod pod_strategy;
@@ -21,6 +22,7 @@ mod resource;
 mod scale;
 mod strategy;
 mod validation;
+mod warnings;
 
 pub use columns::{Column, age};
 pub use defaults::set_defaults;

@@ -64,6 +64,7 @@ impl Resource {
 
     /// Makes the changes that creates and updates share.
     fn prepare_write(&self, object: &mut Value) {
+        crate::disabled_fields::drop_disabled(self.kind, object);
         match self.kind {
             "ServiceAccount" => items(object, "secrets")
                 .for_each(|secret| *secret = json!({"name": secret["name"]})),

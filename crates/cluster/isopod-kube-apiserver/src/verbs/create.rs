@@ -51,8 +51,10 @@ impl Server {
             if generates_name {
                 name = generate_name(text(&object, "generateName"));
                 set_metadata(&mut candidate, "name", name.as_str());
-                // Some defaults, such as a Namespace's label, depend on the name.
-                call.served.strategy.set_defaults(&mut candidate);
+                // A Namespace's default label holds its name.
+                if call.served.is("Namespace") {
+                    call.served.strategy.set_defaults(&mut candidate);
+                }
             }
             call.served.strategy.prepare_create(&mut candidate, &call.now);
             if let Some(stored) = self.finish(call, candidate, None).await? {

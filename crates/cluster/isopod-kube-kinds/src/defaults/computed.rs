@@ -178,7 +178,8 @@ fn pull_policy(image: &str) -> &'static str {
     let (name, has_digest) = image.split_once('@').map_or((image, false), |(name, _)| (name, true));
     let last = name.rsplit('/').next().unwrap_or_default();
     // A name that is no valid reference has no tag at all.
-    let is_valid = !last.is_empty() && !last.contains(|c: char| c.is_ascii_uppercase() || c == ' ');
+    let is_valid = (1..=255).contains(&last.len())
+        && last.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '.' | '_' | '-' | ':'));
     match last.split_once(':') {
         Some((_, "latest")) if is_valid => "Always",
         None if is_valid && !has_digest => "Always",

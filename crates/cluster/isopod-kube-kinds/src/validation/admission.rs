@@ -1,4 +1,4 @@
-//! Webhook configurations and admission policies. CEL expressions are not compiled.
+//! Webhook configurations and admission policies. The server compiles their expressions.
 
 use std::collections::HashSet;
 
@@ -138,18 +138,39 @@ pub(super) fn policy(spec: &Cursor<'_>) {
     }
     for validation in spec.get("validations").items() {
         validation.get("expression").need("expression is not specified");
+        validation.get("reason").one_of("Forbidden Invalid RequestEntityTooLarge");
+    }
+    spec.get("matchConditions").items().for_each(|own| own.require_all(&["expression", "name"]));
+    for variable in spec.get("variables").items() {
+        variable.get("name").need("name is not specified");
+        variable.get("expression").need("expression is not specified");
+    }
+    for annotation in spec.get("auditAnnotations").items() {
+        annotation.get("valueExpression").need("valueExpression is not specified");
     }
 }
 
 pub(super) fn binding(spec: &Cursor<'_>) {
     spec.get("policyName").required_name(names::dns_subdomain);
     if let Some(reference) = spec.find("paramRef") {
+        match (reference.find("name"), reference.find("selector")) {
+            (None, None) => reference.missing("one of name or selector must be specified"),
+            (Some(name), Some(selector)) => [name, selector]
+                .iter()
+                .for_each(|own| own.forbidden("name and selector are mutually exclusive")),
+            _ => {}
+        }
+        reference.get("selector").selector();
         reference.get("parameterNotFoundAction").required().inspect(|own| own.one_of("Deny Allow"));
     }
     matching(&spec.get("matchResources"), &POLICY_RULES);
     let actions = spec.get("validationActions");
     actions.need("at least one validation action is required");
-    actions.items().for_each(|action| action.required_one_of("Audit Deny Warn"));
+    let mut seen = HashSet::new();
+    for action in actions.items() {
+        action.required_one_of("Audit Deny Warn");
+        action.unique(&mut seen);
+    }
     if ["Deny", "Warn"].iter().all(|name| actions.items().any(|action| action.text() == *name)) {
         actions.invalid(
             "must not contain both Deny and Warn (repeating the same validation failure \

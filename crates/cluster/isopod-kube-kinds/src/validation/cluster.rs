@@ -81,6 +81,9 @@ pub(super) fn priority_class(class: &Cursor<'_>, old: Option<&Value>) {
 pub(super) fn runtime_class(class: &Cursor<'_>, old: Option<&Value>) {
     class.get("handler").check(names::dns_label);
     class.get("scheduling.nodeSelector").labels();
+    for (name, amount) in class.get("overhead.podFixed").entries() {
+        super::container::resource(name, &amount.moved(FieldPath::new("overhead.limits").at(name)));
+    }
     let tolerations = class
         .get("scheduling.tolerations")
         .moved(FieldPath::new("scheduling.tolerations.tolerations"));
@@ -95,38 +98,11 @@ pub(super) fn api_service(service: &Cursor<'_>) {
         name.invalid(&format!("must be `spec.version+\".\"+spec.group`: {expected:?}"));
     }
     spec.get("group").name(names::dns_subdomain);
+    if spec.get("version").text() != "v1" {
+        spec.get("group").need("only v1 may have an empty group and it better be legacy kube");
+    }
     spec.get("version").check(names::dns_1035_label);
     spec.get("groupPriorityMinimum").within(1..=20_000, "must be positive and less than 20000");
     spec.get("versionPriority").within(1..=1000, "must be positive and less than 1000");
     spec.find("service").inspect(|backend| backend.require_all(&["namespace", "name"]));
-}
-
-pub(super) fn flow_schema(spec: &Cursor<'_>) {
-    spec.get("matchingPrecedence").within(1.., "must be a positive value");
-    spec.get("matchingPrecedence").within(..=10_000, "must not be greater than 10000");
-    const METHODS: [&str; 2] = ["ByNamespace", "ByUser"];
-    if let Some(method) =
-        spec.find("distinguisherMethod").filter(|own| !METHODS.contains(&own.get("type").text()))
-    {
-        method.report([method.path.child("type").not_supported(method.value.clone(), &METHODS)]);
-    }
-    let level = spec.get("priorityLevelConfiguration.name");
-    level.need("must reference a priority level");
-    level.name(names::dns_subdomain);
-}
-
-pub(super) fn priority_level(spec: &Cursor<'_>) {
-    spec.get("type").required_one_of("Exempt Limited");
-    let limited = spec.get("limited");
-    if spec.get("type").text() != "Limited"
-        || !limited.need("must not be empty when type is Limited")
-    {
-        return;
-    }
-    limited.get("lendablePercent").between(0, 100);
-    let (kind, queuing) = (limited.get("limitResponse.type"), limited.get("limitResponse.queuing"));
-    kind.required_one_of("Queue Reject");
-    if kind.text() == "Reject" && queuing.is_set() {
-        queuing.forbidden("must be nil if limited.limitResponse.type is not Limited");
-    }
 }

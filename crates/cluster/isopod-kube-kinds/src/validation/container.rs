@@ -37,13 +37,32 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
     claims(container, pod);
     let policies = container.get("resizePolicy");
     for policy in policies.items() {
-        policy.get("resourceName").moved(policies.path.clone()).one_of("cpu memory");
-        policy
-            .get("restartPolicy")
-            .moved(policies.path.clone())
-            .one_of("NotRequired RestartContainer");
+        let [resource, restart] = ["resourceName", "restartPolicy"]
+            .map(|name| policy.get(name).moved(policies.path.clone()));
+        resource.required().inspect(|own| own.one_of("cpu memory"));
+        restart.clone().required().inspect(|own| own.one_of("NotRequired RestartContainer"));
+        if pod.get("restartPolicy").text() == "Never" && restart.text() != "NotRequired" {
+            restart.invalid("must be 'NotRequired' when `restartPolicy` is 'Never'");
+        }
     }
     security::context(&container.get("securityContext"));
+}
+
+/// Checks the restart policy, the hooks and the probes of a container that is not ephemeral.
+pub(super) fn lifecycle(container: &Cursor<'_>, pod: &Cursor<'_>, is_init: bool) {
+    let restart = container.get("restartPolicy");
+    if is_init {
+        restart.one_of("Always");
+    } else if restart.is_set() {
+        restart.forbidden("may not be set for non-init containers");
+    }
+    if is_init && restart.text() != "Always" {
+        let fields = ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
+        for field in fields.iter().filter_map(|name| container.find(name)) {
+            field.forbidden("may not be set for init containers without restartPolicy=Always");
+        }
+        return;
+    }
     let grace_seconds = pod.get("terminationGracePeriodSeconds").int();
     for hook in ["lifecycle.postStart", "lifecycle.preStop"] {
         let Some(hook) = container.find(hook) else { continue };
@@ -67,13 +86,16 @@ fn source_name(name: &str) -> Vec<String> {
     )
 }
 
-fn claims(container: &Cursor<'_>, pod: &Cursor<'_>) {
+pub(super) fn claims(container: &Cursor<'_>, pod: &Cursor<'_>) {
     let mut known: Vec<&str> =
         pod.get("resourceClaims").items().map(|own| own.get("name").text()).collect();
     known.sort_unstable();
     for claim in container.get("resources.claims").items() {
         let name = claim.get("name").text();
-        if known.binary_search(&name).is_err() {
+        claim.get("request").name(names::dns_label);
+        if name.is_empty() {
+            claim.missing("");
+        } else if known.binary_search(&name).is_err() {
             let list = if known.is_empty() {
                 " which is empty".to_owned()
             } else {
@@ -162,6 +184,14 @@ fn mounts(container: &Cursor<'_>, volumes: &HashSet<&Value>) {
         if mount.get("subPath").is_set() && mount.get("subPathExpr").is_set() {
             mount.get("subPathExpr").invalid("subPathExpr and subPath are mutually exclusive");
         }
+        let recursive = mount
+            .get("recursiveReadOnly")
+            .moved(container.path.child("volumeMounts.recursiveReadOnly"));
+        recursive.one_of("Disabled Enabled IfPossible");
+        if ["Enabled", "IfPossible"].contains(&recursive.text()) && mount.value["readOnly"] != true
+        {
+            recursive.forbidden("may only be specified when readOnly is true");
+        }
         let mut propagation = mount.get("mountPropagation");
         propagation.path = container.path.child("volumeMounts.mountPropagation");
         propagation.one_of("Bidirectional HostToContainer None");
@@ -185,24 +215,40 @@ pub(super) fn descending_path(path: &Cursor<'_>) {
     }
 }
 
-pub(super) fn resources(resources: &Cursor<'_>) {
-    for side in ["limits", "requests"] {
-        for (name, amount) in resources.get(side).entries() {
-            let fail = |detail: &str| amount.report([amount.path.invalid(name, detail)]);
-            names::qualified_name(name).iter().for_each(|message| fail(message));
-            let is_standard = ["cpu", "memory", "ephemeral-storage"].contains(&name)
-                || name.starts_with("hugepages-");
-            if !is_standard && !name.contains('/') {
-                if name != "storage" && name != "pods" {
-                    fail("must be a standard resource type or fully qualified");
-                }
-                fail("must be a standard resource for containers");
-            }
-            amount.non_negative();
-            if name.contains('/') && !name.contains("kubernetes.io/") {
-                amount.whole();
-            }
+/// Checks the name of a resource that a container can use.
+pub(super) fn resource_name(name: &str, amount: &Cursor<'_>) {
+    let fail = |detail: &str| amount.invalid_as(name, detail);
+    let problems = names::qualified_name(name);
+    problems.iter().for_each(|message| fail(message));
+    let is_standard =
+        ["cpu", "memory", "ephemeral-storage"].contains(&name) || name.starts_with("hugepages-");
+    if !is_standard && !name.contains('/') {
+        if name != "storage" && name != "pods" && problems.is_empty() {
+            fail("must be a standard resource type or fully qualified");
         }
+        fail("must be a standard resource for containers");
+    } else if is_extended(name) && (!problems.is_empty() || name.starts_with("requests.")) {
+        fail("doesn't follow extended resource name standard");
+    }
+}
+
+fn is_extended(name: &str) -> bool {
+    name.contains('/') && !name.contains("kubernetes.io/")
+}
+
+pub(super) fn resource(name: &str, amount: &Cursor<'_>) {
+    resource_name(name, amount);
+    amount.non_negative();
+    if is_extended(name) {
+        amount.whole();
+    }
+}
+
+fn resources(resources: &Cursor<'_>) {
+    for (name, amount) in
+        resources.get("limits").entries().chain(resources.get("requests").entries())
+    {
+        resource(name, &amount);
     }
     let all = [resources.get("limits").set_fields(&[]), resources.get("requests").set_fields(&[])]
         .concat();
@@ -212,10 +258,13 @@ pub(super) fn resources(resources: &Cursor<'_>) {
     {
         resources.forbidden("HugePages require cpu or memory");
     }
+    requests_within_limits(resources);
+}
+
+pub(super) fn requests_within_limits(resources: &Cursor<'_>) {
     let (requests, limits) = (resources.get("requests"), resources.get("limits"));
     for (name, request) in requests.entries() {
-        let is_native = !name.contains('/') || name.contains("kubernetes.io/");
-        let may_overcommit = is_native && !name.starts_with("hugepages-");
+        let may_overcommit = !is_extended(name) && !name.starts_with("hugepages-");
         let limit = limits.value[name].as_str().and_then(|text| text.parse().ok());
         let fail =
             |detail: String| requests.report([requests.path.invalid(request.text(), detail)]);
@@ -235,7 +284,8 @@ pub(super) fn resources(resources: &Cursor<'_>) {
 }
 
 fn handler(handler: &Cursor<'_>, settings: &[&str]) {
-    let kinds = handler.set_fields(settings);
+    let mut kinds = handler.set_fields(settings);
+    kinds.sort_by_key(|kind| "exec httpGet tcpSocket grpc sleep".find(kind));
     let Some((first, others)) = kinds.split_first() else {
         return handler.missing("must specify a handler type");
     };

@@ -8,11 +8,19 @@ use crate::names;
 
 pub(super) fn driver_name(name: &Cursor<'_>) {
     name.need("");
+    name.no_longer_than(63);
     name.check(|name| names::dns_subdomain(&name.to_lowercase()));
 }
 
 pub(super) fn driver(spec: &Cursor<'_>, old: Option<&Value>) {
     spec.get("fsGroupPolicy").one_of("File None ReadWriteOnceWithFSType");
+    for lifetime in
+        spec.get("tokenRequests").items().filter_map(|request| request.find("expirationSeconds"))
+    {
+        lifetime.within(600.., "may not specify a duration less than 10 minutes");
+    }
+    spec.find("nodeAllocatableUpdatePeriodSeconds")
+        .inspect(|period| period.within(10.., "must be greater than or equal to 10 seconds"));
     let modes = spec.get("volumeLifecycleModes");
     modes.items().for_each(|mode| mode.moved(modes.path.clone()).one_of("Persistent Ephemeral"));
     let Some(old) = old.map(|old| &old["spec"]) else { return };
@@ -25,7 +33,12 @@ pub(super) fn driver(spec: &Cursor<'_>, old: Option<&Value>) {
 }
 
 pub(super) fn node(spec: &Cursor<'_>) {
+    let mut seen = std::collections::HashSet::new();
     for driver in spec.get("drivers").items() {
+        driver.get("name").unique(&mut seen);
+        if driver.get("nodeID").text().len() > 256 {
+            driver.get("nodeID").invalid("must be 256 characters or less");
+        }
         driver_name(&driver.get("name"));
         driver.require_all(&["nodeID"]);
         driver.get("allocatable.count").non_negative();
@@ -42,16 +55,21 @@ pub(super) fn capacity(capacity: &Cursor<'_>, old: Option<&Value>) {
 pub(super) fn attachment(attachment: &Cursor<'_>, old: Option<&Value>) {
     let spec = attachment.get("spec");
     driver_name(&spec.get("attacher"));
-    if spec.get("source").set_fields(&[]).is_empty() {
-        spec.get("source")
-            .missing("must specify exactly one of inlineVolumeSpec and persistentVolumeName");
+    let (source, detail) = (
+        spec.get("source"),
+        "must specify exactly one of inlineVolumeSpec and persistentVolumeName",
+    );
+    match source.set_fields(&[]).len() {
+        0 => source.missing(detail),
+        1 => source.get("persistentVolumeName").name(names::dns_subdomain),
+        _ => source.forbidden(detail),
     }
     spec.get("nodeName").check(names::dns_subdomain);
     old.inspect(|old| attachment.immutable(old, &["spec"]));
 }
 
 pub(super) fn attributes_class(class: &Cursor<'_>, old: Option<&Value>) {
-    class.get("driverName").required_name(|name| names::qualified_name(&name.to_lowercase()));
+    class.get("driverName").lowercase_qualified_name();
     class.get("parameters").need("must contain at least one key/value pair");
     old.inspect(|old| forbid_updates(class, old, &["driverName", "parameters"]));
 }

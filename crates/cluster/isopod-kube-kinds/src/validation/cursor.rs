@@ -43,6 +43,45 @@ impl<'a> Cursor<'a> {
         Self { path, ..self }
     }
 
+    /// Validates another value in this one's place.
+    pub(super) fn with_value<'b>(&'b self, value: &'b Value) -> Cursor<'b> {
+        Cursor { value, path: self.path.clone(), errors: self.errors }
+    }
+
+    /// Runs checks, and returns whether they reported nothing.
+    pub(super) fn passes(&self, checks: impl FnOnce()) -> bool {
+        let before = self.errors.borrow().len();
+        checks();
+        self.errors.borrow().len() == before
+    }
+
+    /// Checks a text's length in bytes.
+    pub(super) fn no_longer_than(&self, most: usize) {
+        self.report((self.text().len() > most).then(|| self.path.too_long(most)));
+    }
+
+    /// Checks a name that may have capitals, and reports it without them.
+    pub(super) fn lowercase_qualified_name(&self) {
+        let name = self.text().to_lowercase();
+        if self.need("") {
+            crate::names::qualified_name(&name)
+                .iter()
+                .for_each(|message| self.invalid_as(name.as_str(), message));
+        }
+    }
+
+    /// Checks a text of the form `acme.io/foo`.
+    pub(super) fn domain_prefixed_path(&self) {
+        match self.text().split_once('/') {
+            Some((domain, path)) if !domain.is_empty() && !path.is_empty() => {
+                crate::names::dns_subdomain(domain)
+                    .iter()
+                    .for_each(|message| self.invalid_as(domain, message));
+            }
+            _ => self.invalid("must be a domain-prefixed path (such as \"acme.io/foo\")"),
+        }
+    }
+
     pub(super) fn items(&self) -> impl Iterator<Item = Self> + use<'a> {
         let list = self.clone();
         (self.value.as_array().into_iter().flatten().enumerate()).map(move |(index, value)| Self {

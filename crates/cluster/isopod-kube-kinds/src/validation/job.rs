@@ -32,8 +32,15 @@ fn job_spec(spec: &Cursor<'_>) {
     } else {
         "Failed TerminatingOrFailed"
     });
-    spec.get("podFailurePolicy.rules").items().for_each(|rule| failure_rule(&rule));
-    pod::template(&spec.get("template"), &[]);
+    spec.get("podFailurePolicy.rules").items().for_each(|rule| failure_rule(&rule, spec));
+    if spec.get("maxFailedIndexes").is_set() {
+        spec.get("backoffLimitPerIndex").need("when maxFailedIndexes is specified");
+    }
+    if let Some(manager) = spec.find("managedBy") {
+        manager.domain_prefixed_path();
+        manager.no_longer_than(63);
+    }
+    pod::template(&spec.get("template"));
     let policy = spec.get("template.spec.restartPolicy");
     if policy.text() == "Always" {
         policy.missing("valid values: \"OnFailure\", \"Never\"");
@@ -44,10 +51,30 @@ fn job_spec(spec: &Cursor<'_>) {
     }
 }
 
-fn failure_rule(rule: &Cursor<'_>) {
+fn failure_rule(rule: &Cursor<'_>, spec: &Cursor<'_>) {
+    for pattern in rule.get("onPodConditions").items() {
+        pattern.get("type").check(crate::names::qualified_name);
+        pattern.get("status").one_of("False True Unknown");
+    }
     rule.get("action").required().inspect(|own| own.one_of("Count FailIndex FailJob Ignore"));
     if let Some(codes) = rule.find("onExitCodes") {
         codes.get("operator").required().inspect(|own| own.one_of("In NotIn"));
+        let mut containers = spec
+            .get("template.spec.containers")
+            .items()
+            .chain(spec.get("template.spec.initContainers").items());
+        if let Some(name) = codes
+            .find("containerName")
+            .filter(|name| !containers.any(|own| own.value["name"] == *name.value))
+        {
+            name.invalid("must be one of the container or initContainer names in the pod template");
+        }
+        if rule.get("onPodConditions").is_set() {
+            rule.report([rule.path.error(
+                Reason::Invalid,
+                "specifying both OnExitCodes and OnPodConditions is not supported",
+            )]);
+        }
         if !codes.get("values").is_set() {
             codes.get("values").invalid_as(Value::Null, "at least one value is required");
         }
@@ -68,7 +95,7 @@ pub(super) fn job(job: &Cursor<'_>, old: Option<&Value>) {
             "controller-uid": uid, "batch.kubernetes.io/controller-uid": uid});
         let labels = spec.get("template.metadata.labels");
         for (key, expected) in generated.as_object().into_iter().flatten() {
-            if labels.value[key] != *expected {
+            if labels.value[key] != *expected && !expected.is_null() {
                 let detail = format!("must be '{}'", expected.as_str().unwrap_or_default());
                 labels.entry(key).invalid_as(labels.value.clone(), &detail);
             }
@@ -124,17 +151,13 @@ pub(super) fn cron_job(cron_job: &Cursor<'_>, old: Option<&Value>) {
     }
 }
 
-/// Checks the form and the area of a zone's name. This crate has no time zone database.
 fn time_zone(name: &str) -> Vec<String> {
-    const AREAS: &str = "Africa America Antarctica Arctic Asia Atlantic Australia Brazil Canada \
-        Chile Etc Europe Indian Mexico Pacific US";
     if name.eq_ignore_ascii_case("Local") {
         return vec![
             "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
                 .to_owned(),
         ];
     }
-    let is_valid = name.chars().all(|c| c.is_ascii_alphanumeric() || "/_+-".contains(c))
-        && name.split_once('/').is_none_or(|(area, _)| AREAS.split(' ').any(|own| own == area));
+    let is_valid = name.parse::<chrono_tz::Tz>().is_ok();
     (!is_valid).then(|| format!("unknown time zone {name}")).into_iter().collect()
 }

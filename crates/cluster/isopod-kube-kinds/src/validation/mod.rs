@@ -14,6 +14,7 @@ mod csi;
 mod cursor;
 mod devices;
 mod event;
+mod flow_control;
 mod job;
 mod network;
 mod pod;
@@ -64,7 +65,7 @@ impl Resource {
         let spec = &object.get("spec");
         match self.kind {
             "Pod" => pod::pod(object, subresource, old),
-            "PodTemplate" => pod::template(&object.get("template"), &[]),
+            "PodTemplate" => pod::template(&object.get("template")),
             "Deployment" => workloads::deployment(spec, old),
             "ReplicaSet" => workloads::replica_set(spec, old),
             "DaemonSet" => workloads::daemon_set(spec, old),
@@ -101,8 +102,8 @@ impl Resource {
             "PriorityClass" => cluster::priority_class(object, old),
             "RuntimeClass" => cluster::runtime_class(object, old),
             "APIService" => cluster::api_service(object),
-            "FlowSchema" => cluster::flow_schema(spec),
-            "PriorityLevelConfiguration" => cluster::priority_level(spec),
+            "FlowSchema" => flow_control::flow_schema(spec),
+            "PriorityLevelConfiguration" => flow_control::priority_level(spec),
             "LimitRange" => quota::limit_range(spec),
             "ResourceQuota" => quota::resource_quota(spec, old),
             "Event" if self.group.is_empty() => event::core(object),
@@ -113,7 +114,7 @@ impl Resource {
             }
             "ValidatingAdmissionPolicy" => admission::policy(spec),
             "ValidatingAdmissionPolicyBinding" => admission::binding(spec),
-            "DeviceClass" => devices::selectors(spec),
+            "DeviceClass" => devices::class(spec),
             "ResourceClaim" => devices::claim(object, spec, old),
             "ResourceClaimTemplate" => devices::claim(object, &spec.get("spec"), old),
             "ResourceSlice" => devices::slice(spec, old),

@@ -1,7 +1,7 @@
 //! Ingresses and NetworkPolicies.
 
 use isopod_kube_schema::FieldPath;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::addresses::{self, cidr};
 use super::container::port_or_name;
@@ -25,7 +25,7 @@ pub(super) fn ingress(ingress: &Cursor<'_>, old: Option<&Value>) {
             .invalid("must match `ingressClassName` when both are specified");
     }
     if !spec.get("rules").is_set() && !spec.get("defaultBackend").is_set() {
-        spec.invalid_as(json!([]), "either `defaultBackend` or `rules` must be specified");
+        spec.invalid_as(Value::Null, "either `defaultBackend` or `rules` must be specified");
     }
     for tls in spec.get("tls").items() {
         tls.get("hosts").items().for_each(|host| host.check(host_pattern));
@@ -88,18 +88,16 @@ fn backend(backend: &Cursor<'_>) {
 
 pub(super) fn ingress_class(spec: &Cursor<'_>, old: Option<&Value>) {
     if let Some(controller) = spec.get("controller").required() {
-        match controller.text().split_once('/') {
-            Some((domain, path)) if !domain.is_empty() && !path.is_empty() => {
-                names::dns_subdomain(domain)
-                    .iter()
-                    .for_each(|message| controller.invalid_as(domain, message));
-            }
-            _ => controller.invalid("must be a domain-prefixed path (such as \"acme.io/foo\")"),
-        }
+        controller.no_longer_than(250);
+        controller.domain_prefixed_path();
     }
     if let Some(parameters) = spec.find("parameters") {
         parameters.require_all(&["kind", "name"]);
         parameters.get("scope").one_of("Cluster Namespace");
+        parameters.get("apiGroup").name(names::dns_subdomain);
+        if parameters.get("scope").text() == "Cluster" && parameters.get("namespace").is_set() {
+            parameters.get("namespace").forbidden("`parameters.scope` is set to 'Cluster'");
+        }
         if parameters.get("scope").text() == "Namespace" {
             parameters.get("namespace").need("`parameters.scope` is set to 'Namespace'");
         }

@@ -18,14 +18,13 @@ const RESIZABLE: [&str; 5] = [
     "resizePolicy",
 ];
 
-/// `claims` are the names of volumes that come from outside the template: a StatefulSet's.
-pub(super) fn template<'a>(template: &Cursor<'a>, claims: &[&'a Value]) {
+pub(super) fn template(template: &Cursor<'_>) {
     // Kubernetes leaves `metadata` out of these paths.
     let mut metadata = template.get("metadata");
     metadata.path = template.path.clone();
     metadata.get("labels").labels();
     metadata.get("annotations").annotations();
-    spec(&template.get("spec"), claims);
+    spec(&template.get("spec"));
     if let Some(containers) = template.find("spec.ephemeralContainers") {
         containers.forbidden("ephemeral containers not allowed in pod template");
     }
@@ -33,7 +32,7 @@ pub(super) fn template<'a>(template: &Cursor<'a>, claims: &[&'a Value]) {
 
 pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
     let own = pod.get("spec");
-    spec(&own, &[]);
+    spec(&own);
     annotations(pod);
     if !own.get("serviceAccountName").is_set() {
         let sources =
@@ -162,28 +161,27 @@ fn update(spec: &Cursor<'_>, old: &Value) {
     }
 }
 
-fn spec<'a>(spec: &Cursor<'a>, claims: &[&'a Value]) {
+fn spec(spec: &Cursor<'_>) {
+    // An invalid volume cannot be mounted.
     let mut volumes = HashSet::new();
     for own in spec.get("volumes").items() {
-        volume::source(&own, own.set_fields(&["name"]));
-        own.get("name").required_name(names::dns_label);
-        own.get("name").unique(&mut volumes);
+        let name = own.get("name");
+        let is_valid = own.passes(|| {
+            volume::source(&own, volume::POD_SOURCES);
+            name.required_name(names::dns_label);
+            name.report(volumes.contains(name.value).then(|| name.path.duplicate(name.text())));
+        });
+        volumes.extend(is_valid.then_some(name.value));
     }
-    volumes.extend(claims);
     spec.require_all(&["containers"]);
     let mut seen = HashSet::new();
     for list in LISTS {
         for own in spec.get(list).items() {
             container::validate(&own, spec, &volumes);
-            own.get("name").unique(&mut seen);
-            if list == "initContainers" && own.get("restartPolicy").text() != "Always" {
-                let fields = ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
-                for field in fields.iter().filter_map(|name| own.find(name)) {
-                    field.forbidden(
-                        "may not be set for init containers without restartPolicy=Always",
-                    );
-                }
+            if list != "ephemeralContainers" {
+                container::lifecycle(&own, spec, list == "initContainers");
             }
+            own.get("name").unique(&mut seen);
         }
     }
     spec.get("restartPolicy").one_of("Always OnFailure Never");
@@ -204,6 +202,32 @@ fn spec<'a>(spec: &Cursor<'a>, claims: &[&'a Value]) {
         gate.get("conditionType").check(names::qualified_name);
     }
     spec.get("os.name").moved(spec.path.child("os")).one_of("linux windows");
+    spec.find("os").inspect(|os| os.require_all(&["name"]));
+    spec.get("overhead").entries().for_each(|(name, amount)| {
+        container::resource(name, &amount.moved(spec.path.child("overhead.limits").at(name)))
+    });
+    spec.find("resources").inspect(|own| pod_resources(own, spec));
+}
+
+fn pod_resources(resources: &Cursor<'_>, spec: &Cursor<'_>) {
+    resources
+        .find("claims")
+        .inspect(|claims| claims.forbidden("claims may not be set for Resources at pod-level"));
+    container::claims(spec, spec);
+    for (name, amount) in
+        resources.get("limits").entries().chain(resources.get("requests").entries())
+    {
+        if !name.contains('/')
+            && !["cpu", "memory", "ephemeral-storage", "storage"].contains(&name)
+            && !name.starts_with("hugepages-")
+        {
+            amount.invalid_as(name, "must be a standard resource type or fully qualified");
+        } else if !["cpu", "memory"].contains(&name) && !name.starts_with("hugepages-") {
+            amount.report([amount.path.not_supported(name, &["cpu", "hugepages-", "memory"])]);
+        }
+        amount.non_negative();
+    }
+    container::requests_within_limits(resources);
 }
 
 fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
@@ -215,7 +239,15 @@ fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
         "readinessProbe",
         "startupProbe",
         "lifecycle",
+        "resources.claims",
+        "resizePolicy",
+        "restartPolicy",
     ];
+    for mount in own.get("volumeMounts").items() {
+        for path in ["subPath", "subPathExpr"].iter().filter_map(|name| mount.find(name)) {
+            path.forbidden("cannot be set for an Ephemeral Container");
+        }
+    }
     for name in fields.iter().filter(|name| own.get(name).is_set()) {
         own.get(name.split('.').next().unwrap_or(name))
             .forbidden("cannot be set for an Ephemeral Container");

@@ -37,6 +37,13 @@ pub(super) fn resource_quota(spec: &Cursor<'_>, old: Option<&Value>) {
     if scopes.items().any(|scope| !is_in(SCOPES, scope.text())) {
         scopes.invalid("unsupported scope");
     }
+    let expressions = spec.get("scopeSelector.matchExpressions");
+    for expression in expressions.items().map(|own| own.moved(expressions.path.clone())) {
+        if !is_in(SCOPES, expression.get("scopeName").text()) {
+            expression.get("scopeName").invalid("unsupported scope");
+        }
+        expression.set_operator();
+    }
     let applies = |scope: &str, name: &str| {
         let is_compute = ["cpu", "memory"].contains(&name.rsplit('.').next().unwrap_or(name));
         match scope {
@@ -78,6 +85,15 @@ pub(super) fn limit_range(spec: &Cursor<'_>) {
             );
         }
         order(&limit);
+        for (name, amount) in
+            limit.set_fields(&["type"]).into_iter().flat_map(|list| limit.get(list).entries())
+        {
+            if is_in("Pod Container", kind.text()) {
+                super::container::resource_name(name, &amount);
+            } else if !name.contains('/') && name != "storage" && !is_in(MEASURED, name) {
+                amount.invalid_as(name, "must be a standard resource type or fully qualified");
+            }
+        }
         for (_, ratio) in limit.get("maxLimitRequestRatio").entries() {
             if ratio.quantity().is_some_and(|ratio| ratio.millis() < 1000) {
                 ratio.invalid(&format!("ratio {} is less than 1", ratio.text()));

@@ -67,6 +67,9 @@ fn node_term(term: &Cursor<'_>) {
 fn pod_term(term: &Cursor<'_>) {
     term.get("labelSelector").selector();
     term.get("namespaceSelector").selector();
+    term.get("namespaces")
+        .items()
+        .for_each(|name| name.moved(term.path.child("namespace")).check(names::dns_label));
     term.get("topologyKey").need("can not be empty");
     term.get("topologyKey").check(names::qualified_name);
 }
@@ -82,7 +85,15 @@ fn spread(constraints: &Cursor<'_>) {
         if !later.insert(pair.clone()) {
             key.report([constraint.path.child("{topologyKey, whenUnsatisfiable}").duplicate(pair)]);
         }
-        constraint.find("minDomains").inspect(Cursor::positive);
+        if let Some(domains) = constraint.find("minDomains") {
+            domains.positive();
+            if action.text() != "DoNotSchedule" {
+                domains.invalid(&format!(
+                    "can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {}",
+                    action.text()
+                ));
+            }
+        }
         constraint.get("nodeAffinityPolicy").one_of("Honor Ignore");
         constraint.get("nodeTaintsPolicy").one_of("Honor Ignore");
         constraint.get("labelSelector").selector();

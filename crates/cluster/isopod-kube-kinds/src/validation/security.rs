@@ -13,6 +13,18 @@ pub(super) fn pod(spec: &Cursor<'_>) {
     own.get("supplementalGroups").items().for_each(|group| group.between(0, ID_MAX));
     own.get("fsGroupChangePolicy").one_of("Always OnRootMismatch");
     own.get("supplementalGroupsPolicy").one_of("Merge Strict");
+    own.get("seLinuxChangePolicy").one_of("Recursive");
+    let contexts = spec.get("containers").items().map(|container| container.get("securityContext"));
+    if contexts
+        .chain([own.clone()])
+        .any(|context| context.value["windowsOptions"]["hostProcess"] == true)
+        && spec.value["hostNetwork"] != true
+    {
+        spec.get("hostNetwork").invalid_as(
+            false,
+            "hostNetwork must be true if pod contains any hostProcess containers",
+        );
+    }
     let mut seen = HashSet::new();
     for name in own.get("sysctls").items().filter_map(|sysctl| sysctl.get("name").required()) {
         if name.text().len() > 253 || !name.text().split(['.', '/']).all(is_sysctl_segment) {
@@ -44,6 +56,7 @@ pub(super) fn context(context: &Cursor<'_>) {
     for name in ["fsGroup", "runAsUser", "runAsGroup"] {
         context.get(name).between(0, ID_MAX);
     }
+    context.get("windowsOptions.gmsaCredentialSpecName").name(crate::names::dns_subdomain);
     context.get("procMount").one_of("Default Unmasked");
     for (name, noun) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
         let Some(profile) = context.find(name) else { continue };
@@ -53,6 +66,9 @@ pub(super) fn context(context: &Cursor<'_>) {
         match (kind.text() == "Localhost", file.value.is_null()) {
             (true, true) => file.missing(&format!("must be set when {noun} type is Localhost")),
             (true, false) if noun == "seccomp" => descending_path(&file),
+            (false, false)
+                if noun == "AppArmor"
+                    && !["RuntimeDefault", "Unconfined"].contains(&kind.text()) => {}
             (false, false) => file.invalid_as(
                 profile.value.clone(),
                 &format!("can only be set when {noun} type is Localhost"),

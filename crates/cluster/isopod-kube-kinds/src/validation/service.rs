@@ -16,17 +16,28 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
             .required_name(|name| names::dns_subdomain(name.trim_end_matches('.')));
     } else if !is_headless {
         spec.require_all(&["ports"]);
-    } else if kind != "ClusterIP" {
+    } else if kind == "NodePort" || kind == "LoadBalancer" {
         let detail = format!("may not be set to 'None' for {kind} services");
         spec.report([spec.path.child("clusterIPs").at(0).invalid("None", detail)]);
     }
-    let (mut seen, mut numbers) = (HashSet::new(), HashSet::new());
+    spec.get("clusterIPs")
+        .items()
+        .filter(|_| !is_headless)
+        .for_each(|address| address.check(addresses::ip));
+    spec.get("ipFamilies").items().for_each(|family| family.required_one_of("IPv4 IPv6"));
+    spec.get("ipFamilyPolicy").one_of("PreferDualStack RequireDualStack SingleStack");
+    let (mut seen, mut numbers, mut node_ports) = (HashSet::new(), HashSet::new(), HashSet::new());
     ports(&spec.get("ports"));
     for port in spec.get("ports").items() {
         port.get("name").unique(&mut seen);
         port_or_name(&port.get("targetPort"));
         if let Some(node_port) = port.find("nodePort").filter(|_| kind == "ClusterIP") {
             node_port.forbidden("may not be used when `type` is 'ClusterIP'");
+        }
+        let node_port = port.get("nodePort");
+        if node_port.is_set() && !node_ports.insert((node_port.int(), port.get("protocol").text()))
+        {
+            node_port.report([node_port.path.duplicate(node_port.int())]);
         }
         if !numbers.insert((port.get("port").int(), port.get("protocol").text())) {
             port.report([port.path.duplicate(port.value.clone())]);
@@ -133,6 +144,10 @@ pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
         }
         endpoint.get("hostname").name(names::dns_label);
         endpoint.get("nodeName").name(names::dns_subdomain);
+        endpoint
+            .get("hints.forNodes")
+            .items()
+            .for_each(|node| node.get("name").check(names::dns_subdomain));
     }
     let mut seen = HashSet::new();
     for port in slice.get("ports").items() {

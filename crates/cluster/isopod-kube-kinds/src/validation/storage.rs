@@ -94,7 +94,7 @@ fn access_modes(spec: &Cursor<'_>, detail: &str) {
     }
     for mut mode in modes.items() {
         mode.path = modes.path.clone();
-        mode.one_of("ReadOnlyMany ReadWriteMany ReadWriteOnce ReadWriteOncePod");
+        mode.required_one_of("ReadOnlyMany ReadWriteMany ReadWriteOnce ReadWriteOncePod");
     }
     if modes.items().count() > 1 && modes.items().any(|mode| mode.text() == "ReadWriteOncePod") {
         modes.forbidden("may not use ReadWriteOncePod with other access modes");
@@ -116,6 +116,18 @@ pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
     }
     spec.get("storageClassName").name(names::dns_subdomain);
     spec.get("volumeMode").one_of("Block Filesystem");
+    spec.get("volumeAttributesClassName").name(names::dns_subdomain);
+    for source in ["dataSource", "dataSourceRef"].iter().filter_map(|name| spec.find(name)) {
+        source.require_all(&["name", "kind"]);
+        source.get("apiGroup").name(names::dns_subdomain);
+        if !source.get("apiGroup").is_set() && source.get("kind").text() != "PersistentVolumeClaim"
+        {
+            source.invalid_as(
+                source.get("kind").text(),
+                "must be 'PersistentVolumeClaim' when referencing the default apiGroup",
+            );
+        }
+    }
     let Some(old) = old else { return };
     let is_bound = old["status"]["phase"] == "Bound";
     let may_change = |name: &str| match name {
@@ -141,34 +153,27 @@ pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
 }
 
 pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
-    const SETTINGS: [&str; 9] = [
-        "accessModes",
-        "capacity",
-        "claimRef",
-        "mountOptions",
-        "nodeAffinity",
-        "persistentVolumeReclaimPolicy",
-        "storageClassName",
-        "volumeAttributesClassName",
-        "volumeMode",
-    ];
     let (spec, capacity) = (&volume.get("spec"), volume.get("spec.capacity"));
     access_modes(spec, "");
     capacity.need("");
-    if capacity.entry("storage").quantity().is_some_and(|size| size.nanos() <= 0) {
-        capacity.entry("storage").invalid("must be greater than zero");
+    for (_, size) in
+        capacity.entries().filter(|(_, size)| size.quantity().is_some_and(|size| size.nanos() <= 0))
+    {
+        size.invalid("must be greater than zero");
     }
     if capacity.set_fields(&[]) != ["storage"] {
         spec.report([capacity.path.not_supported(capacity.value.clone(), &["storage"])]);
     }
     spec.get("persistentVolumeReclaimPolicy").one_of("Delete Recycle Retain");
-    let sources = spec.set_fields(&SETTINGS);
-    super::volume::source(spec, sources.clone());
-    spec.find("csi").inspect(|csi| csi.require_all(&["volumeHandle"]));
+    let source = super::volume::source(spec, super::volume::PERSISTENT_SOURCES);
+    if source == "csi" {
+        spec.require_all(&["csi.volumeHandle"]);
+    }
+    spec.get("volumeAttributesClassName").name(names::dns_subdomain);
     if let Some(affinity) = spec.find("nodeAffinity") {
         affinity.get("required").need("must specify required node constraints");
         affinity.find("required").inspect(scheduling::node_selector);
-    } else if sources == ["local"] {
+    } else if source == "local" {
         spec.get("nodeAffinity").missing("Local volume requires node affinity");
     }
     if old.is_some_and(|old| old["spec"]["volumeMode"] != spec.value["volumeMode"]) {
@@ -176,14 +181,20 @@ pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
     }
     spec.get("storageClassName").name(names::dns_subdomain);
     spec.get("volumeMode").one_of("Block Filesystem");
-    if old.is_some_and(|old| sources.iter().any(|name| spec.value[name] != old["spec"][name])) {
+    if old.is_some_and(|old| spec.value[source] != old["spec"][source]) {
         spec.get("persistentvolumesource")
             .forbidden("spec.persistentvolumesource is immutable after creation");
     }
 }
 
 pub(super) fn storage_class(class: &Cursor<'_>, old: Option<&Value>) {
-    class.get("provisioner").required_name(|name| names::qualified_name(&name.to_lowercase()));
+    class.get("provisioner").lowercase_qualified_name();
+    for term in class.get("allowedTopologies").items() {
+        for expression in term.get("matchLabelExpressions").items() {
+            expression.require_all(&["values"]);
+            expression.get("key").check(names::qualified_name);
+        }
+    }
     class.get("reclaimPolicy").one_of("Delete Retain");
     class.get("volumeBindingMode").one_of("Immediate WaitForFirstConsumer");
     let Some(old) = old else { return };

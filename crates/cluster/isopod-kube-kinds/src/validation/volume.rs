@@ -1,35 +1,87 @@
-//! Volume sources, and the downward API. Sources of removed in-tree drivers are not checked.
+//! Volume sources, and the downward API. Of removed in-tree drivers, only required fields are checked.
 
 use super::container::descending_path;
 use super::cursor::Cursor;
 use super::{csi, storage};
 
-/// The common sources, in the order in which Kubernetes takes the first as the intended one.
-const ORDER: &str = "emptyDir hostPath gitRepo secret nfs persistentVolumeClaim downwardAPI configMap projected csi ephemeral image";
+/// The sources of a pod's volume and of a persistent one, in the order in which Kubernetes takes
+/// the first as the intended one.
+pub(super) const POD_SOURCES: &str = "emptyDir hostPath gitRepo gcePersistentDisk awsElasticBlockStore secret nfs \
+    iscsi glusterfs flocker persistentVolumeClaim rbd cinder cephfs quobyte downwardAPI fc flexVolume configMap \
+    azureFile vsphereVolume photonPersistentDisk portworxVolume azureDisk storageos projected scaleIO csi ephemeral image";
+pub(super) const PERSISTENT_SOURCES: &str = "hostPath gcePersistentDisk awsElasticBlockStore glusterfs flocker nfs \
+    rbd quobyte cephfs iscsi cinder fc flexVolume azureFile vsphereVolume photonPersistentDisk portworxVolume \
+    azureDisk scaleIO local storageos csi";
 
-/// Checks the one source among `kinds`, the fields of a pod's volume or a persistent volume's spec.
-pub(super) fn source(volume: &Cursor<'_>, mut kinds: Vec<&str>) {
-    kinds.sort_by_key(|kind| ORDER.find(kind).unwrap_or(ORDER.len()));
-    let Some((kind, extras)) = kinds.split_first() else {
-        return volume.missing("must specify a volume type");
-    };
-    for extra in extras {
-        volume.get(extra).forbidden("may not specify more than 1 volume type");
-    }
-    let source = volume.get(kind);
-    source.require_all(match *kind {
+fn required_fields(kind: &str) -> &'static [&'static str] {
+    match kind {
         "hostPath" | "local" => &["path"],
         "secret" => &["secretName"],
         "configMap" => &["name"],
         "persistentVolumeClaim" => &["claimName"],
         "nfs" => &["server", "path"],
         "ephemeral" => &["volumeClaimTemplate"],
+        "gitRepo" => &["repository"],
+        "gcePersistentDisk" => &["pdName"],
+        "awsElasticBlockStore" | "cinder" | "portworxVolume" => &["volumeID"],
+        "iscsi" => &["targetPortal", "iqn"],
+        "glusterfs" => &["endpoints", "path"],
+        "rbd" => &["monitors", "image"],
+        "cephfs" => &["monitors"],
+        "flexVolume" => &["driver"],
+        "azureFile" => &["secretName", "shareName"],
+        "azureDisk" => &["diskName", "diskURI"],
+        "vsphereVolume" => &["volumePath"],
+        "photonPersistentDisk" => &["pdID"],
+        "storageos" => &["volumeName"],
+        "scaleIO" => &["gateway", "system", "volumeName"],
         _ => &[],
-    });
+    }
+}
+
+/// Checks the one source of a pod's volume or a persistent volume's spec, and returns its field.
+pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> &'static str {
+    let mut kinds = order.split_whitespace().filter(|kind| volume.value.get(kind).is_some());
+    let Some(kind) = kinds.next() else {
+        volume.missing("must specify a volume type");
+        return "";
+    };
+    for extra in kinds {
+        // The misspelled paths are Kubernetes' own.
+        let reported = extra.replace("cephfs", "cephFS").replace("downwardAPI", "downwarAPI");
+        volume.get(&reported).forbidden("may not specify more than 1 volume type");
+    }
+    let source = volume.get(kind).moved(volume.path.child(if kind == "gcePersistentDisk" {
+        "persistentDisk"
+    } else {
+        kind
+    }));
+    source.require_all(required_fields(kind));
+    settings(kind, &source);
+    kind
+}
+
+fn settings(kind: &str, source: &Cursor<'_>) {
     mode(&source.get("defaultMode"));
     let path = source.get("path");
-    match *kind {
-        "hostPath" | "local" => {
+    match kind {
+        "gitRepo" => descending_path(&source.get("directory")),
+        "gcePersistentDisk" | "awsElasticBlockStore" => {
+            source.find("partition").iter().for_each(|own| own.between(1, 255))
+        }
+        "azureDisk" => {
+            source.get("cachingMode").one_of("None ReadOnly ReadWrite");
+            source.get("kind").one_of("Dedicated Managed Shared");
+        }
+        "flocker" if source.set_fields(&[]).is_empty() => {
+            source.missing("one of datasetName and datasetUUID is required")
+        }
+        "fc" if !source.get("targetWWNs").is_set() && !source.get("wwids").is_set() => {
+            source
+                .get("targetWWNs")
+                .missing("must specify either targetWWNs or wwids, but not both");
+        }
+        "hostPath" | "local" if source.get("path").is_set() => {
             if path.text().split('/').any(|part| part == "..") {
                 path.invalid("must not contain '..'");
             }
@@ -43,15 +95,26 @@ pub(super) fn source(volume: &Cursor<'_>, mut kinds: Vec<&str>) {
             source.get("sizeLimit").forbidden("SizeLimit field must be a valid resource quantity");
         }
         "csi" => csi::driver_name(&source.get("driver")),
-        "secret" | "configMap" => keys(&source),
-        "downwardAPI" => downward_files(&source),
-        "projected" => source.get("sources").items().for_each(|own| projection(&source, &own)),
-        "ephemeral" => source
-            .find("volumeClaimTemplate.spec")
-            .iter()
-            .for_each(|spec| storage::claim(spec, None)),
+        "secret" | "configMap" => keys(source),
+        "downwardAPI" => downward_files(source),
+        "projected" => source.get("sources").items().for_each(|own| projection(source, &own)),
+        "ephemeral" => source.find("volumeClaimTemplate").iter().for_each(claim_template),
         _ => {}
     }
+}
+
+fn claim_template(template: &Cursor<'_>) {
+    let metadata = template.get("metadata");
+    metadata.get("labels").labels();
+    metadata.get("annotations").annotations();
+    for name in metadata
+        .set_fields(&["labels", "annotations"])
+        .into_iter()
+        .filter(|name| metadata.get(name).is_set())
+    {
+        metadata.get(if name == "uid" { "uID" } else { name }).forbidden("cannot be set");
+    }
+    storage::claim(&template.get("spec"), None);
 }
 
 fn mode(mode: &Cursor<'_>) {
@@ -116,7 +179,12 @@ pub(super) fn references(parent: &Cursor<'_>, allowed: &str) {
         let is_entry = ["metadata.labels['", "metadata.annotations['"]
             .iter()
             .any(|start| text.starts_with(start) && text.ends_with("']"));
-        if KNOWN.split(' ').any(|known| known == text) {
+        let version = parent.get("fieldRef.apiVersion").text();
+        if version != "v1" {
+            path.invalid(&format!(
+                "error converting fieldPath: unsupported pod version: {version}"
+            ));
+        } else if KNOWN.split(' ').any(|known| known == text) {
             path.one_of(allowed);
         } else if !is_entry && text != "spec.host" {
             path.invalid(&format!("error converting fieldPath: field label not supported: {text}"));

@@ -16,6 +16,9 @@ fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
         selector.need("");
     }
     selector.selector();
+    if kind != "DaemonSet" && LabelSelector::from_json(selector.value).is_err() {
+        selector.invalid(if kind == "StatefulSet" { "" } else { "invalid label selector" });
+    }
     if *selector.value == json!({}) {
         let noun = kind.replace("ReplicaSet", "Deployment").to_lowercase();
         selector.invalid(&format!("empty selector is invalid for {noun}"));
@@ -44,16 +47,35 @@ fn mismatch(spec: &Cursor<'_>) {
 }
 
 fn long_running_template(spec: &Cursor<'_>, kind: &str) {
-    let claims: Vec<&Value> = spec
-        .get("volumeClaimTemplates")
-        .items()
-        .map(|claim| claim.get("metadata.name").value)
-        .collect();
-    pod::template(&spec.get("template"), &claims);
+    let template = spec.get("template");
+    match kind {
+        "StatefulSet" => pod::template(&template.with_value(&stateful_template(spec.value))),
+        _ => pod::template(&template),
+    }
     spec.get("template.spec.restartPolicy").one_of("Always");
     spec.find("template.spec.activeDeadlineSeconds").inspect(|seconds| {
         seconds.forbidden(&format!("activeDeadlineSeconds in {kind} is not Supported"));
     });
+}
+
+/// Returns a StatefulSet's template as its pods get it: with a volume for each claim, and without
+/// the host name, which the controller sets.
+fn stateful_template(spec: &Value) -> Value {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let names: Vec<_> = list(&spec["volumeClaimTemplates"])
+        .iter()
+        .map(|claim| claim["metadata"]["name"].clone())
+        .collect();
+    let claims = names
+        .iter()
+        .map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
+    let mut template = spec["template"].clone();
+    let own = list(&template["spec"]["volumes"])
+        .into_iter()
+        .filter(|volume| !names.contains(&volume["name"]));
+    template["spec"]["volumes"] = claims.chain(own).collect();
+    (template["spec"]["hostname"], template["spec"]["subdomain"]) = (Value::Null, Value::Null);
+    template
 }
 
 /// Checks a count or a percentage, and returns its number.

@@ -1,9 +1,9 @@
-//! Compares this crate with kube-apiserver 1.34.
+//! Compares a running isopod with kube-apiserver 1.34.
 //!
 //! `cases/` holds requests (see [`script`]) and `answers/` the real server's answers, which
 //! [`peers`] records. `known-differences.txt` lists the requests that we answer differently.
 
-mod local;
+mod live;
 mod peers;
 mod script;
 
@@ -25,13 +25,17 @@ fn read(name: &str) -> String {
 
 #[test]
 fn answers_equal_the_recorded_ones() {
-    let known = read("known-differences.txt");
+    compare(&live::Live::isopod(), &read("known-differences.txt"));
+}
+
+/// Runs every case. Exactly the `known` requests must differ from the recording.
+fn compare(server: &dyn script::Server, known: &str) {
     let (mut total, mut equal, mut failures) = (0, 0, Vec::new());
     for suite in SUITES {
         let recorded = read(&format!("answers/{suite}.txt"));
         let recorded: HashMap<&str, &str> =
             recorded.split("\n\n").filter_map(|entry| entry.split_once('\n')).collect();
-        for (id, ours) in script::run(&read(&format!("cases/{suite}.txt")), &local::InProcess) {
+        for (id, ours) in script::run(&read(&format!("cases/{suite}.txt")), server) {
             let theirs = recorded.get(id.as_str()).map_or("not recorded", |text| text.trim_end());
             let is_known = known.lines().any(|line| line == id);
             total += 1;
