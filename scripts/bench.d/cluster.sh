@@ -102,7 +102,8 @@ measure() {
 
 # The first start of isopod creates the certificates that both systems use.
 started=$(now_ms)
-start "$isopod" server --config /dev/null --data-dir "$work/first" --node-ip 192.0.2.1
+start "$isopod" server --config /dev/null --data-dir "$work/first" --node-ip 192.0.2.1 \
+    --disable-agent --disable-scheduler --disable-controller-manager
 measure isopod "$started"
 
 started=$(now_ms)

@@ -280,13 +280,3 @@ fn concurrent_writes_cannot_exceed_a_quota() -> Result<()> {
     assert_eq!(crate::fixture::names(&api.get(CONFIG_MAPS)?).len(), 3);
     Ok(())
 }
-
-#[test]
-fn a_policy_that_is_not_enforced_gets_a_warning() -> Result<()> {
-    let cluster = Cluster::start(&[])?;
-    let binding = json!({"metadata": {"name": "b"}, "spec": {"policyName": "p", "validationActions": ["Deny"]}});
-    let line = "POST /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings";
-    let (code, answer) = exchange(&cluster.admin()?, line, &[], &binding)?;
-    assert!(code == 201 && answer.contains("stored but not enforced"), "{answer}");
-    Ok(())
-}

@@ -3,8 +3,11 @@
 mod access;
 mod crash;
 mod custom;
+mod extensions;
 mod fixture;
 mod history;
+mod identities;
+mod mock;
 mod peers;
 mod reads;
 mod startup;

@@ -168,3 +168,50 @@ fn under_the_name_kube_apiserver_it_shares_an_etcd_with_another_server() -> Resu
     };
     Limited::seconds(120).until("a compaction", expired)
 }
+
+#[test]
+fn a_controller_runtime_operator_reconciles_and_finalizes() -> Result<()> {
+    let Some([go]) = programs("operator", ["go"]) else { return Ok(()) };
+    let cluster = Cluster::start(&[])?;
+    fs::write(cluster.path("main.go"), include_str!("operator/main.go"))?;
+    fs::write(
+        cluster.path("go.mod"),
+        "module operator\ngo 1.24.0\nrequire sigs.k8s.io/controller-runtime v0.22.4\n",
+    )?;
+    // The build keeps the user's home directory, which holds Go's caches.
+    let mut build = std::process::Command::new(go);
+    let output = Limited::seconds(1200).output(
+        build
+            .args(["build", "-mod=mod", "-o", "operator", "main.go"])
+            .current_dir(cluster.directory.path()),
+    )?;
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    let (api, greetings) = (cluster.admin()?, "/apis/test.example/v1/namespaces/default/greetings");
+    let version = json!({"name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
+        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});
+    let spec = json!({"group": "test.example", "scope": "Namespaced", "names": {"plural": "greetings", "kind": "Greeting"}, "versions": [version]});
+    api.ok(
+        "POST /apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+        json!({"metadata": {"name": "greetings.test.example"}, "spec": spec}),
+    )?;
+    let _operator = ProcessGuard::spawn(
+        cluster
+            .command(cluster.path("operator"))
+            .stderr(File::create(cluster.path("operator.log"))?),
+    )?;
+    let (greeting, page) = (format!("{greetings}/hello"), format!("{NAMESPACE}/configmaps/hello"));
+    let shows = |path: &str, pointer: &str| {
+        api.get(path).is_ok_and(|object| object.pointer(pointer) == Some(&json!("hi")))
+    };
+
+    let hello = json!({"apiVersion": "test.example/v1", "kind": "Greeting", "metadata": {"name": "hello"}, "spec": {"text": "hi"}});
+    api.ok(&format!("POST {greetings}"), hello)?;
+    Limited::seconds(120).until("the status", || shows(&greeting, "/status/published"))?;
+    api.ok(&format!("PATCH {page}"), json!({"data": {"text": "changed"}}))?;
+    Limited::seconds(120).until("the repair", || shows(&page, "/data/text"))?;
+    api.code(&format!("DELETE {greeting}"))?;
+    Limited::seconds(120)
+        .until("the cleanup", || api.get(&greeting).is_err() && api.get(&page).is_err())?;
+    Ok(())
+}

@@ -1,65 +1,31 @@
 //! Admission webhooks, against a mock on a loopback port.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
-use std::sync::Arc;
-
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use rustls::pki_types::PrivatePkcs8KeyDer;
+
 use serde_json::{Value, json};
 
 use crate::access::exchange;
 use crate::fixture::{Api, CONFIG_MAPS, Cluster, NAMESPACE};
 
+use crate::mock::{Mock, Received};
+
 const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1";
 
 /// Starts a webhook whose behaviour its path selects. Returns its `clientConfig`, without a path.
 fn start_mock() -> Result<Value> {
-    let identity =
-        rcgen::generate_simple_self_signed(["127.0.0.1".into(), "hook.default.svc".into()])?;
-    let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
-    let builder = rustls::ServerConfig::builder_with_provider(isopod_tls::provider())
-        .with_safe_default_protocol_versions()?;
-    let tls = Arc::new(
-        builder
-            .with_no_client_auth()
-            .with_single_cert(vec![identity.cert.der().clone()], key.into())?,
-    );
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    let url = format!("https://{}", listener.local_addr()?);
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            serve(rustls::StreamOwned::new(
-                rustls::ServerConnection::new(tls.clone()).expect("valid settings"),
-                stream,
-            ))
-            .ok();
-        }
-    });
-    Ok(json!({"url": url, "caBundle": BASE64_STANDARD.encode(identity.cert.pem())}))
+    let mock = Mock::start(admit)?;
+    Ok(json!({"url": mock.url, "caBundle": mock.ca_bundle()}))
 }
 
-fn serve(stream: impl Read + Write) -> Result<()> {
-    let mut stream = BufReader::new(stream);
-    let head: Vec<_> =
-        stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let mut body = vec![
-        0;
-        head.iter()
-            .find_map(|line| line.strip_prefix("content-length: "))
-            .context("no body")?
-            .parse()?
-    ];
-    stream.read_exact(&mut body)?;
-    let mut review: Value = serde_json::from_slice(&body)?;
+fn admit(Received { path, body: mut review, .. }: Received) -> Value {
     let request = review["request"].take();
     let set = |path: &str, value: &Value| {
         let patch = json!([{"op": "add", "path": path, "value": value}]);
         json!({"allowed": true, "patchType": "JSONPatch", "patch": BASE64_STANDARD.encode(patch.to_string())})
     };
-    review["response"] = match head[0].split(' ').nth(1).context("no path")? {
+    review["response"] = match path.as_str() {
         "/label" => set("/metadata/labels", &json!({"seen": "yes"})),
         "/copy" => set("/metadata/annotations", &request["object"]["metadata"]["labels"]),
         "/break" => set("/metadata", &json!(5)),
@@ -81,11 +47,7 @@ fn serve(stream: impl Read + Write) -> Result<()> {
         }
     };
     review["response"]["uid"] = request["uid"].clone();
-    let body = review.to_string();
-    write!(stream.get_mut(), "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
-    stream.get_mut().flush()?;
-    // Like a real server, it keeps the connection until the client closes it.
-    Ok(stream.read_to_end(&mut Vec::new()).map(drop)?)
+    review
 }
 
 /// Replaces the webhooks of a phase. Each is a path, and the fields that differ from the usual.
