@@ -230,7 +230,9 @@ pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, String> {
         else {
             continue;
         };
+        // A second tag means that a user of the engine has claimed it.
         if image.pinned
+            || image.repo_tags.len() > 1
             || image.repo_digests.iter().chain([&image.id]).any(|name| used.contains(name))
         {
             agent.images.touch(&image.id, false);
