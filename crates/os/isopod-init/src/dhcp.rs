@@ -1,0 +1,240 @@
+//! The `network` unit: a DHCPv4 client for every Ethernet device, and SNTP for the clock.
+
+use std::fs;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use isopod_dhcp::frames::{End, Frames};
+use isopod_dhcp::packet::{self, Packet, code};
+use isopod_init_config::RESOLV_CONF;
+use rustix::event::{PollFd, PollFlags};
+use rustix::time::{ClockId, Timespec};
+
+use crate::boot::{kernel_argument, sorted_entries};
+use crate::console::{report, say};
+use crate::links;
+
+/// Exists once units that wait for the network may start.
+pub(crate) const READY_FILE: &str = "/run/isopod/network-ready";
+const READY_TIMEOUT: Duration = Duration::from_secs(15);
+const CLIENT_PORT: u16 = 68;
+const SERVER: End = End { address: Ipv4Addr::BROADCAST, port: 67 };
+const OPTIONS: [u8; 7] = [
+    code::SUBNET,
+    code::ROUTER,
+    code::NAME_SERVERS,
+    code::HOST_NAME,
+    code::DOMAIN,
+    code::MTU,
+    code::NTP_SERVERS,
+];
+/// Seconds from 1900, NTP's epoch, to 1970.
+const NTP_EPOCH_OFFSET: u32 = 2_208_988_800;
+
+struct Client {
+    name: String,
+    index: u32,
+    mac: [u8; 6],
+    /// Open only during an exchange, because it receives a copy of every IPv4 packet.
+    socket: Option<Frames>,
+    transaction: u32,
+    offer: Option<Packet>,
+    /// The leased address and its expiry.
+    lease: Option<(Ipv4Addr, Instant)>,
+    attempts: u32,
+    next_send: Instant,
+}
+
+/// Obtains and renews leases forever.
+pub(crate) fn run() -> Result<()> {
+    let start = Instant::now();
+    let mut clients: Vec<Client> = Vec::new();
+    loop {
+        for path in sorted_entries("/sys/class/net") {
+            if !clients.iter().any(|client| path.ends_with(&client.name)) {
+                clients.extend(Client::new(&path));
+            }
+        }
+        for client in clients.iter_mut().filter(|client| client.next_send <= Instant::now()) {
+            // Sending fails while there is no carrier, and is retried.
+            client.send().ok();
+        }
+        if clients.is_empty()
+            || clients.iter().any(|it| it.lease.is_some())
+            || start.elapsed() >= READY_TIMEOUT
+        {
+            fs::write(READY_FILE, "")?;
+        }
+        let wake = clients
+            .iter()
+            .map(|client| client.next_send)
+            .fold(Instant::now() + Duration::from_secs(3), Instant::min);
+        let timeout = wake.saturating_duration_since(Instant::now()).try_into()?;
+        let mut sockets: Vec<_> = clients
+            .iter()
+            .flat_map(|it| &it.socket)
+            .map(|it| PollFd::new(it, PollFlags::IN))
+            .collect();
+        rustix::event::poll(&mut sockets, Some(&timeout))?;
+        let ready: Vec<bool> = sockets.iter().map(|socket| !socket.revents().is_empty()).collect();
+        for (client, _) in clients
+            .iter_mut()
+            .filter(|it| it.socket.is_some())
+            .zip(ready)
+            .filter(|(_, ready)| *ready)
+        {
+            report(client.receive().with_context(|| format!("DHCP on {}", client.name)));
+        }
+    }
+}
+
+impl Client {
+    /// Brings up an Ethernet device. Bridges and veths have no `device` link and are left alone.
+    fn new(path: &Path) -> Option<Self> {
+        let read = |file: &str| Some(fs::read_to_string(path.join(file)).ok()?.trim().to_owned());
+        path.join("device").metadata().ok()?;
+        let octets: Vec<u8> =
+            read("address")?.split(':').filter_map(|it| u8::from_str_radix(it, 16).ok()).collect();
+        let name = path.file_name()?.to_str()?.to_owned();
+        let (index, mac) = (read("ifindex")?.parse().ok()?, octets.try_into().ok()?);
+        links::set_up(&name, None).ok()?;
+        Some(Self {
+            name,
+            index,
+            mac,
+            socket: None,
+            transaction: 0,
+            offer: None,
+            lease: None,
+            attempts: 0,
+            next_send: Instant::now(),
+        })
+    }
+
+    /// Sends a discovery, a request for an offer, or a rebinding request (RFC 2131, 4.3.2).
+    fn send(&mut self) -> Result<()> {
+        self.next_send = Instant::now() + Duration::from_millis(250 << self.attempts.min(6));
+        self.attempts += 1;
+        self.lease.take_if(|(_, expiry)| *expiry <= Instant::now());
+        self.offer.take_if(|_| self.attempts > 5);
+        let is_request = self.offer.is_some() || self.lease.is_some();
+        let mut message =
+            Packet::new(1, if is_request { packet::REQUEST } else { packet::DISCOVER });
+        if self.socket.is_none() {
+            let now = rustix::time::clock_gettime(ClockId::Monotonic).tv_nsec as u32;
+            self.transaction =
+                now ^ u32::from_be_bytes([self.mac[2], self.mac[3], self.mac[4], self.mac[5]]);
+            self.socket = Some(Frames::open(self.index)?);
+        }
+        (message.transaction, message.hardware) = (self.transaction, self.mac);
+        message.client = self.lease.map_or(Ipv4Addr::UNSPECIFIED, |(address, _)| address);
+        message.set(code::WANTED, &OPTIONS);
+        if let Some(offer) = &self.offer {
+            message.set(code::REQUESTED_ADDRESS, &offer.yours.octets());
+            message.set(code::SERVER, offer.option(code::SERVER).unwrap_or_default());
+        }
+        let source = End { address: message.client, port: CLIENT_PORT };
+        Ok(self
+            .socket
+            .iter()
+            .try_for_each(|socket| socket.send(source, SERVER, [0xff; 6], &message.bytes()))?)
+    }
+
+    fn receive(&mut self) -> Result<()> {
+        let bytes = self.socket.as_ref().and_then(|socket| socket.receive(CLIENT_PORT).ok()?);
+        let reply = bytes.and_then(|bytes| Packet::read(&bytes));
+        let Some(reply) =
+            reply.filter(|it| it.transaction == self.transaction && it.hardware == self.mac)
+        else {
+            return Ok(());
+        };
+        match reply.message() {
+            Some(packet::OFFER) if self.offer.is_none() && self.lease.is_none() => {
+                (self.offer, self.attempts, self.next_send) = (Some(reply), 0, Instant::now());
+            }
+            Some(packet::ACK) => self.bind(&reply)?,
+            Some(packet::NAK) => (self.offer, self.lease) = (None, None),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn bind(&mut self, reply: &Packet) -> Result<()> {
+        let seconds = reply.seconds_option(code::LEASE_TIME).unwrap_or(3600).max(30);
+        let mask = reply.address_option(code::SUBNET).unwrap_or(Ipv4Addr::new(255, 255, 255, 0));
+        links::add_address(self.index, reply.yours, mask, seconds)?;
+        if self.lease.is_none() {
+            say(&format!(
+                "{} has address {}/{}",
+                self.name,
+                reply.yours,
+                mask.to_bits().leading_ones()
+            ));
+        }
+        let duration = Duration::from_secs(seconds.into());
+        self.lease = Some((reply.yours, Instant::now() + duration));
+        (self.socket, self.offer, self.attempts, self.next_send) =
+            (None, None, 0, Instant::now() + duration / 2);
+        if let Some(gateway) = reply.address_option(code::ROUTER) {
+            links::add_default_route(self.index, gateway)?;
+        }
+        if let Some(mtu) = reply.option(code::MTU).and_then(|bytes| bytes.first_chunk()) {
+            links::set_up(&self.name, Some(u16::from_be_bytes(*mtu).max(576)))?;
+        }
+        apply_names(reply)?;
+        let server = kernel_argument("isopod.ntp").and_then(|value| value.parse().ok());
+        server
+            .or(reply.address_option(code::NTP_SERVERS))
+            .map_or(Ok(()), |it| set_clock(it).context("cannot get the time"))
+    }
+}
+
+fn apply_names(reply: &Packet) -> Result<()> {
+    let name = |option| {
+        let text = std::str::from_utf8(reply.option(option)?).ok()?.trim_end_matches('\0');
+        text.bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
+            .then_some(text)
+    };
+    if let Some(servers) = reply.option(code::NAME_SERVERS) {
+        let servers = servers
+            .as_chunks::<4>()
+            .0
+            .iter()
+            .map(|it| format!("nameserver {}\n", Ipv4Addr::from(*it)));
+        // Containers bind this file, so it is rewritten in place.
+        fs::write(
+            RESOLV_CONF,
+            servers
+                .chain(name(code::DOMAIN).map(|it| format!("search {it}\n")))
+                .collect::<String>(),
+        )?;
+    }
+    if let Some(hostname) =
+        name(code::HOST_NAME).filter(|_| rustix::system::uname().nodename() == c"isopod")
+    {
+        rustix::system::sethostname(hostname.as_bytes())?;
+    }
+    Ok(())
+}
+
+/// Steps the clock to an SNTP server's time if it is more than a second off (RFC 4330).
+fn set_clock(server: Ipv4Addr) -> Result<()> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.set_read_timeout(Some(Duration::from_secs(2)))?;
+    socket.connect((server, 123))?;
+    let mut message = [0; 48];
+    message[0] = 0x23; // Version 4, client mode.
+    socket.send(&message)?;
+    let is_synchronized =
+        socket.recv(&mut message)? == 48 && message[0] >> 6 != 3 && message[1] != 0;
+    ensure!(is_synchronized, "{server} is not synchronized");
+    let tv_sec =
+        i64::from(u32::from_be_bytes(message[40..44].try_into()?).wrapping_sub(NTP_EPOCH_OFFSET));
+    if tv_sec.abs_diff(rustix::time::clock_gettime(ClockId::Realtime).tv_sec) > 1 {
+        rustix::time::clock_settime(ClockId::Realtime, Timespec { tv_sec, tv_nsec: 0 })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,149 @@
+//! Netlink requests for interfaces, addresses and routes, and the kernel's device events.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::OwnedFd;
+
+use isopod_netlink::{ACK, CREATE, EXCLUSIVE, REPLACE, REQUEST, Socket, Writer};
+use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, netlink};
+
+const RTM_NEWLINK: u16 = 16;
+const RTM_DELLINK: u16 = 17;
+const RTM_NEWADDR: u16 = 20;
+const RTM_NEWROUTE: u16 = 24;
+const IFLA_IFNAME: u16 = 3;
+const IFLA_MTU: u16 = 4;
+const IFLA_LINKINFO: u16 = 18;
+const IFLA_NET_NS_PID: u16 = 19;
+const IFLA_INFO_KIND: u16 = 1;
+const IFLA_INFO_DATA: u16 = 2;
+const VETH_INFO_PEER: u16 = 1;
+const IFA_LOCAL: u16 = 2;
+const IFA_BROADCAST: u16 = 4;
+const IFA_CACHEINFO: u16 = 6;
+const RTA_OIF: u16 = 4;
+const RTA_GATEWAY: u16 = 5;
+const RTA_PRIORITY: u16 = 6;
+const IFF_UP: u32 = 1;
+const RTNH_F_ONLINK: u32 = 4;
+/// A `struct rtmsg` without its flags: IPv4, the main table, from DHCP, unicast.
+const DEFAULT_ROUTE: [u8; 8] = [2, 0, 0, 0, 254, 16, 0, 1];
+
+/// An entry of `interfaces` in `runtime.json`.
+#[derive(Default, serde::Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Interface {
+    pub(crate) name: String,
+    add: String,
+    peer: String,
+    create_in_root: bool,
+}
+
+fn request(kind: u16, flags: u16, body: &dyn Fn(&mut Writer)) -> io::Result<()> {
+    let mut writer = Writer::default();
+    writer.message(kind, REQUEST | ACK | flags, body);
+    Socket::open(None)?.execute(&writer).map_err(|(_, error)| error)
+}
+
+/// Writes a `struct ifinfomsg` that sets `flags`, and the interface's name.
+fn link(writer: &mut Writer, name: &str, flags: u32) {
+    writer.raw(&[0, 0, flags, flags].map(u32::to_ne_bytes).concat());
+    writer.put_text(IFLA_IFNAME, name);
+}
+
+/// Brings an interface up.
+pub(crate) fn set_up(name: &str, mtu: Option<u16>) -> io::Result<()> {
+    request(RTM_NEWLINK, 0, &|writer| {
+        link(writer, name, IFF_UP);
+        mtu.into_iter().for_each(|mtu| writer.put_u32(IFLA_MTU, mtu.into()));
+    })
+}
+
+/// Adds or renews an address, which the kernel removes when its lifetime ends.
+pub(crate) fn add_address(
+    index: u32,
+    address: Ipv4Addr,
+    mask: Ipv4Addr,
+    lifetime_s: u32,
+) -> io::Result<()> {
+    request(RTM_NEWADDR, CREATE | REPLACE, &|writer| {
+        writer.raw(&[[2, mask.to_bits().leading_ones() as u8, 0, 0], index.to_ne_bytes()].concat());
+        writer.put(IFA_LOCAL, &address.octets());
+        writer.put(IFA_BROADCAST, &(address | !mask).octets());
+        writer.put(IFA_CACHEINFO, &[lifetime_s, lifetime_s, 0, 0].map(u32::to_ne_bytes).concat());
+    })
+}
+
+/// Sets an interface's default route. Earlier interfaces are preferred.
+pub(crate) fn add_default_route(index: u32, gateway: Ipv4Addr) -> io::Result<()> {
+    request(RTM_NEWROUTE, CREATE | REPLACE, &|writer| {
+        writer.raw(&DEFAULT_ROUTE);
+        // Clouds hand out /32 addresses, whose gateway is outside the subnet.
+        writer.raw(&RTNH_F_ONLINK.to_ne_bytes());
+        writer.put(RTA_GATEWAY, &gateway.octets());
+        writer.put_u32(RTA_OIF, index);
+        writer.put_u32(RTA_PRIORITY, 200 + index);
+    })
+}
+
+/// Creates an interface in a process's network namespace, or moves an existing one there.
+pub(crate) fn attach(interface: &Interface, pid: i32) -> io::Result<()> {
+    let is_veth = !interface.peer.is_empty();
+    let creates = is_veth || !interface.add.is_empty();
+    let moves = is_veth || !creates || interface.create_in_root;
+    if is_veth {
+        // The pair of an earlier run lingers until its namespace is destroyed.
+        request(RTM_DELLINK, 0, &|writer| link(writer, &interface.peer, 0)).ok();
+    }
+    if creates {
+        request(RTM_NEWLINK, CREATE | EXCLUSIVE, &|writer| {
+            link(writer, &interface.name, 0);
+            if !moves {
+                writer.put_u32(IFLA_NET_NS_PID, pid as u32);
+            }
+            writer.nest(IFLA_LINKINFO, |writer| {
+                writer.put_text(IFLA_INFO_KIND, if is_veth { "veth" } else { &interface.add });
+                if is_veth {
+                    writer.nest(IFLA_INFO_DATA, |writer| {
+                        writer.nest(VETH_INFO_PEER, |writer| link(writer, &interface.peer, 0))
+                    });
+                }
+            });
+        })?;
+    }
+    if moves {
+        request(RTM_NEWLINK, 0, &|writer| {
+            link(writer, &interface.name, 0);
+            writer.put_u32(IFLA_NET_NS_PID, pid as u32);
+        })?;
+    }
+    Ok(())
+}
+
+/// Opens a socket that receives the kernel's device events.
+pub(crate) fn uevent_socket() -> io::Result<OwnedFd> {
+    let protocol = Some(netlink::KOBJECT_UEVENT);
+    let socket = rustix::net::socket_with(
+        AddressFamily::NETLINK,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC,
+        protocol,
+    )?;
+    rustix::net::bind(&socket, &netlink::SocketAddrNetlink::new(0, 1))?;
+    Ok(socket)
+}
+
+/// Returns the module aliases in the pending device events.
+pub(crate) fn read_modaliases(socket: &OwnedFd) -> Vec<String> {
+    let (mut aliases, mut buffer) = (Vec::new(), [0; 4096]);
+    while let Ok((length, _)) = rustix::net::recv(socket, &mut buffer, RecvFlags::DONTWAIT) {
+        let event = String::from_utf8_lossy(&buffer[..length]);
+        aliases.extend(
+            event
+                .split('\0')
+                .filter_map(|field| field.strip_prefix("MODALIAS="))
+                .map(str::to_owned),
+        );
+    }
+    aliases
+}

@@ -1,0 +1,50 @@
+//! The init of assembled systems: mounts, modules, DHCP, units and shutdown.
+//!
+//! As process 1 it boots the machine. Otherwise it is a client of the control socket.
+
+mod boot;
+mod bundle;
+mod client;
+mod console;
+mod dhcp;
+mod health;
+mod links;
+mod modules;
+mod mounts;
+mod process;
+mod root;
+mod runner;
+mod scheduler;
+mod supervisor;
+mod units;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> =
+        std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let outcome = match words.as_slice() {
+        _ if std::process::id() == 1 => run_system(),
+        // The kernel requests a module as `modprobe -q -- ALIAS`.
+        [modules::HELPER, .., alias] => modules::Loader::new().load(alias).map(drop),
+        [_, "dhcp"] => dhcp::run(),
+        _ => client::run(words.get(1..).unwrap_or_default()),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            console::write(format!("isopod-init: {error:#}\n").as_bytes());
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Boots, supervises and shuts down. An error ends process 1, and `panic=` decides what follows.
+fn run_system() -> Result<()> {
+    let loader = boot::prepare()?;
+    let action = supervisor::run(loader)?;
+    boot::finish(action)
+}

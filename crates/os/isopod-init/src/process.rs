@@ -1,0 +1,155 @@
+//! Starts a unit's commands with their user and environment.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs;
+use std::io::{Read, Write};
+use std::os::unix::process::CommandExt;
+
+use anyhow::{Context, Result, ensure};
+use isopod_init_config::{Command, Output, Unit};
+use isopod_sys::spawn::Fork;
+use rustix::process::{Gid, Uid};
+
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+type Environment = BTreeMap<String, String>;
+
+/// Starts a command in a session of its own and returns its process id.
+pub(crate) fn spawn(unit: &Unit, command: &Command, main_pid: Option<i32>) -> Result<i32> {
+    let (mut reader, mut writer) = std::io::pipe()?;
+    match isopod_sys::spawn::fork()? {
+        Fork::Child(_guard) => {
+            let Err(error) = execute(unit, command, main_pid);
+            write!(writer, "{error:#}").ok();
+            isopod_sys::clone::exit_now(127)
+        }
+        Fork::Parent(pid) => {
+            drop(writer);
+            let mut error = String::new();
+            reader.read_to_string(&mut error)?;
+            ensure!(error.is_empty(), error);
+            Ok(pid)
+        }
+    }
+}
+
+fn execute(unit: &Unit, command: &Command, main_pid: Option<i32>) -> Result<Infallible> {
+    rustix::process::setsid()?;
+    isopod_sys::execute::reset_signals()?;
+    if unit.output == Output::Terminal {
+        rustix::process::ioctl_tiocsctty(std::io::stdin()).ok();
+    }
+    let user = unit.user.as_deref().filter(|_| !command.privileged);
+    let account = lookup("/etc/passwd", user.unwrap_or("0"));
+    let field = |index: usize| account.get(index).map(String::as_str);
+    let mut environment = Environment::new();
+    for (key, value) in [("PATH", Some(PATH)), ("USER", field(0)), ("HOME", field(5).or(Some("/")))]
+    {
+        environment.extend(value.map(|value| (key.to_owned(), value.to_owned())));
+    }
+    environment.extend(main_pid.map(|pid| ("MAINPID".into(), pid.to_string())));
+    environment.extend(unit.environment.clone());
+    for path in &unit.environment_files {
+        let text = match path.strip_prefix('-') {
+            Some(path) => fs::read_to_string(path).unwrap_or_default(),
+            None => fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?,
+        };
+        environment.extend(text.lines().filter_map(assignment));
+    }
+    if let Some(group) =
+        unit.group.as_deref().filter(|_| !command.privileged).or(user.and(field(3))).or(user)
+    {
+        let entry = lookup("/etc/group", group);
+        let gid = entry.get(2).map_or(group, String::as_str).parse().ok();
+        rustix::thread::set_thread_gid(Gid::from_raw(
+            gid.with_context(|| format!("unknown user or group {group}"))?,
+        ))?;
+    }
+    if let Some(user) = user {
+        let uid = field(2)
+            .unwrap_or(user)
+            .parse()
+            .ok()
+            .with_context(|| format!("unknown user {user}"))?;
+        rustix::thread::set_thread_groups(&supplementary_groups(field(0).unwrap_or(user)))?;
+        rustix::thread::set_thread_uid(Uid::from_raw(uid))?;
+    }
+    if let Some(directory) = &unit.working_directory {
+        std::env::set_current_dir(directory)
+            .with_context(|| format!("cannot enter {}", directory.display()))?;
+    }
+    let (program, arguments) = command.args.split_first().context("the command is empty")?;
+    let arguments = arguments.iter().flat_map(|word| {
+        if command.expand { expand(word, &environment) } else { vec![word.clone()] }
+    });
+    let error =
+        std::process::Command::new(program).args(arguments).env_clear().envs(&environment).exec();
+    Err(error).with_context(|| format!("cannot execute {program}"))
+}
+
+/// Returns the fields of the passwd or group entry with this name or id; none if it is missing.
+fn lookup(file: &str, key: &str) -> Vec<String> {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let mut entries =
+        text.lines().map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
+    entries
+        .find(|fields| fields[0] == key || fields.get(2).is_some_and(|id| id == key))
+        .unwrap_or_default()
+}
+
+fn supplementary_groups(user: &str) -> Vec<Gid> {
+    let text = fs::read_to_string("/etc/group").unwrap_or_default();
+    let gid_if_member = |line: &str| {
+        let mut fields = line.split(':').skip(2);
+        let gid = fields.next()?.parse().ok()?;
+        fields.next()?.split(',').any(|member| member == user).then(|| Gid::from_raw(gid))
+    };
+    text.lines().filter_map(gid_if_member).collect()
+}
+
+fn assignment(line: &str) -> Option<(String, String)> {
+    let (key, value) =
+        line.trim().split_once('=').filter(|(key, _)| !key.starts_with(['#', ';']))?;
+    let value = value.trim();
+    let unquoted =
+        ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    Some((key.trim().to_owned(), unquoted.unwrap_or(value).to_owned()))
+}
+
+/// Substitutes variables in one argument, as systemd.service(5) describes.
+fn expand(word: &str, environment: &Environment) -> Vec<String> {
+    let value = |name: &str| environment.get(name).map_or("", String::as_str);
+    let is_name = |name: &&str| {
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    };
+    if let Some(name) = word.strip_prefix('$').filter(is_name) {
+        return value(name).split_whitespace().map(str::to_owned).collect();
+    }
+    let (mut text, mut rest) = (String::new(), word);
+    while let Some((before, after)) = rest.split_once('$') {
+        let (replacement, remaining) =
+            match after.strip_prefix('{').and_then(|it| it.split_once('}')) {
+                Some((name, remaining)) => (value(name), remaining),
+                None => ("$", after.strip_prefix('$').unwrap_or(after)),
+            };
+        text.extend([before, replacement]);
+        rest = remaining;
+    }
+    vec![text + rest]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_expand_as_in_systemd() {
+        let environment = ["A=\"x y\"", "#B=z"].into_iter().filter_map(assignment).collect();
+        for (word, expected) in
+            [("$A", &["x", "y"][..]), ("-${A}-", &["-x y-"]), ("$$A $A", &["$A $A"]), ("$B", &[])]
+        {
+            assert_eq!(expand(word, &environment), expected, "{word}");
+        }
+    }
+}

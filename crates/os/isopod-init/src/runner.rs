@@ -1,0 +1,296 @@
+//! The forked process that takes one unit through one run, with blocking code.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixDatagram;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use isopod_init_config::{Command, Condition, KillMode, Kind, Mount, Output, Unit};
+use isopod_sys::signal_fd::SignalFd;
+use isopod_sys::spawn::Fork;
+use isopod_sys::{caught::kill, execute};
+use rustix::event::{PollFd, PollFlags};
+use rustix::process::{Signal, WaitOptions, WaitStatus};
+
+use crate::scheduler::Outcome;
+use crate::{boot, bundle, health, mounts, process};
+
+const STARTUP_PROBE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A message from a runner to process 1.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) enum Event {
+    Started(Option<i32>),
+    Ended(Outcome),
+}
+
+/// The state of one run.
+pub(crate) struct Runner<'a> {
+    pub(crate) unit: &'a Unit,
+    pub(crate) main_pid: Option<i32>,
+    events: &'a UnixDatagram,
+    signals: SignalFd,
+    exited: HashMap<i32, WaitStatus>,
+    /// Set by `SIGTERM` from process 1; it ends every wait until cleanup begins.
+    interrupted: bool,
+    is_cleaning_up: bool,
+}
+
+/// Forks a runner whose processes write to `output`. Returns its process id.
+pub(crate) fn fork(unit: &Unit, output: OwnedFd, events: &UnixDatagram) -> Result<i32> {
+    match isopod_sys::spawn::fork()? {
+        Fork::Parent(pid) => Ok(pid),
+        Fork::Child(_guard) => {
+            let outcome = run(unit, &output, events).unwrap_or_else(|error| {
+                Outcome::Failure(format!("{error:#}").chars().take(1000).collect())
+            });
+            send(events, &Event::Ended(outcome));
+            isopod_sys::clone::exit_now(0)
+        }
+    }
+}
+
+fn send(events: &UnixDatagram, event: &Event) {
+    events.send(&serde_json::to_vec(&(std::process::id(), event)).unwrap_or_default()).ok();
+}
+
+fn run(unit: &Unit, output: &OwnedFd, events: &UnixDatagram) -> Result<Outcome> {
+    if unit.output != Output::Terminal {
+        let null = File::options()
+            .read(true)
+            .write(true)
+            .open("/dev/null")
+            .context("cannot open /dev/null")?;
+        let output = if unit.output == Output::Null { null.as_fd() } else { output.as_fd() };
+        for (source, stream) in [(null.as_fd(), 0), (output, 1), (output, 2)] {
+            execute::become_stdio(source, stream)?;
+        }
+    }
+    execute::close_others(3, &[events.as_fd()])?;
+    if let Some(condition) = unit.conditions.iter().find(|condition| !holds(condition)) {
+        return Ok(Outcome::Skipped(format!(
+            "condition {} does not hold",
+            serde_json::to_string(condition)?
+        )));
+    }
+    let signals = SignalFd::new()?;
+    let mut runner = Runner {
+        unit,
+        main_pid: None,
+        events,
+        signals,
+        exited: HashMap::new(),
+        interrupted: false,
+        is_cleaning_up: false,
+    };
+    let started = runner.start();
+    let has_started = started.is_ok();
+    let outcome = started.and_then(|()| runner.supervise());
+    let outcome = if runner.interrupted { Ok(()) } else { outcome };
+    let cleanup = runner.clean_up(has_started);
+    outcome.and(cleanup).map(|()| Outcome::Success)
+}
+
+impl Runner<'_> {
+    fn start(&mut self) -> Result<()> {
+        let unit = self.unit;
+        let deadline = unit.start_timeout_ms.map(after_ms);
+        self.run_commands(&unit.start_pre, deadline)?;
+        match (unit.kind, &unit.mount, &unit.bundle) {
+            (Kind::Simple, ..) => self.main_pid = Some(process::spawn(unit, &unit.start[0], None)?),
+            (Kind::Mount, Some(mount), _) => self.mount(mount)?,
+            (Kind::Bundle | Kind::OneshotBundle, _, Some(path)) => {
+                self.main_pid = Some(bundle::start(&unit.name, path)?)
+            }
+            _ => self.run_commands(&unit.start, deadline)?,
+        }
+        if unit.kind == Kind::OneshotBundle {
+            check(self.wait(self.main_pid, deadline).context("timed out")?)?;
+        }
+        if let Some(check) = &unit.health {
+            while let Err(error) = health::probe(self, check) {
+                if let Some(status) =
+                    self.wait(self.main_pid, Some(Instant::now() + STARTUP_PROBE_INTERVAL))
+                {
+                    self::check(status)?;
+                    bail!("exited before it became healthy");
+                }
+                if self.interrupted || deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+                    return Err(error.context("did not become healthy in time"));
+                }
+            }
+        }
+        self.run_commands(&unit.start_post, deadline)
+    }
+
+    /// Waits until the main process ends, the unit turns unhealthy, or a stop is requested.
+    fn supervise(&mut self) -> Result<()> {
+        let unit = self.unit;
+        let is_oneshot = matches!(unit.kind, Kind::Oneshot | Kind::OneshotBundle);
+        if is_oneshot && !unit.remain_after_exit {
+            return Ok(());
+        }
+        let main_pid = self.main_pid.filter(|_| !is_oneshot);
+        send(self.events, &Event::Started(main_pid));
+        let mut failures = 0;
+        loop {
+            let next_check = unit.health.as_ref().map(|check| after_ms(check.interval_ms));
+            if let Some(status) = self.wait(main_pid, next_check) {
+                return if unit.start.first().is_some_and(|it| it.ignore_failure) {
+                    Ok(())
+                } else {
+                    check(status)
+                };
+            }
+            let Some(check) = unit.health.as_ref().filter(|_| !self.interrupted) else {
+                return Ok(());
+            };
+            match health::probe(self, check) {
+                Ok(()) => failures = 0,
+                Err(error) if failures + 1 >= check.retries => {
+                    return Err(error.context("is unhealthy"));
+                }
+                Err(_) => failures += 1,
+            }
+        }
+    }
+
+    fn clean_up(&mut self, has_started: bool) -> Result<()> {
+        let unit = self.unit;
+        self.is_cleaning_up = true;
+        let deadline = || Some(after_ms(unit.stop_timeout_ms));
+        let mut outcome =
+            if has_started { self.run_commands(&unit.stop, deadline()) } else { Ok(()) };
+        if let Some(pid) = self.main_pid {
+            self.terminate(pid, unit.kind == Kind::Simple && unit.kill_mode == KillMode::Group);
+        }
+        if unit.bundle.is_some() {
+            outcome = outcome.and(bundle::delete(&unit.name));
+        }
+        if let Some(mount) = unit.mount.as_ref().filter(|_| has_started) {
+            let unmounted =
+                rustix::mount::unmount(&mount.target, rustix::mount::UnmountFlags::empty());
+            outcome = outcome.and(
+                unmounted.with_context(|| format!("cannot unmount {}", mount.target.display())),
+            );
+        }
+        outcome.and(self.run_commands(&unit.stop_post, deadline()))
+    }
+
+    /// Sends the stop signal, and `SIGKILL` after the stop timeout.
+    fn terminate(&mut self, pid: i32, whole_group: bool) {
+        let was_cleaning_up = std::mem::replace(&mut self.is_cleaning_up, true);
+        for signal in [self.unit.stop_signal, Signal::KILL.as_raw()] {
+            if whole_group || !self.exited.contains_key(&pid) {
+                kill(if whole_group { -pid } else { pid }, signal).ok();
+            }
+            self.wait(Some(pid), Some(after_ms(self.unit.stop_timeout_ms)));
+        }
+        self.is_cleaning_up = was_cleaning_up;
+    }
+
+    fn run_commands(&mut self, commands: &[Command], deadline: Option<Instant>) -> Result<()> {
+        for command in commands {
+            let outcome = process::spawn(self.unit, command, self.main_pid).and_then(|pid| {
+                let status = self.wait(Some(pid), deadline);
+                if status.is_none() {
+                    self.terminate(pid, true);
+                }
+                check(status.context("timed out")?).with_context(|| command.args[0].clone())
+            });
+            if !command.ignore_failure || self.interrupted && !self.is_cleaning_up {
+                outcome?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for a health check's process, and kills it at the deadline.
+    pub(crate) fn finish_probe(&mut self, pid: i32, deadline: Instant) -> Result<()> {
+        let status = self.wait(Some(pid), Some(deadline));
+        if status.is_none() {
+            kill(pid, Signal::KILL.as_raw()).ok();
+        }
+        self.exited.retain(|other, _| Some(*other) == self.main_pid);
+        check(status.context("timed out")?)
+    }
+
+    /// Returns a child's status, or `None` at the deadline or on a stop request.
+    fn wait(&mut self, pid: Option<i32>, deadline: Option<Instant>) -> Option<WaitStatus> {
+        loop {
+            while let Ok(Some(signal)) = self.signals.take() {
+                self.interrupted |= signal.number == Signal::TERM.as_raw();
+            }
+            while let Ok(Some((pid, status))) = rustix::process::wait(WaitOptions::NOHANG) {
+                self.exited.insert(pid.as_raw_nonzero().get(), status);
+            }
+            let status = pid.and_then(|pid| self.exited.get(&pid).copied());
+            let remaining =
+                deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            if status.is_some()
+                || self.interrupted && !self.is_cleaning_up
+                || remaining == Some(Duration::ZERO)
+            {
+                return status;
+            }
+            let timeout = remaining.and_then(|remaining| remaining.try_into().ok());
+            rustix::event::poll(&mut [PollFd::new(&self.signals, PollFlags::IN)], timeout.as_ref())
+                .ok();
+        }
+    }
+
+    fn mount(&mut self, mount: &Mount) -> Result<()> {
+        let (mut source, mut kind) = (mount.source.clone(), mount.fs_type.as_str());
+        if mounts::is_device(&source) {
+            let device = mounts::wait_for_device(&source, &mut || {
+                self.wait(None, Some(Instant::now()));
+                if self.interrupted { Err(anyhow!("interrupted")) } else { Ok(()) }
+            })?;
+            if matches!(kind, "" | "auto") {
+                kind = mounts::detect_type(&device)?;
+            }
+            source = device.to_string_lossy().into_owned();
+        }
+        let options: Vec<_> = mount.options.iter().map(String::as_str).collect();
+        mounts::mount(&source, &mount.target, if kind.is_empty() { "none" } else { kind }, &options)
+    }
+}
+
+/// Returns the time after a delay, which is capped at a year.
+pub(crate) fn after_ms(delay_ms: u64) -> Instant {
+    Instant::now() + Duration::from_millis(delay_ms.min(365 * 86_400_000))
+}
+
+fn check(status: WaitStatus) -> Result<()> {
+    match status.exit_status() {
+        Some(0) => Ok(()),
+        Some(code) => bail!("exit status {code}"),
+        None => bail!("killed by signal {}", status.terminating_signal().unwrap_or_default()),
+    }
+}
+
+fn holds(condition: &Condition) -> bool {
+    match condition {
+        Condition::PathExists(path) => path.exists(),
+        Condition::PathIsDirectory(path) => path.is_dir(),
+        Condition::PathIsMountPoint(path) => mounts::mount_points().contains(path),
+        Condition::DirectoryNotEmpty(path) => {
+            path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+        }
+        Condition::FileNotEmpty(path) => {
+            path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+        }
+        Condition::FileIsExecutable(path) => {
+            path.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+        }
+        Condition::KernelCommandLine(word) => match word.split_once('=') {
+            Some((key, value)) => boot::kernel_argument(key).is_some_and(|actual| actual == value),
+            None => boot::kernel_argument(word).is_some(),
+        },
+        Condition::Not(inner) => !holds(inner),
+        Condition::Any(inner) => inner.iter().any(holds),
+    }
+}

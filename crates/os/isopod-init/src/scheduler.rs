@@ -1,0 +1,323 @@
+//! Decides which units start, stop and restart. It does no IO and reads no clock.
+
+use std::collections::BTreeMap;
+
+use isopod_init_config::{Kind, Restart, State, Unit, UnitStatus};
+
+const MAX_RESTART_DELAY_MS: u64 = 30_000;
+/// A unit that ran this long restarts with its initial delay again.
+const STABLE_MS: u64 = 10_000;
+
+/// A step for the supervisor to carry out.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Spawn(String),
+    Terminate(String),
+    Report(String),
+}
+
+/// The end of one run of a unit.
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+pub(crate) enum Outcome {
+    Success,
+    Skipped(String),
+    Failure(String),
+}
+
+pub(crate) struct Entry {
+    pub(crate) unit: Unit,
+    pub(crate) status: UnitStatus,
+    stop_requested: bool,
+    start_after_stop: bool,
+    quick_failures: u32,
+    /// The time of the last start, or of the next one while restarting.
+    time_ms: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Scheduler {
+    pub(crate) entries: BTreeMap<String, Entry>,
+}
+
+impl Entry {
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(self.status.state, State::Starting | State::Active | State::Stopping)
+    }
+
+    /// Tests whether a start or stop is under way.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.stop_requested || matches!(self.status.state, State::Waiting | State::Starting)
+    }
+
+    fn is_after(&self, other: &Self) -> bool {
+        let (this, other) = (&self.unit, &other.unit);
+        this.name != other.name
+            && (this.after.contains(&other.name) || other.before.contains(&this.name))
+    }
+}
+
+impl Scheduler {
+    /// Replaces the definitions: starts newly enabled units and stops removed ones.
+    pub(crate) fn load(&mut self, units: BTreeMap<String, Unit>) {
+        for name in self.names(|entry| !units.contains_key(&entry.unit.name)) {
+            self.stop(&name);
+            self.entry(&name).unit.enabled = false;
+        }
+        self.entries.retain(|name, entry| units.contains_key(name) || entry.is_running());
+        let mut enabled = Vec::new();
+        for (name, unit) in units {
+            if unit.enabled && self.entries.get(&name).is_none_or(|entry| !entry.unit.enabled) {
+                enabled.push(name.clone());
+            }
+            let (description, kind) = (unit.description.clone(), unit.kind);
+            let status = UnitStatus {
+                name: name.clone(),
+                description,
+                kind,
+                state: State::Inactive,
+                pid: None,
+                restarts: 0,
+                message: None,
+            };
+            let new = Entry {
+                unit: unit.clone(),
+                status,
+                stop_requested: false,
+                start_after_stop: false,
+                quick_failures: 0,
+                time_ms: 0,
+            };
+            self.entries.entry(name).or_insert(new).unit = unit;
+        }
+        enabled.iter().for_each(|name| self.start(name));
+    }
+
+    /// Queues a unit and its dependencies. Dependencies that have finished do not run again.
+    pub(crate) fn start(&mut self, name: &str) {
+        let Some(entry) = self.entries.get_mut(name) else { return };
+        if entry.is_running() {
+            entry.start_after_stop = entry.stop_requested;
+            return;
+        }
+        entry.status.state = State::Waiting;
+        for dependency in [&entry.unit.requires[..], &entry.unit.wants].concat() {
+            let state = self.entries.get(&dependency).map(|entry| entry.status.state);
+            if matches!(state, Some(State::Inactive | State::Failed)) {
+                self.start(&dependency);
+            }
+        }
+    }
+
+    /// Requests that a unit stop, along with the units that require it.
+    pub(crate) fn stop(&mut self, name: &str) {
+        self.stop_alone(name);
+        let is_dependent = |entry: &Entry| entry.unit.requires.iter().any(|it| it == name);
+        for dependent in
+            self.names(|entry| is_dependent(entry) && entry.is_running() && !entry.stop_requested)
+        {
+            self.stop(&dependent);
+        }
+    }
+
+    /// Requests that one unit stop.
+    pub(crate) fn stop_alone(&mut self, name: &str) {
+        let Some(entry) = self.entries.get_mut(name) else { return };
+        entry.start_after_stop = false;
+        entry.stop_requested = entry.is_running();
+        if matches!(entry.status.state, State::Waiting | State::Restarting) {
+            entry.status.state = State::Inactive;
+        }
+    }
+
+    /// Records that a unit has finished starting.
+    pub(crate) fn started(&mut self, name: &str, pid: Option<i32>) {
+        let status = &mut self.entry(name).status;
+        status.pid = pid;
+        if status.state == State::Starting {
+            status.state = State::Active;
+        }
+    }
+
+    /// Records the end of a run and applies the restart policy.
+    pub(crate) fn exited(&mut self, name: &str, outcome: Outcome, now_ms: u64) {
+        let entry = self.entry(name);
+        let (state, message) = match outcome {
+            Outcome::Success => (State::Finished, None),
+            Outcome::Skipped(reason) => (State::Skipped, Some(reason)),
+            Outcome::Failure(reason) => (State::Failed, Some(reason)),
+        };
+        (entry.status.state, entry.status.message, entry.status.pid) = (state, message, None);
+        let restarts = matches!(
+            (entry.unit.restart, state),
+            (Restart::Always | Restart::OnFailure, State::Failed)
+                | (Restart::Always | Restart::OnSuccess, State::Finished)
+        );
+        if std::mem::take(&mut entry.stop_requested) {
+            entry.status.state = State::Inactive;
+            if std::mem::take(&mut entry.start_after_stop) {
+                self.start(name);
+            }
+        } else if restarts {
+            if now_ms - entry.time_ms >= STABLE_MS {
+                entry.quick_failures = 0;
+            }
+            let initial = entry.unit.restart_delay_ms.max(1);
+            let delay = initial.saturating_mul(1 << entry.quick_failures.min(20));
+            entry.time_ms = now_ms.saturating_add(delay.min(MAX_RESTART_DELAY_MS.max(initial)));
+            entry.quick_failures += 1;
+            entry.status.state = State::Restarting;
+        }
+    }
+
+    /// Returns the time of the next restart.
+    pub(crate) fn next_deadline_ms(&self) -> Option<u64> {
+        self.entries
+            .values()
+            .filter(|entry| entry.status.state == State::Restarting)
+            .map(|entry| entry.time_ms)
+            .min()
+    }
+
+    /// Returns the steps that are due now.
+    pub(crate) fn step(&mut self, now_ms: u64) -> Vec<Action> {
+        let mut actions = self.due_stops();
+        for entry in self.entries.values_mut() {
+            if entry.status.state == State::Restarting && entry.time_ms <= now_ms {
+                entry.status.state = State::Waiting;
+                entry.status.restarts += 1;
+            }
+        }
+        while let Some((name, problem)) = self.next_ready() {
+            let entry = self.entry(&name);
+            entry.time_ms = now_ms;
+            if let Some(problem) = problem {
+                actions.push(Action::Report(format!("{name} failed: {problem}")));
+                (entry.status.state, entry.status.message) = (State::Failed, Some(problem));
+            } else if is_synchronization_point(&entry.unit) {
+                entry.status.state = State::Finished;
+            } else {
+                entry.status.state = State::Starting;
+                actions.push(Action::Spawn(name));
+            }
+        }
+        actions
+    }
+
+    /// Stops units in the reverse of their start order.
+    fn due_stops(&mut self) -> Vec<Action> {
+        let has_successor = |entry: &Entry| {
+            self.entries.values().any(|other| other.stop_requested && other.is_after(entry))
+        };
+        let mut due = self.names(|entry| entry.stop_requested && !has_successor(entry));
+        if due.is_empty() {
+            // The order has a cycle, or there is nothing to stop.
+            due = self.names(|entry| entry.stop_requested);
+        }
+        due.retain(|name| {
+            std::mem::replace(&mut self.entry(name).status.state, State::Stopping)
+                != State::Stopping
+        });
+        due.into_iter().map(Action::Terminate).collect()
+    }
+
+    /// Returns a waiting unit that can start, or that never can, with the reason.
+    fn next_ready(&self) -> Option<(String, Option<String>)> {
+        let waiting = || self.entries.values().filter(|entry| entry.status.state == State::Waiting);
+        if let Some(entry) = waiting().find(|entry| self.blockers(entry).next().is_none()) {
+            return Some((entry.unit.name.clone(), self.unmet_requirement(entry)));
+        }
+        // Following waiting blockers for as many steps as there are units ends inside a cycle.
+        let in_cycle = waiting().find_map(|start| {
+            (0..self.entries.len()).try_fold(start, |entry, _| {
+                self.blockers(entry).find(|it| it.status.state == State::Waiting)
+            })
+        })?;
+        Some((in_cycle.unit.name.clone(), Some("it is part of an ordering cycle".into())))
+    }
+
+    fn blockers<'a>(&'a self, entry: &'a Entry) -> impl Iterator<Item = &'a Entry> {
+        self.entries.values().filter(move |other| {
+            let is_retrying = other.status.state == State::Restarting
+                && entry.unit.requires.contains(&other.unit.name);
+            (other.is_busy() || is_retrying) && entry.is_after(other)
+        })
+    }
+
+    fn unmet_requirement(&self, entry: &Entry) -> Option<String> {
+        entry.unit.requires.iter().find_map(|name| match self.entries.get(name) {
+            None => Some(format!("it requires {name}, which does not exist")),
+            Some(other) if other.status.state == State::Failed && entry.is_after(other) => {
+                Some(format!("it requires {name}, which failed"))
+            }
+            Some(_) => None,
+        })
+    }
+
+    pub(crate) fn names(&self, test: impl Fn(&Entry) -> bool) -> Vec<String> {
+        self.entries.iter().filter(|(_, entry)| test(entry)).map(|(name, _)| name.clone()).collect()
+    }
+
+    fn entry(&mut self, name: &str) -> &mut Entry {
+        self.entries.get_mut(name).expect("running and listed units stay in the table")
+    }
+}
+
+fn is_synchronization_point(unit: &Unit) -> bool {
+    let lists = [&unit.start_pre, &unit.start, &unit.start_post, &unit.stop, &unit.stop_post];
+    unit.kind == Kind::Oneshot
+        && unit.conditions.is_empty()
+        && lists.iter().all(|list| list.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Loads services given as a name and the one that each requires and waits for.
+    fn scheduler(services: &[(&str, &[&str])], restart: Restart) -> Scheduler {
+        let units = services.iter().map(|(name, needs)| {
+            let needs: Vec<String> = needs.iter().map(|need| (*need).into()).collect();
+            (
+                (*name).into(),
+                Unit {
+                    after: needs.clone(),
+                    requires: needs,
+                    restart,
+                    ..Unit::new(*name, Kind::Simple)
+                },
+            )
+        });
+        let mut scheduler = Scheduler::default();
+        scheduler.load(units.collect());
+        scheduler
+    }
+
+    #[test]
+    fn a_dependent_waits_through_restarts_and_stops_first() {
+        let mut scheduler = scheduler(&[("app", &["db"]), ("db", &[])], Restart::OnFailure);
+        for (now, next) in [(0, 100), (100, 300), (300, 700)] {
+            assert_eq!(scheduler.step(now), [Action::Spawn("db".into())]);
+            scheduler.exited("db", Outcome::Failure("crash".into()), now);
+            assert_eq!((scheduler.step(now), scheduler.next_deadline_ms()), (vec![], Some(next)));
+        }
+        scheduler.step(700);
+        scheduler.started("db", None);
+        assert_eq!(scheduler.step(700), [Action::Spawn("app".into())]);
+        scheduler.stop("db");
+        assert_eq!(scheduler.step(700), [Action::Terminate("app".into())]);
+        scheduler.exited("app", Outcome::Success, 700);
+        assert_eq!(scheduler.step(700), [Action::Terminate("db".into())]);
+    }
+
+    #[test]
+    fn cycles_and_missing_requirements_fail_with_the_reason() {
+        let actions =
+            scheduler(&[("a", &["b"]), ("b", &["a"]), ("c", &["x"])], Restart::No).step(0);
+        let expected = [
+            "c failed: it requires x, which does not exist",
+            "b failed: it is part of an ordering cycle",
+            "a failed: it requires b, which failed",
+        ];
+        assert_eq!(actions, expected.map(|text| Action::Report(text.into())));
+    }
+}

@@ -1,0 +1,323 @@
+//! Process 1's event loop: it forks a runner for each unit, keeps logs and answers requests.
+
+use std::collections::{HashMap, VecDeque};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, PipeReader, Read, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use isopod_init_config::{CONTROL_SOCKET, Kind, NETWORK_UNIT, Output, Request, Response, State};
+use isopod_sys::signal_fd::SignalFd;
+use rustix::event::{PollFd, PollFlags};
+use rustix::process::{Signal, WaitOptions};
+use rustix::system::RebootCommand;
+
+use crate::console::{self, report, say};
+use crate::modules::Loader;
+use crate::runner::{self, Event};
+use crate::scheduler::{Action, Outcome, Scheduler};
+use crate::units::{self, ONSHUTDOWN_UNIT};
+
+/// A log file is rotated at this size, and one old file is kept.
+const MAX_LOG_BYTES: u64 = 1 << 20;
+/// The amount of recent output that the console shows with a failure.
+const TAIL_BYTES: usize = 600;
+const SHUTDOWN_PHASE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The output of one run of a unit. It stays open while any process can write to it.
+struct Log {
+    unit: String,
+    pipe: PipeReader,
+    to_console: bool,
+    tail: VecDeque<u8>,
+}
+
+struct Supervisor {
+    scheduler: Scheduler,
+    /// The unit of each runner process, and the outcome that it has sent.
+    runners: HashMap<i32, (String, Option<Outcome>)>,
+    logs: Vec<Log>,
+    /// Clients that wait for a unit to settle.
+    waiting: Vec<(String, UnixStream)>,
+    signals: SignalFd,
+    listener: UnixListener,
+    events: (UnixDatagram, UnixDatagram),
+    hotplug: Option<(std::os::fd::OwnedFd, Loader)>,
+    epoch: Instant,
+    shutdown: Option<RebootCommand>,
+}
+
+/// Runs the units until a shutdown is requested, then stops them.
+pub(crate) fn run(loader: Option<Loader>) -> Result<RebootCommand> {
+    isopod_sys::signals::hold_signals()?;
+    let listener = UnixListener::bind(CONTROL_SOCKET)?;
+    fs::set_permissions(CONTROL_SOCKET, fs::Permissions::from_mode(0o600))?;
+    listener.set_nonblocking(true)?;
+    let events = UnixDatagram::pair()?;
+    events.0.set_nonblocking(true)?;
+    let mut supervisor = Supervisor {
+        scheduler: Scheduler::default(),
+        runners: HashMap::new(),
+        logs: Vec::new(),
+        waiting: Vec::new(),
+        signals: SignalFd::new()?,
+        listener,
+        events,
+        hotplug: crate::links::uevent_socket().ok().zip(loader),
+        epoch: Instant::now(),
+        shutdown: None,
+    };
+    supervisor.scheduler.load(units::load());
+    supervisor.run_until(&|it| it.shutdown.is_some(), None);
+    supervisor.shut_down();
+    Ok(supervisor.shutdown.unwrap_or(RebootCommand::PowerOff))
+}
+
+impl Supervisor {
+    /// Stops the services, runs the onshutdown containers, then stops the network and mounts.
+    fn shut_down(&mut self) {
+        say("shutting down");
+        let is_settled = |it: &Self| !it.scheduler.entries.values().any(|entry| entry.is_busy());
+        if self.scheduler.entries.get(ONSHUTDOWN_UNIT).is_some_and(|it| !it.unit.wants.is_empty()) {
+            let services = self
+                .scheduler
+                .names(|it| it.unit.kind != Kind::Mount && it.unit.name != NETWORK_UNIT);
+            services.iter().for_each(|name| self.scheduler.stop_alone(name));
+            self.run_until(&is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
+            self.scheduler.start(ONSHUTDOWN_UNIT);
+            self.run_until(&is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
+        }
+        self.scheduler.names(|_| true).iter().for_each(|name| self.scheduler.stop_alone(name));
+        self.run_until(&is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
+    }
+
+    fn run_until(&mut self, is_done: &dyn Fn(&Self) -> bool, timeout: Option<Duration>) {
+        let deadline_ms = timeout.map(|timeout| self.now_ms() + timeout.as_millis() as u64);
+        loop {
+            for action in self.scheduler.step(self.now_ms()) {
+                self.act(action);
+            }
+            self.answer_settled();
+            if is_done(self) || deadline_ms.is_some_and(|deadline| deadline <= self.now_ms()) {
+                return;
+            }
+            let has_uevent =
+                self.wait(self.scheduler.next_deadline_ms().into_iter().chain(deadline_ms).min());
+            self.take_signals();
+            self.reap();
+            if has_uevent && let Some((socket, loader)) = &mut self.hotplug {
+                crate::links::read_modaliases(socket)
+                    .iter()
+                    .for_each(|alias| report(loader.load(alias)));
+            }
+            while let Ok((stream, _)) = self.listener.accept() {
+                report(self.serve(stream));
+            }
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.epoch.elapsed().as_millis() as u64
+    }
+
+    /// Waits for any event. Returns whether a device event is pending.
+    fn wait(&self, deadline_ms: Option<u64>) -> bool {
+        let own = [self.signals.as_fd(), self.listener.as_fd(), self.events.0.as_fd()];
+        let sources = self.hotplug.iter().map(|(socket, _)| socket.as_fd()).chain(own);
+        let sources = sources.chain(self.logs.iter().map(|log| log.pipe.as_fd()));
+        let mut sources: Vec<_> =
+            sources.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
+        let timeout = deadline_ms
+            .map(|deadline| Duration::from_millis(deadline.saturating_sub(self.now_ms())));
+        rustix::event::poll(&mut sources, timeout.and_then(|it| it.try_into().ok()).as_ref()).ok();
+        !sources[0].revents().is_empty()
+    }
+
+    fn act(&mut self, action: Action) {
+        match action {
+            Action::Report(message) => say(&message),
+            Action::Terminate(name) => {
+                for (pid, _) in self.runners.iter().filter(|(_, (unit, _))| *unit == name) {
+                    isopod_sys::caught::kill(*pid, Signal::TERM.as_raw()).ok();
+                }
+            }
+            Action::Spawn(name) => {
+                if let Err(error) = self.spawn(&name) {
+                    self.finish(&name, Outcome::Failure(format!("cannot fork: {error}")));
+                }
+            }
+        }
+    }
+
+    fn spawn(&mut self, name: &str) -> Result<()> {
+        let unit = &self.scheduler.entries[name].unit;
+        let (pipe, output) = std::io::pipe()?;
+        rustix::io::ioctl_fionbio(&pipe, true)?;
+        let pid = runner::fork(unit, output.into(), &self.events.1)?;
+        self.runners.insert(pid, (name.into(), None));
+        let to_console = unit.output == Output::Console;
+        self.logs.push(Log { unit: name.into(), pipe, to_console, tail: VecDeque::new() });
+        Ok(())
+    }
+
+    /// Handles the signals that BusyBox's `reboot`, `halt` and `poweroff` send.
+    fn take_signals(&mut self) {
+        while let Ok(Some(signal)) = self.signals.take() {
+            let action = match Signal::from_named_raw(signal.number) {
+                Some(Signal::TERM | Signal::INT) => RebootCommand::Restart,
+                Some(Signal::USR1 | Signal::USR2 | Signal::POWER) => RebootCommand::PowerOff,
+                _ => continue,
+            };
+            self.shutdown.get_or_insert(action);
+        }
+    }
+
+    /// Collects exits first and messages second, so that no runner's last message is missed.
+    fn reap(&mut self) {
+        let exited: Vec<_> =
+            std::iter::from_fn(|| rustix::process::wait(WaitOptions::NOHANG).ok().flatten())
+                .collect();
+        let mut buffer = [0; 8192];
+        while let Ok(length) = self.events.0.recv(&mut buffer) {
+            let Ok((pid, event)) = serde_json::from_slice::<(i32, Event)>(&buffer[..length]) else {
+                continue;
+            };
+            let Some((name, outcome)) = self.runners.get_mut(&pid) else { continue };
+            match event {
+                Event::Started(main_pid) => {
+                    say(&format!("{name} started"));
+                    self.scheduler.started(name, main_pid);
+                }
+                Event::Ended(sent) => *outcome = Some(sent),
+            }
+        }
+        let open: Vec<bool> = self.logs.iter_mut().map(Log::pump).collect();
+        for (pid, _) in exited {
+            if let Some((name, outcome)) = self.runners.remove(&pid.as_raw_nonzero().get()) {
+                self.finish(
+                    &name,
+                    outcome.unwrap_or(Outcome::Failure("its runner was killed".into())),
+                );
+            }
+        }
+        // A runner's pipe closes just before it can be reaped; its tail is still needed then.
+        let mut open = open.into_iter();
+        let runners = &self.runners;
+        self.logs.retain(|log| {
+            open.next() == Some(true)
+                || runners.values().any(|(unit, end)| *unit == log.unit && end.is_some())
+        });
+    }
+
+    fn finish(&mut self, name: &str, outcome: Outcome) {
+        match &outcome {
+            Outcome::Success => say(&format!("{name} finished")),
+            Outcome::Skipped(reason) => say(&format!("{name} skipped: {reason}")),
+            Outcome::Failure(reason) => {
+                say(&format!("{name} failed: {reason}"));
+                if let Some(log) =
+                    self.logs.iter_mut().rfind(|log| log.unit == name && !log.to_console)
+                {
+                    for line in String::from_utf8_lossy(log.tail.make_contiguous()).lines() {
+                        say(&format!("{name}: {line}"));
+                    }
+                }
+            }
+        }
+        self.scheduler.exited(name, outcome, self.now_ms());
+    }
+
+    fn serve(&mut self, stream: UnixStream) -> Result<()> {
+        stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+        stream.set_write_timeout(Some(Duration::from_secs(2)))?;
+        let mut line = String::new();
+        BufReader::new((&stream).take(4096)).read_line(&mut line)?;
+        let request: Request = serde_json::from_str(&line)?;
+        let response = match &request {
+            Request::Status => Response::Units(
+                self.scheduler.entries.values().map(|it| it.status.clone()).collect(),
+            ),
+            Request::Reboot | Request::Poweroff => {
+                let is_reboot = request == Request::Reboot;
+                self.shutdown.get_or_insert(if is_reboot {
+                    RebootCommand::Restart
+                } else {
+                    RebootCommand::PowerOff
+                });
+                Response::Done
+            }
+            _ if self.shutdown.is_some() => Response::Error("the system is shutting down".into()),
+            Request::Reload => {
+                self.scheduler.load(units::load());
+                Response::Done
+            }
+            Request::Start(name) | Request::Stop(name) | Request::Restart(name) => {
+                match request {
+                    Request::Stop(_) => self.scheduler.stop(name),
+                    Request::Restart(_) => self.scheduler.stop_alone(name),
+                    _ => {}
+                }
+                if !matches!(request, Request::Stop(_)) {
+                    self.scheduler.start(name);
+                }
+                self.waiting.push((name.clone(), stream));
+                return Ok(());
+            }
+        };
+        respond(&stream, &response);
+        Ok(())
+    }
+
+    fn answer_settled(&mut self) {
+        self.waiting.retain(|(name, stream)| {
+            let response = match self.scheduler.entries.get(name) {
+                Some(entry) if entry.is_busy() => return true,
+                Some(entry) => match (entry.status.state, &entry.status.message) {
+                    (State::Failed | State::Restarting, Some(reason)) => {
+                        Response::Error(format!("{name} failed: {reason}"))
+                    }
+                    _ => Response::Done,
+                },
+                None => Response::Error(format!("there is no unit named {name}")),
+            };
+            respond(stream, &response);
+            false
+        });
+    }
+}
+
+fn respond(mut stream: &UnixStream, response: &Response) {
+    stream.write_all((serde_json::to_string(response).unwrap_or_default() + "\n").as_bytes()).ok();
+}
+
+impl Log {
+    /// Copies pending output. Returns whether the pipe is still open.
+    fn pump(&mut self) -> bool {
+        let mut bytes = Vec::new();
+        // The limit exceeds a pipe's capacity, and keeps one unit from starving the loop.
+        let outcome = (&self.pipe).take(128 << 10).read_to_end(&mut bytes);
+        if !bytes.is_empty() {
+            if self.to_console {
+                console::write(&bytes);
+            }
+            self.append(&bytes).ok();
+            self.tail.extend(&bytes);
+            self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
+        }
+        !matches!(outcome, Ok(0))
+    }
+
+    /// Opens the file each time, because a unit may mount a disk on `/var`.
+    fn append(&self, bytes: &[u8]) -> std::io::Result<()> {
+        let path = format!("/var/log/{}.log", self.unit);
+        let mut file = File::options().append(true).create(true).open(&path)?;
+        file.write_all(bytes)?;
+        if file.metadata()?.len() >= MAX_LOG_BYTES {
+            fs::rename(&path, format!("{path}.1"))?;
+        }
+        Ok(())
+    }
+}
