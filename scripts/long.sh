@@ -20,7 +20,7 @@ step() {
 
 # Soaks and kills run on the build that users get.
 build
-export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox"
+export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
 step "The release build passes the end-to-end tests" cargo xtask test e2e
 step "The release build passes the toolbox's tests" cargo xtask test toolbox
 

@@ -35,7 +35,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-store",
         ],
     ),
-    ("os", &["isopod-etcd-client", "isopod-registry"]),
+    ("os", &["isopod-etcd-client", "isopod-images", "isopod-registry", "isopod-runtime"]),
     // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.
     ("images", &["isopod-client", "isopod-dockerfile"]),
 ];

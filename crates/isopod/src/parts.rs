@@ -46,11 +46,15 @@ pub(crate) const PARTS: &[Part] = &[
     Part::new("server", "Run a Kubernetes cluster", isopod_kube_cli::server_main)
         .links(&["kube-apiserver"]),
     #[cfg(feature = "cluster")]
-    Part::new("agent", "Run the pods of one Kubernetes node", isopod_kube_cli::component_main),
+    Part::new("agent", "Run the pods of one Kubernetes node", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
-    Part::internal("kube-control", isopod_kube_cli::component_main),
+    Part::internal("up", isopod_kube_cli::command_main).when(isopod_kube_cli::names_manifests),
     #[cfg(feature = "cluster")]
-    Part::internal("kube-network", isopod_kube_cli::component_main),
+    Part::internal("down", isopod_kube_cli::command_main).when(isopod_kube_cli::names_manifests),
+    #[cfg(feature = "cluster")]
+    Part::internal("kube-control", isopod_kube_cli::command_main),
+    #[cfg(feature = "cluster")]
+    Part::internal("kube-network", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
     Part::new(
         "cluster",
@@ -65,6 +69,13 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "devbox")]
     Part::new("devbox", "Run development machines, as vagrant does", isopod_devbox::main)
         .links(&["vagrant"]),
+    #[cfg(feature = "os")]
+    Part::new(
+        "assemble",
+        "Build and boot a small Linux, as linuxkit does",
+        isopod_assemble_cli::main,
+    )
+    .links(&["linuxkit"]),
     #[cfg(feature = "toolbox")]
     Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
     #[cfg(feature = "engine")]

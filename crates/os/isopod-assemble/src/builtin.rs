@@ -1,0 +1,63 @@
+//! The images `isopod/init` and `isopod/toolbox`, made from the installed programs.
+
+use std::path::PathBuf;
+
+use isopod_base::Digest;
+use isopod_boot_image::Node;
+use isopod_oci::image::Platform;
+
+use crate::error::read;
+use crate::{Error, Image};
+
+/// The path of our init in a system's root.
+pub(crate) const INIT_PATH: &str = "sbin/isopod-init";
+
+/// Returns the built-in image of this name, if it is one.
+pub(crate) fn image(name: &str, platform: &Platform) -> Result<Option<Image>, Error> {
+    let (program, variable, path) = match name.trim_end_matches(":latest") {
+        "isopod/init" => ("isopod-init", "ISOPOD_INIT_BIN", INIT_PATH),
+        "isopod/toolbox" => ("isobox", "ISOBOX_BIN", "bin/isobox"),
+        _ => return Ok(None),
+    };
+    if platform.architecture != isopod_images::platform::host().architecture {
+        return Err(Error::Input(
+            "built-in images exist only for this machine's architecture".into(),
+        ));
+    }
+    let source = locate(program, variable)?;
+    let bytes = read(&source)?;
+    let mut image =
+        Image { name: name.into(), digest: Digest::sha256(&bytes).to_string(), ..Image::default() };
+    image.tree.insert(path, Node::file(bytes, 0o755))?;
+    let links = if path == INIT_PATH { "init\nsbin/init".into() } else { applets(&source)? };
+    for link in links.lines() {
+        image.tree.insert(link, Node::symlink(format!("/{path}")))?;
+    }
+    image.tree.insert("tmp", Node::directory(0o1777))?;
+    image.config.env = vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into()];
+    Ok(Some(image))
+}
+
+fn locate(program: &str, variable: &str) -> Result<PathBuf, Error> {
+    let beside = std::env::current_exe()?.with_file_name(program);
+    let path = std::env::var_os(variable).map_or(beside, PathBuf::from);
+    if !path.is_file() {
+        return Err(Error::Input(format!(
+            "{} is missing; install {program} beside isopod, or set {variable}",
+            path.display()
+        )));
+    }
+    Ok(path)
+}
+
+/// Returns the toolbox's links, except those that would replace init.
+fn applets(toolbox: &std::path::Path) -> Result<String, Error> {
+    let output = std::process::Command::new(toolbox).arg("--list-full").output()?;
+    if !output.status.success() {
+        return Err(Error::Input(format!("{} --list-full failed", toolbox.display())));
+    }
+    let text = String::from_utf8_lossy(&output.stdout);
+    let links =
+        text.lines().filter(|link| !matches!(*link, "sbin/init" | "linuxrc" | "bin/isobox"));
+    Ok(links.collect::<Vec<_>>().join("\n"))
+}
