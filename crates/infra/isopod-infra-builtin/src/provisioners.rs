@@ -1,7 +1,7 @@
 //! The provisioners `local-exec`, `remote-exec` and `file`.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader};
+use std::io::Read;
 use std::process::{Command, Stdio};
 
 use isopod_infra_model::{AttributeSchema as Attribute, Provisioners, Schema};
@@ -104,29 +104,57 @@ fn local_exec(config: &Value, output: Output<'_>) -> Result<(), Failure> {
 }
 
 /// Runs a command and passes on each line of its output and errors.
-pub(crate) fn stream(mut command: Command, output: Output<'_>) -> Result<(), Failure> {
-    let (reader, writer) = std::io::pipe()?;
+fn stream(mut command: Command, output: Output<'_>) -> Result<(), Failure> {
+    let (mut reader, writer) = std::io::pipe()?;
     let mut child = command.stdout(writer.try_clone()?).stderr(writer).spawn()?;
     // The command holds the pipe's writing ends, which would keep it open for ever.
     drop(command);
-    let mut last = VecDeque::new();
-    for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
-        let line = String::from_utf8_lossy(&line).trim_end().to_owned();
-        output(&line);
-        if last.len() == KEPT_LINES {
-            last.pop_front();
-        }
-        last.push_back(line);
+    let (mut lines, mut chunk) = (Lines::new(output), [0; 8192]);
+    while let Ok(length @ 1..) = reader.read(&mut chunk) {
+        lines.push(&chunk[..length]);
     }
     let status = child.wait()?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!(
-            "{}. Output: {}",
-            status.to_string().replace(": ", " "),
-            Vec::from(last).join("\n")
-        )
-        .into())
+    lines.finish((!status.success()).then(|| status.to_string().replace(": ", " ")))
+}
+
+/// Splits a command's output into lines, passes them on, and keeps the last ones for an error.
+pub(crate) struct Lines<'a> {
+    output: Output<'a>,
+    partial: Vec<u8>,
+    last: VecDeque<String>,
+}
+
+impl<'a> Lines<'a> {
+    pub(crate) fn new(output: Output<'a>) -> Self {
+        Self { output, partial: Vec::new(), last: VecDeque::new() }
+    }
+
+    pub(crate) fn push(&mut self, bytes: &[u8]) {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.partial.extend_from_slice(piece);
+            if piece.ends_with(b"\n") {
+                self.end_line();
+            }
+        }
+    }
+
+    /// Passes on the rest, and returns an error if the command had a failure.
+    pub(crate) fn finish(mut self, failure: Option<String>) -> Result<(), Failure> {
+        if !self.partial.is_empty() {
+            self.end_line();
+        }
+        failure.map_or(Ok(()), |failure| {
+            Err(format!("{failure}. Output: {}", Vec::from(self.last).join("\n")).into())
+        })
+    }
+
+    fn end_line(&mut self) {
+        let line =
+            String::from_utf8_lossy(&std::mem::take(&mut self.partial)).trim_end().to_owned();
+        (self.output)(&line);
+        if self.last.len() == KEPT_LINES {
+            self.last.pop_front();
+        }
+        self.last.push_back(line);
     }
 }

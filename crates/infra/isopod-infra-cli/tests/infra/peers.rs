@@ -147,5 +147,5 @@ fn remote_provisioners_upload_and_run_through_a_bastion() {
             .unwrap();
     project.fails("apply -auto-approve", "exit status 3. Output: arrived");
     project.write("main.tf", configuration.replace("host.pub", "user.pub"));
-    project.fails("apply -auto-approve", "Host key verification failed");
+    project.fails("apply -auto-approve", "host key mismatch");
 }
