@@ -15,13 +15,13 @@ const DEFAULT_FILE: &str = "/etc/isopod/server.yaml";
 /// Inserts the file's settings as flags. A flag on the command line replaces the file's value.
 pub(crate) fn prepend_flags(
     mut arguments: Vec<OsString>,
-    flags: &'static [Flag],
+    flags: &[&'static [Flag]],
 ) -> Result<Vec<OsString>> {
     let words: Vec<String> =
         arguments.iter().skip(1).map(|word| word.to_string_lossy().into()).collect();
     let syntax = isopod_command::Syntax::new(isopod_command::Dialect::Pflag);
     // The caller parses again, and reports a mistake or prints help.
-    let Ok(given) = isopod_command::parse(syntax, &[flags], &words, true) else {
+    let Ok(given) = isopod_command::parse(syntax, flags, &words, true) else {
         return Ok(arguments);
     };
     let named = given
@@ -34,7 +34,7 @@ pub(crate) fn prepend_flags(
     };
     let mut inserted = Vec::new();
     for (key, values) in read(&file)? {
-        if !flags.iter().any(|flag| flag.long == key) {
+        if !flags.iter().copied().flatten().any(|flag| flag.long == key) {
             writeln!(
                 std::io::stderr(),
                 "isopod: warning: {}: ignoring the unsupported key {key:?}",

@@ -1,12 +1,12 @@
 //! Defaults that depend on the host.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
 
-pub(crate) fn default_data_directory() -> PathBuf {
-    let own = isopod_base::user_places::data_directory()
-        .filter(|_| !rustix::process::geteuid().is_root());
-    own.unwrap_or_else(|| "/var/lib/isopod".into()).join("cluster")
+pub(crate) fn is_host_name(name: &str) -> bool {
+    name.split('.').all(|label| {
+        (1..64).contains(&label.len())
+            && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+    })
 }
 
 pub(crate) fn hostname() -> String {

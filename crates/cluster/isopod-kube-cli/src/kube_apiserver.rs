@@ -134,7 +134,11 @@ fn config(flags: &Parsed, bind: std::net::IpAddr) -> Result<Config> {
 fn serving_files(directory: &Path, config: &Config) -> Result<(PathBuf, PathBuf)> {
     let certificate = directory.join("apiserver.crt");
     if !certificate.exists() {
-        Pki::open(directory)?.issue_serving(process::serving_names(config, "cluster.local"))?;
+        Pki::open(directory)?.issue_server(
+            "apiserver",
+            "kube-apiserver",
+            process::serving_names(config, "cluster.local"),
+        )?;
     }
     Ok((certificate, directory.join("apiserver.key")))
 }

@@ -8,24 +8,33 @@
 //! ```
 
 mod access_flags;
+mod agent;
 mod audit_log;
+mod children;
 mod client;
+mod component;
 mod config_file;
+mod control;
 mod diff;
 mod history;
 mod host;
 mod kube_apiserver;
 mod kubeconfig;
+mod network;
 mod pki;
 mod process;
 mod server;
+mod supervisor;
 mod undo;
+mod up;
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
 
 use isopod_command::{Command, Program, Request};
+
+pub use up::names_manifests;
 
 type Action = Command<(), anyhow::Result<()>>;
 
@@ -41,6 +50,19 @@ pub fn server_main(arguments: Vec<OsString>) -> i32 {
         Ok(arguments) => run("isopod", &["server"], &[&server::COMMAND], arguments),
         Err(error) => report(&error, USAGE_CODE),
     }
+}
+
+/// Runs the command that the first argument names: `agent`, `kube-control`, `kube-network`, `up`
+/// or `down`.
+pub fn command_main(arguments: Vec<OsString>) -> i32 {
+    let name =
+        arguments.first().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    run(
+        "isopod",
+        &[&name],
+        &[&agent::COMMAND, &control::COMMAND, &network::COMMAND, &up::UP, &up::DOWN],
+        arguments,
+    )
 }
 
 /// Runs `isopod cluster`.

@@ -9,6 +9,9 @@ use isopod_base::times::Timestamp;
 use isopod_certificates::{Authority, Issued, Purpose, Request};
 use isopod_kube_storage::EncryptionKey;
 
+/// The group that may do anything.
+pub(crate) const MASTERS: &str = "system:masters";
+
 const CA_DAYS: u32 = 3650;
 const LEAF_DAYS: u32 = 365;
 const PRIVATE: u32 = 0o600;
@@ -37,15 +40,11 @@ impl Pki {
         self.directory.join(name)
     }
 
-    /// Writes `apiserver.crt` and `apiserver.key` for these host names and addresses.
-    pub(crate) fn issue_serving(&self, names: Vec<String>) -> Result<()> {
-        let request = Request {
-            purpose: Purpose::Server,
-            name: "kube-apiserver".into(),
-            names,
-            days: LEAF_DAYS,
-        };
-        self.write("apiserver", &self.ca.issue(&request, Timestamp::now())?)
+    /// Writes `FILE.crt` and `FILE.key`, for a server with these host names and addresses.
+    pub(crate) fn issue_server(&self, file: &str, name: &str, names: Vec<String>) -> Result<()> {
+        let request =
+            Request { purpose: Purpose::Server, name: name.into(), names, days: LEAF_DAYS };
+        self.write(file, &self.ca.issue(&request, Timestamp::now())?)
     }
 
     /// Writes `client.crt` and `client.key`, with which the server passes users on to extensions.
@@ -59,17 +58,22 @@ impl Pki {
         self.write("client", &self.ca.issue(&request, Timestamp::now())?)
     }
 
-    /// Writes `admin.crt` and `admin.key`, for a member of `system:masters`.
-    pub(crate) fn issue_admin(&self) -> Result<Issued> {
+    /// Writes `FILE.crt` and `FILE.key`, for a user in a group.
+    pub(crate) fn issue_client(&self, file: &str, user: &str, group: &str) -> Result<Issued> {
+        let issued = self.sign_client(user, group)?;
+        self.write(file, &issued)?;
+        Ok(issued)
+    }
+
+    /// Returns a certificate and key for a user in a group.
+    pub(crate) fn sign_client(&self, user: &str, group: &str) -> Result<Issued> {
         let request = Request {
             purpose: Purpose::Client,
-            name: "system:admin".into(),
+            name: user.into(),
             names: Vec::new(),
             days: LEAF_DAYS,
         };
-        let issued = self.ca.issue_in_organization(&request, "system:masters", Timestamp::now())?;
-        self.write("admin", &issued)?;
-        Ok(issued)
+        Ok(self.ca.issue_in_organization(&request, group, Timestamp::now())?)
     }
 
     fn write(&self, name: &str, issued: &Issued) -> Result<()> {

@@ -152,3 +152,21 @@ pub(crate) fn serving_names(config: &Config, cluster_domain: &str) -> Vec<String
         .chain([format!("kubernetes.default.svc.{cluster_domain}")]);
     names.chain(addresses.map(|address| address.to_string())).collect()
 }
+
+pub(crate) fn cluster_cidrs(flags: &Parsed) -> Result<Vec<String>> {
+    cidrs(flags, "cluster-cidr", "10.42.0.0/16")
+}
+
+/// Returns the CIDR blocks of a flag.
+pub(crate) fn cidrs(flags: &Parsed, name: &str, default: &str) -> Result<Vec<String>> {
+    let given = split(flags, name);
+    for cidr in &given {
+        let is_valid = cidr.split_once('/').is_some_and(|(address, prefix)| {
+            let width =
+                address.parse().map(|address: IpAddr| if address.is_ipv6() { 128 } else { 32 });
+            width.is_ok_and(|width| prefix.parse().is_ok_and(|prefix: u8| prefix <= width))
+        });
+        ensure!(is_valid, "--{name}: {cidr:?} is not a CIDR block such as {default}");
+    }
+    Ok(if given.is_empty() { vec![default.into()] } else { given })
+}

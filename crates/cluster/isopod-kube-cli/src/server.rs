@@ -1,4 +1,4 @@
-//! `isopod server`: an API server that needs no configuration, with k3s's flags.
+//! `isopod server`: a cluster that needs no configuration, with k3s's flags.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -8,11 +8,22 @@ use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::{Config, Tls};
 use isopod_kube_storage::{Backend, Embedded, Storage};
 
-use crate::pki::{self, Pki};
+use crate::children::Parent;
+use crate::pki::{self, MASTERS, Pki};
 use crate::process::{self, addresses, split};
-use crate::{Action, host, kubeconfig};
+use crate::supervisor::Supervisor;
+use crate::{Action, agent, component, control, host, kubeconfig, network};
 
-pub(crate) const FLAGS: &[Flag] = &[
+pub(crate) const FLAGS: &[&[Flag]] = &[
+    OWN_FLAGS,
+    component::NODE_FLAGS,
+    control::CLUSTER_CIDR,
+    control::FLAGS,
+    agent::FLAGS,
+    network::FLAGS,
+];
+
+const OWN_FLAGS: &[Flag] = &[
     list(
         "advertise-address",
         ' ',
@@ -20,9 +31,6 @@ pub(crate) const FLAGS: &[Flag] = &[
     )
     .named("ip"),
     list("bind-address", ' ', "IP address to listen on").named("ip").default("0.0.0.0"),
-    list("cluster-cidr", ' ', "Range of pod IPs; checked, but unused until there are nodes")
-        .default("10.42.0.0/16"),
-    text("cluster-domain", ' ', "Cluster DNS domain").default("cluster.local"),
     text("config", 'c', "YAML file of flags, in k3s's format (default: /etc/isopod/server.yaml)"),
     text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster for root)"),
     text("datastore-cafile", ' ', "CA certificate of the external datastore"),
@@ -34,8 +42,6 @@ pub(crate) const FLAGS: &[Flag] = &[
     ),
     text("datastore-keyfile", ' ', "Client key for the external datastore"),
     boolean("debug", ' ', "Log every request"),
-    list("disable", ' ', "Add-ons not to deploy; none is bundled yet"),
-    boolean("disable-agent", ' ', "Do not run a node; none is run yet in any case"),
     typed("https-listen-port", ' ', "uint16", "Port to listen on; 0 picks a free one")
         .default("6443"),
     list(
@@ -43,11 +49,7 @@ pub(crate) const FLAGS: &[Flag] = &[
         ' ',
         "kube-apiserver flag for OIDC, audit or admission, as NAME=VALUE",
     ),
-    list("node-ip", 'i', "IP addresses of this host (default: that of the default route)")
-        .named("ip"),
     boolean("secrets-encryption", ' ', "Encrypt Secrets at rest, which is always done"),
-    list("service-cidr", ' ', "Range of Service IPs, or one for each IP family")
-        .default("10.43.0.0/16"),
     text("service-node-port-range", ' ', "Range of node ports").default("30000-32767"),
     list("tls-san", ' ', "Additional host names or IP addresses for the serving certificate"),
     text(
@@ -61,14 +63,14 @@ pub(crate) const FLAGS: &[Flag] = &[
 pub(crate) static COMMAND: Action = Action {
     names: &["server"],
     usage: "[OPTIONS]",
-    summary: "Run a Kubernetes API server",
-    details: "It creates its CA, embeds its store and writes a kubeconfig. It runs no controllers, scheduler or node.",
+    summary: "Run a Kubernetes cluster on this machine",
+    details: "It creates its CA, embeds its store and writes a kubeconfig. It runs the controllers, the scheduler and, as root, a node. Pods keep running when it stops.",
     examples: &[
         ("server", "Start with the defaults"),
         ("server -d ./cluster -o ./kubeconfig --bind-address 127.0.0.1", "Keep everything local"),
         ("server --datastore-endpoint http://127.0.0.1:2379", "Store objects in etcd"),
     ],
-    flags: &[FLAGS],
+    flags: FLAGS,
     operands: Operands::None,
     run: |(), flags| process::run(flags.on("debug"), start(&flags)),
     ..Action::DEFAULT
@@ -82,7 +84,10 @@ async fn start(flags: &Parsed) -> Result<()> {
         .ok()
         .filter(|mode| *mode <= 0o777);
     let mode = mode.context("--write-kubeconfig-mode: expected octal permissions such as 644")?;
-    let data = flags.get("data-dir").map_or_else(host::default_data_directory, PathBuf::from);
+    let data = flags
+        .get("data-dir")
+        .map_or_else(isopod_kube_client::default_data_directory, PathBuf::from);
+    let data = std::path::absolute(data)?;
     let directory = data.join("server");
     ensure!(
         !directory.join("db").exists(),
@@ -105,14 +110,9 @@ async fn start(flags: &Parsed) -> Result<()> {
     let pki = Pki::open(&directory.join("pki"))?;
     let mut names = process::serving_names(&config, domain);
     names.extend(["tls-san", "node-ip", "bind-address"].iter().flat_map(|name| split(flags, name)));
-    let is_host_name = |name: &String| {
-        name.split('.').all(|label| {
-            (1..64).contains(&label.len())
-                && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
-        })
-    };
-    names.extend(Some(host::hostname()).filter(is_host_name));
-    pki.issue_serving(names)?;
+    names.extend(Some(host::hostname()).filter(|name| host::is_host_name(name)));
+    pki.issue_server("apiserver", "kube-apiserver", names)?;
+    pki.issue_client("kubelet-client", "system:apiserver", MASTERS)?;
     let tls = Tls::from_files(
         &pki.path("apiserver.crt"),
         &pki.path("apiserver.key"),
@@ -127,24 +127,25 @@ async fn start(flags: &Parsed) -> Result<()> {
     let path = flags
         .get("write-kubeconfig")
         .map_or_else(|| data.join(kubeconfig::FILE_NAME), PathBuf::from);
+    let children =
+        Parent { flags, config: &config, pki: &pki, data: &data, url: &url }.children()?;
+    let mut supervisor = None;
     let ready = || {
-        kubeconfig::write(&path, mode, &url, pki.ca.certificate(), &pki.issue_admin()?)?;
+        let admin = pki.issue_client("admin", "system:admin", MASTERS)?;
+        kubeconfig::write(&path, mode, &url, pki.ca.certificate(), &admin)?;
         tracing::info!("wrote the kubeconfig; use it with: export KUBECONFIG={}", path.display());
+        supervisor = Some(Supervisor::start(children));
         Ok(())
     };
-    process::serve(config, storage, listener, tls, ready).await
+    let served = process::serve(config, storage, listener, tls, ready).await;
+    if let Some(supervisor) = supervisor {
+        supervisor.stop().await;
+    }
+    served
 }
 
 fn config(flags: &Parsed, bind: SocketAddr, domain: &str) -> Result<Config> {
-    for cidr in split(flags, "cluster-cidr") {
-        let is_valid = cidr.split_once('/').is_some_and(|(address, prefix)| {
-            let width = address
-                .parse()
-                .map(|address: std::net::IpAddr| if address.is_ipv6() { 128 } else { 32 });
-            width.is_ok_and(|width| prefix.parse().is_ok_and(|prefix: u8| prefix <= width))
-        });
-        ensure!(is_valid, "--cluster-cidr: {cidr:?} is not a CIDR block such as 10.42.0.0/16");
-    }
+    process::cluster_cidrs(flags)?;
     let given = [addresses(flags, "advertise-address")?, addresses(flags, "node-ip")?].concat();
     Ok(Config {
         advertise_address: given

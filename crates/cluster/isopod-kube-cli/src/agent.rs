@@ -1,0 +1,103 @@
+//! `isopod agent`: the node agent.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, anyhow};
+use http::Method;
+use isopod_client::{ClientError, Endpoint, PLAIN_PORT, Payload};
+use isopod_command::{Flag, Operands, Parsed, list, text, typed};
+use isopod_kube_agent::Options;
+use isopod_kube_client::Client;
+
+use crate::Action;
+use crate::component::{self, Outcome, path};
+
+/// The flags that `isopod server` passes on.
+pub(crate) const FLAGS: &[Flag] = &[
+    text("container-runtime-endpoint", ' ', "CRI socket of another runtime, such as containerd"),
+    list("kubelet-arg", ' ', "A kubelet flag, as NAME=VALUE"),
+    typed("kubelet-port", ' ', "uint16", "Port of the kubelet API").default("10250"),
+    list("node-label", ' ', "Label to register the node with, as KEY=VALUE"),
+    list("node-taint", ' ', "Taint to register the node with, as KEY[=VALUE]:EFFECT"),
+];
+
+const OWN_FLAGS: &[Flag] = &[
+    text("client-ca-file", ' ', "CA of the kubelet API's clients"),
+    text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster)"),
+    text("tls-cert-file", ' ', "Certificate of the kubelet API"),
+    text("tls-private-key-file", ' ', "Key of that certificate"),
+];
+
+pub(crate) static COMMAND: Action = Action {
+    names: &["agent"],
+    usage: "[OPTIONS]",
+    summary: "Run the pods of one Kubernetes node",
+    details: "It takes the kubelet's place in any cluster. `isopod server` runs one by itself.",
+    examples: &[("agent --kubeconfig node.yaml --cluster-dns 10.96.0.10", "Join a cluster")],
+    flags: &[
+        component::FLAGS,
+        component::NODE_FLAGS,
+        crate::control::CLUSTER_CIDR,
+        FLAGS,
+        OWN_FLAGS,
+    ],
+    operands: Operands::None,
+    run: |(), flags| component::run(&flags, "kubelet", |client, _| start(client, &flags)),
+    ..Action::DEFAULT
+};
+
+fn start(client: Client, flags: &Parsed) -> Result<impl Future<Output = Outcome> + use<>> {
+    let (options, own_engine) = (options(flags)?, !flags.given("container-runtime-endpoint"));
+    Ok(async move {
+        if own_engine {
+            start_engine().await?;
+        }
+        let Err(error) = isopod_kube_agent::run(client, options).await;
+        Err(error.into())
+    })
+}
+
+/// Starts isopod's engine unless it runs. From then on, its watchdog or systemd restarts it.
+async fn start_engine() -> Result<(), ClientError> {
+    let host = std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
+    let endpoint = host.map(|host| Endpoint::parse(&host, PLAIN_PORT)).transpose()?;
+    let engine =
+        isopod_client::Client::new(endpoint.unwrap_or_else(Endpoint::default_socket), true, None);
+    engine.call(Method::GET, "/_ping", Payload::Empty).await
+}
+
+fn options(flags: &Parsed) -> Result<Options> {
+    let exec_root =
+        std::env::var_os("ISOPOD_EXEC_ROOT").map_or("/run/isopod".into(), PathBuf::from);
+    let endpoint =
+        path(flags, "container-runtime-endpoint").unwrap_or_else(|| exec_root.join("cri.sock"));
+    let node_ips = component::node_ips(flags)?;
+    let mut options = Options::new(&component::node_name(flags)?, node_ips[0], endpoint);
+    let default_data = isopod_kube_client::default_data_directory();
+    let data = std::path::absolute(path(flags, "data-dir").unwrap_or(default_data.clone()))?;
+    // CSI drivers and log collectors expect the kubelet's directories, which only one cluster can have.
+    if data != default_data {
+        options.root_directory = data.join("agent/kubelet");
+        options.log_directory = data.join("agent/log/pods");
+    }
+    options.static_pod_directory = Some(data.join("agent/pod-manifests"));
+    options.node_ips = node_ips;
+    options.cluster_dns = component::cluster_dns(flags)?;
+    options.cluster_domain = component::cluster_domain(flags);
+    options.cluster_cidrs = crate::process::cluster_cidrs(flags)?;
+    options.resolv_conf = path(flags, "resolv-conf");
+    options.listen.set_port(flags.int("kubelet-port").unwrap_or(10250) as u16);
+    options.tls_identity = path(flags, "tls-cert-file").zip(path(flags, "tls-private-key-file"));
+    options.client_ca = path(flags, "client-ca-file");
+    for (flag, prefix) in [
+        ("kubelet-arg", ""),
+        ("node-label", "node-labels="),
+        ("node-taint", "register-with-taints="),
+    ] {
+        for value in flags.list(flag) {
+            let applied = options.set_kubelet_flag(&format!("{prefix}{value}"));
+            applied.map_err(|error| anyhow!("invalid --{flag} {value:?}: {error}"))?;
+        }
+    }
+    Ok(options)
+}

@@ -1,0 +1,65 @@
+//! `isopod kube-control`: the controllers and the scheduler, in one process.
+
+use anyhow::Result;
+use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
+use isopod_kube_client::{Client, Config};
+
+use crate::component::{self, Outcome, path};
+use crate::{Action, host, process};
+
+/// The flags that `isopod server` passes on.
+pub(crate) const FLAGS: &[Flag] = &[
+    boolean("disable-controller-manager", ' ', "Do not run the controllers"),
+    boolean("disable-scheduler", ' ', "Do not run the scheduler"),
+];
+
+pub(crate) const CLUSTER_CIDR: &[Flag] =
+    &[list("cluster-cidr", ' ', "Range of pod IPs, or one for each IP family")
+        .default("10.42.0.0/16")];
+
+const OWN_FLAGS: &[Flag] = &[
+    text("cluster-signing-cert-file", ' ', "CA certificate that signs certificate requests"),
+    text("cluster-signing-key-file", ' ', "Key of that CA"),
+    text("identity", ' ', "Name in leader election, which must never run twice (default: random)"),
+];
+
+pub(crate) static COMMAND: Action = Action {
+    names: &["kube-control"],
+    usage: "[OPTIONS]",
+    summary: "Run the Kubernetes controllers and scheduler",
+    flags: &[component::FLAGS, FLAGS, CLUSTER_CIDR, OWN_FLAGS],
+    operands: Operands::None,
+    run: |(), flags| {
+        component::run(&flags, "kube-controller-manager", |client, config| {
+            start(client, config, &flags)
+        })
+    },
+    ..Action::DEFAULT
+};
+
+fn start(
+    client: Client,
+    config: &Config,
+    flags: &Parsed,
+) -> Result<impl Future<Output = Outcome> + use<>> {
+    let random = || format!("{}_{}", host::hostname(), &isopod_base::id::full()[..12]);
+    let identity = flags.get("identity").map_or_else(random, str::to_owned);
+    let controllers = isopod_kube_controllers::Options {
+        identity: identity.clone(),
+        cluster_cidrs: process::cluster_cidrs(flags)?,
+        root_ca: String::from_utf8_lossy(config.ca.as_deref().unwrap_or_default()).into_owned(),
+        signing_ca: path(flags, "cluster-signing-cert-file")
+            .zip(path(flags, "cluster-signing-key-file")),
+    };
+    let scheduler = isopod_kube_scheduler::Options { identity };
+    let (has_controllers, has_scheduler) =
+        (!flags.on("disable-controller-manager"), !flags.on("disable-scheduler"));
+    Ok(async move {
+        let scheduler = isopod_kube_scheduler::run(client.with_agent("kube-scheduler"), scheduler);
+        tokio::select! {
+            outcome = isopod_kube_controllers::run(client, controllers), if has_controllers => outcome,
+            outcome = scheduler, if has_scheduler => outcome,
+            else => Err("both the controllers and the scheduler are disabled".into()),
+        }
+    })
+}

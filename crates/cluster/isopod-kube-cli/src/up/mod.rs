@@ -1,0 +1,217 @@
+//! `isopod up` and `isopod down` for a folder of Kubernetes manifests.
+
+mod images;
+mod manifests;
+mod readiness;
+mod server;
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use isopod_command::output::stdout;
+use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, text, typed};
+use isopod_kube_client::{Client, Discovery, Object, Query, Resource};
+use serde_json::{Value, json};
+
+use crate::Action;
+use manifests::{Folder, Manifest};
+
+const MANAGER: &str = "isopod-up";
+/// How often, 100 ms apart, discovery is asked for a kind whose CRD was just applied.
+const DISCOVERY_TRIES: u32 = 30;
+
+const FLAGS: &[Flag] = &[
+    boolean(
+        "cluster",
+        ' ',
+        "Use the folder's manifests even if it has a Dockerfile or compose file",
+    ),
+    text("context", ' ', "Context of the kubeconfig to use"),
+    text("kubeconfig", ' ', "Path of the kubeconfig (default: $KUBECONFIG, or the local server's)"),
+    text("namespace", 'n', "Namespace of objects that name none"),
+];
+const UP_FLAGS: &[Flag] = &[
+    boolean("detach", 'd', "Ignored: pods always run in the background"),
+    boolean("dry-run", ' ', "Print what would be built and applied"),
+    boolean("no-build", ' ', "Do not build images"),
+    boolean("wait", ' ', "Ignored: the command always waits"),
+    typed("wait-timeout", ' ', "uint16", "Seconds to wait for the workloads").default("300"),
+];
+const DOWN_FLAGS: &[Flag] =
+    &[boolean("volumes", 'v', "Also delete persistent volumes, with their data")];
+
+pub(crate) static UP: Action = Action {
+    names: &["up"],
+    usage: "[OPTIONS] [DIR]",
+    summary: "Build, apply and wait for a folder of Kubernetes manifests",
+    details: "An image is built if a folder with its name holds a Dockerfile. The local cluster is started if needed.",
+    examples: &[
+        ("up shop", "Run the manifests in shop/"),
+        ("up --cluster --dry-run", "Print the plan"),
+    ],
+    flags: &[FLAGS, UP_FLAGS],
+    operands: Operands::AtMost(1),
+    run: |(), flags| block_on(up(&flags)),
+    ..Action::DEFAULT
+};
+
+pub(crate) static DOWN: Action = Action {
+    names: &["down"],
+    usage: "[OPTIONS] [DIR]",
+    summary: "Delete the objects of a folder of Kubernetes manifests",
+    details: "Persistent volumes, their claims and the namespaces that hold claims stay.",
+    examples: &[("down --volumes shop", "Delete the application in shop/ and its data")],
+    flags: &[FLAGS, DOWN_FLAGS],
+    operands: Operands::AtMost(1),
+    run: |(), flags| block_on(down(&flags)),
+    ..Action::DEFAULT
+};
+
+/// Returns whether the words after `up` or `down` mean a folder of manifests, not a compose project.
+pub fn names_manifests(words: &[OsString]) -> bool {
+    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into()).collect();
+    let flags = isopod_command::parse(
+        Syntax::new(Dialect::Pflag),
+        &[FLAGS, UP_FLAGS, DOWN_FLAGS],
+        &words,
+        true,
+    );
+    words.iter().any(|word| word == "--cluster")
+        || flags.is_ok_and(|flags| {
+            flags.operands.len() < 2 && manifests::is_only_manifests(flags.operands.first())
+        })
+}
+
+fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
+}
+
+fn folder(flags: &Parsed) -> Result<Folder> {
+    Folder::read(Path::new(flags.operands.first().map_or(".", String::as_str)))
+}
+
+async fn up(flags: &Parsed) -> Result<()> {
+    let mut folder = folder(flags)?;
+    let builds = if flags.on("no-build") { Vec::new() } else { images::plan(&folder) };
+    if flags.on("dry-run") {
+        for build in &builds {
+            writeln!(stdout(), "build {} from {}", build.image, build.context.display())?;
+        }
+        return folder
+            .manifests
+            .iter()
+            .try_for_each(|manifest| Ok(writeln!(stdout(), "apply {}", manifest.label())?));
+    }
+    let (client, namespace) = server::connect(flags, true).await?;
+    for build in &builds {
+        let id = build.run()?;
+        folder
+            .manifests
+            .iter_mut()
+            .for_each(|manifest| images::pin(&mut manifest.object, &build.image, &id));
+    }
+    let (mut discovery, mut applied) = (Discovery::fetch(&client).await?, Vec::new());
+    for mut manifest in folder.manifests {
+        let context = format!("{}: cannot apply {}", manifest.place, manifest.label());
+        let resource = await_resource(&client, &mut discovery, &manifest.object)
+            .await
+            .context(context.clone())?;
+        manifest.place_in(&resource, &namespace);
+        let path = format!(
+            "{}?fieldManager={MANAGER}&force=true&fieldValidation=Strict",
+            resource.path(&manifest.object.key())
+        );
+        let object = client
+            .patch(&path, isopod_kube_client::Patch::Apply, &manifest.object)
+            .await
+            .context(context)?;
+        writeln!(stdout(), "{} applied", manifest.label())?;
+        applied.push((resource, object));
+    }
+    let timeout = Duration::from_secs(flags.int("wait-timeout").unwrap_or(300).unsigned_abs());
+    readiness::wait(&client, &mut applied, timeout).await?;
+    readiness::print_urls(&client, &applied).await
+}
+
+async fn await_resource(
+    client: &Client,
+    discovery: &mut Discovery,
+    object: &Value,
+) -> Result<Resource> {
+    let (version, kind) = (object["apiVersion"].text(), object["kind"].text());
+    for _ in 0..DISCOVERY_TRIES {
+        if let Some(found) = discovery.of_kind(version, kind) {
+            return Ok(found.resource.clone());
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        *discovery = Discovery::fetch(client).await?;
+    }
+    bail!(
+        "the server has no kind {kind:?} in version {version:?}; check the spelling, or install its CRD"
+    )
+}
+
+async fn down(flags: &Parsed) -> Result<()> {
+    let folder = folder(flags)?;
+    let (client, namespace) = server::connect(flags, false).await?;
+    let discovery = Discovery::fetch(&client).await?;
+    for mut manifest in folder.manifests.into_iter().rev() {
+        let object = &manifest.object;
+        let Some(found) = discovery.of_kind(object["apiVersion"].text(), object["kind"].text())
+        else {
+            continue;
+        };
+        manifest.place_in(&found.resource, &namespace);
+        if !flags.on("volumes") && holds_data(&client, &manifest.object).await? {
+            writeln!(stdout(), "{} kept; --volumes deletes it", manifest.label())?;
+            continue;
+        }
+        delete(&client, &found.resource, &manifest.object).await?;
+        if flags.on("volumes") && found.resource == Resource::STATEFUL_SETS {
+            delete_claims(&client, &manifest).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn holds_data(client: &Client, object: &Value) -> Result<bool> {
+    Ok(match object["kind"].text() {
+        "Namespace" => !client
+            .list(&Resource::PERSISTENT_VOLUME_CLAIMS, &Query::in_namespace(object.name()))
+            .await?
+            .is_empty(),
+        kind => kind.starts_with("PersistentVolume"),
+    })
+}
+
+/// Deletes the claims that a StatefulSet created, which are named `TEMPLATE-SET-ORDINAL`.
+async fn delete_claims(client: &Client, Manifest { object: set, .. }: &Manifest) -> Result<()> {
+    for claim in client
+        .list(&Resource::PERSISTENT_VOLUME_CLAIMS, &Query::in_namespace(set.namespace()))
+        .await?
+    {
+        let is_source = |template: &Value| {
+            let ordinal =
+                claim.name().strip_prefix(&format!("{}-{}-", template.name(), set.name()));
+            ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+        };
+        if set["spec"]["volumeClaimTemplates"].items().iter().any(is_source) {
+            delete(client, &Resource::PERSISTENT_VOLUME_CLAIMS, &claim).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete(client: &Client, resource: &Resource, object: &Value) -> Result<()> {
+    match client.delete(resource, &object.key(), &json!({"propagationPolicy": "Background"})).await
+    {
+        Ok(_) => Ok(writeln!(stdout(), "{} deleted", manifests::label(object))?),
+        Err(error) if error.is_not_found() => Ok(()),
+        Err(error) => {
+            Err(error).with_context(|| format!("cannot delete {}", manifests::label(object)))
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Waits for applied workloads, and prints where they can be reached.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use isopod_command::output::stdout;
+use isopod_kube_client::{Client, Object, Query, Resource};
+use serde_json::Value;
+
+use super::manifests::label;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) async fn wait(
+    client: &Client,
+    applied: &mut [(Resource, Value)],
+    timeout: Duration,
+) -> Result<()> {
+    let began = Instant::now();
+    for (resource, object) in applied {
+        let name = label(object);
+        let advice = format!("run `isopod explain -n {} {name}`", object.namespace());
+        if !is_ready(object) {
+            writeln!(std::io::stderr(), "Waiting for {name}")?;
+        }
+        while !is_ready(object) {
+            if object.is_condition_true("Failed") || object["status"]["phase"] == "Failed" {
+                bail!("{name} failed; {advice}");
+            }
+            if began.elapsed() > timeout {
+                bail!("{name} is not ready after {} s; {advice}", timeout.as_secs());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            *object = client.get(resource, &object.key()).await?;
+        }
+    }
+    Ok(())
+}
+
+fn is_ready(object: &Value) -> bool {
+    let (spec, status) = (&object["spec"], &object["status"]);
+    let all_are = |count: &Value, fields: &[&str]| {
+        status["observedGeneration"] == object["metadata"]["generation"]
+            && fields.iter().all(|field| status[field].int() == count.int())
+    };
+    // Such a workload never replaces all of its pods by itself.
+    let is_held = spec["paused"] == true
+        || spec["updateStrategy"]["type"] == "OnDelete"
+        || spec["updateStrategy"]["rollingUpdate"]["partition"].int() > 0;
+    match (object["apiVersion"].text(), object["kind"].text()) {
+        ("apps/v1", _) if is_held => true,
+        ("apps/v1", "Deployment" | "StatefulSet") => {
+            all_are(&spec["replicas"], &["replicas", "updatedReplicas", "availableReplicas"])
+        }
+        ("apps/v1", "ReplicaSet") | ("v1", "ReplicationController") => {
+            all_are(&spec["replicas"], &["availableReplicas"])
+        }
+        ("apps/v1", "DaemonSet") => all_are(
+            &status["desiredNumberScheduled"],
+            &["updatedNumberScheduled", "numberAvailable"],
+        ),
+        ("batch/v1", "Job") => spec["suspend"] == true || object.is_condition_true("Complete"),
+        ("v1", "Pod") => object.is_condition_true("Ready") || status["phase"] == "Succeeded",
+        _ => true,
+    }
+}
+
+pub(super) async fn print_urls(client: &Client, applied: &[(Resource, Value)]) -> Result<()> {
+    // A user who may not list nodes still gets the other addresses.
+    let nodes = client.list(&Resource::NODES, &Query::default()).await.unwrap_or_default();
+    let node =
+        nodes.first().map_or("NODE", |node| node["status"]["addresses"][0]["address"].text());
+    let mut rows = Vec::new();
+    for (resource, object) in applied
+        .iter()
+        .filter(|(resource, _)| [Resource::SERVICES, Resource::INGRESSES].contains(resource))
+    {
+        let object = client.get(resource, &object.key()).await?;
+        rows.extend(urls(&object, node).into_iter().map(|url| (label(&object), url)));
+    }
+    let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
+    writeln!(stdout(), "\nRunning on {}", client.server())?;
+    rows.iter().try_for_each(|(name, url)| Ok(writeln!(stdout(), "  {name:width$}  {url}")?))
+}
+
+fn urls(object: &Value, node: &str) -> Vec<String> {
+    let (spec, balancer) = (&object["spec"], &object["status"]["loadBalancer"]["ingress"][0]);
+    let bracketed =
+        |host: &str| if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    let outside =
+        bracketed(balancer["ip"].as_str().or(balancer["hostname"].as_str()).unwrap_or(node));
+    if object["kind"] == "Ingress" {
+        let url = |host: &Value, path: &Value| {
+            let is_tls = spec["tls"].items().iter().any(|tls| tls["hosts"].items().contains(host));
+            format!(
+                "http{}://{}{}",
+                if is_tls { "s" } else { "" },
+                host.as_str().unwrap_or(&outside),
+                path.as_str().unwrap_or("/")
+            )
+        };
+        let rules = spec["rules"].items().iter();
+        let routes = rules.flat_map(|rule| {
+            rule["http"]["paths"].items().iter().map(|path| url(&rule["host"], &path["path"]))
+        });
+        return routes
+            .chain(spec.get("defaultBackend").map(|_| url(&Value::Null, &Value::Null)))
+            .collect();
+    }
+    let address = |port: &Value| match (spec["type"].text(), spec["clusterIP"].text()) {
+        ("LoadBalancer", _) => format!("{outside}:{}", port["port"]),
+        ("NodePort", _) => format!("{}:{}", bracketed(node), port["nodePort"]),
+        (_, "" | "None") => format!(
+            "{}.{}:{} (inside the cluster)",
+            object.name(),
+            object.namespace(),
+            port["port"]
+        ),
+        (_, ip) => format!("{}:{} (inside the cluster)", bracketed(ip), port["port"]),
+    };
+    spec["ports"].items().iter().map(address).collect()
+}

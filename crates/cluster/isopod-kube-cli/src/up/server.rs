@@ -1,0 +1,65 @@
+//! Finds the cluster for `up` and `down`, and starts the local one.
+
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use http::Method;
+use isopod_command::Parsed;
+use isopod_kube_client::{Client, Config, default_data_directory};
+use serde_json::Value;
+
+use crate::{kubeconfig, pki};
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns a client and the default namespace. `~/.kube/config` is not read unless it is named: its
+/// current context may be a production cluster.
+pub(super) async fn connect(flags: &Parsed, may_start: bool) -> Result<(Client, String)> {
+    let local = default_data_directory().join(kubeconfig::FILE_NAME);
+    let is_listed = std::env::var_os("KUBECONFIG")
+        .is_some_and(|list| !list.is_empty() && list != local.as_os_str());
+    let path = flags.get("kubeconfig").map(PathBuf::from).or((!is_listed).then(|| local.clone()));
+    let attempt = async || -> Result<(Client, String)> {
+        let config = Config::load(path.as_deref(), flags.get("context"))?;
+        let client = Client::new(&config, super::MANAGER)?;
+        client.send(Method::GET, "/version", &Value::Null).await?;
+        Ok((client, flags.get("namespace").unwrap_or(&config.namespace).to_owned()))
+    };
+    let first = attempt().await;
+    if first.is_ok() || !may_start || path.as_ref() != Some(&local) || flags.given("context") {
+        return first;
+    }
+    let log = default_data_directory().join("server.log");
+    let (mut server, began) = (start(&log)?, Instant::now());
+    while server.try_wait()?.is_none() && began.elapsed() < START_TIMEOUT {
+        if let Ok(connected) = attempt().await {
+            return Ok(connected);
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    bail!("the local cluster did not start; see {}", log.display())
+}
+
+fn start(log: &Path) -> Result<std::process::Child> {
+    anyhow::ensure!(
+        rustix::process::geteuid().is_root(),
+        "no cluster runs here, and a node needs root: use sudo, or set KUBECONFIG"
+    );
+    pki::create_private_directory(&default_data_directory())?;
+    let file = std::fs::File::options().create(true).append(true).open(log);
+    let file = file.with_context(|| format!("cannot open {}", log.display()))?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg("server").current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(file);
+    let server = command.process_group(0).spawn()?;
+    writeln!(
+        std::io::stderr(),
+        "Started isopod server as process {}; its log is {}",
+        server.id(),
+        log.display()
+    )?;
+    Ok(server)
+}
