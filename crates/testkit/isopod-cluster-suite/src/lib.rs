@@ -1,0 +1,178 @@
+//! End-to-end cases for a cluster of one node: scripts of kubectl.
+//!
+//! Each `cases/TOPIC.txt` holds cases in the format of `isopod_testkit::suite::script`. They share
+//! one cluster in new network, mount and PID namespaces, and each has a Kubernetes namespace and a
+//! directory. A case that `needs` `alone` runs after the others, by itself. `tools.sh` defines
+//! commands for them, and `$CASES` names their folder.
+//!
+//! A case that needs `standalone` starts the agent itself, and runs only if its topic is named.
+//!
+//! `ISOPOD_CLUSTER_CASE=TEXT` selects the cases whose `TOPIC/NAME` contains the text.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use isopod_testkit::suite::script::{self, Case};
+use isopod_testkit::{Limited, busybox_rootfs, isopod, remove_cgroups};
+
+const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/cases");
+/// Set for the test's second run, inside the namespaces. It names the agent's cgroup root.
+const CGROUP: &str = "CGROUP";
+const TOOLS: &str = include_str!("../tools.sh");
+const PARALLEL_CASES: usize = 4;
+const LOG_LINES: usize = 60;
+
+/// A cluster to run the cases on.
+pub struct Suite<'a> {
+    /// The calling test's full name. It is run again inside the namespaces.
+    pub test: &'a str,
+    /// The shell script that starts the cluster and writes `$KUBECONFIG`. Logs go to `/run/*.log`.
+    pub start: &'a str,
+    /// The topics to run, or none for all.
+    pub topics: &'a [&'a str],
+    /// Further variables for the script and the cases.
+    pub environment: &'a [(&'a str, &'a str)],
+    /// Runs on a thread beside the cases, for mock servers.
+    pub background: fn(),
+}
+
+impl Suite<'_> {
+    /// Runs the cases. It needs root.
+    pub fn run(&self) -> Result<()> {
+        if std::env::var_os(CGROUP).is_some() { self.run_inside() } else { self.enter() }
+    }
+
+    fn enter(&self) -> Result<()> {
+        let cgroup = format!("isopod-cluster-{}", &isopod_base::id::full()[..12]);
+        let isolate = "for directory in /run /var/lib /var/log; do mount -t tmpfs tmpfs $directory || exit; done; \"$@\"; exit $?";
+        let mut command = Command::new("unshare");
+        command.args([
+            "--net",
+            "--mount",
+            "--uts",
+            "--ipc",
+            "--pid",
+            "--kill-child",
+            "--mount-proc",
+        ]);
+        command
+            .args(["sh", "-c", isolate, "sh"])
+            .arg(std::env::current_exe()?)
+            .args(["--exact", self.test]);
+        command
+            .env_remove("ISOPOD_HOST")
+            .env_remove("DOCKER_HOST")
+            .envs(self.environment.iter().copied());
+        command.env(CGROUP, &cgroup).env("ISOPOD", isopod()).env("CASES", CASES);
+        command.env("PATH", format!("/run/bin:{}", std::env::var("PATH")?)).env("HOME", "/run");
+        command
+            .env("KUBECONFIG", "/run/admin.kubeconfig")
+            .env("no_proxy", "*")
+            .env("NO_PROXY", "*");
+        let output = Limited::seconds(1200).output(&mut command);
+        Limited::seconds(30).until("the cgroups' removal", || remove_cgroups(&cgroup))?;
+        let output = output?;
+        ensure!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+        );
+        Ok(())
+    }
+
+    fn run_inside(&self) -> Result<()> {
+        let (alone, shared): (Vec<_>, Vec<_>) =
+            self.cases()?.into_iter().partition(|case| needs(case, "alone"));
+        self.start_cluster()?;
+        std::thread::spawn(self.background);
+        let (queue, failures) = (Mutex::new(shared), Mutex::new(Vec::new()));
+        let run = |case: Case| {
+            let began = Instant::now();
+            if let Err(error) = run_case(&case) {
+                let failure =
+                    format!("FAILED {} after {:.0?}: {error:#}", case.name, began.elapsed());
+                failures.lock().expect("no thread panics").push(failure);
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..PARALLEL_CASES {
+                scope.spawn(|| std::iter::from_fn(|| queue.lock().ok()?.pop()).for_each(run));
+            }
+        });
+        alone.into_iter().for_each(run);
+        let failures = failures.into_inner()?;
+        ensure!(failures.is_empty(), "{}\n{}", failures.join("\n"), logs());
+        Ok(())
+    }
+
+    fn cases(&self) -> Result<Vec<Case>> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(CASES)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if let Some(topic) = name
+                .strip_suffix(".txt")
+                .filter(|topic| self.topics.is_empty() || self.topics.contains(topic))
+            {
+                // Cases borrow their text for the rest of this process.
+                files.push((&*topic.to_owned().leak(), &*fs::read_to_string(entry.path())?.leak()));
+            }
+        }
+        files.sort_unstable();
+        let filter = std::env::var("ISOPOD_CLUSTER_CASE").unwrap_or_default();
+        let mut cases = script::all(&files)?;
+        cases.retain(|case| case.name.contains(&filter));
+        cases.retain(|case| !needs(case, "standalone") || !self.topics.is_empty());
+        ensure!(!cases.is_empty(), "no case matches {filter:?}");
+        Ok(cases)
+    }
+
+    fn start_cluster(&self) -> Result<()> {
+        let tools = Path::new("/run/bin");
+        fs::create_dir(tools)?;
+        script::install_await(tools)?;
+        script::install(&tools.join("tools"), TOOLS)?;
+        let labels = TOOLS.lines().filter_map(|line| line.strip_prefix("    ")?.split_once(')'));
+        for (name, _) in
+            labels.filter(|(name, _)| name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'))
+        {
+            symlink("tools", tools.join(name))?;
+        }
+        busybox_rootfs("/run/rootfs".as_ref())?.ok().context("needs busybox-static")?;
+        fs::set_permissions("/run/rootfs/tmp", fs::Permissions::from_mode(0o1777))?;
+        let output = Limited::seconds(400).output(Command::new("sh").args(["-c", self.start]))?;
+        ensure!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stderr), logs());
+        Ok(())
+    }
+}
+
+fn needs(case: &Case, word: &str) -> bool {
+    case.needs.iter().any(|need| need == word)
+}
+
+/// Runs a case in a namespace and a directory of its own.
+fn run_case(case: &Case) -> Result<()> {
+    let namespace = case.name.replace('/', "-");
+    let directory = Path::new("/run/cases").join(&namespace);
+    fs::create_dir_all(&directory)?;
+    let create = "echo \"---\n{apiVersion: v1, kind: Namespace, metadata: {name: $NAMESPACE}}\" | kubectl apply -f - &&
+        await k get serviceaccount/default configmap/kube-root-ca.crt";
+    let created = Command::new("sh").args(["-c", create]).env("NAMESPACE", &namespace).output()?;
+    ensure!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+    case.carry_out(&directory, &[("NAMESPACE", namespace)], |_| None)
+}
+
+/// Returns the end of each of isopod's logs.
+fn logs() -> String {
+    let tail = |name: &str| {
+        let text = fs::read_to_string(format!("/run/{name}.log")).unwrap_or_default();
+        let lines: Vec<&str> = text.lines().collect();
+        lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
+    };
+    [tail("server"), tail("agent")].join("\n")
+}
