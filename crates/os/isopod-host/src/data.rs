@@ -1,7 +1,8 @@
 //! The writable parts of the host: the ESP, the data partition on `/var`, and `/etc` above it.
 
 use std::ffi::CString;
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -14,6 +15,7 @@ use isopod_update::DATA_PARTITION;
 use rustix::mount::{MountFlags, mount};
 
 use crate::host::{ESP, Host};
+use crate::image::VAR_LINKS;
 
 fn partition(disk: &Path, number: usize) -> Result<std::path::PathBuf> {
     let partition = Device::at(disk).and_then(|disk| disk.partition(number));
@@ -34,9 +36,9 @@ pub(crate) fn mount_data(host: &Host) -> Result<()> {
     let (device, var) = (partition(&disk, DATA_PARTITION)?, host.path("/var")?);
     if probe::file(device.as_os_str()).is_none() {
         // A damaged file system may be repairable. Only the zeros that `install` wrote are new.
-        let mut head = [0; 4096];
-        std::os::unix::fs::FileExt::read_exact_at(&File::open(&device)?, &mut head, 1024)?;
-        ensure!(head[..1024] == [0; 1024], "the data partition {} is damaged", device.display());
+        let mut head = [0; 1024];
+        File::open(&device)?.read_exact_at(&mut head, 1024)?;
+        ensure!(head == [0; 1024], "the data partition {} is damaged", device.display());
         let (device, label) = (device.display().to_string(), Some("isopod-data".into()));
         let options = vec!["-b".into(), "4096".into()];
         let data =
@@ -49,17 +51,17 @@ pub(crate) fn mount_data(host: &Host) -> Result<()> {
     if let Err(error) = exchange(File::open(&var)?, &RESIZE_EXT4, bytes / block_bytes) {
         tracing::warn!("cannot grow the file system of the data partition: {error}");
     }
-    for directory in [
-        "home",
-        "log",
-        "mnt",
-        "opt",
-        "srv",
-        "usrlocal/bin",
-        "lib/isopod-host/etc",
-        "lib/isopod-host/work",
-    ] {
-        fs::create_dir_all(var.join(directory))?;
+    let linked = VAR_LINKS.map(|(_, directory)| directory);
+    for name in ["cache", "log", "mnt", "tmp", "lib/isopod-host/etc", "lib/isopod-host/work"]
+        .into_iter()
+        .chain(linked)
+    {
+        fs::create_dir_all(var.join(name))?;
+    }
+    fs::set_permissions(var.join("tmp"), Permissions::from_mode(0o1777))?;
+    fs::set_permissions(var.join("roothome"), Permissions::from_mode(0o700))?;
+    if !var.join("run").is_symlink() {
+        symlink("../run", var.join("run"))?;
     }
     let (etc, state) = (host.path("/etc")?, var.join("lib/isopod-host"));
     let options = format!(

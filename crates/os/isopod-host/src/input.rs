@@ -14,6 +14,7 @@ use isopod_ignition_config::{
 };
 use isopod_systemd::{Entry, UnitDirectory};
 
+use crate::image::{SYSTEMD_UNITS, WRITABLE};
 use crate::settings::{SETTINGS, Settings};
 
 pub(crate) const FILE_FLAGS: &[Flag] =
@@ -71,6 +72,12 @@ fn check_for_host(config: &Config, report: &mut Report) {
             report.error(format!("{path}.contents"), format!("{error:#}"));
         }
     }
+    for (path, node) in config.storage.nodes() {
+        if !WRITABLE.iter().any(|directory| Path::new(&node.path).starts_with(directory)) {
+            let message = "the root is read-only: use /etc, /var, /home, /opt, /srv or /usr/local";
+            report.warning(format!("{path}.path"), message);
+        }
+    }
     let mut directory = UnitDirectory::default();
     for (path, text) in unit_files(&config.systemd.units) {
         match path.strip_prefix("/etc/systemd/system/") {
@@ -78,12 +85,9 @@ fn check_for_host(config: &Config, report: &mut Report) {
             None => directory.presets = text,
         }
     }
-    // The image provides these, so they stand in for its files.
-    for name in ["docker.service", "sshd.service"] {
-        directory
-            .entries
-            .entry(name.into())
-            .or_insert(Entry::File("[Service]\nExecStart=isopod".into()));
+
+    for (name, text) in SYSTEMD_UNITS {
+        directory.entries.entry(name.into()).or_insert(Entry::File(text.into()));
     }
     for note in isopod_systemd::translate(&directory).1 {
         let index = config.systemd.units.iter().position(|unit| unit.name == note.unit);

@@ -14,6 +14,7 @@ mod data;
 mod diff;
 mod host;
 mod ignition;
+mod image;
 mod input;
 mod platform;
 mod releases;
@@ -42,7 +43,7 @@ const COMMANDS: &[&Action] = &[
     &updates::UPDATE,
     &updates::ROLLBACK,
     &releases::INSTALL,
-    &releases::RELEASE,
+    &releases::BUILD,
     &releases::KEYGEN,
     &releases::PUBLISH,
     &services::FLEETLOCK,

@@ -1,30 +1,34 @@
-//! `release`, `keygen`, `publish` and `install`.
+//! `build`, `keygen`, `publish` and `install`.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_assemble::{Cache, Format, OutputOptions, Outputs, System};
 use isopod_base::files::replace;
-use isopod_boot_image::{Architecture, Uki};
+use isopod_boot_image::{Uki, squashfs};
 use isopod_command::{Operands, Parsed, boolean, text};
+use isopod_linuxkit::Config;
 use isopod_update::{Directory, Source};
 
 use crate::input::{FILE_FLAGS, load};
-use crate::{Action, say};
+use crate::{Action, image, say};
 
-pub(crate) static RELEASE: Action = Action {
-    names: &["release"],
-    usage: "[OPTIONS] DIRECTORY",
-    summary: "Pack a root image, a kernel and an initramfs as a release",
+pub(crate) static BUILD: Action = Action {
+    names: &["build"],
+    usage: "[OPTIONS] --version VERSION FILE DIRECTORY",
+    summary: "Build a release of the host OS from a LinuxKit file",
+    examples: &[(
+        "Build a release and its installer",
+        "isopod host build --version 1.0 --iso host.iso host.yml release",
+    )],
     flags: &[&[
         text("version", ' ', "Version: numbers separated by dots"),
-        text("root-image", ' ', "Read-only root file system, squashfs or erofs").named("FILE"),
-        text("kernel", ' ', "Kernel").named("FILE"),
-        text("initrd", ' ', "Initramfs that mounts the root named by roothash=").named("FILE"),
-        text("cmdline", ' ', "Kernel command line").default("console=ttyS0"),
+        text("iso", ' ', "Also write an installer").named("FILE"),
+        text("cache", ' ', "Image cache (default: that of isopod assemble)").named("DIR"),
     ]],
-    operands: Operands::Exactly(1),
-    run: |(), flags| release(&flags),
+    operands: Operands::Exactly(2),
+    run: |(), flags| build(&flags),
     ..Action::DEFAULT
 };
 
@@ -53,7 +57,7 @@ pub(crate) static PUBLISH: Action = Action {
 
 pub(crate) static INSTALL: Action = Action {
     names: &["install"],
-    usage: "[OPTIONS] --from DIRECTORY DISK",
+    usage: "[OPTIONS] DISK",
     summary: "Install a release on a disk or an image file",
     examples: &[(
         "Install and provision",
@@ -62,7 +66,9 @@ pub(crate) static INSTALL: Action = Action {
     flags: &[
         FILE_FLAGS,
         &[
-            text("from", ' ', "Directory of the release").named("DIRECTORY"),
+            text("from", ' ', "Directory of the release")
+                .named("DIRECTORY")
+                .default(image::INSTALLER_RELEASE),
             text("ignition", 'i', "Configuration for the first boot").named("FILE"),
             boolean("wipe", ' ', "Erase a disk that holds data"),
         ],
@@ -77,29 +83,58 @@ fn read_flag(flags: &Parsed, name: &str) -> Result<Vec<u8>> {
     fs::read(flags.text(name)).with_context(|| format!("cannot read {}", flags.text(name)))
 }
 
-fn release(flags: &Parsed) -> Result<()> {
-    let architecture =
-        if cfg!(target_arch = "aarch64") { Architecture::Arm64 } else { Architecture::Amd64 };
-    let installed = |path: std::path::PathBuf| {
+fn build(flags: &Parsed) -> Result<()> {
+    ensure!(flags.given("version"), "--version is required");
+    let (file, directory) = (&flags.operands[0], Path::new(&flags.operands[1]));
+    let text = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
+    let mut config = Config::default();
+    config.append(file, &text)?;
+    let mut system = System::assemble(&config, &Cache::new(cache_directory(flags)?))?;
+    let version = flags.text("version");
+    image::add_programs(&mut system, &version)?;
+    let architecture = system.architecture.context("a host needs amd64 or arm64")?;
+    let installed = |path: PathBuf| {
         fs::read(&path)
             .with_context(|| format!("cannot read {}: install systemd-boot-efi", path.display()))
     };
-    let mut root = read_flag(flags, "root-image")?;
-    root.resize(root.len().next_multiple_of(4096), 0);
     // A kernel that panics must reboot, or the loader could never fall back.
-    let (version, cmdline) = (flags.text("version"), format!("panic=5 {}", flags.text("cmdline")));
+    let cmdline = format!("panic=5 {}", system.cmdline);
     let kernel = Uki {
         stub: &installed(architecture.installed_stub())?,
         os_release: &format!("ID=isopod\nVERSION_ID={version}\n"),
         cmdline: &cmdline,
-        initrd: &read_flag(flags, "initrd")?,
-        kernel: &read_flag(flags, "kernel")?,
+        initrd: &system.early_initrd()?,
+        kernel: &system.kernel,
     };
+    let mut root = system.root.clone();
+    image::add_host(&mut root)?;
     let files: [&[u8]; 3] =
-        [&root, &kernel.build()?, &installed(architecture.installed_boot_loader())?];
-    say(&Directory::create(Path::new(&flags.operands[0]), &version, &cmdline, files)?
-        .release()
-        .root_hash)
+        [&squashfs(&root)?, &kernel.build()?, &installed(architecture.installed_boot_loader())?];
+    let release = Directory::create(directory, &version, &cmdline, files)?;
+    if flags.given("iso") {
+        image::add_installer(&mut system.root, directory)?;
+        let mut outputs = Outputs::default();
+        Format::Iso.write_main(
+            &system,
+            &OutputOptions::default(),
+            Path::new(&flags.text("iso")),
+            &mut outputs,
+        )?;
+        outputs.commit()?;
+    }
+    let size =
+        isopod_base::units::human_size(release.release().root.size + release.release().kernel.size);
+    say(format_args!("Built version {version} ({size}) in {}.", directory.display()))
+}
+
+fn cache_directory(flags: &Parsed) -> Result<PathBuf> {
+    let variable =
+        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let caches = variable("XDG_CACHE_HOME").or(variable("HOME").map(|home| home.join(".cache")));
+    let named = flags.get("cache").map(PathBuf::from).or(variable("LINUXKIT_CACHE"));
+    named
+        .or(caches.map(|caches| caches.join("isopod/assemble")))
+        .context("HOME is not set: use --cache")
 }
 
 fn keygen(name: &str) -> Result<()> {
@@ -111,7 +146,6 @@ fn keygen(name: &str) -> Result<()> {
 }
 
 fn install(flags: &Parsed) -> Result<()> {
-    ensure!(flags.given("from"), "--from is required");
     let (release, disk) = (Directory::open(Path::new(&flags.text("from")))?, &flags.operands[0]);
     let config =
         flags.given("ignition").then(|| load(&flags.text("ignition"), flags, true)).transpose()?;

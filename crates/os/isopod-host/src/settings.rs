@@ -13,6 +13,8 @@ pub(crate) const SETTINGS: &str = "/etc/isopod/host.yaml";
 pub(crate) struct Settings {
     /// The reference that releases are published under. Without one, nothing updates by itself.
     pub(crate) image: Option<String>,
+    /// Allows a registry without verified TLS. Signatures are checked all the same.
+    pub(crate) insecure_registry: bool,
     #[serde(deserialize_with = "duration")]
     pub(crate) interval: Duration,
     /// False stages updates and leaves the reboot to the operator.
@@ -31,6 +33,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             image: None,
+            insecure_registry: false,
             interval: Duration::from_secs(3600),
             reboot: true,
             windows: Vec::new(),

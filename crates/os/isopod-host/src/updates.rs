@@ -109,7 +109,8 @@ pub(crate) fn stage(host: &Host, image: &str, force: bool) -> Result<Option<Stri
     let files = std::fs::read_dir(host.path(KEYS)?).into_iter().flatten().flatten();
     let keys: Vec<_> = files.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
     ensure!(!keys.is_empty(), "no key is trusted to sign updates: put a public key in {KEYS}");
-    let remote = Remote::open(image, &keys)?;
+    let insecure = Settings::parse(&host.root.read(SETTINGS)?)?.insecure_registry;
+    let remote = Remote::open(image, &keys, insecure)?;
     let (release, mut slots) = (remote.release(), host.slots()?);
     let holds = |entry: &&Entry| entry.root_hash() == Some(&release.root_hash);
     if holds(&slots.running()) {

@@ -17,6 +17,10 @@ impl Decoder<'_> {
     /// Returns the value without nulls and unknown keys, or reports that it has the wrong type.
     pub(crate) fn decode(&mut self, node: &Node, kind: Type, path: &str) -> Option<Value> {
         let decoded = match (kind, &node.value) {
+            (Type::Object(_), Yaml::Null) if !self.is_butane => {
+                self.report.warning(path, "null is ignored: expected an object");
+                return None;
+            }
             (_, Yaml::Null) => return None,
             (Type::Opaque, _) => node.to_json().ok(),
             (Type::Text, Yaml::String(text)) => Some(text.as_str().into()),

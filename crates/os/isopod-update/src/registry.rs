@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use isopod_base::Digest;
 use isopod_oci::image::{Descriptor, Manifest};
-use isopod_registry::{BlobSource, Client, Config, Reference, Repository};
+use isopod_registry::{BlobSource, Client, Config, InsecureRegistry, Reference, Repository};
 use tokio::runtime::Runtime;
 
 use crate::release::{Blob, Directory, Release, Source};
@@ -23,12 +23,14 @@ pub struct Remote {
     release: Release,
 }
 
-fn connect(image: &str) -> Result<(Runtime, Reference, Repository)> {
+fn connect(image: &str, insecure: bool) -> Result<(Runtime, Reference, Repository)> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(refuse)?;
     let reference = Reference::parse(image).map_err(refuse)?.with_default_tag();
     let _context = runtime.enter();
-    let client = Client::new(Config::from_environment().map_err(refuse)?).map_err(Box::new)?;
+    let mut config = Config::from_environment().map_err(refuse)?;
+    config.insecure.extend(insecure.then(|| InsecureRegistry::Host(reference.domain().into())));
+    let client = Client::new(config).map_err(Box::new)?;
     let repository = client.repository(&reference, None);
     Ok((runtime, reference, repository))
 }
@@ -54,7 +56,7 @@ pub fn publish(directory: &Directory, image: &str, private_key: Option<&str>) ->
         annotations: signature.map(|it| (SIGNATURE.into(), it)).into_iter().collect(),
     };
     let manifest = serde_json::to_vec(&manifest).map_err(refuse)?;
-    let (runtime, reference, repository) = connect(image)?;
+    let (runtime, reference, repository) = connect(image, false)?;
     let blobs = files.into_iter().map(|(name, blob)| (name, descriptor(blob)));
     for (name, blob) in blobs.chain([("release.json", config)]) {
         let source: Arc<dyn BlobSource> = Arc::new(directory.path.join(name));
@@ -66,8 +68,9 @@ pub fn publish(directory: &Directory, image: &str, private_key: Option<&str>) ->
 
 impl Remote {
     /// Fetches a release's description, and refuses it unless one of the keys has signed it.
-    pub fn open(image: &str, public_keys: &[String]) -> Result<Self> {
-        let (runtime, reference, repository) = connect(image)?;
+    /// `insecure` allows a registry without verified TLS.
+    pub fn open(image: &str, public_keys: &[String], insecure: bool) -> Result<Self> {
+        let (runtime, reference, repository) = connect(image, insecure)?;
         let document = runtime.block_on(repository.manifest(&reference)).map_err(Box::new)?;
         let manifest = Manifest::parse(&document.bytes).ok();
         let manifest = manifest.filter(|manifest| manifest.config.media_type == DESCRIPTION_TYPE);

@@ -40,15 +40,16 @@ impl Validator<'_> {
             let has_both = owner.id.is_some() && is_set(&owner.name);
             self.refuse(has_both, path, key, "give an id or a name, not both");
         }
-        match node.mode {
-            Some(..0 | 0o10000..) => {
-                self.report.error(join(path, "mode"), "a mode is between 0 and 07777 (4095)");
-            }
-            Some(0o1000..) if self.minor < 6 => {
-                let message = "setuid, setgid and sticky bits are ignored before specification 3.6";
-                self.report.warning(join(path, "mode"), message);
-            }
-            _ => {}
+        let mode = node.mode.unwrap_or_default();
+        self.refuse(
+            !(0..=0o7777).contains(&mode),
+            path,
+            "mode",
+            "a mode is between 0 and 07777 (4095)",
+        );
+        if mode & 0o7000 != 0 && self.minor < 6 {
+            let message = "setuid, setgid and sticky bits are ignored before specification 3.6";
+            self.report.warning(join(path, "mode"), message);
         }
     }
 

@@ -1,0 +1,129 @@
+//! The files that turn an assembled system into a host, or into its installer.
+
+use anyhow::{Context, Result, ensure};
+use isopod_assemble::System;
+use isopod_boot_image::{Node, Tree};
+use isopod_init_config::{Command, Kind, NETWORK_UNIT, Output, Restart, SYSTEM_UNITS, Unit};
+
+/// The directory of the release in the installer's root.
+pub(crate) const INSTALLER_RELEASE: &str = "/usr/share/isopod/release";
+/// The directories in which a host can have files of its own.
+pub(crate) const WRITABLE: [&str; 9] =
+    ["/etc", "/var", "/home", "/opt", "/root", "/srv", "/usr/local", "/run", "/tmp"];
+/// Links from the read-only root to directories in `/var`.
+pub(crate) const VAR_LINKS: [(&str, &str); 5] = [
+    ("home", "home"),
+    ("opt", "opt"),
+    ("root", "roothome"),
+    ("srv", "srv"),
+    ("usr/local", "usrlocal"),
+];
+
+/// The image's own systemd units, which a configuration can mask or change with drop-ins.
+pub(crate) const SYSTEMD_UNITS: [(&str, &str); 2] = [
+    (
+        "docker.service",
+        "[Unit]\nDescription=Container engine\n[Service]\nExecStart=/usr/bin/isopod engine\n\
+         ExecStartPost=/bin/sh -c 'until test -S /run/isopod.sock; do sleep 0.1; done'\n\
+         KillMode=process\nRestart=always\n[Install]\nWantedBy=multi-user.target\n",
+    ),
+    (
+        "sshd.service",
+        "[Unit]\nDescription=SSH server\n[Service]\nExecStart=/usr/bin/isopod host sshd\n\
+         Restart=always\n[Install]\nWantedBy=multi-user.target\n",
+    ),
+];
+
+const DEFAULT_FILES: [(&str, &str, u32); 4] = [
+    ("etc/passwd", "root:x:0:0::/root:/bin/sh\ncore:x:1000:1000::/home/core:/bin/sh\n", 0o644),
+    (
+        "etc/group",
+        "root:x:0:\nadm:x:4:\ntty:x:5:\nwheel:x:10:\nsudo:x:16:\nusers:x:100:\ndocker:x:233:\ncore:x:1000:\n",
+        0o644,
+    ),
+    ("etc/shadow", "root:*:::::::\ncore:*:::::::\n", 0o600),
+    (
+        "usr/lib/systemd/system-preset/90-isopod.preset",
+        "enable docker.service\nenable sshd.service\n",
+        0o644,
+    ),
+];
+
+/// Adds this program and what both a host and an installer need. The system's own files win.
+pub(crate) fn add_programs(system: &mut System, version: &str) -> Result<()> {
+    ensure!(
+        system.has_own_init() && system.root.follow("bin/sh").is_some(),
+        "\"init\" needs isopod/init and isopod/toolbox"
+    );
+    ensure!(!system.kernel.is_empty(), "the configuration needs kernel.image");
+    let root = &mut system.root;
+    let program = std::fs::read(std::env::current_exe()?).context("cannot read this program")?;
+    add(root, "usr/bin/isopod", Node::file(program, 0o755))?;
+    add(root, "usr/bin/docker", Node::symlink("isopod"))?;
+    // Units are written for systems on which /bin and /usr/bin are one directory.
+    for (from, to) in
+        [("bin", "usr/bin"), ("usr/bin", "bin"), ("sbin", "usr/sbin"), ("usr/sbin", "sbin")]
+    {
+        let names: Vec<_> =
+            root.list(from).iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
+        for name in names {
+            add(root, &format!("{to}/{name}"), Node::symlink(format!("/{from}/{name}")))?;
+        }
+    }
+    for (path, text, mode) in DEFAULT_FILES {
+        add(root, path, Node::file(text, mode))?;
+    }
+    // The version also gives each release a root hash of its own.
+    let os_release = format!("ID=isopod\nVERSION_ID={version}\nPRETTY_NAME=\"isopod {version}\"\n");
+    root.insert("usr/lib/os-release", Node::file(os_release, 0o644))?;
+    Ok(root.insert("etc/os-release", Node::symlink("../usr/lib/os-release"))?)
+}
+
+/// Adds the units and mount points of a host.
+pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
+    add(root, "boot", Node::directory(0o755))?;
+    for (link, target) in VAR_LINKS {
+        add(root, link, Node::symlink(format!("/var/{target}")))?;
+    }
+    for (name, text) in SYSTEMD_UNITS {
+        add(root, &format!("usr/lib/systemd/system/{name}"), Node::file(text, 0o644))?;
+    }
+    let unit = |name: &str, kind, after: &str| Unit {
+        start: vec![Command::new(["/usr/bin/isopod", "host", name])],
+        after: vec![after.into()],
+        output: Output::Console,
+        ..Unit::new(format!("host-{name}"), kind)
+    };
+    add_unit(root, &Unit { remain_after_exit: true, ..unit("boot", Kind::Oneshot, NETWORK_UNIT) })?;
+    // The agent runs even after a failed boot, which it must then reject.
+    let agent = unit("agent", Kind::Simple, "host-boot");
+    add_unit(root, &Unit { restart: Restart::OnFailure, restart_delay_ms: 5000, ..agent })
+}
+
+/// Adds a release and a shell on the console.
+pub(crate) fn add_installer(root: &mut Tree, release: &std::path::Path) -> Result<()> {
+    for file in std::fs::read_dir(release)? {
+        let file = file?;
+        let path = format!("{INSTALLER_RELEASE}/{}", file.file_name().display());
+        root.insert(path, Node::file(std::fs::read(file.path())?, 0o644))?;
+    }
+    let script = "echo 'To install: isopod host install [--ignition FILE] DISK'; exec sh";
+    let shell = Unit {
+        start: vec![Command::new(["/bin/sh", "-c", script])],
+        output: Output::Terminal,
+        restart: Restart::Always,
+        ..Unit::new("installer", Kind::Simple)
+    };
+    add_unit(root, &shell)
+}
+
+fn add_unit(root: &mut Tree, unit: &Unit) -> Result<()> {
+    add(root, &format!("{SYSTEM_UNITS}/{}.json", unit.name), Node::file(unit.to_json(), 0o644))
+}
+
+fn add(root: &mut Tree, path: &str, node: Node) -> Result<()> {
+    if root.get(path).is_none() {
+        root.insert(path, node)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! `isopod host` and `isopod ignition`, run on roots, image files and servers of the tests' own.
+
+mod fleet;
+mod long;
+mod provisioning;
+mod ssh;
+mod units;
+mod updates;
+mod validation;
+
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use isopod_testkit::{Limited, ProcessGuard, TempDir};
+
+/// A scratch directory in which commands run. The host's root is its `root`.
+struct Scratch(TempDir);
+
+impl Scratch {
+    fn new() -> Result<Self> {
+        let scratch = Self(isopod_testkit::temp_dir("host")?);
+        scratch.write("root/etc/passwd", "root:x:0:0::/root:/bin/sh\n")?;
+        scratch.write("root/etc/group", "root:x:0:\ndocker:x:900:\n")?;
+        Ok(scratch)
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.0.path().join(path)
+    }
+
+    fn write(&self, path: &str, contents: impl AsRef<[u8]>) -> Result<()> {
+        std::fs::create_dir_all(self.path(path).parent().unwrap_or(Path::new("/")))?;
+        Ok(std::fs::write(self.path(path), contents)?)
+    }
+
+    fn read(&self, path: &str) -> Result<String> {
+        std::fs::read_to_string(self.path(path)).context(path.to_owned())
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(isopod_testkit::isopod());
+        command.args(line.split_whitespace()).current_dir(self.0.path());
+        command
+    }
+
+    fn output(&self, line: &str) -> Result<Output> {
+        Limited::seconds(120).output(&mut self.command(line))
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    fn run(&self, line: &str) -> Result<String> {
+        let output = self.output(line)?;
+        ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Runs a command that must fail with this text in its message.
+    fn refuses(&self, line: &str, expected: &str) -> Result<()> {
+        let output = self.output(line)?;
+        let message = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(1) && message.contains(expected), "{line}: {message}");
+        Ok(())
+    }
+
+    /// Starts a registry on a loopback port, and returns it with its address.
+    fn registry(&self) -> Result<(ProcessGuard, String)> {
+        let address = free_address()?;
+        let storage = self.path("registry");
+        self.write("registry.yml", format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: '{address}'}}", storage.display()))?;
+        let mut registry = Command::new("docker-registry");
+        let registry = ProcessGuard::spawn(
+            registry
+                .arg("serve")
+                .arg(self.path("registry.yml"))
+                .stdout(Stdio::null())
+                .stderr(Stdio::null()),
+        )?;
+        await_port(&address)?;
+        Ok((registry, address))
+    }
+
+    /// Starts a server on a loopback port, and returns it with its address.
+    fn serve(&self, line: &str) -> Result<(ProcessGuard, String)> {
+        let mut command = self.command(&format!("{line} --listen 127.0.0.1:0"));
+        let mut server = ProcessGuard::spawn(command.stdout(Stdio::piped()))?;
+        let mut line = String::new();
+        BufReader::new(server.child().stdout.take().context("piped")?).read_line(&mut line)?;
+        Ok((server, line.trim().strip_prefix("Listening on ").context("no address")?.into()))
+    }
+}
+
+fn free_address() -> Result<String> {
+    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+}
+
+fn await_port(address: &str) -> Result<()> {
+    Limited::seconds(60).until(address, || std::net::TcpStream::connect(address).is_ok())
+}

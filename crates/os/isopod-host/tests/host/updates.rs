@@ -1,0 +1,180 @@
+//! Installation, updates and the agent, on an image file with a directory for its ESP.
+
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixListener;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use isopod_init_config::{Request, Response};
+
+use isopod_update::{Directory, Entry, KernelArguments, Slots, Source};
+
+use crate::Scratch;
+
+const HOST: &str = "--root root --disk disk";
+
+fn release(scratch: &Scratch, version: u8) -> Result<Directory> {
+    let files: [&[u8]; 3] = [&[version; 8192], &[version; 100], b"loader"];
+    Ok(Directory::create(
+        &scratch.path(&format!("v{version}")),
+        &version.to_string(),
+        "quiet",
+        files,
+    )?)
+}
+
+/// Returns a host that runs version 1.
+fn installed() -> Result<Scratch> {
+    let scratch = Scratch::new()?;
+    release(&scratch, 1)?;
+    std::fs::File::create(scratch.path("disk"))?.set_len(1 << 30)?;
+    scratch.run("host install --from v1 disk")?;
+    std::fs::create_dir(scratch.path("root/boot"))?;
+    let mut mcopy = Command::new("mcopy");
+    mcopy.args(["-s", "-i", "disk@@1M", "::*", "root/boot"]).current_dir(scratch.path(""));
+    ensure!(mcopy.status().context("install mtools")?.success());
+    assert_eq!(boot(&scratch)?, "1");
+    Ok(scratch)
+}
+
+/// Acts as systemd-boot: picks an entry and counts the attempt. Checks that the entry's kernel and
+/// root are whole, and returns its version.
+fn boot(scratch: &Scratch) -> Result<String> {
+    let directory = scratch.path("root/boot/loader/entries");
+    let mut entries = Vec::new();
+    for file in std::fs::read_dir(&directory)? {
+        let name = file?.file_name().display().to_string();
+        entries.extend(
+            Entry::parse(&name, &std::fs::read_to_string(directory.join(&name))?)
+                .map(|it| (name, it)),
+        );
+    }
+    let best = entries
+        .into_iter()
+        .max_by_key(|(_, entry)| (entry.tries_left != Some(0), entry.generation));
+    let (name, entry) = best.context("nothing boots")?;
+    if let Some(tries @ 1..) = entry.tries_left {
+        let counted = format!("isopod-{}+{}-1.conf", entry.generation, tries - 1);
+        std::fs::rename(directory.join(name), directory.join(counted))?;
+    }
+    let version: u8 = entry.version.parse()?;
+    let kernel = format!("root/boot/isopod/{:?}.efi", entry.slot).to_lowercase();
+    assert_eq!(std::fs::read(scratch.path(&kernel))?, [version; 100]);
+    let disk = std::fs::File::open(scratch.path("disk"))?;
+    let table = isopod_block::partitions::Table::read(&disk)?.context("no table")?;
+    let id = isopod_block::uuid::parse(&entry.root_hash().context("no hash")?[..32])
+        .map(isopod_block::uuid::mixed);
+    let root = table.parts.iter().find(|part| Some(part.id) == id).context("no root partition")?;
+    let mut image = [0; 8192];
+    std::os::unix::fs::FileExt::read_exact_at(&disk, &mut image, root.start * 512)?;
+    assert_eq!(image, [version; 8192]);
+    scratch.write("root/proc/cmdline", &entry.options)?;
+    Ok(entry.version)
+}
+
+/// Runs the agent against an init without units, until it asks for a reboot.
+fn run_agent_until_reboot(scratch: &Scratch) -> Result<()> {
+    let socket = scratch.path("root/run/isopod/init.sock");
+    scratch.write("root/run/isopod/init.sock", "")?;
+    std::fs::remove_file(&socket)?;
+    let listener = UnixListener::bind(&socket)?;
+    let init = std::thread::spawn(move || -> Result<()> {
+        loop {
+            let (mut stream, mut line) = (listener.accept()?.0, String::new());
+            BufReader::new(&stream).read_line(&mut line)?;
+            writeln!(stream, "{}", serde_json::to_string(&Response::Units(Vec::new()))?)?;
+            if serde_json::from_str::<Request>(&line)? == Request::Reboot {
+                return Ok(());
+            }
+        }
+    });
+    scratch.run(&format!("host agent {HOST}"))?;
+    init.join().expect("the init does not panic")?;
+    Ok(std::fs::remove_file(socket)?)
+}
+
+#[test]
+fn install_refuses_a_disk_with_data_or_too_little_room() -> Result<()> {
+    let scratch = installed()?;
+    scratch.refuses("host install --from v1 disk", "holds 6 partitions: use --wipe")?;
+    scratch.run("host install --wipe --from v1 disk")?;
+    scratch.write("small", "precious")?;
+    scratch.refuses("host install --from v1 small", "holds data of an unknown kind")?;
+    scratch.refuses("host install --wipe --from v1 small", "too small")?;
+    assert_eq!(scratch.read("small")?, "precious");
+    Ok(())
+}
+
+#[test]
+fn signed_updates_are_confirmed_or_rolled_back() -> Result<()> {
+    let scratch = installed()?;
+    let (_registry, address) = scratch.registry()?;
+    let (image, update) = (format!("{address}/os"), format!("host update {HOST} {address}/os"));
+    scratch.run("host keygen good")?;
+    scratch.run("host keygen other")?;
+    scratch.refuses(&update, "no key is trusted")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    isopod_update::publish(&release(&scratch, 2)?, &image, None)?;
+    scratch.refuses(&update, "is not signed")?;
+    scratch.run(&format!("host publish --key other.key v2 {image}"))?;
+    scratch.refuses(&update, "not signed by a trusted key")?;
+    scratch.run(&format!("host publish --key good.key v2 {image}"))?;
+    scratch.run(&update)?;
+    assert_eq!(boot(&scratch)?, "2");
+
+    // The agent confirms version 2, finds version 3, stages it and reboots.
+    release(&scratch, 3)?;
+    scratch.run(&format!("host publish --key good.key v3 {image}"))?;
+    scratch.write(
+        "root/etc/isopod/host.yaml",
+        format!("image: {image}\nhealthy_for: 0s\nhealth_timeout: 1s"),
+    )?;
+    run_agent_until_reboot(&scratch)?;
+    assert_eq!(boot(&scratch)?, "3");
+
+    std::fs::create_dir(scratch.path("root/etc/isopod/health.d"))?;
+    std::os::unix::fs::symlink("/bin/false", scratch.path("root/etc/isopod/health.d/check"))?;
+    run_agent_until_reboot(&scratch)?;
+    assert_eq!(boot(&scratch)?, "2");
+    let status = scratch.run("host status --root root")?;
+    let words = status.split_whitespace().skip(5).collect::<Vec<_>>().join(" ");
+    assert_eq!(words, "B 2 good yes yes A 3 rejected no no");
+    scratch.refuses(&update, "was rolled back")?;
+    scratch.refuses("host rollback --root root", "known to be good")?;
+    scratch.run(&format!("host publish --key good.key v1 {image}"))?;
+    scratch.refuses(&update, "is not newer than 2")
+}
+
+#[test]
+fn an_interrupted_or_unconfirmed_update_leaves_the_old_release() -> Result<()> {
+    let scratch = installed()?;
+    let slots = || {
+        Ok::<_, anyhow::Error>(Slots::lock(
+            &scratch.path("root/boot"),
+            &scratch.read("root/proc/cmdline")?,
+        )?)
+    };
+    let stage = |source: &dyn Source| {
+        Ok::<_, anyhow::Error>(slots()?.stage(
+            &scratch.path("disk"),
+            source,
+            &KernelArguments::default(),
+        )?)
+    };
+    for file in ["root.img", "verity.img", "kernel.efi"] {
+        stage(&release(&scratch, 2)?)?;
+        let source = release(&scratch, 3)?;
+        scratch.write(&format!("v3/{file}"), "cut short")?;
+        assert!(stage(&source).is_err());
+        assert_eq!(boot(&scratch)?, "1", "{file}");
+    }
+    stage(&release(&scratch, 2)?)?;
+    let versions = (0..4).map(|_| boot(&scratch)).collect::<Result<Vec<_>>>()?;
+    assert_eq!(versions, ["2", "2", "2", "1"]);
+    stage(&release(&scratch, 3)?)?;
+    assert_eq!(boot(&scratch)?, "3");
+    slots()?.confirm()?;
+    scratch.run("host rollback --root root")?;
+    assert_eq!(boot(&scratch)?, "1");
+    Ok(())
+}
