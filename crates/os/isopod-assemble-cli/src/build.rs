@@ -13,6 +13,7 @@ use isopod_linuxkit::Config;
 
 use crate::{Command, NO_LETTER, cache, package, parse_size, print, say};
 
+const SBOM_PATH: &str = "sbom.spdx.json";
 const MAX_CONFIG_BYTES: u64 = 16 << 20;
 
 pub(crate) static BUILD: Command = Command {
@@ -43,7 +44,7 @@ pub(crate) static BUILD: Command = Command {
             boolean("no-sbom", NO_LETTER, "Leave out the software bill of materials"),
             text("sbom-output", NO_LETTER, "Path of the SBOM in the root")
                 .named("PATH")
-                .default("sbom.spdx.json"),
+                .default(SBOM_PATH),
             boolean("dry-run", NO_LETTER, "Print the merged configuration and build nothing"),
         ],
     ],
@@ -117,7 +118,10 @@ fn build(flags: &Parsed) -> Result<(), Error> {
     let mut system = System::assemble(&config, &cache)?;
     let (base, mut outputs) = (base_path(flags), Outputs::default());
     if !flags.on("no-sbom") {
-        system.root.insert(flags.text("sbom-output"), Node::file(system.sbom.as_str(), 0o644))?;
+        system.root.insert(
+            flags.get("sbom-output").unwrap_or(SBOM_PATH),
+            Node::file(system.sbom.as_str(), 0o644),
+        )?;
     }
     match flags.get("o") {
         Some("-") => {

@@ -137,13 +137,9 @@ fn kernel(flags: &Parsed) -> Result<(), Error> {
     let image = KernelImage::from_deb(&deb, &required, &defaults).map_err(|error| {
         Error::Input(format!("{}: {}", path.display(), isopod_base::chain(&error)))
     })?;
-    image.store(&open(flags)?, &flags.text("tag"))?;
-    say(&format!(
-        "Stored {}: Linux {} with {} modules",
-        flags.text("tag"),
-        image.release,
-        image.module_count
-    ));
+    let name = flags.get("tag").unwrap_or(KERNEL_IMAGE);
+    image.store(&open(flags)?, name)?;
+    say(&format!("Stored {}: Linux {} with {} modules", name, image.release, image.module_count));
     Ok(())
 }
 

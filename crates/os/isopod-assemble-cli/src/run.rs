@@ -73,8 +73,12 @@ fn run(flags: &Parsed) -> Result<(), Error> {
         Some(other) => return Err(invalid("accel", other)),
     };
     let mut machine = Machine::new(architecture, accelerator);
-    machine.cpus = flags.text("cpus").parse().map_err(|_| invalid("cpus", &flags.text("cpus")))?;
-    machine.memory_mib = parse_size(&flags.text("mem"))? >> 20;
+    machine.cpus = flags
+        .get("cpus")
+        .unwrap_or("1")
+        .parse()
+        .map_err(|_| invalid("cpus", &flags.text("cpus")))?;
+    machine.memory_mib = parse_size(flags.get("mem").unwrap_or("1024"))? >> 20;
     machine.console =
         if std::io::stdin().is_terminal() { Console::Terminal } else { Console::Stdio };
     (machine.window, machine.exit_on_reboot) = (flags.on("gui"), true);
@@ -82,7 +86,7 @@ fn run(flags: &Parsed) -> Result<(), Error> {
         .list("publish")
         .iter()
         .map(|text| forward(text).ok_or_else(|| invalid("publish", text)));
-    match flags.text("networking").as_str() {
+    match flags.get("networking").unwrap_or("user") {
         "user" | "default" => machine.nics.push(Nic::user(forwards.collect::<Result<_, _>>()?)),
         "none" if !flags.given("publish") => {}
         other => return Err(invalid("networking", other)),

@@ -12,6 +12,8 @@ use crate::error::read;
 use crate::kernel::COMPRESSION_LABEL;
 use crate::{Cache, Error, Image, sbom};
 
+/// LinuxKit's getty and sshd bind these for debugging. With our init they do not exist.
+const CONTAINERD_PATHS: [&str; 3] = ["/usr/bin/ctr", "/usr/bin/runc", "/var/lib/containerd"];
 const HOSTS: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
 
 /// An assembled system, not yet in any format.
@@ -37,8 +39,8 @@ struct Builder<'a> {
     cache: &'a Cache,
     system: System,
     images: BTreeMap<String, Image>,
-    /// The directory that already holds each container image's files.
-    unpacked: BTreeMap<String, String>,
+    /// The directory and files of each container image, which its containers share.
+    unpacked: BTreeMap<String, (String, Tree)>,
 }
 
 impl System {
@@ -69,6 +71,9 @@ impl System {
             }
         }
         config.services.iter().try_for_each(|item| at(item, builder.add_service(item)))?;
+        for (directory, tree) in builder.unpacked.values() {
+            builder.system.root.merge(directory, tree)?;
+        }
         builder.add_base_files()?;
         config.files.iter().try_for_each(|item| at(item, builder.add_file(item)))?;
         let architecture = match cache.platform.architecture.as_str() {
@@ -142,7 +147,7 @@ impl Builder<'_> {
     /// Adds the mount points that init needs in a read-only root.
     fn add_base_files(&mut self) -> Result<(), Error> {
         if self.system.has_own_init() {
-            for path in ["mnt", "run", "var"] {
+            for path in ["containers", "mnt", "run", "var"] {
                 add_if_missing(&mut self.system.root, path, Node::directory(0o755))?;
             }
         }
@@ -188,16 +193,27 @@ impl Builder<'_> {
             cwd: config.working_dir,
             label: config.labels.get(CONFIG_LABEL).cloned().unwrap_or_default(),
         };
-        let bundle = Bundle::new(self.config, item, &defaults)?;
+        let mut bundle = Bundle::new(self.config, item, &defaults)?;
+        if let Some(mounts) =
+            bundle.spec["mounts"].as_array_mut().filter(|_| self.system.has_own_init())
+        {
+            let is_absent = |path: &&str| self.system.root.get(path).is_none();
+            let absent: Vec<_> = CONTAINERD_PATHS.into_iter().filter(is_absent).collect();
+            mounts.retain(|mount| !absent.iter().any(|path| mount["source"] == *path));
+        }
         if bundle.spec["process"]["args"][0].is_null() {
             return Err(Error::Input("the image has no command; set \"command\"".into()));
         }
-        let root = &mut self.system.root;
         let own = format!("{directory}/{}", if bundle.is_read_only() { "rootfs" } else { "lower" });
-        let lower = self.unpacked.entry(item.image().into()).or_insert_with(|| own.clone());
-        if *lower == own {
-            root.merge(&own, &runnable(tree)?)?;
+        let (lower, mut tree) = match self.unpacked.remove(item.image()) {
+            Some(shared) => shared,
+            None => (own, runnable(tree)?),
+        };
+        if bundle.is_read_only() {
+            self.add_mount_points(&bundle, &mut tree)?;
         }
+        self.unpacked.insert(item.image().into(), (lower.clone(), tree));
+        let root = &mut self.system.root;
         root.insert(format!("{directory}/rootfs"), Node::directory(0o755))?;
         if !bundle.is_read_only() {
             root.insert(format!("{directory}/tmp"), Node::directory(0o755))?;
@@ -205,8 +221,32 @@ impl Builder<'_> {
         root.insert(format!("{directory}/config.json"), json_file(&bundle.spec))?;
         Ok(root.insert(
             format!("{directory}/runtime.json"),
-            json_file(&bundle.runtime_at(directory, lower)),
+            json_file(&bundle.runtime_at(directory, &lower)),
         )?)
+    }
+
+    /// Creates missing mount points, which the runtime cannot do in a read-only root.
+    fn add_mount_points(&self, bundle: &Bundle, tree: &mut Tree) -> Result<(), Error> {
+        for mount in bundle.spec["mounts"].as_array().into_iter().flatten() {
+            let [source, destination] =
+                ["source", "destination"].map(|key| mount[key].as_str().unwrap_or_default());
+            let is_source = |file: &Item| {
+                source.strip_prefix('/') == Some(file.text("path").trim_start_matches('/'))
+            };
+            let is_file = mount["type"] == "bind"
+                && (self.system.root.read(source).is_some()
+                    || self
+                        .config
+                        .files
+                        .iter()
+                        .any(|file| is_source(file) && !file.flag("directory")));
+            add_if_missing(
+                tree,
+                destination,
+                if is_file { Node::file([], 0o644) } else { Node::directory(0o755) },
+            )?;
+        }
+        Ok(())
     }
 
     fn add_file(&mut self, item: &Item) -> Result<(), Error> {

@@ -49,9 +49,18 @@ pub fn fat(tree: &Tree, label: &str, size_bytes: u64) -> Result<SparseImage, Err
     }
     let mut image = SparseImage::new(size_bytes);
     fatfs::format_volume(&mut image, options)?;
+    // The repair searches the whole image, so it runs before there is any file data.
+    add_nodes(&mut image, tree, true)?;
+    repair_dot_entries(&mut image, size_bytes >= FAT32_MIN_BYTES);
+    add_nodes(&mut image, tree, false)?;
+    Ok(image)
+}
+
+/// Adds either the directories or the other nodes.
+fn add_nodes(image: &mut SparseImage, tree: &Tree, directories: bool) -> Result<(), Error> {
     image.rewind()?;
-    let volume = FileSystem::new(&mut image, FsOptions::new().time_provider(&FixedTime))?;
-    for (path, node) in tree.iter() {
+    let volume = FileSystem::new(image, FsOptions::new().time_provider(&FixedTime))?;
+    for (path, node) in tree.iter().filter(|(_, node)| node.is_directory() == directories) {
         let name = String::from_utf8_lossy(path);
         let written = match &node.content {
             Content::Directory => volume.root_dir().create_dir(&name).map(drop),
@@ -62,6 +71,25 @@ pub fn fat(tree: &Tree, label: &str, size_bytes: u64) -> Result<SparseImage, Err
         };
         written.map_err(|error| Error::file(path, error.to_string()))?;
     }
-    volume.unmount()?;
-    Ok(image)
+    // Counting the free clusters fills in FAT32's summary.
+    volume.stats()?;
+    Ok(volume.unmount()?)
+}
+
+/// fatfs 0.3 writes long names before `.` and `..`, and points `..` at FAT32's root cluster. The
+/// specification wants the two in the first slots, and cluster 0 for the root.
+fn repair_dot_entries(image: &mut SparseImage, is_fat32: bool) {
+    const FAT32_ROOT_CLUSTER: [u8; 2] = [2, 0];
+    const DELETED: u8 = 0xe5;
+    for sector in image.clusters.values_mut().flat_map(|cluster| cluster.chunks_mut(512)) {
+        if sector[32..43] != *b".          " || sector[96..107] != *b"..         " {
+            continue;
+        }
+        sector.copy_within(32..64, 0);
+        sector.copy_within(96..128, 32);
+        (sector[64], sector[96]) = (DELETED, DELETED);
+        if is_fat32 && sector[52..54] == [0, 0] && sector[58..60] == FAT32_ROOT_CLUSTER {
+            sector[58] = 0;
+        }
+    }
 }

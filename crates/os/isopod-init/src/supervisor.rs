@@ -30,7 +30,9 @@ const SHUTDOWN_PHASE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The output of one run of a unit. It stays open while any process can write to it.
 struct Log {
     unit: String,
+    runner: i32,
     pipe: PipeReader,
+    is_open: bool,
     to_console: bool,
     tail: VecDeque<u8>,
 }
@@ -127,7 +129,8 @@ impl Supervisor {
     fn wait(&self, deadline_ms: Option<u64>) -> bool {
         let own = [self.signals.as_fd(), self.listener.as_fd(), self.events.0.as_fd()];
         let sources = self.hotplug.iter().map(|(socket, _)| socket.as_fd()).chain(own);
-        let sources = sources.chain(self.logs.iter().map(|log| log.pipe.as_fd()));
+        let sources =
+            sources.chain(self.logs.iter().filter(|log| log.is_open).map(|log| log.pipe.as_fd()));
         let mut sources: Vec<_> =
             sources.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         let timeout = deadline_ms
@@ -159,7 +162,14 @@ impl Supervisor {
         let pid = runner::fork(unit, output.into(), &self.events.1)?;
         self.runners.insert(pid, (name.into(), None));
         let to_console = unit.output == Output::Console;
-        self.logs.push(Log { unit: name.into(), pipe, to_console, tail: VecDeque::new() });
+        self.logs.push(Log {
+            unit: name.into(),
+            runner: pid,
+            pipe,
+            is_open: true,
+            to_console,
+            tail: VecDeque::new(),
+        });
         Ok(())
     }
 
@@ -194,7 +204,7 @@ impl Supervisor {
                 Event::Ended(sent) => *outcome = Some(sent),
             }
         }
-        let open: Vec<bool> = self.logs.iter_mut().map(Log::pump).collect();
+        self.logs.iter_mut().for_each(Log::pump);
         for (pid, _) in exited {
             if let Some((name, outcome)) = self.runners.remove(&pid.as_raw_nonzero().get()) {
                 self.finish(
@@ -204,12 +214,7 @@ impl Supervisor {
             }
         }
         // A runner's pipe closes just before it can be reaped; its tail is still needed then.
-        let mut open = open.into_iter();
-        let runners = &self.runners;
-        self.logs.retain(|log| {
-            open.next() == Some(true)
-                || runners.values().any(|(unit, end)| *unit == log.unit && end.is_some())
-        });
+        self.logs.retain(|log| log.is_open || self.runners.contains_key(&log.runner));
     }
 
     fn finish(&mut self, name: &str, outcome: Outcome) {
@@ -294,8 +299,8 @@ fn respond(mut stream: &UnixStream, response: &Response) {
 }
 
 impl Log {
-    /// Copies pending output. Returns whether the pipe is still open.
-    fn pump(&mut self) -> bool {
+    /// Copies pending output.
+    fn pump(&mut self) {
         let mut bytes = Vec::new();
         // The limit exceeds a pipe's capacity, and keeps one unit from starving the loop.
         let outcome = (&self.pipe).take(128 << 10).read_to_end(&mut bytes);
@@ -307,7 +312,7 @@ impl Log {
             self.tail.extend(&bytes);
             self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
         }
-        !matches!(outcome, Ok(0))
+        self.is_open = !matches!(outcome, Ok(0));
     }
 
     /// Opens the file each time, because a unit may mount a disk on `/var`.
