@@ -1,6 +1,7 @@
 # Sourced by scripts/test --peers: installs the peers that Debian lacks, from conda-forge.
 
 command -v micromamba >/dev/null || fail "scripts/test --peers needs micromamba on PATH"
+need containernetworking-plugins vagrant
 prefix=$target/peers
 packages="docker-buildx docker-compose kubernetes-client=1.34.3 kubernetes-helm
     kubernetes-server=1.34.3 opentofu=1.11"

@@ -21,6 +21,34 @@ pub(crate) struct Guest<'a> {
     pub(crate) session: Session,
 }
 
+/// Connections that wait for an SSH server's greeting.
+///
+/// QEMU accepts a connection before the guest listens, and retries it only after seconds. So new
+/// ones are opened often, and a few older ones stay open for a guest that is slow to answer.
+#[derive(Default)]
+struct Probes {
+    open: Vec<TcpStream>,
+    next_at: Duration,
+}
+
+impl Probes {
+    fn answered(&mut self, port: u16, elapsed: Duration) -> bool {
+        if elapsed >= self.next_at {
+            self.next_at =
+                elapsed + (elapsed / 16).clamp(Duration::from_millis(200), Duration::from_secs(3));
+            self.open.truncate(2);
+            let stream = TcpStream::connect(("127.0.0.1", port));
+            self.open.splice(..0, stream.into_iter().filter(|it| it.set_nonblocking(true).is_ok()));
+        }
+        let has_greeting =
+            self.open.iter_mut().any(|stream| stream.read(&mut [0]).is_ok_and(|count| count > 0));
+        if has_greeting {
+            self.open.clear();
+        }
+        has_greeting
+    }
+}
+
 impl Machine<'_> {
     /// Returns the private keys to try, best first.
     pub(crate) fn key_files(&self) -> Result<Vec<PathBuf>> {
@@ -75,22 +103,13 @@ impl<'a> Guest<'a> {
         let (target, started) = (machine.ssh_target()?, Instant::now());
         let limit =
             Duration::from_secs(machine.config.vm.get("boot_timeout").as_u64().unwrap_or(300));
+        let is_booted = machine.directory.join("configured").exists();
+        let mut probes = Probes::default();
         let mut last = "no SSH server answers".to_owned();
         while started.elapsed() < limit
             && (machine.is_container() || qemu::is_alive(&machine.directory))
         {
-            // QEMU accepts connections before the guest does, and retries them only after seconds.
-            let patience =
-                (started.elapsed() / 20).clamp(Duration::from_millis(200), Duration::from_secs(5));
-            let probe = TcpStream::connect(("127.0.0.1", target.port));
-            if probe
-                .and_then(|mut stream| {
-                    stream
-                        .set_read_timeout(Some(patience))
-                        .and_then(|()| stream.read_exact(&mut [0]))
-                })
-                .is_ok()
-            {
+            if is_booted || probes.answered(target.port, started.elapsed()) {
                 match Session::connect(&target) {
                     Ok(session) => return Ok(Self { machine, session }),
                     Err(error) if error.is_transient() => last = error.to_string(),

@@ -6,6 +6,7 @@ class IO
   def self.write(path, text, mode: 'w') = System.write(path, text.to_s, mode.start_with?('a'))
   def self.readlines(path, chomp: false) = read(path).lines(chomp: chomp)
   def self.foreach(path, &block) = readlines(path).each(&block)
+  def self.binread(path) = read(path)
   def initialize(is_error) = @is_error = is_error
   def write(text) = System.print(text.to_s, @is_error || System.reserves_stdout)
   def print(*items) = write(items.join)
@@ -21,6 +22,7 @@ STDIN, STDOUT, STDERR = IO.new(false), IO.new(false), IO.new(true)
 $stdin, $stdout, $stderr = STDIN, STDOUT, STDERR
 
 class File < IO
+  RDONLY, NULL = 'r', '/dev/null'
   SEPARATOR, PATH_SEPARATOR, ALT_SEPARATOR = '/', ':', nil
   attr_reader :path
   alias to_path path
@@ -137,7 +139,13 @@ class System
 
     def execute(command, output = reserves_stdout ? 'stderr' : nil, captures_errors = false)
       environment = command[0].is_a?(Hash) ? ENV.merge(command.shift) : ENV
+      options = command.last.is_a?(Hash) ? command.pop : {}
       command = ['/bin/sh', '-c', command[0]] if command.size == 1
+      options.each do |option, path|
+        script = { chdir: 'cd "$0" && exec "$@"', out: 'exec "$@" >"$0"', err: 'exec "$@" 2>"$0"', %i[out err] => 'exec "$@" >"$0" 2>&1' }[option]
+        fatal("the option #{option} of a command is not supported") unless script && !path.is_a?(Symbol)
+        command = ['/bin/sh', '-c', script, path, *command]
+      end
       status, *streams = spawn(command[0], command.drop(1), environment.compact, output, captures_errors)
       $? = Process::Status.new(status)
       streams
@@ -174,7 +182,7 @@ end
 
 def require(name)
   name = name.to_s
-  return true if System::LIBRARIES.include?(name.split('/')[0])
+  return System.load_standard_library || true if System::LIBRARIES.include?(name.split('/')[0])
   bases = name.start_with?('/', './', '../', '~') ? [Dir.pwd] : $LOAD_PATH
   path = bases.map { |base| File.expand_path("#{name.delete_suffix('.rb')}.rb", base) }.find { |file| File.file?(file) }
   raise LoadError, "cannot load such file -- #{name}" unless path

@@ -46,7 +46,8 @@ class Object
   def inspect = to_s
   def to_json(*) = JSON.generate(self)
   def to_yaml(*) = YAML.dump(self)
-  def freeze = self
+  def freeze = tap { @__frozen = true if is_a?(String) || is_a?(Array) || is_a?(Hash) }
+  def frozen? = !!@__frozen
   def itself = self
   def then = yield(self)
   def tap = (yield self; self)
@@ -82,8 +83,8 @@ module Kernel
 end
 
 class System
-  BUILT_IN = %w[String Symbol Array Hash Range Integer Float Regexp File Dir IO FileUtils Pathname Time YAML JSON Set IPAddr Socket Etc Process]
-  UNSUPPORTED = %w[Net URI OpenSSL Tempfile Logger Log4r Date DateTime Thread Timeout TCPSocket TCPServer UDPSocket Resolv OptionParser GetoptLong CSV StringIO Base64]
+  BUILT_IN = %w[String Symbol Array Hash Range Integer Float Regexp File Dir IO FileUtils Pathname Time YAML JSON Set IPAddr Resolv Socket Etc Process]
+  UNSUPPORTED = %w[Net URI OpenSSL Tempfile Logger Log4r Date DateTime Thread Timeout TCPSocket TCPServer UDPSocket OptionParser GetoptLong CSV StringIO Base64]
 
   def self.load_standard_library
     return false if @loaded

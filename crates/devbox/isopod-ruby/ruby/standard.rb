@@ -29,6 +29,7 @@ class Pathname
   def join(*parts) = parts.inject(self, :+)
   def parent = self + '..'
   def children = Dir.children(@path).map { |name| self + name }
+  def sub(*arguments) = Pathname.new(@path.sub(*arguments))
   def mkpath = System.mkdir(@path)
   alias to_path to_s
   alias / +
@@ -91,29 +92,60 @@ class Struct
   end
 end
 
-# IPv4 only.
+# An address is a string of 32 or 128 binary digits, because integers have only 64 bits.
 class IPAddr
   include Comparable
-  attr_reader :to_i, :prefix
-  def to_s = [24, 16, 8, 0].map { |shift| @to_i >> shift & 255 }.join('.')
-  def succ = IPAddr.new(@to_i + 1).__with_prefix(@prefix)
-  def __with_prefix(prefix) = tap { @prefix = prefix }
-  def <=>(other) = @to_i <=> other.to_i
+  attr_reader :prefix, :__bits
+
+  # The number of an IPv6 address, which can only be written in binary.
+  class Wide
+    def initialize(bits) = @bits = bits
+    def to_s(base = 10) = base == 2 ? @bits.sub(/\A0+(.)/, '\1') : method_missing(:to_s)
+    def method_missing(*) = System.fatal('integers beyond 64 bits are not supported')
+  end
+
+  def ipv4? = @__bits.size == 32
+  def ipv6? = !ipv4?
+  def to_i = ipv4? ? @__bits.to_i(2) : Wide.new(@__bits)
+  def succ = __with(@__bits.sub(/01*\z/) { |tail| '1'.ljust(tail.size, '0') })
+  def <=>(other) = @__bits <=> IPAddr.new(other.to_s).__bits
   def ==(other) = to_s == other.to_s
-  def |(other) = IPAddr.new(@to_i | IPAddr.new(other).to_i).__with_prefix(@prefix)
+  def |(other) = IPAddr.new(to_i | IPAddr.new(other).to_i).__with(nil, @prefix)
   def mask(prefix) = IPAddr.new("#{self}/#{prefix}")
-  def netmask = IPAddr.new('255.255.255.255').mask(@prefix).to_s
-  def to_range = mask(@prefix)..(self | (1 << 32 - @prefix) - 1)
-  def include?(other) = IPAddr.new(other).mask(@prefix) == mask(@prefix)
-  def ipv4? = true
+  def netmask = __with(('1' * @prefix).ljust(@__bits.size, '0')).to_s
+  def to_range = mask(@prefix)..__with(@__bits[0, @prefix].ljust(@__bits.size, '1'))
+  def include?(other) = (bits = IPAddr.new(other.to_s).__bits).size == @__bits.size && bits[0, @prefix] == @__bits[0, @prefix]
+  def __with(bits, prefix = @prefix) = dup.tap { |copy| copy.instance_exec { @__bits, @prefix = bits || @__bits, prefix } }
 
   def initialize(address, _family = nil)
-    return (@to_i, @prefix = address, 32) if address.is_a?(Integer)
-    System.fatal('IPv6 addresses are not supported in IPAddr') if address.to_s.include?(':')
+    return (@__bits, @prefix = address.to_s(2).rjust(32, '0'), 32) if address.is_a?(Integer)
     address, prefix = address.to_s.split('/')
-    raise ArgumentError, "invalid address: #{address}" unless address&.match?(/\A\d+(\.\d+){3}\z/)
-    @prefix = prefix&.include?('.') ? IPAddr.new(prefix).to_i.to_s(2).count('1') : (prefix || 32).to_i
-    @to_i = address.split('.').inject(0) { |number, byte| number * 256 + byte.to_i } >> 32 - @prefix << 32 - @prefix
+    if address&.match?(Resolv::IPv6::Regex)
+      left, right = address.split('::').map { |half| half.split(':').map { |group| '%016b' % group.hex }.join }
+      bits = left.to_s + right.to_s.rjust(128 - left.to_s.size, '0')
+    else
+      raise ArgumentError, "invalid address: #{address}" unless address&.match?(Resolv::IPv4::Regex)
+      bits = address.split('.').map { |byte| '%08b' % byte.to_i }.join
+    end
+    @prefix = prefix&.include?('.') ? IPAddr.new(prefix).__bits.count('1') : (prefix || bits.size).to_i
+    @__bits = bits[0, @prefix].ljust(bits.size, '0')
+  end
+
+  def to_s
+    return @__bits.scan(/.{8}/).map { |byte| byte.to_i(2) }.join('.') if ipv4?
+    full = @__bits.scan(/.{16}/).map { |group| group.to_i(2).to_s(16) }.join(':')
+    zeros = full.scan(/(?:\A|:)0(?::0)+(?::|\z)/).max_by(&:size)
+    zeros ? full.sub(zeros, '::') : full
+  end
+end
+
+class Resolv
+  module IPv4
+    Regex = /\A(?:(?:25[0-5]|2[0-4]\d|1?\d?\d)\.){3}(?:25[0-5]|2[0-4]\d|1?\d?\d)\z/
+  end
+
+  module IPv6
+    Regex = /\A(?:\h{1,4}(?::\h{1,4}){7}|(?:\h{1,4}(?::\h{1,4})*)?::(?:\h{1,4}(?::\h{1,4})*)?)\z/
   end
 end
 
@@ -147,6 +179,7 @@ module Gem
 
   class Version
     include Comparable
+    VERSION_PATTERN = '[0-9]+(?:\.[0-9a-zA-Z]+)*'
     def initialize(text) = @text = text.to_s.strip
     def to_s = @text
     def segments = @text.split('.').map(&:to_i)
@@ -155,6 +188,7 @@ module Gem
   end
 
   class Requirement
+    def self.create(*constraints) = new(*constraints)
     def initialize(*constraints) = @constraints = constraints.flatten.flat_map { |text| text.split(',') }
 
     def satisfied_by?(version)
@@ -174,11 +208,21 @@ end
 
 module Etc
   def self.nprocessors = System.processors
+  def self.uname = %i[sysname nodename release version machine].zip(%w[s n r v m]).to_h { |field, flag| [field, `uname -#{flag}`.chomp] }
   def self.getlogin = ENV['USER']
 end
 
 class Socket
   AF_INET = 2
+  def self.ip_address_list = getifaddrs.map(&:addr)
+
+  def self.getifaddrs
+    describe = proc { |text| OpenStruct.new(ip_address: text, ipv4?: !text.include?(':'), ipv6?: text.include?(':')) }
+    `PATH=$PATH:/sbin ip -o address`.scan(%r{^\d+: (\S+)\s+inet6? (\S+)/(\d+)}).map do |name, address, prefix|
+      OpenStruct.new(name: name, addr: describe.call(address), netmask: describe.call(IPAddr.new("#{address}/#{prefix}").netmask))
+    end
+  end
+
   def self.gethostname = File.read('/proc/sys/kernel/hostname').strip
 end
 

@@ -9,7 +9,7 @@ class Regexp
   def self.last_match(group = nil) = group ? $~ && $~[group] : $~
   def to_s = "(?#{@flags}:#{@source}#{@flags.include?('x') ? "\n" : ''})"
   def inspect = "/#{@source}/"
-  def match(text) = $~ = text && __matches(text.to_s, 1).at(0)
+  def match(text) = ($~ = text && __matches(text.to_s, 1).at(0)) && block_given? ? yield($~) : $~
   def match?(text) = !!text && !__matches(text.to_s, 1).empty?
   def =~(text) = match(text)&.begin(0)
   def ===(text) = (text.is_a?(String) || text.is_a?(Symbol)) && !!match(text)

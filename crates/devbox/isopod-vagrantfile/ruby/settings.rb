@@ -1,6 +1,16 @@
 # The objects that a Vagrantfile's blocks receive. Each only records; merge.rb combines them.
+
+# Files patch Vagrant's own classes to work around its bugs. Such patches land in empty modules.
+module VagrantPlugins
+  module ProviderVirtualBox
+    module Action; end
+    module Driver; end
+  end
+end
+
 module Vagrant
   VERSION = '2.4.9'
+  DEFAULT_SERVER_URL = 'https://vagrantcloud.com'.freeze
   BLOCKS = []
   # Plugins that Vagrantfiles configure, by the name of their section.
   PLUGINS = %w[vbguest hostmanager hostsupdater goodhosts disksize cache proxy apt_proxy yum_proxy omnibus berkshelf librarian_chef bindfs dns landrush
@@ -27,9 +37,15 @@ module Vagrant
   end
 
   module Util
+    module Which
+      def self.which(name) = ENV['PATH'].split(':').map { |folder| File.join(folder, name) }.find { |path| File.executable?(path) }
+    end
+
     module Platform
-      %w[windows? darwin? cygwin? wsl? bsd? terminal_supports_colors?].each { |name| define_singleton_method(name) { false } }
+      %w[windows? darwin? cygwin? msys? wsl? bsd? terminal_supports_colors?].each { |name| define_singleton_method(name) { false } }
       def self.linux? = true
+      def self.fs_case_sensitive? = true
+      def self.systemd? = File.directory?('/run/systemd/system')
       def self.platform = 'linux-gnu'
     end
   end
@@ -38,7 +54,7 @@ module Vagrant
     class Colored
       %w[info warn error success detail output].each { |name| define_method(name) { |text, *| $stderr.puts text } }
     end
-    Basic = Colored
+    Basic = Prefixed = Colored
   end
 
   # Values by name, and a log of all other calls.

@@ -1,0 +1,79 @@
+//! Adding boxes from files, catalogs and a server.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use serde_json::json;
+
+use crate::fixture::Project;
+
+/// Returns a project with `libvirt.box`, which has a Vagrantfile, and `virtualbox.box`.
+fn with_box_files() -> Project {
+    let project = Project::new("Vagrant.configure('2') { |c| c.vm.box = 'me/x' }");
+    project.shell(
+        "mkdir parts; cd parts; qemu-img create -q -f qcow2 box.img 1M; qemu-img create -q -f vmdk disk.vmdk 1M
+         echo '{\"provider\":\"libvirt\"}' >metadata.json
+         echo 'Vagrant.configure(2) { |c| c.vm.hostname = \"boxed\" }' >Vagrantfile
+         tar -czf ../libvirt.box box.img metadata.json Vagrantfile; tar -cf ../virtualbox.box disk.vmdk",
+    );
+    project
+}
+
+#[test]
+fn a_catalog_gives_the_newest_matching_version_and_its_checksum_is_checked() {
+    let project = with_box_files();
+    let digest = project.shell("sha256sum libvirt.box | cut -c-64");
+    let release = |version: &str, provider: &str, checksum: &str| {
+        let url = project.path(&format!("{provider}.box"));
+        json!({ "version": version, "providers": [{ "name": provider, "url": url, "checksum_type": "sha256", "checksum": checksum }] })
+    };
+    let versions = [
+        release("1.10", "libvirt", &digest),
+        release("1.9", "virtualbox", ""),
+        release("2.0", "libvirt", "00"),
+    ];
+    project.write("catalog.json", &json!({ "name": "me/x", "versions": versions }).to_string());
+    assert!(project.error(&["box", "add", "catalog.json"]).contains("checksum"));
+    project.ok(&["box", "add", "catalog.json", "--box-version", "~> 1.0"]);
+    project.ok(&["box", "add", "catalog.json", "--box-version", "1.9"]);
+    assert_eq!(project.ok(&["box", "list"]), "me/x (qemu, 1.9)\nme/x (qemu, 1.10)");
+    assert!(project.ok(&["config"]).contains("\"boxed\""));
+    project.ok(&["box", "remove", "me/x", "--all"]);
+    assert_eq!(project.ok(&["box", "list"]), "");
+}
+
+#[test]
+fn an_image_with_a_backing_file_is_refused() {
+    let project = with_box_files();
+    project.shell("qemu-img create -q -f qcow2 -F qcow2 -b $PWD/parts/box.img box.img; tar -cf bad.box box.img");
+    assert!(project.error(&["box", "add", "bad", "bad.box"]).contains("refers to another file"));
+}
+
+#[test]
+fn an_interrupted_download_is_resumed() {
+    let project = with_box_files();
+    let bytes = std::fs::read(project.path("virtualbox.box")).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/x.box", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        [("200 OK", 0..1000), ("206 Partial Content", 1000..bytes.len())].map(|(status, range)| {
+            let mut stream = listener.accept().unwrap().0;
+            let request: String = BufReader::new(&stream)
+                .lines()
+                .map(Result::unwrap)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            write!(
+                stream,
+                "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n",
+                bytes.len() - range.start
+            )
+            .unwrap();
+            stream.write_all(&bytes[range]).unwrap();
+            request.to_lowercase().contains("range: bytes=1000-")
+        })
+    });
+    assert!(project.error(&["box", "add", "x", &url]).contains("resume"));
+    project.ok(&["box", "add", "x", &url]);
+    assert_eq!(server.join().unwrap(), [false, true]);
+}

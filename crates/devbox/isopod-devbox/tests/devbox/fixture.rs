@@ -1,0 +1,99 @@
+//! A project with a home directory of its own.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use isopod_testkit::{Limited, NetworkSandbox, TempDir, is_root, isopod, temp_dir};
+
+pub(crate) struct Project {
+    directory: TempDir,
+    /// Only for projects that start machines, which are destroyed on drop.
+    pub(crate) network: Option<NetworkSandbox>,
+}
+
+impl Project {
+    pub(crate) fn new(vagrantfile: &str) -> Self {
+        let project = Self { directory: temp_dir("devbox").unwrap(), network: None };
+        fs::create_dir(project.path("")).unwrap();
+        project.write("Vagrantfile", vagrantfile);
+        project
+    }
+
+    /// Returns `None`, after reporting a skip, if there can be no network namespace.
+    pub(crate) fn isolated(mut self, test: &str) -> Option<Self> {
+        if !is_root() {
+            isopod_testkit::skip(test, "needs root");
+            return None;
+        }
+        self.network = Some(NetworkSandbox::new().unwrap());
+        Some(self)
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join("project").join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, content: &str) {
+        fs::write(self.path(name), content).unwrap();
+    }
+
+    pub(crate) fn command(&self, program: impl AsRef<Path>) -> Command {
+        let (program, home) = (program.as_ref(), self.directory.path());
+        let mut command =
+            self.network.as_ref().map_or_else(|| Command::new(program), |it| it.command(program));
+        command
+            .current_dir(self.path(""))
+            .env("HOME", home)
+            .env("VAGRANT_HOME", home)
+            .env("XDG_RUNTIME_DIR", home);
+        command
+            .env("ISOPOD_ACCELERATOR", "tcg")
+            .env("VAGRANT_CHECKPOINT_DISABLE", "1")
+            .env("LC_ALL", "C.UTF-8");
+        command.env("ISOPOD_HOST", format!("unix://{}/engine.sock", home.display()));
+        command
+            .env("ISOPOD_DATA_ROOT", home.join("data"))
+            .env("ISOPOD_EXEC_ROOT", home.join("run"));
+        command
+    }
+
+    pub(crate) fn devbox(&self, arguments: &[&str]) -> Output {
+        Limited::seconds(900).output(self.command(isopod()).arg("devbox").args(arguments)).unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    pub(crate) fn ok(&self, arguments: &[&str]) -> String {
+        succeeded(&self.devbox(arguments))
+    }
+
+    /// Runs a command that must fail, and returns its error output.
+    pub(crate) fn error(&self, arguments: &[&str]) -> String {
+        let output = self.devbox(arguments);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
+    pub(crate) fn shell(&self, script: &str) -> String {
+        succeeded(
+            &Limited::seconds(900)
+                .output(self.command("sh").args(["-ec", script]).env("ISOPOD", isopod()))
+                .unwrap(),
+        )
+    }
+}
+
+impl Drop for Project {
+    fn drop(&mut self) {
+        if self.network.is_some() {
+            self.devbox(&["destroy", "--force"]);
+        }
+    }
+}
+
+fn succeeded(output: &Output) -> String {
+    let [stdout, stderr] =
+        [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{}\n{stdout}\n{stderr}", output.status);
+    stdout.trim().to_owned()
+}

@@ -1,0 +1,7 @@
+//! `isopod devbox` as a user runs it.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod boxes;
+mod fixture;
+mod machines;
+mod vagrantfiles;
