@@ -73,6 +73,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, set: &'a Value) {
     }
     if !set.is_terminating() {
         let (mut missing, surplus) = changes(plan, set, &slots, hash);
+        surplus.into_iter().for_each(|pod| pods::delete(plan, pod));
         missing.truncate(BURST as usize);
         for node in missing {
             let mut pod = pods::from_template(set, &template);
@@ -81,7 +82,6 @@ fn reconcile<'a>(plan: &mut Plan<'a>, set: &'a Value) {
                 json!({"nodeSelectorTerms": [term]});
             pods::create(plan, pod);
         }
-        surplus.into_iter().for_each(|pod| pods::delete(plan, pod));
         history.truncate(plan, set, |own| {
             owned.iter().any(|pod| pod.label(REVISION_LABEL) == own.label(REVISION_LABEL))
         });

@@ -1,0 +1,142 @@
+//! The planner's decisions in a cluster of three nodes in two zones.
+
+use isopod_kube_planner::{Action, Planner, VolumeWrite};
+use isopod_kube_schema::Key;
+use serde_json::{Value, json};
+
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+
+fn cluster() -> Planner {
+    let mut planner = Planner::new("default-scheduler");
+    for (name, zone, taints) in [
+        ("a", "1", json!([])),
+        ("b", "1", json!([])),
+        ("c", "2", json!([{"key": "gpu", "effect": "NoSchedule"}])),
+    ] {
+        planner.observe(json!({"kind": "Node", "metadata": {"name": name, "labels": {"host": name, "zone": zone}},
+            "spec": {"taints": taints}, "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "9"}}}));
+    }
+    planner
+}
+
+fn pod(name: &str, spec: &Value) -> Value {
+    json!({"kind": "Pod", "metadata": {"namespace": "n", "name": name, "labels": {"app": "x"}}, "spec": spec})
+}
+
+fn cpu(amount: &str) -> Value {
+    json!([{"resources": {"requests": {"cpu": amount}}}])
+}
+
+/// Returns the node or the message of each decision.
+fn outcomes(planner: &mut Planner, now: i64) -> Vec<String> {
+    let word = |action| match action {
+        Action::Bind { node } => node,
+        Action::Unschedulable { victims, .. } if !victims.is_empty() => {
+            format!("preempt {}", victims[0].0.name)
+        }
+        Action::Unschedulable { message, .. } => message,
+        Action::PrepareVolumes(writes) => {
+            format!("prepare {}", matches!(writes[..], [VolumeWrite::Claim(..)]))
+        }
+    };
+    std::iter::from_fn(|| planner.poll(now)).map(|decision| word(decision.action)).collect()
+}
+
+#[test]
+fn filters_and_scores() {
+    let (selector, any) = (json!({"matchLabels": {"app": "x"}}), json!([{"operator": "Exists"}]));
+    let term = |key| json!([{"topologyKey": key, "labelSelector": selector}]);
+    let spread = json!([{"topologyKey": "zone", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector}]);
+    let preferred = json!([{"weight": 1, "preference": {"matchExpressions": [{"key": "host", "operator": "In", "values": ["b"]}]}}]);
+    for (spec, expected) in [
+        (
+            json!({"containers": cpu("1500m")}),
+            [
+                "a",
+                "b",
+                "0/3 nodes are available: 1 node(s) had untolerated taint {gpu: }, 2 Insufficient cpu.",
+            ],
+        ),
+        (
+            json!({"containers": cpu("1"), "initContainers": cpu("2"), "tolerations": any}),
+            ["a", "b", "c"],
+        ),
+        (json!({"nodeSelector": {"zone": "2"}, "tolerations": any}), ["c", "c", "c"]),
+        (
+            json!({"containers": [{"ports": [{"hostPort": 80}]}]}),
+            ["a", "b", "2 node(s) didn't have free ports"],
+        ),
+        (json!({"affinity": {"podAffinity": {REQUIRED: term("host")}}}), ["a", "a", "a"]),
+        (
+            json!({"affinity": {"podAntiAffinity": {REQUIRED: term("zone")}}, "tolerations": any}),
+            ["a", "c", "3 node(s) didn't match pod anti-affinity"],
+        ),
+        (json!({"topologySpreadConstraints": spread}), ["a", "topology spread", "topology spread"]),
+        (
+            json!({"affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}}),
+            ["b", "b", "b"],
+        ),
+    ] {
+        let mut planner = cluster();
+        ["p", "q", "r"].iter().for_each(|name| planner.observe(pod(name, &spec)));
+        let found = outcomes(&mut planner, 0);
+        let agrees = |(found, expected): (&String, &str)| {
+            found == expected || (expected.len() > 1 && found.contains(expected))
+        };
+        assert!(found.len() == 3 && found.iter().zip(expected).all(agrees), "{spec}: {found:?}");
+    }
+}
+
+#[test]
+fn preemption_takes_the_lowest_priority_and_keeps_the_room() {
+    let mut planner = cluster();
+    for (name, node, priority) in [("low", "b", 1), ("middle", "a", 5)] {
+        planner.observe(pod(
+            name,
+            &json!({"nodeName": node, "priority": priority, "containers": cpu("2")}),
+        ));
+    }
+    planner.observe(pod("high", &json!({"priority": 9, "containers": cpu("2")})));
+    planner.observe(pod("gated", &json!({"schedulingGates": [{"name": "g"}]})));
+    assert_eq!(outcomes(&mut planner, 0), ["preempt low"]);
+    planner.forget("Pod", Key::new("n", "low"));
+    planner.observe(pod("late", &json!({"containers": cpu("1")})));
+    let found = outcomes(&mut planner, 1);
+    assert!(found[0] == "b" && found[1].contains("2 Insufficient cpu"), "{found:?}");
+}
+
+#[test]
+fn a_gang_is_placed_whole_or_not_at_all() {
+    let mut planner = cluster();
+    planner.observe(pod("other", &json!({"nodeName": "a", "containers": cpu("2")})));
+    for name in ["p", "q", "r"] {
+        let mut member = pod(name, &json!({"containers": cpu("1")}));
+        member["metadata"]["labels"] = json!({"pod-group.scheduling.sigs.k8s.io/name": "g", "pod-group.scheduling.sigs.k8s.io/min-available": "3"});
+        planner.observe(member);
+    }
+    assert_eq!(
+        outcomes(&mut planner, 0)
+            .iter()
+            .filter(|own| own.contains("needs 3 pods, and only 2 fit"))
+            .count(),
+        3
+    );
+    planner.forget("Pod", Key::new("n", "other"));
+    assert_eq!(outcomes(&mut planner, 1000), ["a", "b", "a"]);
+}
+
+#[test]
+fn a_pod_is_bound_after_its_volume_is_provisioned() {
+    let mut planner = cluster();
+    let mut claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": "d"}, "spec": {"storageClassName": "s"}});
+    planner.observe(json!({"kind": "StorageClass", "metadata": {"name": "s"}, "volumeBindingMode": "WaitForFirstConsumer"}));
+    planner.observe(claim.clone());
+    planner.observe(pod("p", &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "d"}}]})));
+    assert_eq!(outcomes(&mut planner, 0), ["prepare true"]);
+    claim["spec"]["volumeName"] = "v".into();
+    claim["metadata"]["annotations"][isopod_kube_planner::BIND_COMPLETED] = "yes".into();
+    planner.observe(claim);
+    assert!(outcomes(&mut planner, 0).is_empty());
+    planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": "v"}}));
+    assert_eq!(outcomes(&mut planner, 0), ["a"]);
+}
