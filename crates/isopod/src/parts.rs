@@ -52,6 +52,11 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "cluster")]
     Part::internal("down", isopod_kube_cli::command_main).when(isopod_kube_cli::names_manifests),
     #[cfg(feature = "cluster")]
+    Part::new("kubectl", "Manage a Kubernetes cluster, as kubectl does", isopod_kubectl::main)
+        .links(&["kubectl"]),
+    #[cfg(feature = "cluster")]
+    Part::new("explain", "Say why a Kubernetes object is unhealthy", isopod_kubectl::explain_main),
+    #[cfg(feature = "cluster")]
     Part::internal("kube-control", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
     Part::internal("kube-network", isopod_kube_cli::command_main),

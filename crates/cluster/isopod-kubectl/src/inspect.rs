@@ -1,0 +1,248 @@
+//! `describe`, `logs` and `isopod explain`.
+
+use std::io::Write;
+
+use anyhow::{Context, Result};
+use http::Method;
+use isopod_base::times::Timestamp;
+use isopod_base::units::parse_duration;
+use isopod_command::output::{print_json, sanitize, stdout};
+use isopod_command::{Operands, boolean, text};
+use isopod_kube_client::{LabelSelector, Object, Query, Resource};
+use isopod_kube_diagnosis::{KINDS, Snapshot};
+use serde_json::Value;
+
+use crate::session::{CONNECTION, SELECTION, Session};
+use crate::{Action, Failures, get, manifests, say};
+
+pub(crate) static DESCRIBE: Action = Action {
+    names: &["describe"],
+    usage: "TYPE [NAME...]\nTYPE/NAME...",
+    summary: "Show objects with their Events",
+    flags: &[CONNECTION, SELECTION, manifests::FILES],
+    operands: Operands::AtLeast(0),
+    run: |(), flags| crate::run(flags, describe),
+    ..Action::DEFAULT
+};
+
+pub(crate) static LOGS: Action = Action {
+    names: &["logs"],
+    usage: "POD [CONTAINER]\nTYPE/NAME\n-l SELECTOR",
+    summary: "Print the log of a container",
+    flags: &[
+        CONNECTION,
+        &[
+            text("container", 'c', "Container (default: the pod's default one)"),
+            boolean("follow", 'f', "Go on printing new lines"),
+            boolean("previous", 'p', "Print the log from before the last restart"),
+            text("selector", 'l', "Label selector of the pods"),
+            text("since", ' ', "Print only lines newer than this, such as 5m"),
+            text("tail", ' ', "Number of last lines (default: all, or 10 with a selector)"),
+            boolean("timestamps", ' ', "Begin each line with its time"),
+        ],
+    ],
+    operands: Operands::AtMost(2),
+    run: |(), flags| crate::run(flags, logs),
+    ..Action::DEFAULT
+};
+
+pub(crate) static EXPLAIN: Action = Action {
+    names: &["explain"],
+    usage: "KIND/NAME...",
+    summary: "Say why a Kubernetes object is pending, crashing, unreachable or stuck",
+    details: "The exit code is 0 whether or not a problem is found.",
+    examples: &[("explain deployment/web", "Find out why a rollout does not finish")],
+    flags: &[CONNECTION, &[text("output", 'o', "Format: json")]],
+    operands: Operands::AtLeast(1),
+    run: |(), flags| crate::run(flags, explain),
+    ..Action::DEFAULT
+};
+
+async fn describe(session: Session) -> Result<()> {
+    let objects = session.objects().await?;
+    if objects.is_empty() {
+        get::report_none(&session, true);
+    }
+    for (index, (target, mut object)) in objects.into_iter().enumerate() {
+        let query = Query {
+            namespace: object.namespace().into(),
+            ..Query::with_fields(format!("involvedObject.uid={}", object.uid()))
+        };
+        let mut events = session.client.list(&Resource::EVENTS, &query).await.unwrap_or_default();
+        events.sort_by_key(Object::revision);
+        object["metadata"].as_object_mut().map(|own| own.remove("managedFields"));
+        // The annotation repeats the manifest, and so a Secret's values.
+        object["metadata"]
+            .get_mut("annotations")
+            .and_then(Value::as_object_mut)
+            .map(|own| own.remove("kubectl.kubernetes.io/last-applied-configuration"));
+        if target.resource == Resource::SECRETS {
+            for value in
+                object["data"].as_object_mut().into_iter().flat_map(|data| data.values_mut())
+            {
+                *value =
+                    format!("{} bytes", value.text().trim_end_matches('=').len() * 3 / 4).into();
+            }
+        }
+        let row = |event: &Value| {
+            let age = isopod_kube_kinds::age(
+                event
+                    .get("lastTimestamp")
+                    .filter(|own| own.is_string())
+                    .unwrap_or(&event["eventTime"]),
+                Timestamp::now().seconds(),
+            );
+            let message = event["message"].text().replace(['\n', '\t'], " ");
+            format!(
+                "  {}\t{}\t{age}\t{}\t{}",
+                event["type"].text(),
+                event["reason"].text(),
+                event["reportingComponent"].text(),
+                sanitize(&message)
+            )
+        };
+        let rows: Vec<String> = ["  Type\tReason\tAge\tFrom\tMessage".into()]
+            .into_iter()
+            .chain(events.iter().map(row))
+            .collect();
+        let events =
+            if events.is_empty() { "  <none>".into() } else { format!("\n{}", get::table(&rows)) };
+        say(format!(
+            "{}Name:  {}\n{}\nEvents:{events}",
+            if index > 0 { "\n\n" } else { "" },
+            object.name(),
+            get::encode(&object, "yaml")?
+        ))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn default_container(pod: &Value) -> &str {
+    pod.annotation("kubectl.kubernetes.io/default-container")
+        .unwrap_or(pod["spec"]["containers"][0]["name"].text())
+}
+
+/// Returns the object that `NAME` or `TYPE/NAME` names, and the best of its pods.
+pub(crate) async fn find_pod(session: &Session, operand: &str) -> Result<(Value, Value)> {
+    let (kind, name) = operand.split_once('/').unwrap_or(("pod", operand));
+    let found = session
+        .discovery
+        .resolve(kind)
+        .with_context(|| format!("the server doesn't have a resource type {kind:?}"))?;
+    let object =
+        session.client.get(&found.resource, &session.target(&found.resource, name).key).await?;
+    if found.resource == Resource::PODS {
+        return Ok((object.clone(), object));
+    }
+    let selector =
+        object["spec"].get("selector").with_context(|| format!("{operand} selects no pods"))?;
+    let plain = serde_json::json!({"matchLabels": selector});
+    let labels = LabelSelector::from_json(if found.resource.group().is_empty() {
+        &plain
+    } else {
+        selector
+    })?
+    .to_string();
+    let pods = session
+        .client
+        .list(&Resource::PODS, &Query { labels, ..Query::in_namespace(&session.namespace) })
+        .await?;
+    let best =
+        pods.into_iter().max_by_key(|pod| (!pod.is_terminating(), pod.is_condition_true("Ready")));
+    Ok((object, best.with_context(|| format!("{operand} has no pods"))?))
+}
+
+async fn logs(session: Session) -> Result<()> {
+    let flags = &session.flags;
+    let pods = match flags.operands.first() {
+        None if flags.given("selector") => {
+            session.client.list(&Resource::PODS, &session.query()).await?
+        }
+        operand => vec![
+            find_pod(&session, operand.context("expected POD, TYPE/NAME or a selector")?).await?.1,
+        ],
+    };
+    let mut query = format!(
+        "follow={}&previous={}&timestamps={}",
+        flags.on("follow"),
+        flags.on("previous"),
+        flags.on("timestamps")
+    );
+    if let Some(lines) = flags
+        .get("tail")
+        .or(flags.operands.is_empty().then_some("10"))
+        .filter(|lines| *lines != "-1")
+    {
+        query += &format!("&tailLines={}", isopod_http::encode(lines));
+    }
+    if let Some(since) = flags.get("since") {
+        query += &format!("&sinceSeconds={}", parse_duration(since)?.as_secs().max(1));
+    }
+    let print = async |pod: &Value| -> Result<()> {
+        let given = flags.get("container").or(flags.operands.get(1).map(String::as_str));
+        let container = given.unwrap_or(default_container(pod));
+        let path = format!(
+            "{}/log?{query}&container={}",
+            Resource::PODS.path(&pod.key()),
+            isopod_http::encode(container)
+        );
+        let mut body = session
+            .client
+            .request(Method::GET, &path, Default::default(), bytes::Bytes::new())
+            .await?
+            .into_body();
+        while let Some(chunk) = body.chunk().await? {
+            stdout().write_all(&chunk)?;
+            stdout().flush()?;
+        }
+        Ok(())
+    };
+    let mut failures = Failures::default();
+    for batch in pods.chunks(if flags.on("follow") { pods.len().max(1) } else { 1 }) {
+        futures_util::future::join_all(batch.iter().map(&print))
+            .await
+            .into_iter()
+            .for_each(|result| failures.note(result));
+    }
+    failures.finish()
+}
+
+async fn explain(session: Session) -> Result<()> {
+    let (objects, mut snapshot) = (session.objects().await?, Snapshot::default());
+    for resource in KINDS.into_iter().filter_map(|(version, kind)| Resource::of_kind(version, kind))
+    {
+        match session.client.list(&resource, &session.query()).await {
+            Err(error) if error.code() == 403 => {
+                crate::notice(format!("Warning: the answer may be incomplete: {error}"))
+            }
+            listed => snapshot.0.extend(listed?),
+        }
+    }
+    match session.flags.get("output") {
+        Some("json") => {
+            return Ok(print_json(
+                &objects
+                    .iter()
+                    .flat_map(|(_, object)| snapshot.diagnose(object))
+                    .collect::<Vec<_>>(),
+            )?);
+        }
+        Some(other) => anyhow::bail!("invalid output {other:?}: expected json"),
+        None => {}
+    }
+    for (target, object) in objects {
+        let findings = snapshot.diagnose(&object);
+        if findings.is_empty() {
+            say(format!("{target}: no problem found"))?;
+        }
+        for finding in findings {
+            say(format!(
+                "{}: {}\n  {}",
+                finding.object,
+                sanitize(&finding.problem),
+                finding.advice
+            ))?;
+        }
+    }
+    Ok(())
+}
