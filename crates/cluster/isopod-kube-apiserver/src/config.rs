@@ -46,6 +46,10 @@ pub struct Config {
     pub front_proxy: Option<FrontProxy>,
     /// The certificate and the key, in PEM, that this server presents to extension servers.
     pub proxy_client: Option<(PathBuf, PathBuf)>,
+    /// The certificate and the key, in PEM, that this server presents to kubelets.
+    pub kubelet_client: Option<(PathBuf, PathBuf)>,
+    /// The CA of kubelets' certificates, in PEM. Without it they are not verified.
+    pub kubelet_ca: Option<String>,
     /// The audit log.
     pub audit: Option<crate::Audit>,
 }
@@ -71,6 +75,8 @@ impl Default for Config {
             oidc: None,
             front_proxy: None,
             proxy_client: None,
+            kubelet_client: None,
+            kubelet_ca: None,
             audit: None,
         }
     }

@@ -23,6 +23,7 @@ mod audit;
 mod bootstrap;
 mod call;
 mod config;
+mod connect;
 mod cork;
 mod custom;
 mod decode;

@@ -37,7 +37,11 @@ pub(crate) struct Target {
 impl Target {
     pub(crate) fn new(url: &str, tls: ClientConfig) -> Outcome<Self> {
         let url = Url::parse(url)?;
-        Ok(Self { address: (bare_host(&url), url.port().unwrap_or(443)), url, tls: tls.into() })
+        Ok(Self {
+            address: (bare_host(&url), url.port_or_known_default().unwrap_or(443)),
+            url,
+            tls: tls.into(),
+        })
     }
 
     /// Sends a request on a new HTTP/1.1 connection, which may be upgraded.
@@ -55,9 +59,12 @@ impl Target {
         let stream =
             stream.map_err(|error| format!("{} \"{}\": {error}", request.method(), self.url))?;
         stream.set_nodelay(true)?;
-        let name = ServerName::try_from(bare_host(&self.url))?;
-        let stream =
-            tokio_rustls::TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await?;
+        let mut stream: isopod_streams::Connection = Box::new(stream);
+        if self.url.scheme() != "http" {
+            let name = ServerName::try_from(bare_host(&self.url))?;
+            let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
+            stream = Box::new(connector.connect(name, stream).await?);
+        }
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         // The task ends when the response, or this future, is dropped.

@@ -203,6 +203,11 @@ impl Server {
         {
             return Err(ApiError::method_not_allowed());
         }
+        if crate::connect::handles(&info.subresource) {
+            let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
+            let body = read(&mut exchange.body).await?;
+            return Box::pin(self.connect(&call, &exchange.info, &exchange.parts, body)).await;
+        }
         let encoder =
             Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), &info.query)?;
         let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;

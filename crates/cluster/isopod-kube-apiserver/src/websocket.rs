@@ -1,4 +1,4 @@
-//! Watches over WebSocket: each event is one message.
+//! Watches and logs over WebSocket: each event, or piece of a log, is one message.
 
 use bytes::{Buf, Bytes};
 use futures_util::{SinkExt, StreamExt};
@@ -18,6 +18,19 @@ const MESSAGE_BYTES_MAX: usize = 4096;
 
 /// Moves a watch's stream to a WebSocket, if the request is an opening handshake.
 pub(crate) fn upgrade_watch(parts: &Parts, watch: Response) -> Response {
+    let is_text = header(watch.headers(), "content-type") == JSON;
+    upgrade(parts, watch, if is_text { next_line } else { next_framed })
+}
+
+/// Moves a log's stream to a WebSocket, if the request is an opening handshake.
+pub(crate) fn upgrade_log(parts: &Parts, log: Response) -> Response {
+    upgrade(parts, log, |rest| (!rest.is_empty()).then(|| Message::Binary(std::mem::take(rest))))
+}
+
+/// Takes the first message from a chunk of a stream, which holds only whole ones.
+type Split = fn(&mut Bytes) -> Option<Message>;
+
+fn upgrade(parts: &Parts, watch: Response, split: Split) -> Response {
     let (Ok(key), Some(upgrade)) =
         (isopod_http::websocket::accept_key(&parts.headers), parts.extensions.get::<OnUpgrade>())
     else {
@@ -37,12 +50,11 @@ pub(crate) fn upgrade_watch(parts: &Parts, watch: Response) -> Response {
             response.headers_mut().insert(name, value);
         }
     }
-    tokio::spawn(relay(upgrade.clone(), watch));
+    tokio::spawn(relay(upgrade.clone(), watch, split));
     response
 }
 
-async fn relay(upgrade: OnUpgrade, mut watch: Response) -> Option<()> {
-    let is_text = header(watch.headers(), "content-type") == JSON;
+async fn relay(upgrade: OnUpgrade, mut watch: Response, split: Split) -> Option<()> {
     let limit = Some(MESSAGE_BYTES_MAX);
     let config = WebSocketConfig::default()
         .read_buffer_size(MESSAGE_BYTES_MAX)
@@ -65,19 +77,19 @@ async fn relay(upgrade: OnUpgrade, mut watch: Response) -> Option<()> {
         };
         let Some(Ok(frame)) = frame else { return socket.close(None).await.ok() };
         let mut events = frame.into_data().ok()?;
-        while let Some(message) = next_event(&mut events, is_text) {
+        while let Some(message) = split(&mut events) {
             socket.feed(message).await.ok()?;
         }
         socket.flush().await.ok()?;
     }
 }
 
-/// Takes the first event from a chunk of a watch, which holds only whole ones.
-fn next_event(events: &mut Bytes, is_text: bool) -> Option<Message> {
-    if is_text {
-        let end = events.iter().position(|byte| *byte == b'\n')?;
-        return Some(Message::Text(events.split_to(end + 1).try_into().ok()?));
-    }
+fn next_line(events: &mut Bytes) -> Option<Message> {
+    let end = events.iter().position(|byte| *byte == b'\n')?;
+    Some(Message::Text(events.split_to(end + 1).try_into().ok()?))
+}
+
+fn next_framed(events: &mut Bytes) -> Option<Message> {
     let length = events.try_get_u32().ok()?;
     Some(Message::Binary(events.split_to(length as usize)))
 }

@@ -39,6 +39,9 @@ pub(crate) const FLAGS: &[Flag] = &[
     list("oidc-username-claim", ' ', "Claim with the user's name").named("string").default("sub"),
     list("oidc-username-prefix", ' ', "Text put before that name; - for none (default: ISSUER#)")
         .named("string"),
+    list("kubelet-certificate-authority", ' ', "CA of kubelets' certificates").named("file"),
+    list("kubelet-client-certificate", ' ', "Client certificate for kubelets").named("file"),
+    list("kubelet-client-key", ' ', "Key of --kubelet-client-certificate").named("file"),
     list("proxy-client-cert-file", ' ', "Client certificate for extension API servers")
         .named("file"),
     list("proxy-client-key-file", ' ', "Key of --proxy-client-cert-file").named("file"),
@@ -85,6 +88,9 @@ impl AccessFlags {
         let defaults = [
             (BOOTSTRAP_TOKENS, "true".into()),
             ("enable-admission-plugins", "NodeRestriction".into()),
+            ("kubelet-certificate-authority", pki.path("ca.crt").display().to_string()),
+            ("kubelet-client-certificate", pki.path("kubelet-client.crt").display().to_string()),
+            ("kubelet-client-key", pki.path("kubelet-client.key").display().to_string()),
             ("proxy-client-cert-file", file("client.crt")),
             ("proxy-client-key-file", file("client.key")),
             ("requestheader-client-ca-file", file("ca.crt")),
@@ -114,6 +120,9 @@ impl AccessFlags {
         let files = self.pair("proxy-client-cert-file", "proxy-client-key-file")?;
         config.proxy_client =
             files.map(|(certificate, key)| (PathBuf::from(certificate), PathBuf::from(key)));
+        let files = self.pair("kubelet-client-certificate", "kubelet-client-key")?;
+        config.kubelet_client = files.map(|(certificate, key)| (certificate.into(), key.into()));
+        config.kubelet_ca = self.certificates("kubelet-certificate-authority")?;
         config.front_proxy =
             self.certificates("requestheader-client-ca-file")?.map(|ca| FrontProxy {
                 ca,

@@ -10,7 +10,9 @@ mod resources;
 mod runtime;
 mod sandboxes;
 mod service;
+mod sessions;
 mod stats;
+mod streaming;
 
 use std::io;
 use std::os::fd::AsRawFd;

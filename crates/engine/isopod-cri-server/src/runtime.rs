@@ -5,6 +5,7 @@ use isopod_cri::v1::runtime_service_server::RuntimeService;
 use isopod_cri::v1::*;
 use isopod_cri::{CLUSTER_CIDR_KEY, Request, Response, Status, async_trait};
 use isopod_network::Subnet;
+use isopod_streams::ProcessOptions;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 
@@ -250,6 +251,28 @@ impl RuntimeService for Service {
 
     async fn exec_sync(&self, request: Request<ExecSyncRequest>) -> Reply<ExecSyncResponse> {
         finish(self.clone().run_command(request.into_inner())).await.map(Response::new)
+    }
+
+    async fn exec(&self, request: Request<ExecRequest>) -> Reply<ExecResponse> {
+        let ExecRequest { container_id, cmd, tty, stdin, stdout, stderr } = request.into_inner();
+        let options = ProcessOptions { stdin, stdout, stderr, tty };
+        let url = self.offer_process(&container_id, Some(cmd), options).await?;
+        Ok(Response::new(ExecResponse { url }))
+    }
+
+    async fn attach(&self, request: Request<AttachRequest>) -> Reply<AttachResponse> {
+        let AttachRequest { container_id, tty, stdin, stdout, stderr } = request.into_inner();
+        let options = ProcessOptions { stdin, stdout, stderr, tty };
+        let url = self.offer_process(&container_id, None, options).await?;
+        Ok(Response::new(AttachResponse { url }))
+    }
+
+    async fn port_forward(
+        &self,
+        request: Request<PortForwardRequest>,
+    ) -> Reply<PortForwardResponse> {
+        let url = self.offer_ports(request.into_inner()).await?;
+        Ok(Response::new(PortForwardResponse { url }))
     }
 
     async fn container_stats(

@@ -17,6 +17,7 @@ pub(crate) struct Service {
     pub(crate) engine: Arc<Engine>,
     pub(crate) pods: Arc<Pods>,
     pub(crate) samples: Arc<Mutex<HashMap<String, crate::stats::Sample>>>,
+    pub(crate) streaming: Arc<crate::streaming::Streaming>,
     locks: Arc<Mutex<HashMap<String, Weak<RwLock<()>>>>>,
 }
 
@@ -24,7 +25,13 @@ impl Service {
     pub(crate) async fn open(engine: Arc<Engine>) -> Result<Self> {
         let shared = Arc::clone(&engine);
         let pods = Arc::new(blocking(move || Pods::open(shared)).await?);
-        Ok(Self { engine, pods, samples: Arc::default(), locks: Arc::default() })
+        Ok(Self {
+            engine,
+            pods,
+            samples: Arc::default(),
+            streaming: Arc::default(),
+            locks: Arc::default(),
+        })
     }
 
     /// Returns a sandbox's lock. Creating and starting containers share it; stopping and removing

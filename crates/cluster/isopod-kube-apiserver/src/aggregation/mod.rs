@@ -108,25 +108,11 @@ impl Server {
             request = request.header(name, value);
         }
         let request = identify(request, user).body(Full::new(body))?;
-        let mut response = self.extension_target(spec)?.send(request).await?;
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let client =
-                parts.extensions.get::<OnUpgrade>().cloned().ok_or("unexpected upgrade")?;
-            tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
-        } else {
-            for name in ["connection", "keep-alive", "transfer-encoding"] {
-                response.headers_mut().remove(name);
-            }
-        }
-        Ok(response.map(|body| {
-            let frames =
-                BodyStream::new(body).scan((), |(), frame| std::future::ready(frame.ok().map(Ok)));
-            StreamBody::new(frames).boxed_unsync()
-        }))
+        pass_on(self.extension_target(spec)?.send(request).await?, parts)
     }
 
     /// Whether a header carries credentials or an identity, or concerns only this connection.
-    fn is_private(&self, name: &HeaderName) -> bool {
+    pub(crate) fn is_private(&self, name: &HeaderName) -> bool {
         let name = name.as_str();
         matches!(name, "authorization" | "host" | "content-length" | "transfer-encoding" | "expect")
             || name.starts_with("impersonate-")
@@ -145,6 +131,26 @@ impl Server {
         };
         self.service_target(&spec["service"], tls)
     }
+}
+
+/// Streams another server's answer to the client, and splices the connections after an upgrade.
+pub(crate) fn pass_on(
+    mut response: http::Response<hyper::body::Incoming>,
+    parts: &Parts,
+) -> Outcome<Response> {
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        let client = parts.extensions.get::<OnUpgrade>().cloned().ok_or("unexpected upgrade")?;
+        tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
+    } else {
+        for name in ["connection", "keep-alive", "transfer-encoding"] {
+            response.headers_mut().remove(name);
+        }
+    }
+    Ok(response.map(|body| {
+        let frames =
+            BodyStream::new(body).scan((), |(), frame| std::future::ready(frame.ok().map(Ok)));
+        StreamBody::new(frames).boxed_unsync()
+    }))
 }
 
 /// Adds the headers of request-header authentication.

@@ -42,9 +42,6 @@ impl Server {
             call.warnings.add(warning);
         }
         Ok(match (info.verb, call.subresource.as_str()) {
-            (_, stream @ ("attach" | "exec" | "log" | "portforward" | "proxy")) => {
-                return Err(ApiError::not_implemented(&format!("the {stream} subresource")));
-            }
             ("list", _) => self.list(&call, query, &encoder).await?,
             ("watch", _) => self.watch(&call, query, encoder).await?,
             ("get", subresource) => {

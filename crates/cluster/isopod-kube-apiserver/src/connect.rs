@@ -1,0 +1,111 @@
+//! The subresources that lead to a node or a pod: `log`, `exec`, `attach`, `portforward` and `proxy`.
+//!
+//! Upgraded connections are spliced, so the client and the container runtime agree on the protocol.
+//! If a runtime refuses WebSocket, kubectl falls back to SPDY.
+
+mod pods;
+mod proxy;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http_body_util::Full;
+use serde_json::Value;
+
+use crate::access::{TOKEN_PROTOCOL, items, string};
+use crate::aggregation::pass_on;
+use crate::call::Call;
+use crate::encode::Response;
+use crate::outbound::{Outcome, Target, roots};
+use crate::request::RequestInfo;
+use crate::{ApiError, Result, Server};
+
+const KUBELET_PORT: u64 = 10250;
+
+/// Returns whether this module serves a subresource.
+pub(crate) fn handles(subresource: &str) -> bool {
+    matches!(subresource, "log" | "exec" | "attach" | "portforward" | "proxy")
+}
+
+impl Server {
+    pub(crate) async fn connect(
+        &self,
+        call: &Call,
+        info: &RequestInfo,
+        parts: &Parts,
+        body: Bytes,
+    ) -> Result<Response> {
+        self.admit_connection(call, &info.query).await?;
+        match call.subresource.as_str() {
+            "proxy" => self.proxy(call, parts, body).await,
+            _ => self.connect_to_pod(call, &info.query, parts).await,
+        }
+    }
+
+    fn stored(&self, kind: &str, namespace: &str, name: &str) -> Result<Value> {
+        let served = self.registry.builtin(kind);
+        let object = self.storage.get(&served.key(namespace, name));
+        Ok(object.ok_or_else(|| ApiError::not_found("", &served.plural, name))?.value().clone())
+    }
+
+    /// Returns the kubelet API of a node. Without a CA for kubelets their certificates are not
+    /// verified, as in kube-apiserver.
+    fn kubelet(&self, node: &Value) -> Result<Target> {
+        let port = kubelet_port(node);
+        let url = origin("https", node_address(node)?, port);
+        let target = || -> Outcome<Target> {
+            let files = self.config.kubelet_client.as_ref();
+            let identity = files
+                .map(|(certificate, key)| isopod_tls::read_identity(certificate, key))
+                .transpose()?;
+            let tls = match &self.config.kubelet_ca {
+                Some(ca) => isopod_tls::client(roots(ca.as_bytes())?, identity)?,
+                None => isopod_tls::client_of_any(identity)?,
+            };
+            Target::new(&url, tls)
+        };
+        target().map_err(ApiError::internal)
+    }
+
+    /// Repeats a client's request at `path`, without its credentials.
+    async fn repeat(
+        &self,
+        target: &Target,
+        path: &str,
+        parts: &Parts,
+        body: Bytes,
+    ) -> Outcome<Response> {
+        let mut request = http::Request::builder().method(&parts.method).uri(path);
+        for (name, value) in parts.headers.iter().filter(|(name, _)| !self.is_private(name)) {
+            if name != "sec-websocket-protocol" {
+                request = request.header(name, value);
+                continue;
+            }
+            let offered = value.to_str()?.split(',').map(str::trim);
+            let offered: Vec<_> = offered.filter(|one| !one.starts_with(TOKEN_PROTOCOL)).collect();
+            request = request.header(name, offered.join(", "));
+        }
+        pass_on(target.send(request.body(Full::new(body))?).await?, parts)
+    }
+}
+
+fn kubelet_port(node: &Value) -> u64 {
+    let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64();
+    port.filter(|&port| port != 0).unwrap_or(KUBELET_PORT)
+}
+
+/// Prefers addresses to names, as kubeadm and k3s do.
+fn node_address(node: &Value) -> Result<&str> {
+    let addresses = items(&node["status"]["addresses"]);
+    let mut kinds =
+        ["InternalIP", "ExternalIP", "Hostname", "InternalDNS", "ExternalDNS"].into_iter();
+    let found = kinds.find_map(|kind| addresses.iter().find(|address| address["type"] == kind));
+    Ok(string(&found.ok_or_else(|| ApiError::internal("no preferred addresses found"))?["address"]))
+}
+
+fn origin(scheme: &str, host: &str, port: u64) -> String {
+    if host.contains(':') {
+        format!("{scheme}://[{host}]:{port}")
+    } else {
+        format!("{scheme}://{host}:{port}")
+    }
+}
