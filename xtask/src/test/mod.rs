@@ -137,7 +137,7 @@ fn build(
 fn install_binaries(artifacts: &[Artifact], directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
     let mut variables = Vec::new();
-    for name in ["isopod", "isobox", "isopod-init"] {
+    for name in ["isopod", "isobox", "isopod-init", "isopod-runtime"] {
         let variable = format!("{}_BIN", name.to_uppercase().replace('-', "_"));
         let built = artifacts.iter().find(|artifact| !artifact.is_test && artifact.name == name);
         if let Some(built) = built.filter(|_| std::env::var_os(&variable).is_none()) {

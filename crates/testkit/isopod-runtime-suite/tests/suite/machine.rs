@@ -1,6 +1,6 @@
 //! The same on a machine with cgroup v2, which this one need not have.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use isopod_testkit::vm::{Job, Vm};
@@ -79,5 +79,8 @@ fn runc_passes_with_cgroup_v2() {
 fn isopod_passes_with_cgroup_v2() {
     let name = "suite on isopod with cgroup v2";
     let (path, _dir) = isopod::runtime();
-    in_a_machine(name, &path, FILTERS, None);
+    // An initramfs cannot be mounted read-only, so the runtime copies its own file at every start.
+    // The binary that holds only the runtime is a tenth of the size.
+    let alone = std::env::var_os("ISOPOD_RUNTIME_BIN").map(PathBuf::from);
+    in_a_machine(name, &alone.unwrap_or(path), FILTERS, None);
 }
