@@ -75,7 +75,11 @@ impl Suite<'_> {
             .env("no_proxy", "*")
             .env("NO_PROXY", "*");
         let output = Limited::seconds(1200).output(&mut command);
-        Limited::seconds(30).until("the cgroups' removal", || remove_cgroups(&cgroup))?;
+        // A confined kubelet nests its groups deeper than `remove_cgroups` looks.
+        let mut deep = Command::new("find");
+        deep.args(["/sys/fs/cgroup", "-type", "d", "-path", &format!("*/{cgroup}/*"), "-delete"]);
+        let is_removed = || deep.output().is_ok() && remove_cgroups(&cgroup);
+        Limited::seconds(30).until("the cgroups' removal", is_removed)?;
         let output = output?;
         ensure!(
             output.status.success(),
