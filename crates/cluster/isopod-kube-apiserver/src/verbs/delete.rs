@@ -121,9 +121,12 @@ impl Server {
         options: &DeleteOptions,
         needs_admission: bool,
     ) -> Result<(Arc<Object>, bool)> {
-        let key = call.key();
+        let (key, mut last_marked) = (call.key(), None);
         loop {
-            let mut stored = self.load(call).await?.ok_or_else(|| call.not_found())?;
+            let Some(mut stored) = self.load(call).await? else {
+                // A kubelet that saw the mark may have finished the deletion first.
+                return last_marked.map(|marked| (marked, true)).ok_or_else(|| call.not_found());
+            };
             let old = call.served.view(&stored);
             options.check_preconditions(call, &old)?;
             if needs_admission {
@@ -139,6 +142,7 @@ impl Server {
                     else {
                         continue;
                     };
+                    last_marked = Some(Arc::clone(&saved));
                     stored = saved;
                 }
                 if stays {
