@@ -5,8 +5,7 @@ use serde_json::Value;
 /// Paths below a pod's spec. `*` stands for each element of a list.
 const POD: &str = "hostnameOverride volumes.*.projected.sources.*.clusterTrustBundle volumes.*.projected.sources.*.podCertificate";
 const CONTAINER: &str = "restartPolicyRules lifecycle.stopSignal env.*.valueFrom.fileKeyRef";
-const DEVICE_CLAIM: &str = "requests.*.exactly.capacity requests.*.exactly.tolerations requests.*.firstAvailable.*.capacity \
-    requests.*.firstAvailable.*.tolerations constraints.*.distinctAttribute";
+const DEVICE_CLAIM: &str = "requests.*.exactly.capacity requests.*.firstAvailable.*.capacity constraints.*.distinctAttribute";
 
 pub(crate) fn drop_disabled(kind: &str, object: &mut Value) {
     let (pointer, paths) = match kind {

@@ -7,7 +7,7 @@ use std::process::Command;
 use isopod_http::blocking::Client;
 use isopod_kube_kinds::Resource;
 use isopod_testkit::{Limited, ProcessGuard, TempDir, isopod, temp_dir};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::script::{Request, Server, Written};
 
@@ -85,10 +85,12 @@ impl Live {
         accept: &str,
         body: &str,
     ) -> Result<isopod_http::blocking::Response, Box<dyn std::error::Error>> {
+        // A patch's method is followed by its type: `PATCH merge-patch+json`.
+        let (method, media_type) = method.split_once(' ').unwrap_or((method, "json"));
         let request = isopod_http::Request::new(method.parse()?, &format!("{}{path}", self.url))?;
         let request = request
             .header("accept", &format!("application/json{accept}"))?
-            .header("content-type", "application/json")?;
+            .header("content-type", &format!("application/{media_type}"))?;
         Ok(self.client.send(request.body(body.to_owned()))?)
     }
 
@@ -164,6 +166,57 @@ impl Server for Live {
             Some("Status") => Err(vec![text(&answer["code"])]),
             _ => Ok(Written { object: answer, columns: Vec::new(), cells: Vec::new() }),
         }
+    }
+
+    fn verbs(&self, resource: &Resource, stored: &Value) -> String {
+        let (name, own) = (&stored["metadata"]["name"], url(resource, stored));
+        let selected =
+            format!("{}?fieldSelector=metadata.name%3D{}", collection(resource), text(name));
+        let (dry_run, labels) =
+            (format!("{own}?dryRun=All&fieldManager=verbs"), json!({"verb": "seen"}));
+        let patch = json!({"apiVersion": resource.api_version, "kind": resource.kind, "metadata": {"name": name, "labels": labels}});
+        let requests = [
+            ("GET", own.clone(), Value::Null),
+            ("GET", format!("{own}-absent"), Value::Null),
+            ("GET", selected.clone(), Value::Null),
+            (
+                "GET",
+                format!("{selected}&watch=true&resourceVersion=0&timeoutSeconds=60"),
+                Value::Null,
+            ),
+            ("PATCH merge-patch+json", dry_run.clone(), patch.clone()),
+            ("PATCH strategic-merge-patch+json", dry_run.clone(), patch.clone()),
+            (
+                "PATCH json-patch+json",
+                dry_run.clone(),
+                json!([{"op": "add", "path": "/metadata/labels", "value": labels}]),
+            ),
+            ("PATCH apply-patch+yaml", dry_run.clone(), patch),
+            ("DELETE", dry_run, Value::Null),
+            ("DELETE", format!("{selected}&dryRun=All"), Value::Null),
+        ];
+        let lines = requests.map(|(method, path, body)| {
+            let body = if body.is_null() { String::new() } else { body.to_string() };
+            let response = self.try_send(method, &path, "", &body).expect("an answer");
+            let code = response.status().as_u16();
+            let answer: Value = serde_json::Deserializer::from_reader(response)
+                .into_iter()
+                .next()
+                .expect("a value")
+                .expect("JSON");
+            let facts = [
+                "/kind",
+                "/reason",
+                "/type",
+                "/object/kind",
+                "/items/0/metadata/name",
+                "/metadata/labels/verb",
+            ];
+            let facts: Vec<_> =
+                facts.iter().filter_map(|pointer| answer.pointer(pointer)).map(text).collect();
+            format!("  {method} {code} {}", facts.join(" "))
+        });
+        lines.join("\n")
     }
 
     fn flags(&self, resource: &Resource, request: &Value, stored: &Value) -> [bool; 3] {

@@ -1,6 +1,7 @@
 //! The format of the cases, and of their answers.
 //!
 //! - `object API_VERSION KIND YAML` creates the object that the next lines start from.
+//!   Every other verb is then tried on it.
 //! - `create [POINTER] YAML` is a dry-run create of that request, with a merge patch at `POINTER`.
 //! - `update`, or the name of a subresource, is a dry-run PUT of the stored object, so patched.
 //! - `flags` tries the PUTs and the DELETE that the resource table's flags describe.
@@ -33,6 +34,10 @@ pub(crate) trait Server {
 
     /// Returns `create_on_update`, `unconditional_update` and `returns_deleted_object`.
     fn flags(&self, resource: &Resource, request: &Value, stored: &Value) -> [bool; 3];
+
+    /// Reads, lists, watches, patches, applies and deletes a stored object, without changing it.
+    /// Returns a line for each answer.
+    fn verbs(&self, resource: &Resource, stored: &Value) -> String;
 }
 
 /// Runs a script, and returns each request's id and answer.
@@ -75,6 +80,9 @@ pub(crate) fn run(script: &str, server: &dyn Server) -> Vec<(String, String)> {
             answers.push((id, describe(verb, &body, &result)));
             if !dry_run {
                 stored = result.map(|written| written.object).unwrap_or_default();
+                if !stored.is_null() {
+                    answers.push((format!("{title} verbs"), server.verbs(resource, &stored)));
+                }
             }
         }
     }
