@@ -90,7 +90,12 @@ impl Agent {
         });
         let (pods_changed, node_changed) = (agent.pods_changed.clone(), agent.node_changed.clone());
         agent.pods.on_change(move |_| pods_changed.notify_one());
-        agent.nodes.on_change(move |_| node_changed.notify_one());
+        let pods_changed = agent.pods_changed.clone();
+        agent.nodes.on_change(move |_| {
+            node_changed.notify_one();
+            // Mirror pods wait for the Node, their owner.
+            pods_changed.notify_one();
+        });
         Ok(agent)
     }
 

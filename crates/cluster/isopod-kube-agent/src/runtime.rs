@@ -172,7 +172,8 @@ async fn forward_events(agent: &Agent, interval: &watch::Sender<Duration>) -> St
         Err(status) => return status,
     };
     interval.send_replace(RELIST_INTERVAL);
-    // Events may have been missed while the stream was down.
+    // The runtime may have restarted, and events may have been missed.
+    agent.node_changed.notify_one();
     agent.all_workers().iter().for_each(|worker| worker.invalidate());
     loop {
         let event = match events.message().await {

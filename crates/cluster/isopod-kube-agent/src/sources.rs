@@ -44,8 +44,9 @@ pub(crate) async fn read(
 ) -> Result<Option<BTreeMap<String, Vec<u8>>>, String> {
     let key = Key::new(worker.pod().namespace(), name);
     let informer = subscribe(worker, (kind, key.clone()));
+    let is_synced = informer.is_synced();
     let object = match informer.get(&key) {
-        None if !informer.is_synced() => {
+        None if !is_synced => {
             worker.agent.client.find(&resource(kind), &key).await.map_err(describe)?.map(Arc::new)
         }
         cached => cached,

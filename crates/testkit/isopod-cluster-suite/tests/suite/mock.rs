@@ -1,0 +1,101 @@
+//! A CSI driver with its registrar, and a gRPC health service.
+
+use std::convert::Infallible;
+use std::fs;
+use std::io::Write;
+
+use anyhow::Result;
+use bytes::Bytes;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use isopod_kube_volumes::csi::messages::*;
+use prost::Message;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, UnixListener};
+
+const REGISTRY: &str = "/var/lib/kubelet/plugins_registry";
+
+/// Serves until the process ends.
+pub(crate) fn serve() {
+    listen().expect("the mock servers run");
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn listen() -> Result<()> {
+    fs::create_dir_all(REGISTRY)?;
+    let driver = UnixListener::bind(format!("{REGISTRY}/mock.sock"))?;
+    let health = TcpListener::bind("192.0.2.1:50051").await?;
+    loop {
+        tokio::select! {
+            accepted = driver.accept() => connection(accepted?.0),
+            accepted = health.accept() => connection(accepted?.0),
+        }
+    }
+}
+
+fn connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
+    let service = hyper::service::service_fn(|request: http::Request<Incoming>| async {
+        let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
+        let body = request.into_body().collect().await?.to_bytes();
+        let message = answer(&method, &body[5..])?;
+        let data = [&[0][..], &u32::try_from(message.len())?.to_be_bytes(), &message].concat();
+        let trailers = http::HeaderMap::from_iter([("grpc-status".parse()?, 0.into())]);
+        let frames =
+            [Frame::data(Bytes::from(data)), Frame::trailers(trailers)].map(Ok::<_, Infallible>);
+        let response = http::Response::builder().header("content-type", "application/grpc");
+        anyhow::Ok(response.body(StreamBody::new(futures_util::stream::iter(frames)))?)
+    });
+    let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
+}
+
+/// A published volume is a directory with the pod's name in a file. Volume calls are logged.
+fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
+    let id = match method {
+        // The empty service is serving, and any other is not.
+        "Check" => {
+            return Ok(Enumerated { value: if request.is_empty() { 1 } else { 2 } }.encode_to_vec());
+        }
+        "GetInfo" => {
+            let (kind, name) = ("CSIPlugin".into(), "mock.test".into());
+            return Ok(PluginInfo {
+                kind,
+                name,
+                endpoint: String::new(),
+                supported_versions: vec!["1.0.0".into()],
+            }
+            .encode_to_vec());
+        }
+        "NodeGetInfo" => {
+            return Ok(
+                NodeInfo { node_id: "mock-node".into(), ..NodeInfo::default() }.encode_to_vec()
+            );
+        }
+        "NodeGetCapabilities" => {
+            let stages = NodeCapability { rpc: Some(Enumerated { value: 1 }) };
+            return Ok(NodeCapabilities { capabilities: vec![stages] }.encode_to_vec());
+        }
+        "NodeStageVolume" => NodeStageVolume::decode(request)?.volume_id,
+        "NodePublishVolume" => {
+            let request = NodePublishVolume::decode(request)?;
+            fs::create_dir_all(&request.target_path)?;
+            fs::write(
+                format!("{}/pod", request.target_path),
+                &request.volume_context["csi.storage.k8s.io/pod.name"],
+            )?;
+            request.volume_id
+        }
+        "NodeUnpublishVolume" | "NodeUnstageVolume" => {
+            let request = VolumeAtPath::decode(request)?;
+            fs::remove_dir_all(&request.path).ok();
+            request.volume_id
+        }
+        _ => return Ok(Vec::new()),
+    };
+    writeln!(
+        fs::File::options().create(true).append(true).open("/run/csi-calls")?,
+        "{method} {id}"
+    )?;
+    Ok(Vec::new())
+}
