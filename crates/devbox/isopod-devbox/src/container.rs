@@ -58,6 +58,8 @@ pub(crate) fn create(machine: &Machine<'_>) -> Result<()> {
             .flatten()
             .map(|(name, value)| format!("--env={name}={}", text(value).unwrap_or_default())),
     );
+    let ssh_port = machine.config.ssh("guest_port").as_u64().unwrap_or(22);
+    flags.extend(settings.text("has_ssh").map(|_| format!("--publish=127.0.0.1::{ssh_port}")));
     for forward in crate::network::forwards(machine)? {
         let protocol = if forward.protocol == isopod_vm::Protocol::Udp { "udp" } else { "tcp" };
         flags.push(format!("--publish={}:{}/{protocol}", forward.host, forward.guest_port));

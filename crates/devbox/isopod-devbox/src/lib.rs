@@ -44,6 +44,12 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     let global: Vec<_> = words.extract_if(..end, is_global).collect();
     ui::MACHINE_READABLE
         .store(global.iter().any(|word| word == "--machine-readable"), Ordering::Relaxed);
+    if matches!(words.as_slice(), [word] if ["--version", "-v", "version"].contains(&word.as_str()))
+    {
+        // Tools parse this line to learn which commands they may use.
+        ui::print(concat!("Vagrant 2.4.9 (isopod devbox ", env!("CARGO_PKG_VERSION"), ")"));
+        return 0;
+    }
     let commands = commands::all();
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),

@@ -70,6 +70,8 @@ pub(crate) fn forwards(machine: &Machine<'_>) -> Result<Vec<Forward>> {
         .networks
         .iter()
         .filter(|it| it.kind == "forwarded_port" && it.options["disabled"] != true);
+    // The engine chooses a container's SSH port.
+    let ports = ports.filter(|it| !machine.is_container() || it.options["id"] != "ssh");
     for options in ports.map(|network| &network.options) {
         let port = |name: &str| options[name].as_u64().unwrap_or(0) as u16;
         let address = text(&options["host_ip"])

@@ -108,8 +108,19 @@ pub(crate) fn create(machine: &Machine<'_>, source: &InstalledBox) -> Result<()>
                 .arg(bytes(size)?),
         )?;
     }
-    for (index, options) in extra.iter().enumerate() {
-        create(&[&format!("disk{}.qcow2", index + 1), &bytes(&options["size"])?])?;
+    let mut sizes = extra.iter().map(|it| bytes(&it["size"])).collect::<Result<Vec<_>>>()?;
+    for words in config.provider.calls.iter().filter_map(|call| call.1.last()).map(texts) {
+        if words.first().is_some_and(|verb| verb == "createhd" || verb == "createmedium") {
+            sizes.extend(
+                words
+                    .windows(2)
+                    .find(|pair| pair[0] == "--size")
+                    .map(|pair| format!("{}M", pair[1])),
+            );
+        }
+    }
+    for (index, size) in sizes.iter().enumerate() {
+        create(&[&format!("disk{}.qcow2", index + 1), size])?;
     }
     host::write(&machine.directory.join("id"), &isopod_base::id::full()[..32])
 }
@@ -204,7 +215,7 @@ fn hardware(machine: &Machine<'_>) -> Result<isopod_vm::Machine> {
         vm.kernel = Some(Kernel { image: base.join("kernel"), initrd, cmdline });
     } else {
         if metadata["provider"] == "virtualbox" && architecture == Architecture::X86_64 {
-            first.bus = DiskBus::Sata;
+            vm.disks.iter_mut().take(6).for_each(|disk| disk.bus = DiskBus::Sata);
         }
         if asks_for_uefi
             || architecture == Architecture::Aarch64

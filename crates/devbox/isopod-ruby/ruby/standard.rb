@@ -158,7 +158,10 @@ class Time
   def -(other) = @to_f - other.to_f
   def strftime(format) = System.execute(['date', *@zone, '-d', "@#{to_i}", "+#{format}"], 'capture')[0].chomp
   def to_s = strftime('%F %T %z')
-  def year = strftime('%Y').to_i
+  def zone = strftime('%Z')
+  def utc_offset = strftime('%z').then { |zone| (zone[1, 2].to_i * 3600 + zone[3, 2].to_i * 60) * (zone[0] == '-' ? -1 : 1) }
+  alias gmt_offset utc_offset
+  { year: '%Y', month: '%m', day: '%d', hour: '%H', min: '%M', sec: '%S' }.each { |name, field| define_method(name) { strftime(field).to_i } }
 end
 
 class ERB

@@ -19,8 +19,9 @@ module Vagrant
 
     # `providers` are the names whose blocks apply, weakest first.
     def describe(files, box_files, name, providers)
-      definitions = machines(files).fetch(name)
-      own = ROOTS[[name]] ||= definitions.filter_map { |_, _, block| block && Root.new.tap(&block) }
+      # All `define` blocks run first, as in Vagrant: some files change the outer `config` in them.
+      all = machines(files).each { |other, parts| ROOTS[[other]] ||= parts.filter_map { |_, _, block| block && Root.new.tap(&block) } }
+      definitions, own = all.fetch(name), ROOTS[[name]]
       layers = (box_files + files).flat_map { |path| roots(path) } + own
       declared = layers.flat_map { |root| root.vm.__providers }
       provider = Settings.new

@@ -28,9 +28,18 @@ module Vagrant
 
   def self.version?(*constraints) = Gem::Requirement.new(*constraints).satisfied_by?(Gem::Version.new(VERSION))
   # Many files install or demand these unless they are reported as present.
-  def self.has_plugin?(name, *) = ENV.fetch('ISOPOD_DEVBOX_PLUGINS', 'vagrant-vbguest vagrant-hostmanager vagrant-hostsupdater vagrant-disksize').split.include?(name)
+  def self.installed_plugins = ENV.fetch('ISOPOD_DEVBOX_PLUGINS', 'vagrant-vbguest vagrant-hostmanager vagrant-hostsupdater vagrant-disksize').split
+  def self.has_plugin?(name, *) = installed_plugins.include?(name)
   def self.user_data_path = Pathname.new(File.expand_path(ENV['VAGRANT_HOME'] || '~/.vagrant.d'))
   def self.plugin(*) = System.fatal('plugins defined in a Vagrantfile are not supported')
+
+  module Plugin
+    module Manager
+      def self.instance = self
+      def self.installed_plugins = Vagrant.installed_plugins.to_h { |name| [name, {}] }
+      def self.install_plugin(name, *) = System.fatal("plugins cannot be installed: list #{name} in ISOPOD_DEVBOX_PLUGINS to run without it")
+    end
+  end
 
   module Errors
     class VagrantError < StandardError; end

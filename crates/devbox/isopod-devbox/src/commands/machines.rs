@@ -184,17 +184,6 @@ fn note_ignored(machine: &Machine<'_>) {
             .filter(|it| it["type"] == "action" || it["type"] == "hook")
             .map(|it| format!("the trigger on {}", it["command"])),
     );
-    let creates_disk = |arguments: &Vec<serde_json::Value>| {
-        arguments.last().is_some_and(|it| it[0] == "storageattach")
-    };
-    ignored.extend(
-        config
-            .provider
-            .calls
-            .iter()
-            .find(|call| creates_disk(&call.1))
-            .map(|_| "customize storageattach (use config.vm.disk)".to_owned()),
-    );
     if !ignored.is_empty() {
         ui::warn(&format!(
             "==> {}: These settings have no effect here: {}",

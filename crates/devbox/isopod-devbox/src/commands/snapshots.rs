@@ -11,6 +11,8 @@ use super::{Action, on_machines};
 use crate::project::{Machine, Project};
 use crate::{host, lifecycle, qemu, ui};
 
+const PUSHED: &str = "push_";
+
 const fn named(
     names: &'static [&'static str],
     summary: &'static str,
@@ -31,12 +33,26 @@ pub(super) const COMMANDS: &[Action] = &[
         with_machines(&flags, true, restore)
     }),
     named(&["snapshot delete"], "Delete a snapshot", |(), flags| {
-        with_machines(&flags, true, |machines, name| {
-            machines
-                .iter()
-                .try_for_each(|it| change(it, name, "blockdev-snapshot-delete-internal-sync", "-d"))
-        })
+        with_machines(&flags, true, delete)
     }),
+    on_machines(&["snapshot push"], "Save a snapshot on a stack", |(), mut flags| {
+        flags.operands.push(format!("{PUSHED}{}", isopod_base::times::Timestamp::now().nanos()));
+        with_machines(&flags, false, save)
+    }),
+    on_machines(
+        &["snapshot pop"],
+        "Restore and delete the last pushed snapshot",
+        |(), mut flags| {
+            let project = Project::load(None, true)?;
+            let created = project.select(&flags.operands)?.into_iter().find(|it| it.id().is_some());
+            let stack = created.as_ref().map(names).transpose()?.unwrap_or_default();
+            let last = stack.into_iter().rfind(|name| name.starts_with(PUSHED));
+            flags.operands.push(last.context("no snapshot was pushed")?);
+            with_machines(&flags, true, |machines, name| {
+                restore(machines, name).and_then(|()| delete(machines, name))
+            })
+        },
+    ),
     on_machines(&["snapshot list"], "List snapshots", |(), flags| {
         for machine in Project::load(None, true)?
             .select(&flags.operands)?
@@ -131,6 +147,12 @@ fn restore(machines: &[Machine<'_>], name: &str) -> Result<()> {
         offline(&disk, "-a", name)?;
     }
     machines.iter().try_for_each(lifecycle::boot)
+}
+
+fn delete(machines: &[Machine<'_>], name: &str) -> Result<()> {
+    machines
+        .iter()
+        .try_for_each(|it| change(it, name, "blockdev-snapshot-delete-internal-sync", "-d"))
 }
 
 /// Applies a QMP command to each disk of a running machine, or `qemu-img snapshot` otherwise.

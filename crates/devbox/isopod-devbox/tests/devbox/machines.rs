@@ -82,6 +82,7 @@ mod long {
     #[test]
     fn provisioners_triggers_and_packaging_after_a_killed_up() {
         let settings = r#"
+            c.vm.provider(:libvirt) { |v| v.storage :file, size: "8M" }
             c.vm.synced_folder "site", "/srv/site", type: "rsync", rsync__exclude: "secret"
             c.vm.provision "file", source: "site/page", destination: "~/dir/page"
             c.vm.provision "shell", path: "script.sh", args: ["a b", 2], env: { X: "y" }, privileged: false
@@ -102,6 +103,7 @@ mod long {
             project.ok(&["ssh", "-c", "cat log dir/page; ls /srv/site"]),
             "a b|2|y|vagrant\nplayed\npage\npage"
         );
+        assert!(project.path(".vagrant/machines/default/qemu/disk1.qcow2").exists());
         assert_eq!(project.shell("cat triggered called"), "default");
         assert!(project.error(&["provision", "--provision-with", "failing"]).contains("status 3"));
 
@@ -109,7 +111,11 @@ mod long {
         project.ok(&["destroy", "--force"]);
         project.write("Vagrantfile", &single("c.vm.box = 'saved'; c.vm.box_url = '../saved.box'"));
         project.ok(&["up"]);
+        project.ok(&["snapshot", "push"]);
+        project.ok(&["ssh", "-c", "rm dir/page; sync"]);
+        project.ok(&["snapshot", "pop"]);
         project.ok(&["reload"]);
+        assert!(project.error(&["snapshot", "pop"]).contains("no snapshot"));
         assert_eq!(project.ok(&["ssh", "-c", "cat dir/page"]), "page");
     }
 

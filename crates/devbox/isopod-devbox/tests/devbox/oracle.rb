@@ -22,9 +22,6 @@ def machine(file, name, options)
     provider: { memory: resource(provider, '--memory'), cpus: resource(provider, '--cpus') } }
 end
 
-# Nothing is installed for a file that lists plugins.
-Vagrant::Environment.define_method(:process_configured_plugins) { {} }
-
 result = $stdout.dup
 $stdout.reopen($stderr)
 # Loading vagrant's configuration classes takes seconds, so it happens once, before the forks.

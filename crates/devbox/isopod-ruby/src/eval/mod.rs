@@ -93,9 +93,8 @@ impl Interpreter {
             Node::Sym(symbol) => Value::Symbol(symbol.name.to_string_lossy().into()),
             Node::File(_) => Value::string(&scope.context.source.name),
             Node::Line(line) => Value::count(scope.context.source.line(line.expression_l.begin)),
-            Node::Dstr(nodes::Dstr { parts, .. }) | Node::Heredoc(nodes::Heredoc { parts, .. }) => {
-                Value::string(self.interpolate(parts, scope)?)
-            }
+            Node::Dstr(text) => Value::string(self.interpolate(&text.parts, scope)?),
+            Node::Heredoc(text) => Value::string(self.heredoc(&text.parts, scope)?),
             Node::Dsym(symbol) => Value::Symbol(self.interpolate(&symbol.parts, scope)?.into()),
             Node::Xstr(nodes::Xstr { parts, .. })
             | Node::XHeredoc(nodes::XHeredoc { parts, .. }) => {
@@ -168,6 +167,26 @@ impl Interpreter {
             text += &self.display(&value)?;
         }
         self.spend(text.len() / 16)?;
+        Ok(text)
+    }
+
+    /// lib-ruby-parser 4.0 strips a `<<~` heredoc's indentation after each interpolation too, so
+    /// the blanks in those places are taken from the source.
+    fn heredoc(&mut self, parts: &'static [Node], scope: &Scope) -> Outcome<String> {
+        const BLANKS: [char; 2] = [' ', '\t'];
+        let (mut text, mut restored) = (String::new(), "");
+        for part in parts {
+            let piece = self.interpolate(std::slice::from_ref(part), scope)?;
+            if matches!(part, Node::Str(_)) {
+                let kept = piece.len() - piece.trim_start_matches(BLANKS).len();
+                text += &piece[kept.min(std::mem::take(&mut restored).len())..];
+            } else {
+                let rest =
+                    scope.context.source.text.get(part.expression().end..).unwrap_or_default();
+                restored = &rest[..rest.len() - rest.trim_start_matches(BLANKS).len()];
+                text = text + &piece + restored;
+            }
+        }
         Ok(text)
     }
 
