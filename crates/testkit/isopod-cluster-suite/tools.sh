@@ -1,0 +1,42 @@
+#!/bin/sh
+# The commands of the cases. Each is a link to this file.
+set -eu
+case ${0##*/} in
+    k) exec kubectl --namespace "$NAMESPACE" "$@" ;;
+    object) printf -- '---\n{apiVersion: %s, kind: %s, metadata: {name: %s}, spec: {%s}}\n' "$@" | k create -f - >/dev/null ;;
+    pod) object v1 Pod "$1" "$2" ;;
+    claim)
+        both='storageClassName: "", accessModes: [ReadWriteOnce]'
+        object v1 PersistentVolume "$1" "$both, capacity: {storage: 1Gi}, $2"
+        object v1 PersistentVolumeClaim "$1" "$both, volumeName: $1, resources: {requests: {storage: 1Gi}}"
+        ;;
+    field) k get pod "$1" -o "jsonpath={.status.$2}" && echo ;;
+    reach) k wait "pod/$1" --for "jsonpath={.status.$2}=$3" --timeout 50s >/dev/null || { k describe pod "$1" >&2; exit 1; } ;;
+    all_succeed)
+        k wait pods --all --for 'jsonpath={.status.phase}=Succeeded' --timeout 45s >/dev/null && exit
+        for pod in $(k get pods --field-selector status.phase!=Succeeded -o name); do
+            k describe "$pod" && k logs "$pod" --all-containers || true
+        done >&2
+        exit 1
+        ;;
+    start_agent)
+        set -- --kubelet-arg "${1:-max-pods=110}"
+        [ "$RUNTIME" = engine ] || set -- "$@" --container-runtime-endpoint /run/containerd/containerd.sock
+        "$ISOPOD" agent --kubeconfig /run/node.kubeconfig --node-name node --node-ip 192.0.2.1 \
+            --client-ca-file /run/client.crt --kubelet-arg "cgroup-root=$CGROUP" \
+            --kubelet-arg pod-manifest-path=/run/manifests "$@" >>/run/agent.log 2>&1 </dev/null &
+        echo $! >/run/agent.pid
+        ;;
+    kill_agent) kill -KILL "$(cat /run/agent.pid)" ;;
+    start_server)
+        "$ISOPOD" server --config /dev/null --write-kubeconfig "$KUBECONFIG" --node-name node --node-ip 192.0.2.1 \
+            --kubelet-arg "cgroup-root=$CGROUP" --kubelet-arg pod-manifest-path=/run/manifests >>/run/server.log 2>&1 </dev/null &
+        echo $! >/run/server.pid
+        ;;
+    # kill_part server|agent|kube-control|kube-network
+    kill_part)
+        file=/var/lib/isopod/cluster/server/$1.pid
+        [ "$1" != server ] || file=/run/server.pid
+        kill -KILL "$(cat "$file")"
+        ;;
+esac
