@@ -64,6 +64,8 @@ pub enum Operation {
     Update,
     /// A deletion. Its object is null.
     Delete,
+    /// An exec, attach, port forward or proxy request. Its object holds the options.
+    Connect,
 }
 
 /// A write, apart from the object that is written.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::decode::text;
+use crate::request::Query;
 use crate::webhooks::Write;
 use crate::{ApiError, Result, Server};
 
@@ -51,6 +52,29 @@ impl Server {
         self.enforce_policies(write, object)?;
         self.call_validating_webhooks(write, object).await?;
         self.charge_quotas(write, object).await
+    }
+
+    /// Admits a request for a stream or a proxy. A change to its options has no effect.
+    pub(crate) async fn admit_connection(&self, call: &Call, query: &Query) -> Result<()> {
+        if call.subresource == "log" {
+            return Ok(());
+        }
+        let (api_version, kind) = call.served.body_kind(&call.subresource);
+        let mut options = json!({"apiVersion": api_version, "kind": kind});
+        for name in ["stdin", "stdout", "stderr", "tty"]
+            .into_iter()
+            .filter(|name| query.boolean(name) == Some(true))
+        {
+            options[name] = true.into();
+        }
+        if let Some(container) = query.all("container").first() {
+            options["container"] = (*container).into();
+        }
+        if call.subresource == "exec" {
+            options["command"] = query.all("command").into();
+        }
+        self.mutate(call, Operation::Connect, &mut options.clone(), None).await?;
+        self.admit(call, Operation::Connect, &options, None).await
     }
 
     /// Charges a write to its namespace's quotas. Each is compared and swapped, so that concurrent
