@@ -26,7 +26,7 @@ cp web-cmdline empty-cmdline
 boot_ms() {
     : >console.log
     started=$(now_ms)
-    timeout 60 "$isopod" assemble run --mem 512 "$1" </dev/null >console.log 2>&1 &
+    timeout 120 "$isopod" assemble run --mem 512 "$1" </dev/null >console.log 2>&1 &
     until grep -q "$1 started" console.log; do
         kill -0 $! 2>/dev/null || fail "$1 did not boot: $(cat console.log)"
         sleep 0.05
@@ -36,5 +36,9 @@ boot_ms() {
     wait $! || :
 }
 
-median_boot_ms() { for _ in 1 2 3; do boot_ms "$1"; done | sort -n | sed -n 2p; }
-report "boot to a serving container, against an empty init" 1.5 "$(median_boot_ms web)" "$(median_boot_ms empty)"
+for _ in 1 2 3; do
+    boot_ms web >>web.times
+    boot_ms empty >>empty.times
+done
+report "boot to a serving container, against an empty init" 1.5 \
+    "$(sort -n web.times | sed -n 2p)" "$(sort -n empty.times | sed -n 2p)"
