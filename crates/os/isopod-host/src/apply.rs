@@ -92,9 +92,8 @@ fn apply(flags: &Parsed) -> Result<()> {
     let old_units = isopod_systemd::translate(&read_units(&host.root)?).0;
     write_files(&new, &host.root, &Fetcher::new(&new.ignition)?, Existing::Converge)?;
     for change in changes.iter().filter(|change| change.action == "delete") {
-        match change.kind {
-            "file" | "link" => fs::remove_file(host.root.join(&change.name)?)?,
-            _ => {}
+        if matches!(change.kind, "file" | "link") {
+            fs::remove_file(host.root.join(&change.name)?)?;
         }
     }
     if old.kernel_arguments != new.kernel_arguments {

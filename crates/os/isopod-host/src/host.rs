@@ -30,7 +30,7 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn new(flags: &Parsed) -> Self {
-        Self { root: Root::new(flags.text("root")), disk: None }
+        Self { root: Root::new(root_directory(flags)), disk: None }
     }
 
     pub(crate) fn with_disk(flags: &Parsed) -> Self {
@@ -97,6 +97,11 @@ impl Host {
         self.root.write(GENERATED_UNITS, names.as_bytes(), 0o644)?;
         Ok(units)
     }
+}
+
+/// Returns the value of `--root`.
+pub(crate) fn root_directory(flags: &Parsed) -> &str {
+    flags.get("root").unwrap_or("/")
 }
 
 pub(crate) fn kernel_arguments(config: &Config) -> KernelArguments {

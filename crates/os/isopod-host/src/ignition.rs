@@ -1,14 +1,19 @@
 //! Ignition's own command line, which runs one stage at a time.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Dialect, Operands, Parsed, Program, Request, Syntax, boolean, text};
+use isopod_daemon::log::LevelFilter;
 use isopod_ignition::{self as stages, Existing, Fetcher, Root};
 use isopod_ignition_config::Document;
 
+use crate::host::root_directory;
 use crate::{Action, USAGE_CODE, finish, platform, words};
+
+const CONFIG_CACHE: &str = "/run/ignition.json";
+const NEEDNET: &str = "/run/ignition/neednet";
 
 static IGNITION: Action = Action {
     names: &["ignition"],
@@ -20,9 +25,8 @@ static IGNITION: Action = Action {
         text("stage", ' ', "Stage to run"),
         text("root", ' ', "Root directory to provision").default("/"),
         text("config-cache", ' ', "File that holds the fetched configuration")
-            .default("/run/ignition.json"),
-        text("neednet", ' ', "Flag file that fetch-offline creates")
-            .default("/run/ignition/neednet"),
+            .default(CONFIG_CACHE),
+        text("neednet", ' ', "Flag file that fetch-offline creates").default(NEEDNET),
         text("state-file", ' ', "Ignored"),
         boolean("log-to-stdout", ' ', "Ignored: messages go to standard error"),
     ]],
@@ -40,7 +44,9 @@ pub fn ignition_main(arguments: Vec<OsString>) -> i32 {
         ..Program::new("isopod", "Run one stage of Ignition")
     };
     match program.select(&[vec!["ignition".into()], words(arguments)].concat()) {
-        Ok(Request::Command { flags, .. }) => finish(|| (IGNITION.run)((), flags)),
+        Ok(Request::Command { flags, .. }) => {
+            finish(LevelFilter::INFO, || (IGNITION.run)((), flags))
+        }
         Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
         Err(reply) => reply.print(),
     }
@@ -48,12 +54,12 @@ pub fn ignition_main(arguments: Vec<OsString>) -> i32 {
 
 fn run_stage(flags: &Parsed) -> Result<()> {
     ensure!(flags.text("platform") == "file", "the only -platform is file");
-    let (stage, root) = (flags.text("stage"), Root::new(flags.text("root")));
-    let cache = PathBuf::from(flags.text("config-cache"));
+    let (stage, root) = (flags.text("stage"), Root::new(root_directory(flags)));
+    let cache = PathBuf::from(flags.get("config-cache").unwrap_or(CONFIG_CACHE));
     if stage == "fetch-offline" {
         // Asking for the network is always safe, and leaves the work to the fetch stage.
         return Ok(Root::new("/").write(
-            &std::path::absolute(flags.text("neednet"))?.to_string_lossy(),
+            &std::path::absolute(flags.get("neednet").unwrap_or(NEEDNET))?.to_string_lossy(),
             b"",
             0o644,
         )?);
@@ -104,6 +110,6 @@ fn fetch() -> Result<Document> {
     if !file.exists() {
         file = variable("IGNITION_CONFIG_FILE", "config.ign");
     }
-    ensure!(Path::exists(&file), "{} does not exist", file.display());
+    ensure!(file.exists(), "{} does not exist", file.display());
     Ok(merged.merge(&stages::render(&platform::read(&file)?.unwrap_or_default())?))
 }

@@ -62,7 +62,12 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         ..Program::new("isopod host", "Provision, install and update the container host OS")
     };
     match program.select(&words(arguments)) {
-        Ok(Request::Command { index, flags }) => finish(|| (COMMANDS[index].run)((), flags)),
+        Ok(Request::Command { index, flags }) => {
+            // The squashfs library reports each of its steps as information.
+            let is_build = COMMANDS[index].names == releases::BUILD.names;
+            let level = if is_build { LevelFilter::WARN } else { LevelFilter::INFO };
+            finish(level, || (COMMANDS[index].run)((), flags))
+        }
         Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
         Err(reply) => reply.print(),
     }
@@ -73,8 +78,8 @@ fn words(arguments: Vec<OsString>) -> Vec<String> {
 }
 
 /// Runs a command with logging, and returns its exit status.
-fn finish(command: impl FnOnce() -> anyhow::Result<()>) -> i32 {
-    isopod_daemon::log::to_stderr(LevelFilter::INFO, false);
+fn finish(level: LevelFilter, command: impl FnOnce() -> anyhow::Result<()>) -> i32 {
+    isopod_daemon::log::to_stderr(level, false);
     let Err(error) = command() else { return 0 };
     if !isopod_command::output::is_broken_pipe(error.as_ref()) {
         writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();

@@ -146,7 +146,10 @@ fn keygen(name: &str) -> Result<()> {
 }
 
 fn install(flags: &Parsed) -> Result<()> {
-    let (release, disk) = (Directory::open(Path::new(&flags.text("from")))?, &flags.operands[0]);
+    let (release, disk) = (
+        Directory::open(Path::new(flags.get("from").unwrap_or(image::INSTALLER_RELEASE)))?,
+        &flags.operands[0],
+    );
     let config =
         flags.given("ignition").then(|| load(&flags.text("ignition"), flags, true)).transpose()?;
     let config = config.map(|document| document.json().to_string());

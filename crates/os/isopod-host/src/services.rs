@@ -9,11 +9,15 @@ use isopod_etcd_client::{Client, Options, TlsOptions};
 use isopod_fleet::{LockServer, discover_by_dns, discover_by_token};
 use tokio::net::TcpListener;
 
-use crate::host::ROOT_FLAGS;
+use crate::host::{ROOT_FLAGS, root_directory};
 use crate::{Action, say};
 
+const ENDPOINTS: &str = "http://127.0.0.1:2379";
+const FLEETLOCK_ADDRESS: &str = "127.0.0.1:3333";
+const SSH_ADDRESS: &str = "[::]:22";
+
 const STORE_FLAGS: &[Flag] = &[
-    text("endpoints", ' ', "Store's URLs, separated by commas").default("http://127.0.0.1:2379"),
+    text("endpoints", ' ', "Store's URLs, separated by commas").default(ENDPOINTS),
     text("cacert", ' ', "CA of the store's certificate").named("FILE"),
     text("cert", ' ', "Client certificate").named("FILE"),
     text("key", ' ', "Client certificate's key").named("FILE"),
@@ -26,7 +30,7 @@ pub(crate) static FLEETLOCK: Action = Action {
     flags: &[
         STORE_FLAGS,
         &[
-            text("listen", 'l', "Address to listen on").default("127.0.0.1:3333"),
+            text("listen", 'l', "Address to listen on").default(FLEETLOCK_ADDRESS),
             list("group", 'g', "Reboot group and its slots (default: default=1)")
                 .named("NAME=SLOTS"),
         ],
@@ -58,7 +62,7 @@ pub(crate) static SSHD: Action = Action {
     names: &["sshd"],
     usage: "[OPTIONS]",
     summary: "Run an SSH server with login by key",
-    flags: &[ROOT_FLAGS, &[text("listen", 'l', "Address to listen on").default("[::]:22")]],
+    flags: &[ROOT_FLAGS, &[text("listen", 'l', "Address to listen on").default(SSH_ADDRESS)]],
     operands: Operands::None,
     run: |(), flags| block_on(sshd(&flags)),
     ..Action::DEFAULT
@@ -84,17 +88,17 @@ fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-async fn listen(flags: &Parsed) -> Result<TcpListener> {
-    let address = flags.text("listen");
+async fn listen(flags: &Parsed, default: &str) -> Result<TcpListener> {
+    let address = flags.get("listen").unwrap_or(default);
     let listener =
-        TcpListener::bind(&address).await.with_context(|| format!("cannot listen on {address}"))?;
+        TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
     say(format_args!("Listening on {}", listener.local_addr()?))?;
     Ok(listener)
 }
 
 async fn connect(flags: &Parsed) -> Result<Client> {
     let file = |name| flags.given(name).then(|| PathBuf::from(flags.text(name)));
-    let mut options = Options::new(flags.text("endpoints").split(','));
+    let mut options = Options::new(flags.get("endpoints").unwrap_or(ENDPOINTS).split(','));
     if flags.given("cacert") || flags.given("cert") {
         let identity = file("cert").zip(file("key"));
         options.tls =
@@ -114,7 +118,9 @@ async fn fleetlock(flags: &Parsed) -> Result<()> {
     if groups.is_empty() {
         groups.insert("default".into(), 1);
     }
-    LockServer { store: connect(flags).await?, groups }.serve(listen(flags).await?).await;
+    LockServer { store: connect(flags).await?, groups }
+        .serve(listen(flags, FLEETLOCK_ADDRESS).await?)
+        .await;
     Ok(())
 }
 
@@ -133,8 +139,8 @@ async fn discover(flags: &Parsed) -> Result<()> {
 }
 
 async fn sshd(flags: &Parsed) -> Result<()> {
-    let root = std::path::absolute(flags.text("root"))?;
+    let root = std::path::absolute(root_directory(flags))?;
     let own = std::env::current_exe()?.display().to_string();
     let helper = vec![own, "host".into(), "ssh-session".into(), root.display().to_string()];
-    Ok(isopod_sshd::Server { root, helper }.serve(listen(flags).await?).await?)
+    Ok(isopod_sshd::Server { root, helper }.serve(listen(flags, SSH_ADDRESS).await?).await?)
 }
