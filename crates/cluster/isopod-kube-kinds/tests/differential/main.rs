@@ -51,8 +51,8 @@ fn compare(server: &dyn script::Server, known: &str) {
             }
         }
     }
-    println!("{equal} of {total} answers are equal");
-    assert!(failures.is_empty(), "- kube-apiserver, + isopod\n{}", failures.join("\n"));
+    let failures = failures.join("\n");
+    assert!(failures.is_empty(), "{equal} of {total} are equal; - recorded, + server\n{failures}");
 }
 
 /// Returns the lines of `text` that `other` lacks, each after `sign`.
