@@ -78,6 +78,10 @@ impl Session {
     /// Reads `-f`, `TYPE[,TYPE] [NAME...]` or `TYPE/NAME...`.
     pub(crate) fn targets(&self) -> Result<Vec<Target>> {
         if self.flags.given("filename") {
+            let selects = ["selector", "field-selector"].iter().any(|flag| self.flags.given(flag));
+            if selects || !self.flags.operands.is_empty() {
+                bail!("-f cannot be combined with a selector or with named objects");
+            }
             return self.manifests()?.iter().map(|manifest| self.target_of(manifest)).collect();
         }
         let [first, names @ ..] = &self.flags.operands[..] else {
@@ -161,7 +165,9 @@ impl Session {
 
     /// Refuses a change of a whole collection unless the user asked for that.
     pub(crate) fn require_names(&self) -> Result<()> {
-        let is_selected = self.flags.on("all")
+        // Manifests always have names, and standard input can be read only once.
+        let is_selected = self.flags.given("filename")
+            || self.flags.on("all")
             || !self.flags.text("selector").is_empty()
             || !self.flags.text("field-selector").is_empty();
         if !is_selected && self.targets()?.iter().any(|target| target.key.name.is_empty()) {
