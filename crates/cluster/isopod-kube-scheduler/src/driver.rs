@@ -82,11 +82,10 @@ pub(crate) async fn drive(executor: &Executor) {
     }
 }
 
-/// Drops the largest parts that the planner does not read, since a first list is held whole.
+/// Drops the largest part that the planner does not read, since a first list is held whole.
 fn trim(object: &mut Value) {
     let mut remove = |parent: &str, field: &str| {
         object.get_mut(parent).and_then(Value::as_object_mut)?.remove(field)
     };
     remove("metadata", "managedFields");
-    remove("status", "conditions");
 }
