@@ -1,7 +1,7 @@
 # Sourced by scripts/bench: `isopod devbox` beside Debian's vagrant, and `up` beside the same image
 # booted by QEMU alone. Both boots are emulated, and end with an SSH login.
 
-need vagrant qemu-system-x86 qemu-utils busybox-static dropbear-bin e2fsprogs openssh-client
+need hyperfine jq vagrant qemu-system-x86 qemu-utils busybox-static dropbear-bin e2fsprogs openssh-client
 say "Devbox: isopod beside $(vagrant --version)"
 (
     . scripts/devbox-fixture.sh
@@ -14,7 +14,7 @@ say "Devbox: isopod beside $(vagrant --version)"
     mkdir small
     echo 'Vagrant.configure("2") { |c| c.vm.provider("docker") { |d| d.image = "none" } }' >small/Vagrantfile
     for command in status "validate --ignore-provider"; do
-        (cd small && WARMUP=1 RUNS=5 compare "$command" 0.02 "$alone $isopod devbox $command" "$alone vagrant $command")
+        (cd small && WARMUP=1 RUNS=3 compare "$command" 0.02 "$alone $isopod devbox $command" "$alone vagrant $command")
     done
 
     login() {
