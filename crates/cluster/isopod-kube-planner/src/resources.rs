@@ -35,14 +35,14 @@ impl Resources {
         let (mut total, mut peak) = (Self::default(), Self::default());
         for container in spec["initContainers"].items() {
             let mut running = total.clone();
-            running.add(&Self::of_container(container, &pod["status"]["initContainerStatuses"]), 1);
+            running.add(&Self::of_container(pod, container, "initContainerStatuses"), 1);
             peak.raise_to(&running);
             if container["restartPolicy"] == "Always" {
                 total = running;
             }
         }
         for container in spec["containers"].items() {
-            total.add(&Self::of_container(container, &pod["status"]["containerStatuses"]), 1);
+            total.add(&Self::of_container(pod, container, "containerStatuses"), 1);
         }
         total.raise_to(&peak);
         total.override_with(&spec["resources"]["requests"]);
@@ -52,10 +52,15 @@ impl Resources {
     }
 
     /// During a resize, a container holds the larger of its old and its new request.
-    fn of_container(container: &Value, statuses: &Value) -> Self {
+    /// If the node has refused the resize, only the old one counts.
+    fn of_container(pod: &Value, container: &Value, list: &str) -> Self {
+        let statuses = &pod["status"][list];
         let mut resources = Self { assumed: ASSUMED, ..Self::default() };
         resources.override_with(&container["resources"]["requests"]);
         if let Some(status) = statuses.items().iter().find(|own| own["name"] == container["name"]) {
+            if pod.condition("PodResizePending").is_some_and(|it| it["reason"] == "Infeasible") {
+                resources.override_with(&status["resources"]["requests"]);
+            }
             resources.raise_to(&Self::from_list(&status["resources"]["requests"]));
         }
         resources
