@@ -17,8 +17,9 @@ say "Devbox: isopod beside $(vagrant --version)"
         (cd small && WARMUP=1 RUNS=3 compare "$command" 0.02 "$alone $isopod devbox $command" "$alone vagrant $command")
     done
 
+    # login SECONDS
     login() {
-        ssh -Fnone -oBatchMode=yes -oStrictHostKeyChecking=no -oUserKnownHostsFile=/dev/null -oConnectTimeout=1 \
+        ssh -Fnone -oBatchMode=yes -oStrictHostKeyChecking=no -oUserKnownHostsFile=/dev/null -oConnectTimeout="$1" \
             -oLogLevel=QUIET -i "$VAGRANT_HOME/isopod/insecure_private_key" -p "$port" vagrant@127.0.0.1 true
     }
     echo 'Vagrant.configure("2") { |c| c.vm.box = "tiny"; c.ssh.insert_key = false }' >Vagrantfile
@@ -28,7 +29,7 @@ say "Devbox: isopod beside $(vagrant --version)"
         "$isopod" devbox up >/dev/null
         ours=$((ours + $(now_ms) - began))
         port=$("$isopod" devbox port --guest 22)
-        login
+        login 60 || fail "OpenSSH cannot log in after up"
         cmdline=$("$isopod" devbox ssh -c 'cat /proc/cmdline')
         "$isopod" devbox destroy --force >/dev/null
 
@@ -37,7 +38,8 @@ say "Devbox: isopod beside $(vagrant --version)"
             -kernel "$kernel" -append "$cmdline" -device virtio-rng-pci -device nvme,drive=root,serial=root \
             -drive "if=none,id=root,snapshot=on,format=qcow2,file=$VAGRANT_HOME/isopod/boxes/tiny/0/box.img" \
             -netdev "user,id=net,hostfwd=tcp:127.0.0.1:$port-:22" -device virtio-net-pci,netdev=net,romfile= 2>/dev/null &
-        until login; do
+        # A busy host needs more patience for each attempt.
+        until login $((1 + ($(now_ms) - began) / 10000)); do
             kill -0 $! || fail "QEMU alone did not reach a login"
             sleep 0.05
         done
