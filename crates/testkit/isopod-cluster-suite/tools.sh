@@ -15,7 +15,8 @@ case ${0##*/} in
     all_succeed)
         k wait pods --all --for 'jsonpath={.status.phase}=Succeeded' --timeout 45s >/dev/null && exit
         for pod in $(k get pods --field-selector status.phase!=Succeeded -o name); do
-            k describe "$pod" && k logs "$pod" --all-containers || true
+            k describe "$pod"
+            k logs "$pod" --all-containers || true
         done >&2
         exit 1
         ;;
