@@ -11,10 +11,11 @@ devbox_fixture() {
     fi
     # shellcheck disable=SC2034
     kernel=$(echo "$1"/kernel/boot/vmlinuz-*)
-    examples/devbox/make-root.sh "$1/kernel" "$1/root.tar"
     export VAGRANT_HOME="$1/home"
     rm -rf "$VAGRANT_HOME" "$1/project"
-    mkdir "$1/project"
+    mkdir "$VAGRANT_HOME" "$1/project"
+    ssh-keygen -q -t ed25519 -N '' -f "$VAGRANT_HOME/insecure_private_key"
+    examples/devbox/make-root.sh "$1/kernel" "$1/root.tar" "$(cat "$VAGRANT_HOME/insecure_private_key.pub")"
     cp examples/devbox/Vagrantfile "$1/project/"
     cd "$1/project" || fail "cannot enter $1/project"
     devbox_project=$PWD

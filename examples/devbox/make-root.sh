@@ -1,12 +1,12 @@
 #!/bin/sh
-# Usage: make-root.sh MODULES ARCHIVE
+# Usage: make-root.sh MODULES ARCHIVE [PUBLIC-KEY]
 #
 # Writes a tiny root file system for `isopod devbox box build`: the host's static BusyBox, dropbear
 # and rsync, and drivers from MODULES, the /lib/modules/RELEASE of Debian's cloud kernel.
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
 modules=$1 archive=$(realpath "$2")
-key=$(dirname "$(realpath "$0")")/../../crates/devbox/isopod-devbox/src/insecure_key
+key=${3:-}
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 cd "$root"
@@ -24,12 +24,10 @@ done
 drivers="virtio_ring virtio virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci virtio-rng failover net_failover virtio_net fuse virtiofs"
 for driver in $drivers; do find "$modules" -name "$driver.ko*" -exec cp {} lib/modules/ \;; done
 
-printf 'root::0:0::/root:/bin/sh\nvagrant:*:1000:1000::/home/vagrant:/bin/sh\n' >etc/passwd
+printf 'root::0:0::/root:/bin/sh\nvagrant:%s:1000:1000::/home/vagrant:/bin/sh\n' "$(openssl passwd -5 vagrant)" >etc/passwd
 printf 'root:x:0:\nvagrant:x:1000:\n' >etc/group
 echo '127.0.0.1 localhost' >etc/hosts
-install -m 600 "$key" key
-ssh-keygen -y -f key >home/vagrant/.ssh/authorized_keys
-rm key
+echo "$key" >home/vagrant/.ssh/authorized_keys
 
 # BusyBox has no sudo. Root has no password here, so its su serves.
 rm bin/su
@@ -39,7 +37,7 @@ cat >bin/sudo <<'END'
 while [ "${1#-}" != "$1" ]; do shift; done
 exec /bin/su root -c 'exec "$@"' -- sh "$@"
 END
-printf '::sysinit:/etc/init.d/rcS\n::respawn:/bin/dropbear -F -R -s\n::shutdown:/bin/umount -a -r\n' >etc/inittab
+printf '::sysinit:/etc/init.d/rcS\n::respawn:/bin/dropbear -F -R -w\n::shutdown:/bin/umount -a -r\n' >etc/inittab
 cat >etc/init.d/rcS <<END
 #!/bin/sh
 mount -t proc proc /proc

@@ -1,7 +1,7 @@
 # Sourced by scripts/bench: `isopod devbox` beside Debian's vagrant, and `up` beside the same image
 # booted by QEMU alone. Both boots are emulated, and end with an SSH login.
 
-need hyperfine jq vagrant qemu-system-x86 qemu-utils busybox-static dropbear-bin e2fsprogs openssh-client
+need hyperfine jq vagrant qemu-system-x86 qemu-utils busybox-static dropbear-bin e2fsprogs openssh-client openssl
 say "Devbox: isopod beside $(vagrant --version)"
 (
     . scripts/devbox-fixture.sh
@@ -20,7 +20,7 @@ say "Devbox: isopod beside $(vagrant --version)"
     # login SECONDS
     login() {
         ssh -Fnone -oBatchMode=yes -oStrictHostKeyChecking=no -oUserKnownHostsFile=/dev/null -oConnectTimeout="$1" \
-            -oLogLevel=QUIET -i "$VAGRANT_HOME/isopod/insecure_private_key" -p "$port" vagrant@127.0.0.1 true
+            -oLogLevel=QUIET -i "$VAGRANT_HOME/insecure_private_key" -p "$port" vagrant@127.0.0.1 true
     }
     echo 'Vagrant.configure("2") { |c| c.vm.box = "tiny"; c.ssh.insert_key = false }' >Vagrantfile
     ours=0 theirs=0

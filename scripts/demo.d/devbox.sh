@@ -1,7 +1,7 @@
 # Sourced by scripts/demo: builds a box, and brings up two machines from a plain Vagrantfile.
 
 say "Setting up"
-need qemu-system-x86 qemu-utils busybox-static dropbear-bin e2fsprogs openssh-client curl
+need qemu-system-x86 qemu-utils busybox-static dropbear-bin e2fsprogs openssh-client openssl curl
 build
 
 . scripts/devbox-fixture.sh

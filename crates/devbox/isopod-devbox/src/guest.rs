@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::io::Read;
 use std::net::TcpStream;
 use std::path::PathBuf;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -13,8 +14,36 @@ use isopod_vagrantfile::{text, texts};
 use crate::project::Machine;
 use crate::{host, network, qemu, ui};
 
-/// Vagrant's published key pair, which every public box accepts at its first boot.
-pub(crate) const INSECURE_KEY: &str = include_str!("insecure_key");
+/// By convention, the name and the password of a box's user.
+const DEFAULT_USER: &str = "vagrant";
+const INSECURE_KEY_FILE: &str = "insecure_private_key";
+/// The comment of Vagrant's published keys in a box's `authorized_keys`.
+const INSECURE_KEY_COMMENT: &str = "vagrant insecure public key";
+
+/// Returns the file of the key that this user's new machines share. It is Vagrant's published key
+/// if Vagrant has stored that for the user, and otherwise generated.
+fn insecure_key_file() -> Result<PathBuf> {
+    // Machines start in parallel, and must agree on one key.
+    static CREATING: Mutex<()> = Mutex::new(());
+    let _creating = CREATING.lock();
+    let file = host::home()?.join(INSECURE_KEY_FILE);
+    let vagrant_home = std::env::var_os("VAGRANT_HOME").map(PathBuf::from);
+    let vagrant_home = vagrant_home.or_else(|| Some(std::env::home_dir()?.join(".vagrant.d")));
+    if let Some(published) =
+        vagrant_home.map(|home| home.join(INSECURE_KEY_FILE)).filter(|path| path.exists())
+    {
+        return Ok(published);
+    }
+    if !file.exists() {
+        host::write(&file, &KeyPair::generate()?.private)?;
+    }
+    Ok(file)
+}
+
+/// Returns the shared key's line for `authorized_keys`.
+pub(crate) fn insecure_public_key() -> Result<String> {
+    Ok(KeyPair::parse(&std::fs::read_to_string(insecure_key_file()?)?)?.public)
+}
 
 pub(crate) struct Guest<'a> {
     pub(crate) machine: &'a Machine<'a>,
@@ -52,10 +81,7 @@ impl Probes {
 impl Machine<'_> {
     /// Returns the private keys to try, best first.
     pub(crate) fn key_files(&self) -> Result<Vec<PathBuf>> {
-        let insecure = host::home()?.join("insecure_private_key");
-        if !insecure.exists() {
-            host::write(&insecure, INSECURE_KEY)?;
-        }
+        let insecure = insecure_key_file()?;
         let own = Some(self.directory.join("private_key")).filter(|path| path.exists());
         let named = texts(self.config.ssh("private_key_path"));
         Ok(own
@@ -80,7 +106,7 @@ impl Machine<'_> {
                 .as_array()
                 .and_then(|ports| ports.iter().find(|pair| pair[0] == guest_port)?[1].as_u64())
         };
-        let user = text(self.config.ssh("username")).unwrap_or_else(|| "vagrant".to_owned());
+        let user = text(self.config.ssh("username")).unwrap_or_else(|| DEFAULT_USER.to_owned());
         let mut target = Target::new(
             "127.0.0.1",
             port.context("no port is forwarded to the guest's SSH server")? as u16,
@@ -92,7 +118,8 @@ impl Machine<'_> {
                     .with_context(|| format!("cannot read {}", file.display()))?,
             );
         }
-        target.password = text(self.config.ssh("password"));
+        target.password = text(self.config.ssh("password"))
+            .or_else(|| (user == DEFAULT_USER).then(|| DEFAULT_USER.to_owned()));
         Ok(target)
     }
 }
@@ -156,24 +183,32 @@ impl<'a> Guest<'a> {
         Ok(())
     }
 
-    /// Replaces the published key by one of this machine's own.
+    /// Replaces the shared keys by one of this machine's own. With `insert_key = false` it adds the
+    /// shared key, since the login may have used the password.
     pub(crate) fn insert_key(&self) -> Result<()> {
         let (config, file) = (&self.machine.config, self.machine.directory.join("private_key"));
         let done = file.with_file_name("key_inserted");
-        if done.exists()
-            || config.ssh("insert_key") == false
-            || !config.ssh("private_key_path").is_null()
-        {
+        if done.exists() || !config.ssh("private_key_path").is_null() {
             return Ok(());
+        }
+        let (insecure, script) =
+            (insecure_public_key()?, "umask 077; mkdir -p ~/.ssh; cd ~/.ssh || exit");
+        let old = quote(insecure.split(' ').nth(1).unwrap_or(&insecure));
+        if config.ssh("insert_key") == false {
+            let line = quote(&insecure);
+            return self.succeed(
+                &format!(
+                    "{script}; grep -qsF {old} authorized_keys || echo {line} >>authorized_keys"
+                ),
+                false,
+            );
         }
         // The key is durable here before the guest relies on it.
         let key = std::fs::read_to_string(&file)
             .map_or_else(|_| KeyPair::generate(), |private| KeyPair::parse(&private))?;
         host::write(&file, &key.private)?;
-        let insecure = KeyPair::parse(INSECURE_KEY)?.public;
-        let [old, new] = [insecure.split(' ').nth(1).unwrap_or(&insecure), &key.public].map(quote);
-        let script = "umask 077; mkdir -p ~/.ssh; cd ~/.ssh || exit";
-        self.succeed(&format!("{script}; {{ grep -svF {old} authorized_keys; echo {new}; }} >new && mv new authorized_keys && sync"), false)?;
+        let [published, new] = [INSECURE_KEY_COMMENT, &key.public].map(quote);
+        self.succeed(&format!("{script}; {{ grep -svF -e {old} -e {published} authorized_keys; echo {new}; }} >new && mv new authorized_keys && sync"), false)?;
         host::write(&done, "")
     }
 

@@ -8,7 +8,7 @@ use isopod_command::{Command, Flag, Operands, Parsed, boolean, text};
 
 use super::{Action, on_machines};
 use crate::boxes::download::{self, BoxSource};
-use crate::guest::{Guest, INSECURE_KEY};
+use crate::guest::{Guest, insecure_public_key};
 use crate::project::Project;
 use crate::{NONE, boxes, host, lifecycle, ui};
 
@@ -128,9 +128,9 @@ fn package(flags: &Parsed) -> Result<()> {
     );
     ensure!(!output.exists(), "{} exists", output.display());
     let _lock = machine.lock()?;
-    // Clones of the box log in with the published key. This machine drops it at its next boot.
+    // Clones of the box log in with the shared key. This machine drops it at its next boot.
     lifecycle::boot(&machine)?;
-    let key = isopod_ssh::quote(&isopod_ssh::KeyPair::parse(INSECURE_KEY)?.public);
+    let key = isopod_ssh::quote(&insecure_public_key()?);
     fs::remove_file(machine.directory.join("key_inserted")).ok();
     Guest::connect(&machine)?.succeed(&format!("echo {key} >>~/.ssh/authorized_keys"), false)?;
     lifecycle::halt(&machine, false)?;
