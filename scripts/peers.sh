@@ -18,6 +18,6 @@ export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"
 if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org" ]; then
     # shellcheck disable=SC2046
     micromamba create --yes --quiet --no-deps --prefix "$target/providers" --channel conda-forge \
-        $(printf 'terraform-provider-%s ' archive external local null random time tls)
+        $(printf 'terraform-provider-%s ' archive docker external local null random time tls)
     cp -al "$ISOPOD_PROVIDER_MIRROR/registry.terraform.io" "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org"
 fi

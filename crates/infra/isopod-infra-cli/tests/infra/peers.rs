@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use isopod_testkit::{ProcessGuard, is_root, peer, skip};
+use isopod_testkit::{NetworkSandbox, ProcessGuard, is_root, isopod, peer, skip};
 
 use crate::fixture::{Project, Tool};
 use crate::{features, suites};
@@ -47,6 +47,59 @@ fn either_tool_continues_the_state_of_real_providers() {
         assert!(project.ok("apply -auto-approve").contains("1 added, 0 changed, 0 destroyed"));
         project.ok("destroy -auto-approve");
         assert!(!project.path("out/file.txt").exists());
+    }
+}
+
+#[test]
+fn the_docker_provider_manages_objects_on_the_engine() {
+    let Some(mirror) = std::env::var_os("ISOPOD_PROVIDER_MIRROR").filter(|_| is_root()) else {
+        return skip("docker provider", "needs root and ISOPOD_PROVIDER_MIRROR");
+    };
+    let project = Project::with(
+        r#"
+        terraform {
+          required_providers {
+            docker = { source = "hashicorp/docker" }
+          }
+        }
+        resource "docker_volume" "data" { name = "data" }
+        resource "docker_network" "back" { name = "back" }
+    "#,
+    );
+    std::os::unix::fs::symlink(mirror, project.path("mirror")).unwrap();
+    let (network, host) =
+        (NetworkSandbox::new().unwrap(), format!("unix://{}", project.path("sock").display()));
+    let run = |arguments: &str| {
+        let mut command = network.command(isopod());
+        command.args(arguments.split(' ')).current_dir(project.path("."));
+        command.envs([("ISOPOD_HOST", &host), ("DOCKER_HOST", &host)]);
+        for (name, path) in [
+            ("ISOPOD_DATA_ROOT", "data"),
+            ("ISOPOD_EXEC_ROOT", "run"),
+            ("TF_CLI_CONFIG_FILE", "cli.tfrc"),
+            ("HOME", "."),
+        ] {
+            command.env(name, project.path(path));
+        }
+        Project::output(command)
+    };
+    let steps = [
+        ("volume ls", "DRIVER"),
+        ("infra init", "initialized"),
+        ("infra apply -auto-approve", "2 added"),
+        ("volume ls --quiet", "data"),
+        ("infra plan", "No changes."),
+        ("infra destroy -auto-approve", "2 destroyed"),
+    ];
+    let outputs = steps.map(|(arguments, _)| run(arguments));
+    run("system shutdown");
+    for ((arguments, expected), output) in steps.iter().zip(outputs) {
+        assert!(
+            output.stdout.contains(expected),
+            "{arguments}: {}{}",
+            output.stdout,
+            output.stderr
+        );
     }
 }
 
