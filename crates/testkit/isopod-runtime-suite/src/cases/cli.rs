@@ -329,7 +329,8 @@ fn events() -> Vec<Case> {
             Ok(())
         }),
         Case::bed("events/oom", |bed| {
-            let mut config = bed.script("while [ ! -e /go ]; do sleep 0.05; done; head -c 200000000 /dev/zero | tail -c 150000000 > /dev/null; sleep 100");
+            // It runs out of memory repeatedly, because `events` may subscribe after the first time.
+            let mut config = bed.script("while [ ! -e /go ]; do sleep 0.05; done; while :; do head -c 200000000 /dev/zero | tail -c 150000000 > /dev/null; sleep 1; done");
             config["linux"]["resources"]["memory"] =
                 json!({"limit": 20_000_000, "swap": 20_000_000});
             bed.start(&config)?;
@@ -342,7 +343,7 @@ fn events() -> Vec<Case> {
             std::thread::sleep(std::time::Duration::from_millis(300));
             fs::write(bed.rootfs().join("go"), "")?;
             let line = format!("{{\"type\":\"oom\",\"id\":\"{}\"", bed.id());
-            let result = isopod_testkit::Limited::seconds(15).until("an oom event", || {
+            let result = isopod_testkit::Limited::seconds(60).until("an oom event", || {
                 fs::read_to_string(&out).is_ok_and(|text| text.contains(&line))
             });
             drop(guard);

@@ -79,8 +79,7 @@ fn runc_passes_with_cgroup_v2() {
 fn isopod_passes_with_cgroup_v2() {
     let name = "suite on isopod with cgroup v2";
     let (path, _dir) = isopod::runtime();
-    // An initramfs cannot be mounted read-only, so the runtime copies its own file at every start.
-    // The binary that holds only the runtime is a tenth of the size.
+    // The binary that holds only the runtime is far smaller to pack and to load.
     let alone = std::env::var_os("ISOPOD_RUNTIME_BIN").map(PathBuf::from);
     in_a_machine(name, &alone.unwrap_or(path), FILTERS, None);
 }
