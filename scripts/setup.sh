@@ -72,7 +72,9 @@ build() {
     need gcc libc6-dev
     have_rust
     say "Building isopod (the first time takes some minutes)"
-    cargo build --release --locked --package isopod --package isobox --package isopod-apk-cli \
+    cargo build --release --locked --package isopod
+    # A build of their own keeps the features that isopod needs out of the small binaries.
+    cargo build --release --locked --package isobox --package isopod-apk-cli \
         --package isopod-init
     triple=$(rustc -vV | sed -n 's/^host: //p')
     isopod=$target/$triple/release/isopod
