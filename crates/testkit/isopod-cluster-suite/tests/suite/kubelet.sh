@@ -1,7 +1,5 @@
 #!/bin/sh
 # Starts Kubernetes' own kubelet on the engine and Debian's CNI plugins, for `isopod server`.
-# The kubelet rewrites machine-wide sysctls and cgroups, so it gets a cgroup tree of its own and a
-# read-only /proc/sys.
 set -eu
 cd /run
 mkdir cni-config
@@ -38,52 +36,12 @@ tlsPrivateKeyFile: /run/kubelet.key
 volumePluginDir: /var/lib/kubelet/volume-plugins
 END
 
-cat >confined.sh <<'END'
-set -eu
-exec 3<"$(command -v kubelet)"
-mount -t tmpfs tmpfs /opt
-umount -R /sys
-mount -t sysfs -o ro sysfs /sys
-[ "$(wc -l </proc/self/cgroup)" = 1 ] || mount -t tmpfs tmpfs /sys/fs/cgroup
-while IFS=: read -r _ controller _; do
-    tree=/sys/fs/cgroup/${controller#name=}
-    [ -n "$controller" ] || [ "$(wc -l </proc/self/cgroup)" = 1 ] || tree=${tree}unified
-    mkdir -p "$tree"
-    case $controller in
-        '') mount -t cgroup2 cgroup2 "$tree" ;;
-        name=*) mount -t cgroup -o "none,$controller" cgroup "$tree" ;;
-        *) mount -t cgroup -o "$controller" cgroup "$tree" ;;
-    esac
-done </proc/self/cgroup
-mount --bind /proc/sys /proc/sys
-mount --bind /proc/sys/net /proc/sys/net
-mount -o remount,bind,ro /proc/sys
-# The kubelet insists on these values, and reads them from plain files here.
-for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
-    kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
-    file=$(mktemp -p /run)
-    echo "${setting#*=}" >"$file"
-    mount --bind -o ro "$file" "/proc/sys/${setting%=*}"
-done
-mount --make-rshared /
-ISOPOD_CNI_CONF_DIR=/run/cni-config "$ISOPOD" engine 3<&- &
+cat >node.sh <<'END'
+ISOPOD_CNI_CONF_DIR=/run/cni-config "$ISOPOD" engine &
 until [ -S /run/isopod/cri.sock ]; do sleep 0.2; done
-exec /proc/self/fd/3 --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip 192.0.2.1
+exec kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip 192.0.2.1
 END
-cat >enter.sh <<'END'
-set -eu
-while IFS=: read -r _ controller path; do
-    tree=/sys/fs/cgroup/${controller#name=}
-    [ -n "$controller" ] || [ ! -d "${tree}unified" ] || tree=${tree}unified
-    mkdir "$tree$path/$CGROUP"
-    [ "$controller" != cpuset ] || for file in cpus mems; do cat "$tree$path/cpuset.$file" >"$tree$path/$CGROUP/cpuset.$file"; done
-    echo $$ >"$tree$path/$CGROUP/cgroup.procs"
-done <<GROUPS
-$(cat /proc/self/cgroup)
-GROUPS
-exec unshare --cgroup --mount sh confined.sh
-END
-sh enter.sh >agent.log 2>&1 </dev/null &
+"$CASES/../../../../scripts/confine" "$CGROUP" sh node.sh >agent.log 2>&1 </dev/null &
 
 patiently test -S /run/isopod/cri.sock
 tar -C rootfs -c . | "$ISOPOD" import --change 'ENV PATH=/bin' \

@@ -1,4 +1,4 @@
-//! Measures the planner: `placement [NODES [PODS]]` prints the pods placed per second.
+//! Measures the planner: `isopod-planner-bench [NODES [PODS]]` prints the pods placed per second.
 //!
 //! The pods belong to ReplicaSets of 30, so the default spread constraints apply. The time covers
 //! reading each pod and placing it, but not building its JSON.
