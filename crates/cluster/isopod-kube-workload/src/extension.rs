@@ -1,0 +1,21 @@
+//! Annotations by which isopod's node and add-ons provide Docker's behaviour.
+//!
+//! Another Kubernetes ignores them. None gives a pod more than its spec could ask for.
+
+/// On a Service: names in [`ZONE`], separated by spaces, without the namespace and the zone.
+pub const DNS_NAMES: &str = "isopod.io/dns-names";
+/// On a Service: its cluster IP forwards every protocol and port.
+pub const ALL_PORTS: &str = "isopod.io/all-ports";
+/// On a pod: the user of containers without `runAsUser`, by its name in the image.
+pub const USER: &str = "isopod.io/user";
+/// On a pod: the signal that stops its containers.
+pub const STOP_SIGNAL: &str = "isopod.io/stop-signal";
+/// On a pod: `VOLUME=UID:GID` for Secret and ConfigMap volumes, separated by spaces.
+pub const FILE_OWNERS: &str = "isopod.io/file-owners";
+/// On a pod: a JSON array of the mount paths that get the image's files while they are empty.
+pub const POPULATE: &str = "isopod.io/populate";
+
+/// The DNS zone of Docker-style names: `NAME.NETWORK.NAMESPACE.isopod.internal`.
+pub const ZONE: &str = "isopod.internal";
+/// The directory whose entries, as `hostPath` volumes, stand for the engine's named volumes.
+pub const NODE_VOLUMES: &str = "/var/lib/isopod/node-volumes";
