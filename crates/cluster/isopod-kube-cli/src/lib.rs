@@ -21,6 +21,7 @@ mod host;
 mod kube_apiserver;
 mod kubeconfig;
 mod network;
+mod operations;
 mod pki;
 mod process;
 mod server;
@@ -67,7 +68,8 @@ pub fn command_main(arguments: Vec<OsString>) -> i32 {
 
 /// Runs `isopod cluster`.
 pub fn cluster_main(arguments: Vec<OsString>) -> i32 {
-    run("isopod cluster", &[], &[&history::COMMAND, &undo::COMMAND], arguments)
+    let commands = [&[&history::COMMAND, &undo::COMMAND], operations::COMMANDS].concat();
+    run("isopod cluster", &[], &commands, arguments)
 }
 
 /// Runs the command that `prefix` and the arguments after the first one select.

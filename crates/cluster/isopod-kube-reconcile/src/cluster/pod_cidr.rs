@@ -61,8 +61,9 @@ impl Block {
     }
 }
 
+/// Simulated nodes get no range, since thousands of them would leave none for real ones.
 fn lacks_range(node: &Value) -> bool {
-    node["spec"]["podCIDR"].is_null()
+    node["spec"]["podCIDR"].is_null() && node.label("isopod.io/simulated").is_none()
 }
 
 /// Returns the node whose turn it is. Nodes that appear later have higher revisions, and a node
