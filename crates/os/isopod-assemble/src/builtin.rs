@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use isopod_base::Digest;
-use isopod_boot_image::Node;
+use isopod_boot_image::{Node, write_tar};
 use isopod_oci::image::Platform;
 
 use crate::error::read;
@@ -36,6 +36,19 @@ pub(crate) fn image(name: &str, platform: &Platform) -> Result<Option<Image>, Er
     image.tree.insert("tmp", Node::directory(0o1777))?;
     image.config.env = vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into()];
     Ok(Some(image))
+}
+
+/// Returns a built-in image's configuration document and its one layer.
+pub(crate) fn blobs(image: &Image, platform: &Platform) -> Result<(Vec<u8>, Vec<Vec<u8>>), Error> {
+    let mut layer = Vec::new();
+    write_tar(&image.tree, &mut layer)?;
+    let config = serde_json::json!({
+        "architecture": platform.architecture,
+        "os": "linux",
+        "config": {"Env": image.config.env},
+        "rootfs": {"type": "layers", "diff_ids": [Digest::sha256(&layer).to_string()]},
+    });
+    Ok((config.to_string().into_bytes(), vec![layer]))
 }
 
 fn locate(program: &str, variable: &str) -> Result<PathBuf, Error> {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use isopod_base::Digest;
 use isopod_base::files::{FileError, replace};
-use isopod_boot_image::Tree;
+use isopod_boot_image::{Node, Tree, write_tar};
 use isopod_images::{layer::decompress, platform};
 use isopod_oci::image::{ExecutionConfig, ImageConfig, Index, Platform};
 use isopod_registry::Reference;
@@ -199,6 +199,35 @@ impl Cache {
         } else {
             Ok(names)
         }
+    }
+
+    /// Returns an image as an archive that `docker load` reads, after pulling it if necessary.
+    pub fn export(&self, name: &str) -> Result<Vec<u8>, Error> {
+        if name.contains('@') {
+            return Err(Error::Input("an archive names its images by tag, not by digest".into()));
+        }
+        let (config, layers) = match builtin::image(name, &self.platform)? {
+            Some(image) => builtin::blobs(&image, &self.platform)?,
+            None => {
+                let manifest = self.document(&self.ensure(name)?)?;
+                let layers = manifest["layers"].as_array().into_iter().flatten();
+                let layers = layers.map(|layer| self.blob(layer)).collect::<Result<_, _>>()?;
+                (self.blob(&manifest["config"])?, layers)
+            }
+        };
+        let mut tree = Tree::default();
+        let mut add = |bytes: Vec<u8>| {
+            let path = format!("blobs/sha256/{}", Digest::sha256(&bytes).hex());
+            tree.insert(&path, Node::file(bytes, 0o644)).map(|()| path)
+        };
+        let config = add(config)?;
+        let layers = layers.into_iter().map(add).collect::<Result<Vec<_>, _>>()?;
+        let tag = canonical_name(name)?;
+        let manifest = json!([{"Config": config, "RepoTags": [tag], "Layers": layers}]);
+        tree.insert("manifest.json", Node::file(manifest.to_string(), 0o644))?;
+        let mut archive = Vec::new();
+        write_tar(&tree, &mut archive)?;
+        Ok(archive)
     }
 
     /// Removes a name. Its blobs stay until [`Cache::clean`].

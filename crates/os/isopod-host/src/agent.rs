@@ -13,7 +13,7 @@ use isopod_init_config::{Request, State};
 use crate::Action;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
 use crate::settings::{SETTINGS, Settings};
-use crate::updates::{KNOWN_FAILURES, stage};
+use crate::updates::{Accept, KNOWN_FAILURES, stage};
 
 /// Every program in this directory must succeed for a release to be healthy.
 const HEALTH_CHECKS: &str = "/etc/isopod/health.d";
@@ -54,7 +54,7 @@ fn run(host: &Host) -> Result<()> {
             && last_check.is_none_or(|time| time.elapsed() >= settings.interval)
         {
             last_check = Some(Instant::now());
-            succeeds(stage(host, image, false).map(drop));
+            succeeds(stage(host, image, Accept::Newer).map(drop));
         }
         let is_staged = host.slots()?.passive().is_some_and(|entry| entry.tries_left > Some(0));
         let now = Timestamp::now().seconds();

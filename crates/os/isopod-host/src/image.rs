@@ -1,5 +1,7 @@
 //! The files that turn an assembled system into a host, or into its installer.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, ensure};
 use isopod_assemble::System;
 use isopod_boot_image::{Node, Tree};
@@ -20,7 +22,7 @@ pub(crate) const VAR_LINKS: [(&str, &str); 5] = [
 ];
 
 /// The image's own systemd units, which a configuration can mask or change with drop-ins.
-pub(crate) const SYSTEMD_UNITS: [(&str, &str); 2] = [
+pub(crate) const SYSTEMD_UNITS: [(&str, &str); 4] = [
     (
         "docker.service",
         "[Unit]\nDescription=Container engine\n[Service]\nExecStart=/usr/bin/isopod engine\n\
@@ -32,7 +34,11 @@ pub(crate) const SYSTEMD_UNITS: [(&str, &str); 2] = [
         "[Unit]\nDescription=SSH server\n[Service]\nExecStart=/usr/bin/isopod host sshd\n\
          Restart=always\n[Install]\nWantedBy=multi-user.target\n",
     ),
+    ("isopod-server.service", include_str!("units/isopod-server.service")),
+    ("isopod-agent.service", include_str!("units/isopod-agent.service")),
 ];
+
+const CLUSTER_HEALTH: &str = include_str!("units/cluster-health.sh");
 
 const DEFAULT_FILES: [(&str, &str, u32); 4] = [
     ("etc/passwd", "root:x:0:0::/root:/bin/sh\ncore:x:1000:1000::/home/core:/bin/sh\n", 0o644),
@@ -44,20 +50,21 @@ const DEFAULT_FILES: [(&str, &str, u32); 4] = [
     ("etc/shadow", "root:*:::::::\ncore:*:::::::\n", 0o600),
     (
         "usr/lib/systemd/system-preset/90-isopod.preset",
-        "enable docker.service\nenable sshd.service\n",
+        "enable docker.service\nenable sshd.service\nenable isopod-images.service\n\
+         enable isopod-server.service\nenable isopod-agent.service\n",
         0o644,
     ),
 ];
 
-/// Adds this program and what both a host and an installer need. The system's own files win.
-pub(crate) fn add_programs(system: &mut System, version: &str) -> Result<()> {
+/// Adds isopod and what both a host and an installer need. The system's own files win.
+pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -> Result<()> {
     ensure!(
         system.has_own_init() && system.root.follow("bin/sh").is_some(),
         "\"init\" needs isopod/init and isopod/toolbox"
     );
-    ensure!(!system.kernel.is_empty(), "the configuration needs kernel.image");
     let root = &mut system.root;
-    let program = std::fs::read(std::env::current_exe()?).context("cannot read this program")?;
+    let program =
+        std::fs::read(program).with_context(|| format!("cannot read {}", program.display()))?;
     add(root, "usr/bin/isopod", Node::file(program, 0o755))?;
     add(root, "usr/bin/docker", Node::symlink("isopod"))?;
     // Units are written for systems on which /bin and /usr/bin are one directory.
@@ -88,6 +95,7 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
     for (name, text) in SYSTEMD_UNITS {
         add(root, &format!("usr/lib/systemd/system/{name}"), Node::file(text, 0o644))?;
     }
+    add(root, "etc/isopod/health.d/cluster", Node::file(CLUSTER_HEALTH, 0o755))?;
     let unit = |name: &str, kind, after: &str| Unit {
         start: vec![Command::new(["/usr/bin/isopod", "host", name])],
         after: vec![after.into()],
@@ -101,7 +109,7 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
 }
 
 /// Adds a release and a shell on the console.
-pub(crate) fn add_installer(root: &mut Tree, release: &std::path::Path) -> Result<()> {
+pub(crate) fn add_installer(root: &mut Tree, release: &Path) -> Result<()> {
     for file in std::fs::read_dir(release)? {
         let file = file?;
         let path = format!("{INSTALLER_RELEASE}/{}", file.file_name().display());

@@ -9,7 +9,9 @@
 mod agent;
 mod apply;
 mod boot;
+mod build;
 mod check;
+mod cluster_step;
 mod data;
 mod diff;
 mod host;
@@ -17,10 +19,12 @@ mod ignition;
 mod image;
 mod input;
 mod platform;
+mod preload;
 mod releases;
 mod services;
 mod settings;
 mod updates;
+mod vagrant_box;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -43,7 +47,7 @@ const COMMANDS: &[&Action] = &[
     &updates::UPDATE,
     &updates::ROLLBACK,
     &releases::INSTALL,
-    &releases::BUILD,
+    &build::BUILD,
     &releases::KEYGEN,
     &releases::PUBLISH,
     &services::FLEETLOCK,
@@ -52,6 +56,7 @@ const COMMANDS: &[&Action] = &[
     &services::SSH_SESSION,
     &boot::BOOT,
     &agent::AGENT,
+    &cluster_step::CLUSTER_STEP,
 ];
 
 /// Runs `isopod host`.
@@ -64,7 +69,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     match program.select(&words(arguments)) {
         Ok(Request::Command { index, flags }) => {
             // The squashfs library reports each of its steps as information.
-            let is_build = COMMANDS[index].names == releases::BUILD.names;
+            let is_build = COMMANDS[index].names == build::BUILD.names;
             let level = if is_build { LevelFilter::WARN } else { LevelFilter::INFO };
             finish(level, || (COMMANDS[index].run)((), flags))
         }

@@ -1,36 +1,15 @@
-//! `build`, `keygen`, `publish` and `install`.
+//! `keygen`, `publish` and `install`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use isopod_assemble::{Cache, Format, OutputOptions, Outputs, System};
 use isopod_base::files::replace;
-use isopod_boot_image::{Uki, squashfs};
 use isopod_command::{Operands, Parsed, boolean, text};
-use isopod_linuxkit::Config;
 use isopod_update::{Directory, Source};
 
 use crate::input::{FILE_FLAGS, load};
 use crate::{Action, image, say};
-
-pub(crate) static BUILD: Action = Action {
-    names: &["build"],
-    usage: "[OPTIONS] --version VERSION FILE DIRECTORY",
-    summary: "Build a release of the host OS from a LinuxKit file",
-    examples: &[(
-        "Build a release and its installer",
-        "isopod host build --version 1.0 --iso host.iso host.yml release",
-    )],
-    flags: &[&[
-        text("version", ' ', "Version: numbers separated by dots"),
-        text("iso", ' ', "Also write an installer").named("FILE"),
-        text("cache", ' ', "Image cache (default: that of isopod assemble)").named("DIR"),
-    ]],
-    operands: Operands::Exactly(2),
-    run: |(), flags| build(&flags),
-    ..Action::DEFAULT
-};
 
 pub(crate) static KEYGEN: Action = Action {
     names: &["keygen"],
@@ -81,60 +60,6 @@ pub(crate) static INSTALL: Action = Action {
 fn read_flag(flags: &Parsed, name: &str) -> Result<Vec<u8>> {
     ensure!(flags.given(name), "--{name} is required");
     fs::read(flags.text(name)).with_context(|| format!("cannot read {}", flags.text(name)))
-}
-
-fn build(flags: &Parsed) -> Result<()> {
-    ensure!(flags.given("version"), "--version is required");
-    let (file, directory) = (&flags.operands[0], Path::new(&flags.operands[1]));
-    let text = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
-    let mut config = Config::default();
-    config.append(file, &text)?;
-    let mut system = System::assemble(&config, &Cache::new(cache_directory(flags)?))?;
-    let version = flags.text("version");
-    image::add_programs(&mut system, &version)?;
-    let architecture = system.architecture.context("a host needs amd64 or arm64")?;
-    let installed = |path: PathBuf| {
-        fs::read(&path)
-            .with_context(|| format!("cannot read {}: install systemd-boot-efi", path.display()))
-    };
-    // A kernel that panics must reboot, or the loader could never fall back.
-    let cmdline = format!("panic=5 {}", system.cmdline);
-    let kernel = Uki {
-        stub: &installed(architecture.installed_stub())?,
-        os_release: &format!("ID=isopod\nVERSION_ID={version}\n"),
-        cmdline: &cmdline,
-        initrd: &system.early_initrd()?,
-        kernel: &system.kernel,
-    };
-    let mut root = system.root.clone();
-    image::add_host(&mut root)?;
-    let files: [&[u8]; 3] =
-        [&squashfs(&root)?, &kernel.build()?, &installed(architecture.installed_boot_loader())?];
-    let release = Directory::create(directory, &version, &cmdline, files)?;
-    if flags.given("iso") {
-        image::add_installer(&mut system.root, directory)?;
-        let mut outputs = Outputs::default();
-        Format::Iso.write_main(
-            &system,
-            &OutputOptions::default(),
-            Path::new(&flags.text("iso")),
-            &mut outputs,
-        )?;
-        outputs.commit()?;
-    }
-    let size =
-        isopod_base::units::human_size(release.release().root.size + release.release().kernel.size);
-    say(format_args!("Built version {version} ({size}) in {}.", directory.display()))
-}
-
-fn cache_directory(flags: &Parsed) -> Result<PathBuf> {
-    let variable =
-        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let caches = variable("XDG_CACHE_HOME").or(variable("HOME").map(|home| home.join(".cache")));
-    let named = flags.get("cache").map(PathBuf::from).or(variable("LINUXKIT_CACHE"));
-    named
-        .or(caches.map(|caches| caches.join("isopod/assemble")))
-        .context("HOME is not set: use --cache")
 }
 
 fn keygen(name: &str) -> Result<()> {

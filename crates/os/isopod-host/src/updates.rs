@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_init_config::Request;
-use isopod_update::{Entry, Remote, Source};
+use isopod_update::{Entry, Remote, Slot, Source};
 use serde_json::json;
 
 use crate::check::wants_json;
@@ -16,6 +16,17 @@ const KEYS: &str = "/etc/isopod/update-keys";
 pub(crate) const KNOWN_FAILURES: &str = "/var/lib/isopod-host/known-failures";
 const REBOOT_FLAGS: &[Flag] =
     &[boolean("reboot", 'r', "Reboot at once, without windows or FleetLock")];
+
+/// The signed releases that an update accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Accept {
+    /// Newer ones that have not been rolled back.
+    Newer,
+    /// Newer ones, even if they were rolled back.
+    Rejected,
+    /// Older ones too.
+    Any,
+}
 
 pub(crate) static STATUS: Action = Action {
     names: &["status"],
@@ -90,7 +101,7 @@ fn update(flags: &Parsed) -> Result<()> {
             .image
             .with_context(|| format!("name an image, or set one in {SETTINGS}"))?,
     };
-    match stage(&host, &image, flags.on("force"))? {
+    match stage(&host, &image, if flags.on("force") { Accept::Any } else { Accept::Newer })? {
         Some(version) => conclude(&host, flags, &version),
         None => say("The host is up to date."),
     }
@@ -104,8 +115,13 @@ fn conclude(host: &Host, flags: &Parsed, version: &str) -> Result<()> {
     Ok(())
 }
 
+/// Returns the file with the reference that a slot was last updated from.
+pub(crate) fn source_path(slot: Slot) -> String {
+    format!("/var/lib/isopod-host/source-{slot:?}")
+}
+
 /// Stages the release at `image`, and returns its version unless it is running already.
-pub(crate) fn stage(host: &Host, image: &str, force: bool) -> Result<Option<String>> {
+pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<String>> {
     let files = std::fs::read_dir(host.path(KEYS)?).into_iter().flatten().flatten();
     let keys: Vec<_> = files.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
     ensure!(!keys.is_empty(), "no key is trusted to sign updates: put a public key in {KEYS}");
@@ -119,13 +135,15 @@ pub(crate) fn stage(host: &Host, image: &str, force: bool) -> Result<Option<Stri
     let (version, running) = (&release.version, &slots.running().version);
     match slots.passive().filter(holds) {
         Some(entry) if entry.slot == slots.next().slot => return Ok(Some(version.clone())),
-        _ if force => {}
+        _ if accept == Accept::Any => {}
         // Replaying an old signed release must not bring back its vulnerabilities.
         _ if !release.is_newer_than(running) => {
             bail!("version {version} is not newer than {running}: use --force")
         }
-        Some(_) => bail!("version {version} was rolled back: use --force to try it again"),
-        None => {}
+        Some(_) if accept == Accept::Newer => {
+            bail!("version {version} was rolled back: use --force to try it again")
+        }
+        _ => {}
     }
     let units = host.init()?.status().unwrap_or_default();
     let failed = units.iter().filter(|unit| !crate::agent::is_settled(unit.state));
@@ -139,6 +157,7 @@ pub(crate) fn stage(host: &Host, image: &str, force: bool) -> Result<Option<Stri
         isopod_base::units::human_size(release.root.size)
     );
     let arguments = kernel_arguments(&host.applied()?.unwrap_or_default().config());
+    host.root.write(&source_path(slots.running().slot.other()), image.as_bytes(), 0o644)?;
     slots.stage(&host.disk()?, &remote, &arguments)?;
     Ok(Some(version.clone()))
 }

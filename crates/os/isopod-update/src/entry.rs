@@ -14,7 +14,9 @@ pub enum Slot {
 }
 
 impl Slot {
-    pub(crate) fn other(self) -> Self {
+    /// Returns the other slot.
+    #[must_use]
+    pub fn other(self) -> Self {
         if self == Self::A { Self::B } else { Self::A }
     }
 

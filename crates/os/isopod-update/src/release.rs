@@ -94,6 +94,11 @@ impl Release {
         numbers(&self.version) > numbers(version)
     }
 
+    /// Returns the size in bytes of the files that an update downloads.
+    pub fn files_size(&self) -> u64 {
+        self.files().iter().fold(0, |sum, (_, blob)| sum.saturating_add(blob.size))
+    }
+
     pub(crate) fn partition_ids(&self) -> Option<[[u8; 16]; 2]> {
         let (data, hashes) = self.root_hash.split_at_checked(32)?;
         Some([uuid::parse(data)?, uuid::parse(hashes)?])
