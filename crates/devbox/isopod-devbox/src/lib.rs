@@ -6,6 +6,7 @@ mod container;
 mod folders;
 mod guest;
 mod host;
+mod ignition;
 mod lifecycle;
 mod network;
 mod project;
@@ -39,7 +40,8 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     // These may stand anywhere before `--`. Output has no colours or terminal codes to turn off.
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let is_global = |word: &mut String| {
-        matches!(word.as_str(), "--machine-readable" | "--no-color" | "--color")
+        ["--machine-readable", "--no-color", "--color", "--debug", "--timestamp"]
+            .contains(&word.as_str())
     };
     let global: Vec<_> = words.extract_if(..end, is_global).collect();
     ui::MACHINE_READABLE

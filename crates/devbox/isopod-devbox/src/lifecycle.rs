@@ -1,26 +1,37 @@
 //! Creating, starting, stopping and destroying machines of either provider.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
 use isopod_vagrantfile::texts;
 use serde_json::json;
 
+use crate::boxes::InstalledBox;
 use crate::boxes::download::{self, BoxSource};
 use crate::guest::Guest;
 use crate::project::{Machine, find_box};
-use crate::{container, host, qemu};
+use crate::{container, host, ignition, qemu};
 
-/// Adds the machine's box if it will be needed and is missing.
+/// Adds the machine's box if it will be needed and is missing or outdated.
 pub(crate) fn ensure_box(machine: &Machine<'_>) -> Result<()> {
-    if machine.is_container() || machine.id().is_some() || find_box(&machine.config)?.is_some() {
+    if machine.is_container() || machine.id().is_some() {
         return Ok(());
     }
     let vm = &machine.config.vm;
     let address =
         texts(vm.get("box_url")).into_iter().next().or(vm.text("box")).unwrap_or_default();
     let local = Some(machine.path(&address)).filter(|path| path.is_file());
+    // Commands for other machines may need the same box at the same time.
+    fs::create_dir_all(host::home()?)?;
+    let lock = fs::File::open(host::home()?)?;
+    lock.lock()?;
+    let installed = find_box(&machine.config)?;
+    let is_outdated = |it: &InstalledBox| local.as_ref().is_some_and(|file| is_rebuilt(it, file));
+    if installed.as_ref().is_some_and(|it| !is_outdated(it)) {
+        return Ok(());
+    }
     let source = BoxSource {
         address: local.map_or(address, |path| path.display().to_string()),
         name: vm.text("box"),
@@ -28,9 +39,17 @@ pub(crate) fn ensure_box(machine: &Machine<'_>) -> Result<()> {
         checksum: vm
             .text("box_download_checksum")
             .map(|digest| (vm.text("box_download_checksum_type").unwrap_or_default(), digest)),
-        replaces: false,
+        replaces: installed.is_some(),
     };
     download::add(source).map(drop)
+}
+
+/// Tells whether `isopod host build` has written a box's file again since it was added.
+fn is_rebuilt(installed: &InstalledBox, file: &Path) -> bool {
+    let metadata = installed.directory.join("metadata.json");
+    let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+    modified(file) > modified(&metadata)
+        && host::read_json(&metadata).is_ok_and(|it| it["ignition"] == true)
 }
 
 /// Brings a machine from any state to running and configured. An interrupted boot is completed.
@@ -64,7 +83,9 @@ pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
         return Ok(());
     }
     let guest = Guest::connect(machine)?;
-    guest.insert_key()?;
+    if !ignition::is_used(machine) {
+        guest.insert_key()?;
+    }
     if !machine.is_container() {
         guest.configure()?;
     }

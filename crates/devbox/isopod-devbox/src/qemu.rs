@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::boxes::InstalledBox;
 use crate::project::Machine;
-use crate::{host, network};
+use crate::{host, ignition, network};
 
 /// The version of `state.json` and of the files beside it.
 const FORMAT: u64 = 1;
@@ -49,6 +49,12 @@ pub(crate) fn recorded(directory: &Path) -> Result<Value> {
     let state = host::read_json(&directory.join("state.json"))?;
     ensure!(state["format"] == FORMAT, "{} was written by a newer isopod", directory.display());
     Ok(state)
+}
+
+/// Returns the host port that the last start forwarded to a port of the guest.
+pub(crate) fn host_port(directory: &Path, guest_port: u64) -> Option<u64> {
+    let state = recorded(directory).ok()?;
+    state["ports"].as_array()?.iter().find(|pair| pair[0] == guest_port)?[1].as_u64()
 }
 
 pub(crate) fn monitor(directory: &Path) -> Result<Qmp> {
@@ -132,6 +138,9 @@ pub(crate) fn start(machine: &Machine<'_>) -> Result<()> {
         |suffix: &str| runtime.join(format!("{}.{suffix}", host::short_hash(&machine.name)));
     let mut vm = hardware(machine)?;
     (vm.qmp, vm.pid_file) = (Some(socket("qmp")), Some(directory.join("pid")));
+    if ignition::is_used(machine) {
+        vm.fw_cfg.push((ignition::FIRMWARE_FILE.to_owned(), ignition::write(machine)?));
+    }
     let lock = File::create(runtime.with_file_name("ports.lock"))?;
     lock.lock()?;
     let forwards = network::forwards(machine)?;
@@ -218,6 +227,7 @@ fn hardware(machine: &Machine<'_>) -> Result<isopod_vm::Machine> {
             vm.disks.iter_mut().take(6).for_each(|disk| disk.bus = DiskBus::Sata);
         }
         if asks_for_uefi
+            || metadata["firmware"] == "uefi"
             || architecture == Architecture::Aarch64
             || config.provider.text("loader").is_some()
         {

@@ -103,12 +103,22 @@ impl Provisioner {
                 .is_some_and(|path| !path.contains("://") && !host_path(root, &path).exists())
         };
         let problem = match self.kind.as_str() {
-            "shell" if has("path") && has("inline") => "takes `path` or `inline`, not both",
+            "shell" | "ignition" if has("path") && has("inline") => {
+                "takes `path` or `inline`, not both"
+            }
             "shell" if !["path", "inline", "reboot", "reset"].into_iter().any(has) => {
                 "needs `path` or `inline`"
             }
-            "shell" if is_missing("path") => "has a `path` that does not exist",
+            "ignition" if !has("path") && !has("inline") => "needs `path` or `inline`",
+            "shell" | "ignition" if is_missing("path") => "has a `path` that does not exist",
             "shell" => return unknown_settings(&self.settings, SHELL),
+            "ignition" => return unknown_settings(&self.settings, "inline path"),
+            "cluster"
+                if self.settings.text("role").is_some_and(|it| !lists("server agent", &it)) =>
+            {
+                "takes the `role` server or agent"
+            }
+            "cluster" => return unknown_settings(&self.settings, "config kubeconfig role server"),
             "file" if !has("source") || !has("destination") => "needs `source` and `destination`",
             "file" if is_missing("source") => "has a `source` that does not exist",
             "ansible" | "ansible_local" if !has("playbook") => "needs `playbook`",

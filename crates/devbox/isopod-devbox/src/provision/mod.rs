@@ -1,6 +1,7 @@
 //! Provisioners and triggers.
 
 mod ansible;
+pub(crate) mod cluster;
 pub(crate) mod triggers;
 
 use std::path::Path;
@@ -59,6 +60,7 @@ fn run_one(machine: &Machine<'_>, provisioner: &Provisioner) -> Result<()> {
         )?,
         "ansible" => ansible::on_host(machine, settings)?,
         "ansible_local" => ansible::in_guest(&guest, settings)?,
+        "cluster" => cluster::run(&guest, settings)?,
         "docker" => guest.succeed(&docker_script(settings), true)?,
         _ => {}
     }
