@@ -23,7 +23,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-transfer",
         ],
     ),
-    ("infra", &["isopod-client", "isopod-etcd-client"]),
+    ("infra", &["isopod-client", "isopod-etcd-client", "isopod-kube-client"]),
     (
         "cluster",
         &[

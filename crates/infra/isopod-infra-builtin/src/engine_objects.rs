@@ -6,7 +6,7 @@ use isopod_infra_model::{AttributeSchema as Attribute, Schema};
 use isopod_infra_values::{Type, Value, json::encode};
 use serde_json::{Value as Json, json};
 
-use crate::{Failure, with};
+use crate::{Failure, text, with};
 
 pub(crate) struct Engine {
     pub client: Client,
@@ -66,10 +66,6 @@ fn path(kind: &str, id: &str) -> String {
         "isopod_image" => format!("/images/{}", image_path(id)),
         _ => format!("/{}s/{}", kind.trim_start_matches("isopod_"), segment(id)),
     }
-}
-
-fn text<'a>(object: &'a Value, name: &str) -> &'a str {
-    object.get(name).as_str().unwrap_or_default()
 }
 
 fn field(json: &Json) -> Value {

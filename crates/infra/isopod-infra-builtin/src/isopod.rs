@@ -1,5 +1,6 @@
-//! The `isopod` provider: containers, images, networks and volumes of an engine. Any change replaces
-//! the object, as the engine's objects are immutable.
+//! The `isopod` provider: objects of an engine, objects of a cluster, and virtual machines.
+//!
+//! A manifest and `running` change in place. Any other change replaces the object.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,7 +12,7 @@ use isopod_infra_model::{
 use isopod_infra_values::{Step, Type, Value};
 
 use crate::engine_objects::{self, Engine};
-use crate::{Failure, Schemas};
+use crate::{Failure, Schemas, cluster_objects, machines, with};
 
 /// The provider `terraform.io/builtin/isopod`.
 pub struct IsopodProvider {
@@ -28,6 +29,10 @@ impl Default for IsopodProvider {
         };
         let resources = engine_objects::schemas()
             .into_iter()
+            .chain([
+                (cluster_objects::KIND, cluster_objects::schema()),
+                (machines::KIND, machines::schema()),
+            ])
             .map(|(kind, schema)| ((Mode::Managed, kind), Arc::new(schema)))
             .collect();
         Self { schemas: Schemas { provider, resources }, engine: OnceLock::new() }
@@ -46,12 +51,31 @@ impl IsopodProvider {
             .zip(self.schemas.get(Mode::Managed, kind))
             .ok_or_else(|| "the provider is not configured".into())
             .and_then(|(engine, schema)| action(engine, &schema));
-        result.map_err(|why| failure(&why)).into()
+        result.map_err(|why| failure(kind, &why)).into()
     }
 }
 
-fn failure(why: &Failure) -> Diagnostic {
-    Diagnostic::error("Engine request failed", isopod_base::chain(&**why).to_string())
+fn failure(kind: &str, why: &Failure) -> Diagnostic {
+    let summary = match kind {
+        cluster_objects::KIND => "Cluster request failed",
+        machines::KIND => "Machine operation failed",
+        _ => "Engine request failed",
+    };
+    Diagnostic::error(summary, isopod_base::chain(&**why).to_string())
+}
+
+/// Plans a manifest. It is applied again if it has changed or if the object has drifted.
+fn plan_manifest(prior: &Value, next: &Value) -> Reply {
+    let mut planned = with(next, [("in_sync", true.into())]);
+    // The path has the API version, which an update may change.
+    if prior.is_null() || next.get("manifest").equals(prior.get("manifest")) != Some(true) {
+        planned = with(&planned, [("id", Value::unknown_not_null(Type::String))]);
+    }
+    let mut reply = Reply::from(planned);
+    if cluster_objects::changes_identity(prior.get("manifest"), next.get("manifest")) {
+        reply.requires_replace.push(vec![Step::Attribute("manifest".into())]);
+    }
+    reply
 }
 
 impl Provider for IsopodProvider {
@@ -90,7 +114,16 @@ impl Provider for IsopodProvider {
             self.engine.set(Engine { client: Client::new(endpoint, is_own, None), runtime }).ok();
             Ok(Value::NULL)
         };
-        connect().map_err(|why| failure(&why)).into()
+        connect().map_err(|why| failure("", &why)).into()
+    }
+
+    fn validate_resource(&self, _mode: Mode, kind: &str, config: &Value) -> Reply {
+        match config.get("manifest").as_str().map(cluster_objects::parse) {
+            Some(Err(why)) if kind == cluster_objects::KIND => {
+                Err(Diagnostic::error("Invalid manifest", why.to_string())).into()
+            }
+            _ => config.clone().into(),
+        }
     }
 
     fn upgrade(&self, kind: &str, stored: &Object) -> Reply {
@@ -98,10 +131,17 @@ impl Provider for IsopodProvider {
     }
 
     fn read(&self, kind: &str, current: &Snapshot) -> Reply {
-        self.with_engine(kind, |engine, _| engine.read(kind, &current.value))
+        self.with_engine(kind, |engine, _| match kind {
+            cluster_objects::KIND => engine.runtime.block_on(cluster_objects::read(&current.value)),
+            machines::KIND => machines::read(&current.value),
+            _ => engine.read(kind, &current.value),
+        })
     }
 
     fn plan(&self, ChangeRequest { kind, prior, next, config, .. }: ChangeRequest<'_>) -> Reply {
+        if kind == cluster_objects::KIND {
+            return plan_manifest(prior, next);
+        }
         let mut requires_replace = Vec::new();
         let mut reply = self.with_engine(kind, |_, schema| {
             Ok(next.map_children(&mut |step, value| {
@@ -128,27 +168,42 @@ impl Provider for IsopodProvider {
 
     fn apply(&self, ChangeRequest { kind, prior, next, .. }: ChangeRequest<'_>) -> Reply {
         if next.is_null() {
-            return self
-                .with_engine(kind, |engine, _| engine.delete(kind, prior).map(|()| next.clone()));
+            return self.with_engine(kind, |engine, _| {
+                match kind {
+                    cluster_objects::KIND => {
+                        engine.runtime.block_on(cluster_objects::delete(prior))
+                    }
+                    machines::KIND => machines::delete(prior),
+                    _ => engine.delete(kind, prior),
+                }
+                .map(|()| next.clone())
+            });
         }
-        let created = self.with_engine(kind, |engine, _| {
-            if prior.is_null() { engine.create(kind, next) } else { Ok(next.clone()) }
+        let created = self.with_engine(kind, |engine, _| match kind {
+            cluster_objects::KIND => engine.runtime.block_on(cluster_objects::apply(prior, next)),
+            _ if !prior.is_null() => Ok(next.clone()),
+            machines::KIND => machines::create(next),
+            _ => engine.create(kind, next),
         });
-        if kind != "isopod_container" || !created.problems.is_empty() {
+        if !matches!(kind, "isopod_container" | machines::KIND) || !created.problems.is_empty() {
             return created;
         }
-        // A container that fails to start exists all the same, so it is returned with the error.
-        Reply {
-            problems: self
-                .with_engine(kind, |engine, _| {
-                    engine.set_running(&created.object.value).map(|()| Value::NULL)
-                })
-                .problems,
-            ..created
-        }
+        // An object that fails to start exists all the same, so it is returned with the error.
+        let started = self.with_engine(kind, |engine, _| {
+            match kind {
+                machines::KIND => machines::set_running(&created.object.value, prior.is_null()),
+                _ => engine.set_running(&created.object.value),
+            }
+            .map(|()| Value::NULL)
+        });
+        Reply { problems: started.problems, ..created }
     }
 
     fn import(&self, kind: &str, id: &str) -> Reply {
-        self.with_engine(kind, |engine, schema| engine.import(kind, id, &schema.empty_value()))
+        self.with_engine(kind, |engine, schema| match kind {
+            cluster_objects::KIND => Ok(with(&schema.empty_value(), [("id", id.into())])),
+            machines::KIND => Err("machines cannot be imported".into()),
+            _ => engine.import(kind, id, &schema.empty_value()),
+        })
     }
 }

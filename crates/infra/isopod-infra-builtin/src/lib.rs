@@ -7,8 +7,10 @@
 //! assert_eq!(provider.resource_types(Mode::Managed), ["terraform_data"]);
 //! ```
 
+mod cluster_objects;
 mod engine_objects;
 mod isopod;
+mod machines;
 mod provisioners;
 mod ssh;
 mod terraform;
@@ -57,6 +59,11 @@ impl Schemas {
             })
             .into()
     }
+}
+
+/// Returns a string attribute, which is empty if it is null.
+fn text<'a>(object: &'a isopod_infra_values::Value, name: &str) -> &'a str {
+    object.get(name).as_str().unwrap_or_default()
 }
 
 /// Returns an object with some attributes replaced.

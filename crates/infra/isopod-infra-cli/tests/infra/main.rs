@@ -2,6 +2,7 @@
 //! `peers` checks, and records again with `UPDATE_EXPECT=1`.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
+mod cluster;
 mod crashes;
 mod features;
 mod fixture;

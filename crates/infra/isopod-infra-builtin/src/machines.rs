@@ -1,0 +1,124 @@
+//! `isopod_machine`: a virtual machine, run by `isopod devbox`.
+//!
+//! The machines of a working directory are one devbox project, so they share its private networks.
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use isopod_base::files::replace;
+use isopod_infra_model::{AttributeSchema as Attribute, Schema};
+use isopod_infra_values::{Type, Value, json::encode};
+use serde_json::{Value as Json, json};
+
+use crate::{Failure, text, with};
+
+pub(crate) const KIND: &str = "isopod_machine";
+/// The project. It is not in `.terraform`, which users delete without a second thought.
+const PROJECT: &str = ".isopod-machines";
+const KUBECONFIG: &str = ".vagrant/kubeconfig";
+
+pub(crate) fn schema() -> Schema {
+    let attributes = [
+        ("id", Attribute::computed(Type::String)),
+        ("name", Attribute::required(Type::String)),
+        ("box", Attribute::required(Type::String)),
+        ("memory", Attribute::optional(Type::Number)),
+        ("cpus", Attribute::optional(Type::Number)),
+        ("address", Attribute::optional(Type::String)),
+        ("ports", Attribute::optional(Type::list(Type::String))),
+        ("ignition", Attribute::optional(Type::String)),
+        ("cluster_server", Attribute::optional(Type::String)),
+        ("cluster_role", Attribute::optional(Type::String)),
+        ("kubeconfig", Attribute::computed(Type::String)),
+        ("running", Attribute { computed: true, ..Attribute::optional(Type::Bool) }),
+    ];
+    Schema::new(attributes, [])
+}
+
+/// Returns the machine with its power state, or null if it is gone.
+pub(crate) fn read(machine: &Value) -> Result<Value, Failure> {
+    let name = text(machine, "name");
+    if !description_file(name)?.exists() {
+        return Ok(Value::Null(machine.ty()));
+    }
+    let status = devbox(&["status", "--machine-readable", name])?;
+    if status.contains(",state,not_created") {
+        return Ok(Value::Null(machine.ty()));
+    }
+    Ok(with(machine, [("running", status.contains(",state,running").into())]))
+}
+
+/// Adds the machine to the project. [`set_running`] creates and boots it.
+pub(crate) fn create(planned: &Value) -> Result<Value, Failure> {
+    let name = text(planned, "name");
+    if !read(planned)?.is_null() {
+        return Err(format!("a machine named {name} already exists in {PROJECT}").into());
+    }
+    let description = describe(planned)?.to_string();
+    fs::create_dir_all(PROJECT)?;
+    replace(&Path::new(PROJECT).join("Vagrantfile"), include_bytes!("machines.rb"), 0o644)?;
+    replace(&description_file(name)?, description.as_bytes(), 0o600)?;
+    let kubeconfig = format!("{PROJECT}/{KUBECONFIG}");
+    Ok(with(planned, [("id", name.into()), ("kubeconfig", kubeconfig.as_str().into())]))
+}
+
+/// Boots or halts a machine. A new one is booted in any case, because that creates its disk.
+pub(crate) fn set_running(machine: &Value, is_new: bool) -> Result<(), Failure> {
+    let (name, runs) = (text(machine, "name"), machine.get("running").as_bool() == Some(true));
+    if runs || is_new {
+        devbox(&["up", name])?;
+    }
+    if runs { Ok(()) } else { devbox(&["halt", name]).map(drop) }
+}
+
+pub(crate) fn delete(machine: &Value) -> Result<(), Failure> {
+    let name = text(machine, "name");
+    if description_file(name)?.exists() {
+        devbox(&["destroy", "--force", name])?;
+        fs::remove_file(description_file(name)?)?;
+    }
+    Ok(())
+}
+
+fn description_file(name: &str) -> Result<PathBuf, Failure> {
+    let is_label = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if !is_label || name.is_empty() || name.starts_with('-') {
+        return Err(format!("the name {name:?} must be letters, digits and hyphens").into());
+    }
+    Ok(Path::new(PROJECT).join(format!("{name}.json")))
+}
+
+/// Returns the document that `machines.rb` reads.
+fn describe(planned: &Value) -> Result<Json, Failure> {
+    let mut description: Json = serde_json::from_str(&encode(&planned.unknown_as_null()))?;
+    let file = Path::new(text(planned, "box"));
+    if file.is_file() {
+        // Boxes are stored by name for all of a user's projects.
+        let file = file.canonicalize()?;
+        let digest = isopod_base::Digest::sha256(file.as_os_str().as_encoded_bytes());
+        description["box"] = json!(format!("infra-{}", &digest.hex()[..12]));
+        description["box_url"] = json!(file.to_string_lossy());
+    }
+    let ports = planned.get("ports").items().unwrap_or_default().iter().map(|port| {
+        let port = port.as_str().unwrap_or_default();
+        let (host, guest) = port.split_once(':').unwrap_or_default();
+        let pair = host.parse::<u16>().ok().zip(guest.parse::<u16>().ok());
+        pair.ok_or_else(|| format!("the port {port:?} is not HOST_PORT:PORT"))
+    });
+    description["ports"] = json!(ports.collect::<Result<Vec<_>, _>>()?);
+    Ok(description)
+}
+
+fn devbox(arguments: &[&str]) -> Result<String, Failure> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg0("isopod").arg("devbox").args(arguments).env("VAGRANT_CWD", PROJECT);
+    command.env_remove("VAGRANT_VAGRANTFILE").env_remove("VAGRANT_DOTFILE_PATH");
+    let output = command.stdin(Stdio::null()).output()?;
+    if !output.status.success() {
+        let message = String::from_utf8_lossy(&output.stderr);
+        return Err(message.trim().trim_start_matches("isopod: ").into());
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
