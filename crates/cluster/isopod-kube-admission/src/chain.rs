@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use crate::{Refusal, Request, Verdict};
 use crate::{
-    certificates, classes, limit_ranger, namespaces, node_restriction, pod_security, scheduling,
-    service_account,
+    certificates, classes, devices, limit_ranger, namespaces, node_restriction, pod_security,
+    scheduling, service_account,
 };
 
 struct Plugin {
@@ -99,6 +99,8 @@ impl Chain {
 
     /// Runs the validating phase on a valid object.
     pub fn validate(&self, request: &Request<'_>, object: &Value) -> Result<(), Refusal> {
+        // Upstream checks this during validation, so it cannot be disabled.
+        devices::check_admin_access(request, object)?;
         self.0.iter().try_for_each(|plugin| (plugin.validate)(request, object))
     }
 }

@@ -15,6 +15,7 @@
 mod certificates;
 mod chain;
 mod classes;
+mod devices;
 mod limit_ranger;
 mod namespaces;
 mod node_restriction;
