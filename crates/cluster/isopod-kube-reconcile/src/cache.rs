@@ -6,7 +6,11 @@ use std::sync::Arc;
 use isopod_kube_kinds::Resource;
 use serde_json::Value;
 
+use crate::entry::Entry;
 use crate::object::{Fields, Object, kind_name};
+
+/// A kind with no more objects than this always stays parsed.
+const UNPACKED_MAX: usize = 1000;
 
 /// The identity of an object, without its UID.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -94,7 +98,7 @@ pub(crate) fn escape(text: &str) -> String {
     text.bytes().map(encode).collect()
 }
 
-type Namespace = BTreeMap<String, Arc<Value>>;
+type Namespace = BTreeMap<String, Entry>;
 type Index = HashMap<String, BTreeSet<Key>>;
 
 /// The latest observed version of every object.
@@ -148,7 +152,7 @@ impl Cache {
 
     /// Returns an object.
     pub fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<&Value> {
-        Some(self.objects.get(kind)?.get(namespace)?.get(name)?)
+        Some(self.objects.get(kind)?.get(namespace)?.get(name)?.object())
     }
 
     pub(crate) fn find(&self, key: &Key) -> Option<&Value> {
@@ -162,13 +166,13 @@ impl Cache {
         namespace: &str,
     ) -> impl Iterator<Item = &'a Value> + use<'a> {
         let objects = self.objects.get(kind).and_then(|namespaces| namespaces.get(namespace));
-        objects.into_iter().flat_map(BTreeMap::values).map(Arc::as_ref)
+        objects.into_iter().flat_map(BTreeMap::values).map(|entry| &**entry.object())
     }
 
     /// Returns the objects of a kind in all namespaces.
     pub fn all<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
         let namespaces = self.objects.get(kind).into_iter().flat_map(BTreeMap::values);
-        namespaces.flat_map(BTreeMap::values).map(Arc::as_ref)
+        namespaces.flat_map(BTreeMap::values).map(|entry| &**entry.object())
     }
 
     /// Returns the objects that name this UID as an owner.
@@ -214,14 +218,27 @@ impl Cache {
         keys.into_iter().flatten().filter_map(|key| self.find(key)).collect()
     }
 
+    /// Packs the objects that nobody has read since the last call, if there are many.
+    pub(crate) fn pack_cold_objects(&mut self) {
+        for namespaces in self.objects.values_mut() {
+            if namespaces.values().map(BTreeMap::len).sum::<usize>() > UNPACKED_MAX {
+                namespaces
+                    .values_mut()
+                    .flat_map(BTreeMap::values_mut)
+                    .for_each(Entry::pack_if_cold);
+            }
+        }
+    }
+
     /// Stores or removes an object, and returns its previous version.
     pub(crate) fn replace(&mut self, key: &Key, new: Option<Arc<Value>>) -> Option<Arc<Value>> {
         let namespaces = self.objects.entry(key.kind.clone()).or_default();
         let objects = namespaces.entry(key.namespace.clone()).or_default();
         let old = match &new {
-            Some(new) => objects.insert(key.name.clone(), new.clone()),
+            Some(new) => objects.insert(key.name.clone(), Entry::new(new.clone())),
             None => objects.remove(&key.name),
         };
+        let old = old.map(|entry| entry.object().clone());
         if objects.is_empty() {
             namespaces.remove(&key.namespace);
         }

@@ -21,6 +21,7 @@ mod cache;
 mod cluster;
 mod conditions;
 mod controller;
+mod entry;
 mod manager;
 mod network;
 mod object;

@@ -20,6 +20,7 @@ const BACKOFF_MAX: Millis = 60 * SECOND;
 const UNANSWERED_DELAY: Millis = 2 * SECOND;
 /// A barrier ends after this time, in case the store went back to an older revision.
 const BARRIER_MAX: Millis = 300 * SECOND;
+const PACKING_INTERVAL: Millis = 10 * SECOND;
 
 /// One controller's work on one object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -78,6 +79,7 @@ pub struct Manager {
     queue: VecDeque<Task>,
     timers: BTreeSet<(Millis, Task)>,
     blocked: BTreeSet<Task>,
+    packed_at: Millis,
 }
 
 impl Manager {
@@ -91,6 +93,7 @@ impl Manager {
             queue: VecDeque::new(),
             timers: BTreeSet::new(),
             blocked: BTreeSet::new(),
+            packed_at: 0,
         }
     }
 
@@ -124,6 +127,10 @@ impl Manager {
 
     /// Runs reconcilers until one has work for the driver, or none is due.
     pub fn poll(&mut self, now: Millis) -> Option<(Task, Work)> {
+        if (now - self.packed_at).abs() >= PACKING_INTERVAL {
+            self.packed_at = now;
+            self.cache.pack_cold_objects();
+        }
         while let Some((_, task)) = self.timers.first().filter(|(time, _)| *time <= now).cloned() {
             self.set_timer(&task, None);
             self.enqueue(task);
