@@ -91,12 +91,26 @@ impl Project {
         Ok(Machine { project: self, name: name.to_owned(), config, directory })
     }
 
-    /// Returns the named machines, or all of them.
+    /// Returns the named machines, or all of them. A name between slashes is a regular expression.
     pub(crate) fn select(&self, names: &[String]) -> Result<Vec<Machine<'_>>> {
-        (if names.is_empty() { &self.names } else { names })
-            .iter()
-            .map(|name| self.machine(name))
-            .collect()
+        let mut selected: Vec<&String> = Vec::new();
+        for name in if names.is_empty() { &self.names } else { names } {
+            let matches = match name.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) {
+                Some(pattern) => {
+                    let pattern = regex_lite::Regex::new(pattern)
+                        .with_context(|| format!("{name} is not a valid regular expression"))?;
+                    self.names.iter().filter(|name| pattern.is_match(name)).collect()
+                }
+                None => vec![name],
+            };
+            ensure!(!matches.is_empty(), "{name} matches none of {}", self.names.join(", "));
+            for name in matches {
+                if !selected.contains(&name) {
+                    selected.push(name);
+                }
+            }
+        }
+        selected.into_iter().map(|name| self.machine(name)).collect()
     }
 
     /// Returns the named machine, or else the only or primary one.

@@ -13,6 +13,9 @@ use super::{InstalledBox, satisfies, version_key};
 use crate::{host, ui};
 
 const DEFAULT_SERVER: &str = "https://vagrantcloud.com";
+/// The file in a box's directory that holds its catalog's address.
+pub(super) const CATALOG_FILE: &str = "metadata_url";
+const CATALOG_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Default)]
 pub(crate) struct BoxSource {
@@ -41,13 +44,9 @@ pub(crate) fn add(source: BoxSource) -> Result<InstalledBox> {
     }
     let (mut name, mut version, mut checksum) = (source.name, "0".to_owned(), source.checksum);
     let (mut file, mut is_download) = fetch(&address)?;
-    if file.metadata()?.len() < 16 << 20
-        && let Ok(catalog) = host::read_json(&file)
-    {
-        if is_download {
-            fs::remove_file(&file)?;
-        }
-        let chosen = choose(&catalog, &source.constraints);
+    let catalog = read_catalog(&file, is_download)?;
+    if let Some(catalog) = &catalog {
+        let chosen = choose(catalog, &source.constraints);
         let (number, entry) = chosen.with_context(|| {
             format!("{address} lists no matching version for libvirt or VirtualBox")
         })?;
@@ -65,7 +64,32 @@ pub(crate) fn add(source: BoxSource) -> Result<InstalledBox> {
     if is_download {
         fs::remove_file(&file)?;
     }
-    super::install(staged?, &name, &version, source.replaces)
+    let staged = staged?;
+    if catalog.is_some() {
+        let address = fs::canonicalize(&address).map_or(address, |path| path.display().to_string());
+        host::write(&staged.path().join(CATALOG_FILE), &address)?;
+    }
+    super::install(staged, &name, &version, source.replaces)
+}
+
+/// Returns the catalog's newest matching version, if that is newer than the installed box.
+pub(crate) fn newer_version(installed: &InstalledBox, constraints: &str) -> Result<Option<String>> {
+    let address = installed.catalog().context("it was not added from a catalog")?;
+    let (file, is_download) = fetch(&address)?;
+    let catalog =
+        read_catalog(&file, is_download)?.with_context(|| format!("{address} is no catalog"))?;
+    let newest = choose(&catalog, constraints).map(|(version, _)| version.to_owned());
+    Ok(newest.filter(|version| version_key(version) > version_key(&installed.version)))
+}
+
+/// Returns the file's content if it is a catalog. A downloaded catalog is then removed.
+fn read_catalog(file: &Path, is_download: bool) -> Result<Option<Value>> {
+    let size = file.metadata().with_context(|| format!("cannot read {}", file.display()))?.len();
+    let catalog = (size < CATALOG_BYTES_MAX).then(|| host::read_json(file).ok()).flatten();
+    if catalog.is_some() && is_download {
+        fs::remove_file(file)?;
+    }
+    Ok(catalog)
 }
 
 /// Returns the newest matching version, and its entry for libvirt or else VirtualBox.

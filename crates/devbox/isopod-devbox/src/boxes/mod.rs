@@ -15,6 +15,8 @@ use tempfile::TempDir;
 use crate::host;
 
 const SLASH: &str = "-VAGRANTSLASH-";
+/// The version of the store's layout, in its file `format`.
+const FORMAT: &str = "1";
 
 #[derive(Clone)]
 pub(crate) struct InstalledBox {
@@ -23,12 +25,27 @@ pub(crate) struct InstalledBox {
     pub(crate) directory: PathBuf,
 }
 
+impl InstalledBox {
+    /// Returns the address of the catalog that the box came from.
+    pub(crate) fn catalog(&self) -> Option<String> {
+        fs::read_to_string(self.directory.join(download::CATALOG_FILE)).ok()
+    }
+}
+
+/// Returns the store's directory, unless a newer isopod has changed its layout.
+fn store() -> Result<PathBuf> {
+    let home = host::home()?;
+    let format = fs::read_to_string(home.join("format")).unwrap_or_else(|_| FORMAT.to_owned());
+    ensure!(format.trim() == FORMAT, "{} was written by a newer isopod", home.display());
+    Ok(home.join("boxes"))
+}
+
 /// Returns all boxes, each name's versions in ascending order.
 pub(crate) fn list() -> Result<Vec<InstalledBox>> {
     let last =
         |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().replace(SLASH, "/");
     let mut boxes = Vec::new();
-    for named in host::children(&host::home()?.join("boxes")) {
+    for named in host::children(&store()?) {
         let versions = host::children(&named).into_iter();
         boxes.extend(versions.map(|directory| InstalledBox {
             name: last(&named),
@@ -87,6 +104,7 @@ pub(crate) fn unpack(archive: &Path) -> Result<TempDir> {
             entry.unpack_in(directory)?;
         }
     }
+    fs::remove_file(directory.join(download::CATALOG_FILE)).ok();
     let mut metadata = host::read_json(&directory.join("metadata.json"))
         .unwrap_or_else(|_| json!({ "provider": "virtualbox" }));
     ensure!(metadata.is_object(), "the box's metadata.json is not an object");
@@ -159,7 +177,7 @@ pub(crate) fn install(
         is_valid(name) && is_valid(version) && !version.contains('/'),
         "invalid box name or version: {name} {version}"
     );
-    let named = host::home()?.join("boxes").join(name.replace('/', SLASH));
+    let named = store()?.join(name.replace('/', SLASH));
     let directory = named.join(version);
     ensure!(
         replaces || !directory.exists(),
@@ -168,6 +186,7 @@ pub(crate) fn install(
     host::children(staged.path()).iter().try_for_each(|file| File::open(file)?.sync_all())?;
     fs::remove_dir_all(&directory).ok();
     fs::create_dir_all(&named)?;
+    host::write(&host::home()?.join("format"), FORMAT)?;
     fs::rename(staged.keep(), &directory)?;
     Ok(InstalledBox { name: name.to_owned(), version: version.to_owned(), directory })
 }

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_command::{Command, Flag, Operands, Parsed, boolean, list, text};
 use isopod_ssh::Session;
 
@@ -20,6 +20,11 @@ const PROVISION: &[Flag] = &[
     boolean("no-provision", NONE, "Run no provisioners"),
 ];
 const FORCE: &[Flag] = &[boolean("force", 'f', "Do not ask or wait")];
+const DESTROY: &[Flag] = &[
+    boolean("graceful", 'g', "Shut the machines down first"),
+    boolean("parallel", NONE, "Ignored: deleting takes no time"),
+    boolean("no-parallel", NONE, "Delete one machine at a time (default)"),
+];
 const UP: &[Flag] = &[
     text(
         "provider",
@@ -29,6 +34,9 @@ const UP: &[Flag] = &[
     boolean("parallel", NONE, "Boot machines at the same time (default)"),
     boolean("no-parallel", NONE, "Boot one machine at a time"),
     boolean("no-destroy-on-error", NONE, "Keep a machine that fails (default)"),
+    boolean("destroy-on-error", NONE, "Delete a new machine that fails to boot"),
+    boolean("install-provider", NONE, "Ignored: the providers are built in"),
+    boolean("no-install-provider", NONE, "Ignored: the providers are built in"),
 ];
 
 pub(super) const COMMANDS: &[Action] = &[
@@ -55,7 +63,7 @@ pub(super) const COMMANDS: &[Action] = &[
         each(&flags, "resume", &|it| lifecycle::pause(it, false))
     }),
     Command {
-        flags: &[FORCE],
+        flags: &[FORCE, DESTROY],
         ..on_machines(&["destroy"], "Stop and delete machines", |(), flags| destroy(&flags))
     },
     Command {
@@ -74,8 +82,11 @@ pub(super) const COMMANDS: &[Action] = &[
     on_machines(&["rsync"], "Copy rsync folders to machines", |(), flags| {
         each(&flags, "rsync", &folders::rsync)
     }),
+    on_machines(&["rsync-auto"], "Copy rsync folders whenever they change", |(), flags| {
+        folders::rsync_on_change(&Project::load(None, false)?.select(&flags.operands)?)
+    }),
     Command {
-        usage: "[OPTIONS] [MACHINE] [-- COMMAND...]",
+        usage: "[OPTIONS] [MACHINE] [-- [SSH_OPTION...] [COMMAND...]]",
         flags: &[&[
             text("command", 'c', "Run a command instead of a shell"),
             boolean("tty", 't', "Allocate a terminal"),
@@ -152,11 +163,12 @@ fn up(flags: &Parsed) -> Result<()> {
     // A box that was just added may bring a Vagrantfile.
     let machines = names.iter().map(|name| project.machine(name)).collect::<Result<Vec<_>>>()?;
     let _locks = machines.iter().map(Machine::lock).collect::<Result<Vec<_>>>()?;
+    let destroys = flags.on("destroy-on-error");
     for batch in machines.chunks(if flags.on("no-parallel") { 1 } else { 8 }) {
         std::thread::scope(|scope| {
             let boots: Vec<_> = batch
                 .iter()
-                .map(|it| scope.spawn(|| lifecycle::boot(it).context(it.name.clone())))
+                .map(|it| scope.spawn(move || boot(it, destroys).context(it.name.clone())))
                 .collect();
             boots.into_iter().try_for_each(|boot| boot.join().ok().context("a boot crashed")?)
         })?;
@@ -167,6 +179,15 @@ fn up(flags: &Parsed) -> Result<()> {
         machine.config.vm.text("post_up_message").inspect(|message| machine.say(message));
     }
     Ok(())
+}
+
+fn boot(machine: &Machine<'_>, destroys_on_error: bool) -> Result<()> {
+    let is_new = machine.id().is_none();
+    let booted = lifecycle::boot(machine);
+    if booted.is_err() && is_new && destroys_on_error {
+        lifecycle::destroy(machine)?;
+    }
+    booted
 }
 
 fn note_ignored(machine: &Machine<'_>) {
@@ -214,6 +235,7 @@ fn destroy(flags: &Parsed) -> Result<()> {
             let answer = std::io::stdin().lines().next().transpose()?.unwrap_or_default();
             ensure!(answer.trim().to_lowercase().starts_with('y'), "not destroyed");
         }
+        lifecycle::halt(machine, !flags.on("graceful"))?;
         lifecycle::destroy(machine)
     })
 }
@@ -224,12 +246,10 @@ fn ssh(flags: &Parsed) -> Result<()> {
     let (names, trailing) = flags
         .operands
         .split_at(flags.operands.len() - words.skip_while(|word| *word != "--").skip(1).count());
-    if trailing.first().is_some_and(|word| word.starts_with('-')) {
-        bail!(
-            "OpenSSH's options are not supported here: use `ssh -F` with the output of `ssh-config`"
-        );
-    }
     let machine = project.single(names.first())?;
+    if trailing.first().is_some_and(|word| word.starts_with('-')) {
+        return exit_with(openssh(&machine, trailing, flags.get("command"))?);
+    }
     let command = flags
         .get("command")
         .map(str::to_owned)
@@ -250,5 +270,17 @@ fn ssh(flags: &Parsed) -> Result<()> {
         Session::connect(&machine.ssh_target()?)?.interactive(command.as_deref(), has_terminal)?
             as i32
     };
+    exit_with(status)
+}
+
+/// Runs OpenSSH, for the options that the built-in client lacks, such as tunnels.
+fn openssh(machine: &Machine<'_>, options: &[String], command: Option<&str>) -> Result<i32> {
+    let target = machine.ssh_target()?;
+    let mut ssh = std::process::Command::new("ssh");
+    ssh.args(folders::openssh_options(machine)?).arg(format!("{}@{}", target.user, target.host));
+    host::status(ssh.args(options).args(command))
+}
+
+fn exit_with(status: i32) -> Result<()> {
     if status == 0 { Ok(()) } else { Err(isopod_vagrantfile::Error::Exit(status).into()) }
 }

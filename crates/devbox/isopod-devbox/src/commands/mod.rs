@@ -4,16 +4,23 @@ mod boxes;
 mod inspect;
 mod machines;
 mod snapshots;
+mod versions;
 
 use isopod_command::{Command, Parsed};
 
 pub(crate) type Action = Command<(), anyhow::Result<()>>;
 
 pub(crate) fn all() -> Vec<&'static Action> {
-    [machines::COMMANDS, inspect::COMMANDS, snapshots::COMMANDS, boxes::COMMANDS]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        machines::COMMANDS,
+        inspect::COMMANDS,
+        snapshots::COMMANDS,
+        boxes::COMMANDS,
+        versions::COMMANDS,
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// Describes a command whose operands are machines.

@@ -4,14 +4,20 @@ use std::path::Path;
 use std::process;
 
 use anyhow::{Context, Result, ensure};
-use isopod_command::{Command, Operands, Parsed};
+use isopod_command::{Command, Flag, Operands, Parsed, boolean};
 use serde_json::{Value, json};
 
 use super::{Action, on_machines};
 use crate::project::{Machine, Project};
-use crate::{host, lifecycle, qemu, ui};
+use crate::provision::{self, Selection};
+use crate::{NONE, host, lifecycle, qemu, ui};
 
 const PUSHED: &str = "push_";
+const RESTORE: &[Flag] = &[
+    boolean("provision", NONE, "Run the provisioners afterwards"),
+    boolean("no-provision", NONE, "Run no provisioners (default)"),
+    boolean("no-start", NONE, "Leave the machines powered off"),
+];
 
 const fn named(
     names: &'static [&'static str],
@@ -27,32 +33,29 @@ const fn named(
 
 pub(super) const COMMANDS: &[Action] = &[
     named(&["snapshot save"], "Save the disks of machines at one moment", |(), flags| {
-        with_machines(&flags, false, save)
+        with_machines(&flags, false, &save)
     }),
-    named(&["snapshot restore"], "Boot machines from a snapshot", |(), flags| {
-        with_machines(&flags, true, restore)
-    }),
+    Command {
+        flags: &[RESTORE],
+        ..named(&["snapshot restore"], "Boot machines from a snapshot", |(), flags| {
+            with_machines(&flags, true, &|machines, name| restore(machines, name, &flags))
+        })
+    },
     named(&["snapshot delete"], "Delete a snapshot", |(), flags| {
-        with_machines(&flags, true, delete)
+        with_machines(&flags, true, &delete)
     }),
     on_machines(&["snapshot push"], "Save a snapshot on a stack", |(), mut flags| {
         flags.operands.push(format!("{PUSHED}{}", isopod_base::times::Timestamp::now().nanos()));
-        with_machines(&flags, false, save)
+        with_machines(&flags, false, &save)
     }),
-    on_machines(
-        &["snapshot pop"],
-        "Restore and delete the last pushed snapshot",
-        |(), mut flags| {
-            let project = Project::load(None, true)?;
-            let created = project.select(&flags.operands)?.into_iter().find(|it| it.id().is_some());
-            let stack = created.as_ref().map(names).transpose()?.unwrap_or_default();
-            let last = stack.into_iter().rfind(|name| name.starts_with(PUSHED));
-            flags.operands.push(last.context("no snapshot was pushed")?);
-            with_machines(&flags, true, |machines, name| {
-                restore(machines, name).and_then(|()| delete(machines, name))
-            })
-        },
-    ),
+    Command {
+        flags: &[RESTORE, &[boolean("no-delete", NONE, "Keep the snapshot on the stack")]],
+        ..on_machines(
+            &["snapshot pop"],
+            "Restore and delete the last pushed snapshot",
+            |(), flags| pop(flags),
+        )
+    },
     on_machines(&["snapshot list"], "List snapshots", |(), flags| {
         for machine in Project::load(None, true)?
             .select(&flags.operands)?
@@ -92,11 +95,23 @@ pub(super) const COMMANDS: &[Action] = &[
     }),
 ];
 
+fn pop(mut flags: Parsed) -> Result<()> {
+    let project = Project::load(None, true)?;
+    let created = project.select(&flags.operands)?.into_iter().find(|it| it.id().is_some());
+    let stack = created.as_ref().map(names).transpose()?.unwrap_or_default();
+    let last = stack.into_iter().rfind(|name| name.starts_with(PUSHED));
+    flags.operands.push(last.context("no snapshot was pushed")?);
+    with_machines(&flags, true, &|machines, name| {
+        restore(machines, name, &flags)?;
+        if flags.on("no-delete") { Ok(()) } else { delete(machines, name) }
+    })
+}
+
 /// Locks the created machines, and checks for each whether the snapshot `exists`.
 fn with_machines(
     flags: &Parsed,
     exists: bool,
-    action: fn(&[Machine<'_>], &str) -> Result<()>,
+    action: &dyn Fn(&[Machine<'_>], &str) -> Result<()>,
 ) -> Result<()> {
     let project = Project::load(None, false)?;
     let (name, selected) = flags.operands.split_last().context("name the snapshot")?;
@@ -141,12 +156,17 @@ fn save(machines: &[Machine<'_>], name: &str) -> Result<()> {
     running.iter().try_for_each(|it| lifecycle::pause(it, false)).and(saved)
 }
 
-fn restore(machines: &[Machine<'_>], name: &str) -> Result<()> {
+fn restore(machines: &[Machine<'_>], name: &str, flags: &Parsed) -> Result<()> {
     machines.iter().try_for_each(|it| lifecycle::halt(it, true))?;
     for disk in machines.iter().flat_map(|it| qemu::disks(&it.directory)) {
         offline(&disk, "-a", name)?;
     }
-    machines.iter().try_for_each(lifecycle::boot)
+    if flags.on("no-start") {
+        return Ok(());
+    }
+    machines.iter().try_for_each(lifecycle::boot)?;
+    let selection = Selection { forced: Some(flags.on("provision")), only: Vec::new() };
+    machines.iter().try_for_each(|machine| provision::run(machine, &selection))
 }
 
 fn delete(machines: &[Machine<'_>], name: &str) -> Result<()> {

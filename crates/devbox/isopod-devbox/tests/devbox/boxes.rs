@@ -43,6 +43,36 @@ fn a_catalog_gives_the_newest_matching_version_and_its_checksum_is_checked() {
 }
 
 #[test]
+fn boxes_are_updated_within_the_projects_constraints_and_pruned() {
+    let project = with_box_files();
+    project.write(
+        "Vagrantfile",
+        "Vagrant.configure('2') { |c| c.vm.box = 'me/x'; c.vm.box_version = '< 2' }",
+    );
+    let publish = |versions: &[&str]| {
+        let providers = json!([{ "name": "libvirt", "url": project.path("libvirt.box") }]);
+        let versions: Vec<_> =
+            versions.iter().map(|it| json!({ "version": it, "providers": providers })).collect();
+        project.write("catalog.json", &json!({ "name": "me/x", "versions": versions }).to_string());
+    };
+    publish(&["1.9"]);
+    project.ok(&["box", "add", "catalog.json"]);
+    assert!(project.ok(&["box", "outdated"]).contains("me/x (1.9) is up to date"));
+    publish(&["1.9", "1.10", "2.0"]);
+    assert!(project.ok(&["box", "outdated"]).contains("outdated: 1.10 exists"));
+    assert!(project.ok(&["box", "outdated", "--global"]).contains("outdated: 2.0 exists"));
+    project.ok(&["box", "update"]);
+    project.ok(&["box", "prune", "--dry-run"]);
+    assert_eq!(project.ok(&["box", "list"]), "me/x (qemu, 1.9)\nme/x (qemu, 1.10)");
+    project.ok(&["box", "update", "--box", "me/x"]);
+    project.ok(&["box", "prune"]);
+    assert_eq!(project.ok(&["box", "list"]), "me/x (qemu, 2.0)");
+
+    project.shell("echo 2 >$VAGRANT_HOME/isopod/format");
+    assert!(project.error(&["box", "list"]).contains("newer isopod"));
+}
+
+#[test]
 fn an_image_with_a_backing_file_is_refused() {
     let project = with_box_files();
     project.shell("qemu-img create -q -f qcow2 -F qcow2 -b $PWD/parts/box.img box.img; tar -cf bad.box box.img");

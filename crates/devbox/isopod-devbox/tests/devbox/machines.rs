@@ -38,6 +38,8 @@ fn two_machines_share_folders_ports_and_a_network() {
         project.ok(&["port", "db", "--guest", "22"])
     );
     assert_eq!(project.devbox(&["ssh", "db", "--", "exit", "7"]).status.code(), Some(7));
+    assert_eq!(project.ok(&["ssh", "/^d/", "--", "-T", "hostname"]), "db");
+    assert!(project.error(&["status", "/x/"]).contains("matches none of"));
     assert_eq!(ssh("cut -c-11 .ssh/authorized_keys"), "ssh-ed25519");
     assert_eq!(
         project.shell("$ISOPOD devbox ssh-config >../config; ssh -F ../config db hostname"),
@@ -105,6 +107,12 @@ mod long {
         );
         assert!(project.path(".vagrant/machines/default/qemu/disk1.qcow2").exists());
         assert_eq!(project.shell("cat triggered called"), "default");
+        project.shell(
+            "$ISOPOD devbox rsync-auto >/dev/null & trap \"kill $!\" EXIT
+             for name in first second; do
+                 touch site/$name; until $ISOPOD devbox ssh -c \"test -e /srv/site/$name\"; do sleep 0.5; done
+             done",
+        );
         assert!(project.error(&["provision", "--provision-with", "failing"]).contains("status 3"));
 
         project.ok(&["package", "--output", "../saved.box"]);
@@ -113,7 +121,9 @@ mod long {
         project.ok(&["up"]);
         project.ok(&["snapshot", "push"]);
         project.ok(&["ssh", "-c", "rm dir/page; sync"]);
-        project.ok(&["snapshot", "pop"]);
+        project.ok(&["snapshot", "pop", "--no-delete", "--no-start"]);
+        assert!(project.ok(&["status"]).contains("poweroff"));
+        project.ok(&["snapshot", "pop", "--no-provision"]);
         project.ok(&["reload"]);
         assert!(project.error(&["snapshot", "pop"]).contains("no snapshot"));
         assert_eq!(project.ok(&["ssh", "-c", "cat dir/page"]), "page");
