@@ -31,8 +31,10 @@ fn run(flags: &Parsed) -> Result<()> {
     };
     if reboots {
         host.init()?.send(&Request::Reboot)?;
+        return Ok(());
     }
-    Ok(())
+    // The caller would otherwise wait for a reboot.
+    say("unchanged")
 }
 
 fn status(host: &Host) -> Result<()> {
