@@ -1,6 +1,7 @@
 //! The translation of a pod's spec to CRI's configurations.
 
 mod container;
+pub(crate) mod docker;
 mod sandbox;
 mod security;
 

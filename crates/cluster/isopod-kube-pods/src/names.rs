@@ -59,6 +59,8 @@ impl Resolver {
         let config = &pod.spec()["dnsConfig"];
         self.servers = distinct(self.servers, config.strings("nameservers"), NAMESERVERS_MAX);
         self.searches = distinct(self.searches, config.strings("searches"), SEARCHES_MAX);
+        // The names of a pod's Docker-style networks come before all others.
+        self.searches.sort_by_key(|domain| !domain.ends_with(".isopod.internal"));
         for option in config["options"].items() {
             self.set_option(match option["value"].text() {
                 "" => option["name"].text().to_owned(),

@@ -1,5 +1,6 @@
 //! Cluster DNS (`coredns`): each node answers its own pods from the informers' caches.
 
+mod networks;
 mod wire;
 
 use std::io;
@@ -130,6 +131,7 @@ impl Resolver {
         let (services, slices) = (context.informers.get(&Resource::SERVICES), context.slices());
         services.add_index(ADDRESS_INDEX, addresses_in);
         slices.add_index(ADDRESS_INDEX, addresses_in);
+        services.add_index(networks::INDEX, networks::names_of);
         Self {
             domain: context.options.cluster_domain.trim_matches('.').to_ascii_lowercase(),
             own_addresses: context.options.cluster_dns.clone(),
@@ -145,6 +147,9 @@ impl Handler for Resolver {
     fn handle(&self, query: &[u8], by_tcp: bool) -> Action {
         let zone = Zone { domain: &self.domain, objects: self };
         let node = |name: &str| {
+            if networks::contains(name) {
+                return Some(networks::addresses(name, &self.services, zone));
+            }
             self.nodes.get(&Key::new("", name)).map(|n| addresses_of(&n, "InternalIP"))
         };
         wire::answer(query, by_tcp, zone, &node)

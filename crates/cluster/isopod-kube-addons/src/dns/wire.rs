@@ -17,7 +17,7 @@ const ALIASES_MAX: usize = 8;
 const CLASSIC_SIZE: u16 = 512;
 const EDNS_SIZE: u16 = 4096;
 
-/// Returns the addresses of the node with a name.
+/// Returns the addresses of a node, or of a name on a Docker-style network.
 pub(super) type Nodes<'a> = &'a dyn Fn(&str) -> Option<Vec<IpAddr>>;
 
 /// Answers for the zone, its reverse names and the nodes' names, and forwards other queries.
@@ -44,13 +44,18 @@ pub(super) fn answer(query: &[u8], by_tcp: bool, zone: Zone<'_>, nodes: Nodes<'_
             return resolve_upstream(query, &reply, &outside, by_tcp);
         }
     } else {
-        let records = match reverse_address(&name) {
+        let mut records = match reverse_address(&name) {
             Some(address) => zone.pointers(address),
             None => nodes(&name).into_iter().flatten().map(Record::Address).collect(),
         };
         if records.is_empty() {
-            return Action::Forward;
+            if !super::networks::contains(&name) {
+                return Action::Forward;
+            }
+            *reply.rcode_mut() = RCODE::NameError;
         }
+        let turn = usize::from(reply.id()).checked_rem(records.len()).unwrap_or(0);
+        records.rotate_left(turn);
         reply.answers = select(&question.qname, &records, question.qtype);
     }
     finish(reply, &packet, by_tcp).map_or(Action::Ignore, Action::Reply)

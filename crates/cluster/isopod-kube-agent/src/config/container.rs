@@ -64,7 +64,7 @@ impl ContainerRequest<'_> {
             (annotations::CRASHES, self.crashes.to_string()),
             (annotations::RESOURCES, spec["resources"].to_string()),
         ];
-        Ok(v1::ContainerConfig {
+        let mut config = v1::ContainerConfig {
             metadata: Some(v1::ContainerMetadata { name: name.to_owned(), attempt }),
             image: Some(v1::ImageSpec {
                 image: image.id.clone(),
@@ -92,7 +92,9 @@ impl ContainerRequest<'_> {
                 security_context: Some(security),
             }),
             ..Default::default()
-        })
+        };
+        super::docker::apply(pod, spec, &mut config)?;
+        Ok(config)
     }
 
     async fn environment(&self) -> Result<Environment, String> {

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{Volume, fs_group, in_memory};
+use crate::config::docker;
 use crate::worker::Worker;
 use crate::{blocking, describe, sources};
 
@@ -122,12 +123,14 @@ impl<'a> Projection<'a> {
             in_memory(self.worker, self.pod, None)
         };
         let (path, group) = (self.path.clone(), fs_group(self.pod));
+        let files: Vec<_> = payload.keys().cloned().collect();
         blocking(move || {
             create_volume(&path, medium, group)
                 .and_then(|()| write_payload(&path, &payload, group))
                 .map(drop)
         })
-        .await
+        .await?;
+        docker::change_owner(self.pod, &self.path, &files).map_err(describe)
     }
 
     async fn add(

@@ -13,6 +13,8 @@ use crate::{Node, Shared, endpoints, parse_all, port_number, protocol_of, usable
 /// Services with this label belong to another proxy.
 const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+/// The cluster IP of a Service with this annotation forwards every protocol and port.
+const ALL_PORTS_ANNOTATION: &str = "isopod.io/all-ports";
 const DEFAULT_AFFINITY_SECONDS: u64 = 10_800;
 
 /// An address and port at which clients reach a Service.
@@ -22,11 +24,17 @@ pub struct Frontend {
     pub address: IpAddr,
     /// The protocol's number.
     pub protocol: u8,
-    /// The port.
+    /// The port. Zero stands for every protocol and port.
     pub port: u16,
 }
 
 impl Frontend {
+    /// Returns the frontend for every protocol and port of this address.
+    #[must_use]
+    pub fn with_all_ports(self) -> Self {
+        Self { protocol: 0, port: 0, ..self }
+    }
+
     /// Returns the frontend with this port on all of the node's addresses.
     #[must_use]
     pub fn on_node(self) -> Self {
@@ -73,6 +81,16 @@ pub fn claims(service: &Value, slices: &[Shared], node: &Node) -> Vec<Claim> {
     for cluster_ip in parse_all::<IpAddr>(&spec["clusterIPs"]) {
         let v6 = cluster_ip.is_ipv6();
         let is_usable = |address: &IpAddr| address.is_ipv6() == v6 && !address.is_unspecified();
+        if let (Some("true"), Some(port)) =
+            (service.annotation(ALL_PORTS_ANNOTATION), spec["ports"].get(0))
+        {
+            let [route, _] = routes(spec, port, v6, slices, node);
+            claims.push(Claim {
+                frontend: Frontend { address: cluster_ip, protocol: 0, port: 0 },
+                rank: i64::MIN,
+                route: Arc::new(Route { affinity_seconds: None, ..route }),
+            });
+        }
         for port in spec["ports"].items() {
             let Some(number) = port_number(&port["port"]) else { continue };
             let [internal, external] = routes(spec, port, v6, slices, node).map(Arc::new);

@@ -100,7 +100,8 @@ impl Planner {
             let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
             let remaining: BTreeSet<_> = new.all_endpoints().collect();
             let lost_endpoint = old.all_endpoints().any(|endpoint| !remaining.contains(endpoint));
-            if frontend.protocol == UDP && (lost_endpoint || old.endpoints.is_empty()) {
+            let has_udp = frontend.protocol == UDP || frontend.port == 0;
+            if has_udp && (lost_endpoint || old.endpoints.is_empty()) {
                 update.stale_flows.insert(frontend);
             }
             update.has_stale_affinity |= old.affinity_seconds.is_some();
@@ -152,7 +153,11 @@ impl Planner {
 
     /// Returns whether a frontend sends connections to an endpoint.
     pub fn leads_to(&self, frontend: Frontend, endpoint: SocketAddr) -> bool {
-        self.route(frontend).is_some_and(|route| route.all_endpoints().any(|e| *e == endpoint))
+        match (self.route(frontend), self.route(frontend.with_all_ports())) {
+            (Some(route), _) => route.all_endpoints().any(|e| *e == endpoint),
+            (None, Some(route)) => route.all_endpoints().any(|e| e.ip() == endpoint.ip()),
+            (None, None) => false,
+        }
     }
 
     /// Returns whether an element that the kernel added to an affinity map may stay.
@@ -185,7 +190,9 @@ impl Route {
 fn elements(frontend: Frontend, route: &Route) -> Vec<Element> {
     let kind = Kind::of(frontend);
     let address = Some(frontend.address).filter(|_| !kind.on_node);
-    let frontend_key = key(address, Some(frontend.protocol), Some(frontend.port));
+    let port = |number: u16| Some(number).filter(|_| !kind.all_ports);
+    let protocol = Some(frontend.protocol).filter(|_| !kind.all_ports);
+    let frontend_key = key(address, protocol, port(frontend.port));
     let member = |set: String| Element::member(set, frontend_key.clone());
     if route.is_rejected {
         return vec![member(kind.set("rejected"))];
@@ -196,7 +203,7 @@ fn elements(frontend: Frontend, route: &Route) -> Vec<Element> {
         elements.extend((0_u32..).zip(endpoints).map(|(slot, endpoint)| Element {
             set: kind.endpoints_map(is_external).into(),
             key: [&frontend_key[..], &slot.to_ne_bytes()].concat(),
-            data: key(Some(endpoint.ip()), None, Some(endpoint.port())),
+            data: key(Some(endpoint.ip()), None, port(endpoint.port())),
         }));
     }
     elements

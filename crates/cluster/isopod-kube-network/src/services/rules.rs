@@ -28,6 +28,8 @@ const AFFINITY_SIZE: u32 = 65_535;
 pub(super) struct Kind {
     /// Whether the frontend is a port on all of the node's addresses. Such a key has no address.
     pub(super) on_node: bool,
+    /// Whether the frontend is a whole address. Its key and its endpoints have no port.
+    pub(super) all_ports: bool,
     pub(super) v6: bool,
 }
 
@@ -44,16 +46,25 @@ pub(super) enum Feature {
 
 impl Kind {
     pub(super) fn of(frontend: Frontend) -> Self {
-        Self { on_node: frontend.address.is_unspecified(), v6: frontend.address.is_ipv6() }
+        let Frontend { address, port, .. } = frontend;
+        Self { on_node: address.is_unspecified(), all_ports: port == 0, v6: address.is_ipv6() }
     }
 
     /// Returns all kinds, those with an address first, since they take precedence.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        [false, true].into_iter().flat_map(|on_node| [false, true].map(|v6| Self { on_node, v6 }))
+        let shapes = [(false, false), (false, true), (true, false)].into_iter();
+        shapes.flat_map(|(on_node, all_ports)| {
+            [false, true].map(|v6| Self { on_node, all_ports, v6 })
+        })
     }
 
     pub(super) fn set(self, name: &str) -> String {
-        format!("{}{name}{}", if self.on_node { "node-" } else { "" }, suffix(self.v6))
+        let prefix = match self {
+            Self { on_node: true, .. } => "node-",
+            Self { all_ports: true, .. } => "address-",
+            _ => "",
+        };
+        format!("{prefix}{name}{}", suffix(self.v6))
     }
 
     pub(super) fn frontends_set(self, is_external: bool) -> String {
@@ -70,21 +81,26 @@ impl Kind {
 
     fn key(self) -> Vec<Field> {
         let fields = [Field::Address(Destination, self.v6), Field::Protocol, Field::Port];
-        fields[usize::from(self.on_node)..].to_vec()
+        self.select(&fields)
+    }
+
+    /// Returns the fields that this kind has, of an address and what follows it.
+    fn select(self, fields: &[Field]) -> Vec<Field> {
+        if self.all_ports { &fields[..1] } else { &fields[usize::from(self.on_node)..] }.to_vec()
     }
 
     /// Returns the key of a packet whose destination has been translated.
     fn original_key(self) -> Vec<Field> {
         let address = Field::OriginalAddress(Destination, self.v6);
-        [address, Field::Protocol, Field::OriginalPort][usize::from(self.on_node)..].to_vec()
+        self.select(&[address, Field::Protocol, Field::OriginalPort])
     }
 
     fn client(self) -> [Field; 1] {
         [Field::Address(Source, self.v6)]
     }
 
-    fn endpoint(self) -> [Field; 2] {
-        [Field::Address(Destination, self.v6), Field::Port]
+    fn endpoint(self) -> Vec<Field> {
+        Self { on_node: false, ..self }.select(&[Field::Address(Destination, self.v6), Field::Port])
     }
 
     fn rule(self) -> Rule {
@@ -104,7 +120,8 @@ impl Kind {
 
     fn translate(self, key: &[Field], map: &str) -> Rule {
         let port = Register::word(if self.v6 { 4 } else { 1 });
-        self.rule().load(key).look_up(map).change_destination(self.v6, port)
+        let rule = self.rule().load(key).look_up(map);
+        if self.all_ports { rule.load_port(port) } else { rule }.change_destination(self.v6, port)
     }
 }
 

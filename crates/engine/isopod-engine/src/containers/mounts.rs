@@ -192,10 +192,19 @@ impl Engine {
         for from in &record.host.volumes_from {
             shared.extend(self.mounts_of(from)?.into_iter().map(|point| point.name));
         }
+        // A pod's volumes arrive as binds, and the pod lists those that are Docker-style volumes.
+        let listed = record.pod.as_ref().and_then(|pod| pod.annotations.get("isopod.io/populate"));
+        let listed: Vec<String> =
+            listed.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
+        let is_listed = |point: &MountPoint| {
+            point.writable
+                && listed.iter().flat_map(|it| clean(it)).any(|it| it == point.destination)
+        };
         Ok(record
             .mounts
             .iter()
-            .filter(|point| point.kind == MountKind::Volume && !no_copy(&point.destination))
+            .filter(|point| point.kind == MountKind::Volume || is_listed(point))
+            .filter(|point| !no_copy(&point.destination))
             .filter(|point| !shared.contains(&point.name))
             .filter(|point| !self.volumes.get(&point.name).is_some_and(|one| one.is_read_only()))
             .cloned()

@@ -1,0 +1,69 @@
+//! Settings of Docker containers that a pod's spec has no field for, and carries in annotations.
+//!
+//! `isopod_kube_workload::extension` describes them.
+
+use std::path::{Path, PathBuf};
+
+use isopod_cri::v1;
+use isopod_kube_pods::Pod;
+use serde_json::Value;
+
+const USER: &str = "isopod.io/user";
+const STOP_SIGNAL: &str = "isopod.io/stop-signal";
+const FILE_OWNERS: &str = "isopod.io/file-owners";
+/// The engine reads this one from the container.
+const POPULATE: &str = "isopod.io/populate";
+
+fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+    pod.metadata()["annotations"][name].as_str()
+}
+
+/// Adds the user's name, the stop signal and the mounts to populate.
+pub(super) fn apply(
+    pod: &Pod,
+    spec: &Value,
+    config: &mut v1::ContainerConfig,
+) -> Result<(), String> {
+    // A name cannot be checked against `runAsNonRoot`.
+    let is_free =
+        pod.security(spec, "runAsUser").is_null() && *pod.security(spec, "runAsNonRoot") != true;
+    if let Some(user) = annotation(pod, USER).filter(|_| is_free)
+        && let Some(security) = config.linux.as_mut().and_then(|it| it.security_context.as_mut())
+    {
+        (security.run_as_user, security.run_as_username) = (None, user.to_owned());
+    }
+    if let Some(name) = annotation(pod, STOP_SIGNAL) {
+        let signal = signal(name).ok_or(format!("{STOP_SIGNAL}: unknown signal {name:?}"))?;
+        config.set_stop_signal(signal);
+    }
+    if let Some(paths) = annotation(pod, POPULATE) {
+        config.annotations.insert(POPULATE.to_owned(), paths.to_owned());
+    }
+    Ok(())
+}
+
+fn signal(name: &str) -> Option<v1::Signal> {
+    const BY_NUMBER: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT \
+         STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
+    let name = match name.parse::<usize>() {
+        Ok(number) => BY_NUMBER.split(' ').nth(number.checked_sub(1)?)?,
+        Err(_) => name.trim_start_matches("SIG"),
+    };
+    v1::Signal::from_str_name(&format!("SIG{}", name.replace('+', "PLUS").replace('-', "MINUS")))
+}
+
+/// Returns the owner and group of a projected volume's files, if the pod names them.
+fn file_owner(pod: &Pod, volume: &Path) -> Option<(u32, u32)> {
+    let name = volume.file_name()?.to_str()?;
+    let mut entries = annotation(pod, FILE_OWNERS)?.split_whitespace();
+    let owner = entries.find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))?;
+    let (uid, gid) = owner.split_once(':')?;
+    Some((uid.parse().ok()?, gid.parse().ok()?))
+}
+
+/// Gives the files of a projected volume to their owner. Only the agent can write there.
+pub(crate) fn change_owner(pod: &Pod, volume: &Path, files: &[PathBuf]) -> std::io::Result<()> {
+    let Some((uid, gid)) = file_owner(pod, volume) else { return Ok(()) };
+    let own = |file| std::os::unix::fs::chown(volume.join(file), Some(uid), Some(gid));
+    files.iter().try_for_each(own)
+}
