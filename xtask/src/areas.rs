@@ -29,10 +29,13 @@ const SERVICES: &[(&str, &[&str])] = &[
         &[
             "isopod-cgroups",
             "isopod-client",
+            "isopod-compose",
+            "isopod-compose-executor",
             "isopod-etcd-client",
             "isopod-images",
             "isopod-mvcc",
             "isopod-store",
+            "isopod-store-peers",
         ],
     ),
     ("os", &["isopod-etcd-client", "isopod-images", "isopod-registry", "isopod-runtime"]),

@@ -66,6 +66,12 @@ impl Folder {
         Ok(folder)
     }
 
+    /// Returns whether a folder has no file that may be a manifest.
+    pub(super) fn is_empty(path: &Path) -> bool {
+        let mut folder = Self::default();
+        folder.visit(path, 0).is_ok() && folder.manifests.is_empty()
+    }
+
     fn visit(&mut self, directory: &Path, depth: usize) -> Result<()> {
         for (marker, tool) in [("kustomization.yaml", "kubectl apply -k"), ("Chart.yaml", "helm")] {
             ensure!(

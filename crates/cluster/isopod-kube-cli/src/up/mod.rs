@@ -1,5 +1,6 @@
-//! `isopod up` and `isopod down` for a folder of Kubernetes manifests.
+//! `isopod up` and `isopod down` on a cluster: a folder of manifests, or a compose project.
 
+mod compose;
 mod images;
 mod manifests;
 mod readiness;
@@ -24,18 +25,22 @@ const MANAGER: &str = "isopod-up";
 const DISCOVERY_TRIES: u32 = 30;
 
 const FLAGS: &[Flag] = &[
-    boolean(
-        "cluster",
-        ' ',
-        "Use the folder's manifests even if it has a Dockerfile or compose file",
-    ),
+    boolean("cluster", ' ', "Use the cluster even for a compose file or a Dockerfile"),
     text("context", ' ', "Context of the kubeconfig to use"),
     text("kubeconfig", ' ', "Path of the kubeconfig (default: $KUBECONFIG, or the local server's)"),
-    text("namespace", 'n', "Namespace of objects that name none"),
+    text(
+        "namespace",
+        'n',
+        "Namespace of objects that name none (default for compose: the project's name)",
+    ),
 ];
 const UP_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Ignored: pods always run in the background"),
-    boolean("dry-run", ' ', "Print what would be built and applied"),
+    boolean(
+        "dry-run",
+        ' ',
+        "Print what would be built and applied, or a compose project's manifests",
+    ),
     boolean("no-build", ' ', "Do not build images"),
     boolean("wait", ' ', "Ignored: the command always waits"),
     typed("wait-timeout", ' ', "uint16", "Seconds to wait for the workloads").default("300"),
@@ -45,32 +50,35 @@ const DOWN_FLAGS: &[Flag] =
 
 pub(crate) static UP: Action = Action {
     names: &["up"],
-    usage: "[OPTIONS] [DIR]",
-    summary: "Build, apply and wait for a folder of Kubernetes manifests",
-    details: "An image is built if a folder with its name holds a Dockerfile. The local cluster is started if needed.",
+    usage: "[OPTIONS] [DIR]\n--cluster [OPTIONS] [DIR] [SERVICE...]",
+    summary: "Run a folder of Kubernetes manifests, or a compose project, on a cluster",
+    details: "For manifests, an image is built if a folder with its name holds a Dockerfile. Each \
+        field of a compose file that does not carry over gets a warning. The local cluster is \
+        started if needed.",
     examples: &[
         ("up shop", "Run the manifests in shop/"),
-        ("up --cluster --dry-run", "Print the plan"),
+        ("up --cluster", "Run the compose project in the current directory"),
+        ("up --cluster --dry-run", "Print its manifests"),
     ],
-    flags: &[FLAGS, UP_FLAGS],
-    operands: Operands::AtMost(1),
+    flags: &[FLAGS, UP_FLAGS, compose::PROJECT_FLAGS, compose::UP_FLAGS],
+    operands: Operands::AtLeast(0),
     run: |(), flags| block_on(up(&flags)),
     ..Action::DEFAULT
 };
 
 pub(crate) static DOWN: Action = Action {
     names: &["down"],
-    usage: "[OPTIONS] [DIR]",
-    summary: "Delete the objects of a folder of Kubernetes manifests",
+    usage: "[OPTIONS] [DIR]\n--cluster [OPTIONS] [DIR] [SERVICE...]",
+    summary: "Delete a folder of Kubernetes manifests, or a compose project, from a cluster",
     details: "Persistent volumes, their claims and the namespaces that hold claims stay.",
     examples: &[("down --volumes shop", "Delete the application in shop/ and its data")],
-    flags: &[FLAGS, DOWN_FLAGS],
-    operands: Operands::AtMost(1),
+    flags: &[FLAGS, DOWN_FLAGS, compose::PROJECT_FLAGS],
+    operands: Operands::AtLeast(0),
     run: |(), flags| block_on(down(&flags)),
     ..Action::DEFAULT
 };
 
-/// Returns whether the words after `up` or `down` mean a folder of manifests, not a compose project.
+/// Returns whether the words after `up` or `down` mean the cluster, not the engine.
 pub fn names_manifests(words: &[OsString]) -> bool {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into()).collect();
     let flags = isopod_command::parse(
@@ -90,10 +98,18 @@ fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
 }
 
 fn folder(flags: &Parsed) -> Result<Folder> {
+    if let Some(flag) =
+        compose::UP_FLAGS.iter().find(|it| it.long != "build" && flags.given(it.long))
+    {
+        bail!("--{} applies only to a compose project", flag.long);
+    }
     Folder::read(Path::new(flags.operands.first().map_or(".", String::as_str)))
 }
 
 async fn up(flags: &Parsed) -> Result<()> {
+    if compose::is_meant(flags) {
+        return compose::up(flags).await;
+    }
     let mut folder = folder(flags)?;
     let builds = if flags.on("no-build") { Vec::new() } else { images::plan(&folder) };
     if flags.on("dry-run") {
@@ -155,6 +171,9 @@ async fn await_resource(
 }
 
 async fn down(flags: &Parsed) -> Result<()> {
+    if compose::is_meant(flags) {
+        return compose::down(flags).await;
+    }
     let folder = folder(flags)?;
     let (client, namespace) = server::connect(flags, false).await?;
     let discovery = Discovery::fetch(&client).await?;

@@ -38,7 +38,7 @@ pub(super) async fn wait(
     Ok(())
 }
 
-fn is_ready(object: &Value) -> bool {
+pub(super) fn is_ready(object: &Value) -> bool {
     let (spec, status) = (&object["spec"], &object["status"]);
     let all_are = |count: &Value, fields: &[&str]| {
         status["observedGeneration"] == object["metadata"]["generation"]
@@ -84,7 +84,7 @@ pub(super) async fn print_urls(client: &Client, applied: &[(Resource, Value)]) -
     rows.iter().try_for_each(|(name, url)| Ok(writeln!(stdout(), "  {name:width$}  {url}")?))
 }
 
-fn urls(object: &Value, node: &str) -> Vec<String> {
+pub(super) fn urls(object: &Value, node: &str) -> Vec<String> {
     let (spec, balancer) = (&object["spec"], &object["status"]["loadBalancer"]["ingress"][0]);
     let bracketed =
         |host: &str| if host.contains(':') { format!("[{host}]") } else { host.to_owned() };

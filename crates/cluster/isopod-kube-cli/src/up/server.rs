@@ -16,13 +16,18 @@ use crate::{kubeconfig, pki};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// Returns whether the command is for this machine's own server.
+pub(super) fn is_local(flags: &Parsed) -> bool {
+    let named = flags.get("kubeconfig").map(Into::into).or_else(|| std::env::var_os("KUBECONFIG"));
+    let local = default_data_directory().join(kubeconfig::FILE_NAME);
+    named.is_none_or(|path| path.is_empty() || path == local.as_os_str())
+}
+
 /// Returns a client and the default namespace. `~/.kube/config` is not read unless it is named: its
 /// current context may be a production cluster.
 pub(super) async fn connect(flags: &Parsed, may_start: bool) -> Result<(Client, String)> {
     let local = default_data_directory().join(kubeconfig::FILE_NAME);
-    let is_listed = std::env::var_os("KUBECONFIG")
-        .is_some_and(|list| !list.is_empty() && list != local.as_os_str());
-    let path = flags.get("kubeconfig").map(PathBuf::from).or((!is_listed).then(|| local.clone()));
+    let path = flags.get("kubeconfig").map(PathBuf::from).or(is_local(flags).then_some(local));
     let attempt = async || -> Result<(Client, String)> {
         let config = Config::load(path.as_deref(), flags.get("context"))?;
         let client = Client::new(&config, super::MANAGER)?;
@@ -30,7 +35,7 @@ pub(super) async fn connect(flags: &Parsed, may_start: bool) -> Result<(Client, 
         Ok((client, flags.get("namespace").unwrap_or(&config.namespace).to_owned()))
     };
     let first = attempt().await;
-    if first.is_ok() || !may_start || path.as_ref() != Some(&local) || flags.given("context") {
+    if first.is_ok() || !may_start || !is_local(flags) || flags.given("context") {
         return first;
     }
     let log = default_data_directory().join("server.log");

@@ -1,0 +1,124 @@
+//! Deletes the objects that a project no longer has, or all of them.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use isopod_command::Parsed;
+use isopod_command::output::stdout;
+use isopod_compose::Project;
+use isopod_kube_client::{Client, Object, Query, Resource};
+use isopod_kube_compose::Application;
+use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
+use serde_json::Value;
+
+use super::super::manifests::label;
+use super::super::{delete, server};
+use super::{load, namespace, query, warn};
+
+/// The kinds of a service's objects, in the order of deletion.
+const RESOURCES: [Resource; 7] = [
+    Resource::DEPLOYMENTS,
+    Resource::DAEMON_SETS,
+    Resource::JOBS,
+    Resource::SERVICES,
+    Resource::SECRETS,
+    Resource::CONFIG_MAPS,
+    Resource::NETWORK_POLICIES,
+];
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
+
+async fn objects(client: &Client, query: &Query) -> Result<Vec<(Resource, Value)>> {
+    let mut all = Vec::new();
+    for resource in RESOURCES {
+        let listed = client.list(&resource, query).await?;
+        all.extend(listed.into_iter().map(|object| (resource.clone(), object)));
+    }
+    Ok(all)
+}
+
+/// Deletes what the deployed services had earlier, and on request the services that are gone.
+pub(super) async fn prune(
+    client: &Client,
+    project: &Project,
+    application: &Application,
+    query: &Query,
+    removes_orphans: bool,
+) -> Result<()> {
+    let known = Vec::from_iter(project.disabled.keys().map(|name| object_name(name)));
+    let mut orphans = BTreeSet::new();
+    for (resource, object) in objects(client, query).await? {
+        let owner = object.label(WORKLOAD_LABEL).unwrap_or_default().to_owned();
+        let is_stale = match application.services.iter().find(|it| it.object_name == owner) {
+            Some(component) => !(component.objects.iter())
+                .any(|own| own["kind"] == object["kind"] && own.name() == object.name()),
+            None if known.contains(&owner) => false,
+            None => {
+                orphans.insert(owner);
+                removes_orphans
+            }
+        };
+        if is_stale {
+            delete(client, &resource, &object).await?;
+        }
+    }
+    if !orphans.is_empty() && !removes_orphans {
+        let names = Vec::from_iter(orphans).join(", ");
+        warn(format!("the compose file no longer has {names}; --remove-orphans deletes them"));
+    }
+    Ok(())
+}
+
+pub(in crate::up) async fn down(flags: &Parsed) -> Result<()> {
+    let (project, named) = load(flags, true)?;
+    let (client, _) = server::connect(flags, false).await?;
+    let whole = query(&namespace(flags, &project), &project);
+    let mut selected = whole.clone();
+    if !named.is_empty() {
+        let names = Vec::from_iter(named.iter().map(|name| object_name(name))).join(",");
+        selected.labels += &format!(",{WORKLOAD_LABEL} in ({names})");
+    }
+    let mut has_waited = false;
+    for (resource, object) in objects(&client, &selected).await? {
+        // Pods stay isolated, and can reach each other, until they have ended.
+        if resource == Resource::SERVICES || resource == Resource::NETWORK_POLICIES {
+            if !has_waited {
+                await_absence(&client, &Resource::PODS, &selected).await?;
+            }
+            has_waited = true;
+        }
+        delete(&client, &resource, &object).await?;
+    }
+    if !named.is_empty() {
+        return Ok(());
+    }
+    let claims = Resource::PERSISTENT_VOLUME_CLAIMS;
+    for claim in client.list(&claims, &whole).await? {
+        if flags.on("volumes") {
+            delete(&client, &claims, &claim).await?;
+        } else {
+            writeln!(stdout(), "{} kept; --volumes deletes it", label(&claim))?;
+        }
+    }
+    if flags.on("volumes") {
+        await_absence(&client, &claims, &whole).await?;
+    }
+    Ok(())
+}
+
+async fn await_absence(client: &Client, resource: &Resource, query: &Query) -> Result<()> {
+    let began = Instant::now();
+    while let Some(left) = client.list(resource, query).await?.first() {
+        if began.elapsed() > DELETION_TIMEOUT {
+            warn(format!(
+                "{0} still exists; run `isopod explain -n {1} {0}`",
+                label(left),
+                query.namespace
+            ));
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}

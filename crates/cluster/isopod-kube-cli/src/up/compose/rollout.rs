@@ -1,0 +1,324 @@
+//! Applies a project's services in the order of `depends_on`, and waits for them.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_command::output::{align, sanitize, stdout};
+use isopod_compose::Condition;
+use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
+use isopod_kube_compose::{Application, Component, PROJECT_LABEL};
+use isopod_kube_diagnosis::{KINDS, Snapshot};
+use isopod_kube_workload::WORKLOAD_LABEL;
+use serde_json::{Value, json};
+
+use super::super::manifests::label;
+use super::super::{MANAGER, readiness};
+use super::{resource_of, warn};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The restarts after which a service counts as failed. The fourth comes after about 70 s.
+const RESTARTS_MAX: i64 = 4;
+/// The time for which a pod may fail to get its image, or a port may stay unavailable.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Creates the namespace and the claims, after checking that nothing is in the way.
+pub(super) async fn prepare(
+    client: &Client,
+    namespace: &Value,
+    application: &Application,
+    query: &Query,
+) -> Result<()> {
+    for (kind, name) in &application.external {
+        let resource = resource_of(&json!({"apiVersion": "v1", "kind": kind}))?;
+        ensure!(
+            client.find(&resource, &Key::new(&query.namespace, name)).await?.is_some(),
+            "the external {kind} {name} does not exist in the namespace {}",
+            query.namespace
+        );
+    }
+    let objects = application.services.iter().flat_map(|component| &component.objects);
+    for object in objects.chain(application.claims.values()) {
+        let existing = client.find(&resource_of(object)?, &object.key()).await?;
+        ensure!(
+            existing.is_none_or(|it| it.label(PROJECT_LABEL) == object.label(PROJECT_LABEL)),
+            "{} in the namespace {} belongs to something else; choose another --namespace",
+            label(object),
+            query.namespace
+        );
+    }
+    // A claim's spec cannot change, and a namespace may be somebody else's.
+    for object in [namespace].into_iter().chain(application.claims.values()) {
+        let resource = resource_of(object)?;
+        match client.find(&resource, &object.key()).await {
+            Ok(Some(it)) if it.is_terminating() => {
+                bail!("{} is still being deleted; try again when it is gone", label(object))
+            }
+            Ok(Some(_)) => {}
+            Err(error) if error.code() == 403 => {}
+            _ => {
+                let created = client.create(&resource, object).await;
+                created.with_context(|| format!("cannot create {}", label(object)))?;
+                writeln!(stdout(), "{} created", label(object))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The progress of a service whose objects are applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Applied,
+    Started,
+    Ready,
+    Completed,
+    Failed,
+}
+
+impl Stage {
+    fn meets(self, condition: Condition) -> bool {
+        self >= match condition {
+            Condition::Started => Self::Started,
+            Condition::Healthy => Self::Ready,
+            Condition::Completed => Self::Completed,
+        }
+    }
+}
+
+pub(super) async fn deploy(
+    client: &Client,
+    application: &Application,
+    query: &Query,
+    timeout: Duration,
+) -> Result<()> {
+    let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
+    loop {
+        let pods = client.list(&Resource::PODS, query).await?;
+        let mut waiting = None;
+        for component in &application.services {
+            let (name, goal) = (component.name.as_str(), goal(application, component));
+            let Some(&before) = stages.get(name) else {
+                let is_met = |it: &isopod_compose::Dependency| {
+                    stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
+                };
+                if component.dependencies.iter().all(is_met) {
+                    apply(client, component, query).await?;
+                    stages.insert(name, Stage::Applied);
+                }
+                waiting = waiting.or(Some(component));
+                continue;
+            };
+            if before.meets(goal) {
+                continue;
+            }
+            let stage = observe(client, component, &pods).await?;
+            if stage == Stage::Failed {
+                let message = format!("{name} failed{}", explain(client, component, query).await);
+                ensure!(is_optional(application, component), "{message}");
+                warn(message);
+            } else if stage.meets(goal) {
+                let state = if stage == Stage::Completed { "has completed" } else { "is ready" };
+                writeln!(stdout(), "{name} {state}")?;
+            } else {
+                waiting = waiting.or(Some(component));
+            }
+            stages.insert(name, stage);
+        }
+        let Some(first) = waiting else { return Ok(()) };
+        if began.elapsed() > timeout {
+            let cause = explain(client, first, query).await;
+            bail!("{} is not ready after {} s{cause}", first.name, timeout.as_secs());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn dependents<'a>(
+    application: &'a Application,
+    component: &'a Component,
+) -> impl Iterator<Item = &'a isopod_compose::Dependency> {
+    let all = application.services.iter().flat_map(|other| &other.dependencies);
+    all.filter(|dependency| dependency.service == component.name)
+}
+
+/// Returns the condition at which the wait for a service ends.
+fn goal(application: &Application, component: &Component) -> Condition {
+    let is_awaited =
+        dependents(application, component).any(|it| it.condition == Condition::Completed);
+    if is_awaited && controller(component)["kind"] == "Job" {
+        Condition::Completed
+    } else {
+        Condition::Healthy
+    }
+}
+
+fn is_optional(application: &Application, component: &Component) -> bool {
+    dependents(application, component).map(|dependency| dependency.required).max() == Some(false)
+}
+
+fn controller(component: &Component) -> &Value {
+    component.objects.last().unwrap_or(&Value::Null)
+}
+
+async fn apply(client: &Client, component: &Component, query: &Query) -> Result<()> {
+    let labels = format!("{},{WORKLOAD_LABEL}={}", query.labels, component.object_name);
+    let (own, new) = (Query { labels, ..query.clone() }, controller(component));
+    // An earlier controller must not run beside the new one. A finished Job runs again, as
+    // compose starts an exited container again.
+    for resource in [Resource::DEPLOYMENTS, Resource::DAEMON_SETS, Resource::JOBS] {
+        for old in client.list(&resource, &own).await? {
+            let is_finished = old.is_condition_true("Complete") || old.is_condition_true("Failed");
+            if is_finished || old.name() != new.name() || *resource.kind != *new["kind"].text() {
+                let options = json!({"propagationPolicy": "Background"});
+                client.delete(&resource, &old.key(), &options).await?;
+            }
+        }
+    }
+    for object in &component.objects {
+        let path = resource_of(object)?.path(&object.key());
+        let path = format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict");
+        let applied = client.patch(&path, Patch::Apply, object).await;
+        applied.with_context(|| format!("cannot apply {} of {}", label(object), component.name))?;
+    }
+    Ok(writeln!(stdout(), "{} applied", label(new))?)
+}
+
+async fn observe(client: &Client, component: &Component, pods: &[Value]) -> Result<Stage> {
+    let applied = controller(component);
+    let object = client.get(&resource_of(applied)?, &applied.key()).await?;
+    let is_job = object["kind"] == "Job";
+    let current = Vec::from_iter(pods.iter().filter(|pod| is_current(pod, &object)));
+    let statuses = || current.iter().map(|pod| &pod["status"]["containerStatuses"][0]);
+    let is_ready = match is_job {
+        true => object["status"]["ready"].int() > 0,
+        false => readiness::is_ready(&object),
+    };
+    Ok(if object.is_condition_true("Complete") {
+        Stage::Completed
+    } else if object.is_condition_true("Failed") || current.iter().any(|pod| is_failing(pod)) {
+        Stage::Failed
+    } else if is_ready {
+        Stage::Ready
+    } else if !current.is_empty() && statuses().all(|status| status["state"]["running"].is_object())
+    {
+        Stage::Started
+    } else {
+        Stage::Applied
+    })
+}
+
+/// Returns whether a pod was made from a controller's present template.
+fn is_current(pod: &Value, controller: &Value) -> bool {
+    let template = &controller["spec"]["template"];
+    let is_own = match controller["kind"].text() {
+        "Job" => pod.controller().is_some_and(|owner| owner["uid"] == controller.uid()),
+        _ => pod.label(WORKLOAD_LABEL) == controller.label(WORKLOAD_LABEL),
+    };
+    let is_same = |field: &str| pod["spec"][field] == template["spec"][field];
+    let in_container = |field: &&str| {
+        pod["spec"]["containers"][0][field] == template["spec"]["containers"][0][field]
+    };
+    let fields =
+        ["image", "command", "args", "env", "resources", "securityContext", "volumeMounts"];
+    is_own && !pod.is_terminating() && is_same("volumes") && fields.iter().all(in_container)
+}
+
+fn is_failing(pod: &Value) -> bool {
+    let status = &pod["status"]["containerStatuses"][0];
+    let started = pod["status"]["startTime"].seconds().unwrap_or(i64::MAX);
+    let age = isopod_base::times::Timestamp::now().seconds().saturating_sub(started);
+    match status["state"]["waiting"]["reason"].text() {
+        "CrashLoopBackOff" => status["restartCount"].int() >= RESTARTS_MAX,
+        "InvalidImageName" | "ErrImageNeverPull" => true,
+        "ImagePullBackOff" | "CreateContainerError" | "CreateContainerConfigError" => {
+            age > PATIENCE.as_secs().cast_signed()
+        }
+        _ => false,
+    }
+}
+
+/// Returns the lines of `isopod explain` for a service, each after a line break.
+async fn explain(client: &Client, component: &Component, query: &Query) -> String {
+    let (mut snapshot, applied) = (Snapshot::default(), controller(component));
+    let everything = Query::in_namespace(&query.namespace);
+    for resource in KINDS.into_iter().filter_map(|(version, kind)| Resource::of_kind(version, kind))
+    {
+        snapshot.0.extend(client.list(&resource, &everything).await.unwrap_or_default());
+    }
+    let mut text = String::new();
+    if let Ok(resource) = resource_of(applied)
+        && let Ok(object) = client.get(&resource, &applied.key()).await
+    {
+        for finding in snapshot.diagnose(&object) {
+            let problem = sanitize(&finding.problem);
+            write!(text, "\n  {}: {problem}\n    {}", finding.object, finding.advice).ok();
+        }
+    }
+    let exits_cleanly = |pod: &Value| {
+        pod.label(WORKLOAD_LABEL) == Some(&component.object_name)
+            && pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["exitCode"] == 0
+    };
+    if snapshot.0.iter().any(exits_cleanly) {
+        text += "\n  If the service is meant to end, give it `restart: \"no\"`.";
+    }
+    format!("{text}\n  Its log: isopod kubectl logs -n {} {}", query.namespace, label(applied))
+}
+
+/// Prints the published ports, once they are open.
+pub(super) async fn print_addresses(
+    client: &Client,
+    application: &Application,
+    query: &Query,
+) -> Result<()> {
+    let nodes = client.list(&Resource::NODES, &Query::default()).await.unwrap_or_default();
+    let node = nodes.first().map_or("NODE", |it| it["status"]["addresses"][0]["address"].text());
+    let pods = client.list(&Resource::PODS, query).await?;
+    let mut lines = String::new();
+    for component in &application.services {
+        let mut addresses = Vec::new();
+        for service in component.objects.iter().filter(|it| it["spec"]["type"].is_string()) {
+            addresses.extend(readiness::urls(&await_ports(client, service).await?, node));
+        }
+        for pod in pods.iter().filter(|pod| {
+            pod.label(WORKLOAD_LABEL) == Some(&component.object_name) && !pod.is_terminating()
+        }) {
+            addresses.extend(pod["spec"]["containers"][0]["ports"].items().iter().map(|port| {
+                let host = port["hostIP"].as_str().unwrap_or(pod["status"]["hostIP"].text());
+                format!("{host}:{} (on node {})", port["hostPort"], pod["spec"]["nodeName"].text())
+            }));
+        }
+        addresses.iter().try_for_each(|it| writeln!(lines, "  {}\t{it}", component.name))?;
+    }
+    let place = format!("in the namespace {} of {}", query.namespace, client.server());
+    Ok(write!(stdout(), "\nRunning {place}\n{}", align(&lines))?)
+}
+
+/// Returns a Service once its load balancer has an address, or has had the time to get one.
+async fn await_ports(client: &Client, service: &Value) -> Result<Value> {
+    let began = Instant::now();
+    loop {
+        let current = client.get(&Resource::SERVICES, &service.key()).await?;
+        let has_address = !current["status"]["loadBalancer"]["ingress"].items().is_empty();
+        if has_address || current["spec"]["type"] != "LoadBalancer" {
+            return Ok(current);
+        }
+        let about = format!("involvedObject.uid={},reason=SyncLoadBalancerFailed", current.uid());
+        let query = Query { fields: about, ..Query::in_namespace(service.namespace()) };
+        let events = client.list(&Resource::EVENTS, &query).await.unwrap_or_default();
+        // An event may be left from an earlier attempt, which the add-on repeats.
+        if let Some(event) = events.last().filter(|_| began.elapsed() > PATIENCE / 10) {
+            bail!("{}: {}", label(service), sanitize(event["message"].text()));
+        }
+        if began.elapsed() > PATIENCE {
+            warn(format!(
+                "{} has no address yet: the cluster may lack a load balancer",
+                label(service)
+            ));
+            return Ok(current);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
