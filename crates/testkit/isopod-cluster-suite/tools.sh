@@ -20,6 +20,19 @@ case ${0##*/} in
         done >&2
         exit 1
         ;;
+    # patiently COMMAND: `await` for the slower steps of a cluster of several hosts.
+    patiently)
+        deadline=$(($(date +%s) + 45))
+        until output=$(sh -c "$*" 2>&1); do
+            [ "$(date +%s)" -lt "$deadline" ] || { echo "not within 45 s: $*: $output" >&2; exit 1; }
+            sleep 0.2
+        done
+        ;;
+    # import_image HOST [NAME]: gives a host the BusyBox image, as bb by default.
+    import_image)
+        tar -C "$HOSTS_DIR/rootfs" -c . | on "$1" isopod import --change 'ENV PATH=/bin' \
+            --change 'CMD ["sh", "-c", "trap exit TERM; sleep 99999 & wait"]' - "${2:-bb}" >/dev/null
+        ;;
     start_agent)
         set -- --kubelet-arg "${1:-max-pods=110}"
         [ "$RUNTIME" = engine ] || set -- "$@" --container-runtime-endpoint /run/containerd/containerd.sock

@@ -1,4 +1,4 @@
-//! End-to-end cases for a cluster of one node: scripts of kubectl.
+//! End-to-end cases for a cluster: scripts of kubectl.
 //!
 //! Each `cases/TOPIC.txt` holds cases in the format of `isopod_testkit::suite::script`. They share
 //! one cluster in new network, mount and PID namespaces, and each has a Kubernetes namespace and a
@@ -8,6 +8,10 @@
 //! A case that needs `standalone` starts the agent itself, and runs only if its topic is named.
 //!
 //! `ISOPOD_CLUSTER_CASE=TEXT` selects the cases whose `TOPIC/NAME` contains the text.
+//!
+//! [`hosts`] runs the cases that need several machines.
+
+pub mod hosts;
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -137,22 +141,26 @@ impl Suite<'_> {
     }
 
     fn start_cluster(&self) -> Result<()> {
-        let tools = Path::new("/run/bin");
-        fs::create_dir(tools)?;
-        script::install_await(tools)?;
-        script::install(&tools.join("tools"), TOOLS)?;
-        let labels = TOOLS.lines().filter_map(|line| line.strip_prefix("    ")?.split_once(')'));
-        for (name, _) in
-            labels.filter(|(name, _)| name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'))
-        {
-            symlink("tools", tools.join(name))?;
-        }
-        busybox_rootfs("/run/rootfs".as_ref())?.ok().context("needs busybox-static")?;
-        fs::set_permissions("/run/rootfs/tmp", fs::Permissions::from_mode(0o1777))?;
+        install_tools("/run/bin".as_ref(), "/run/rootfs".as_ref())?;
         let output = Limited::seconds(400).output(Command::new("sh").args(["-c", self.start]))?;
         ensure!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stderr), logs());
         Ok(())
     }
+}
+
+/// Installs the commands of `tools.sh`, and the files of the image `bb`.
+fn install_tools(tools: &Path, rootfs: &Path) -> Result<()> {
+    fs::create_dir_all(tools)?;
+    script::install_await(tools)?;
+    script::install(&tools.join("tools"), TOOLS)?;
+    let labels = TOOLS.lines().filter_map(|line| line.strip_prefix("    ")?.split_once(')'));
+    for (name, _) in
+        labels.filter(|(name, _)| name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'))
+    {
+        symlink("tools", tools.join(name))?;
+    }
+    busybox_rootfs(rootfs)?.ok().context("needs busybox-static")?;
+    Ok(fs::set_permissions(rootfs.join("tmp"), fs::Permissions::from_mode(0o1777))?)
 }
 
 fn needs(case: &Case, word: &str) -> bool {

@@ -1,5 +1,6 @@
 //! The cases on `isopod server`.
 
+mod hosts;
 mod mock;
 mod peers;
 
