@@ -61,6 +61,12 @@ have_rust() {
     [ "$minor" -ge 91 ] || fail "rustc $version is too old: isopod needs 1.91 or newer"
 }
 
+# release CARGO_ARGUMENT...: a release build. It aborts on panic, so it needs no unwind tables, which
+# would be a tenth of its size. A profile cannot say this.
+release() {
+    cargo build --release --locked --config "target.'cfg(all())'.rustflags = ['-Cforce-unwind-tables=no']" "$@"
+}
+
 # build: makes the release binaries; $isopod is the main one's path afterwards. ISOPOD_BIN names
 # one that is already built, with the others beside it.
 build() {
@@ -72,10 +78,9 @@ build() {
     need gcc libc6-dev
     have_rust
     say "Building isopod (the first time takes some minutes)"
-    cargo build --release --locked --package isopod
+    release --package isopod
     # A build of their own keeps the features that isopod needs out of the small binaries.
-    cargo build --release --locked --package isobox --package isopod-apk-cli \
-        --package isopod-init
+    release --package isobox --package isopod-apk-cli --package isopod-init
     triple=$(rustc -vV | sed -n 's/^host: //p')
     isopod=$target/$triple/release/isopod
     note "$isopod: $(($(wc -c <"$isopod") / 1024)) KiB, one static file"

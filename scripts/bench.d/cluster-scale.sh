@@ -6,7 +6,7 @@ say "Scale: $nodes simulated nodes and $pods pods"
 need iproute2 curl procps
 
 planner=${isopod%/*}/isopod-planner-bench
-[ -n "${ISOPOD_BIN:-}" ] || cargo build --release --locked --package isopod --package isopod-planner-bench
+[ -n "${ISOPOD_BIN:-}" ] || release --package isopod --package isopod-planner-bench
 rate=$("$planner" "$nodes" "$pods")
 note "the planner places $rate pods/s (at least 15000: $([ "$rate" -ge 15000 ] && echo held || echo NOT held))"
 

@@ -2,7 +2,7 @@
 
 need etcd-server etcd-client iproute2 jq
 # The packages that are built already are named too, so that no dependency is built anew for others.
-cargo build --release --locked --package isopod --package isobox --package isopod-store-suite \
+release --package isopod --package isobox --package isopod-store-suite \
     --package isopod-store --bin isopod-store-load --example durable_puts
 say "Store: isopod beside $(etcd --version | head -n 1)"
 
