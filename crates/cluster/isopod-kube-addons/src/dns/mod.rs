@@ -17,7 +17,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::context::{Context, Existing, settle, slices_of, started_queue};
+use crate::context::{Context, settle, slices_of, started_queue};
 use crate::host::Route;
 
 const PORT: u16 = 53;
@@ -77,7 +77,6 @@ pub(crate) async fn run(context: Arc<Context>, sockets: io::Result<Vec<Sockets>>
         if context.options.node_name.is_some() {
             addresses.iter().for_each(|&address| Route::Local(address).remove());
         }
-        context.uninstall(&Resource::SERVICES, &service_key()).await;
         return Ok(());
     }
     let sockets = match sockets {
@@ -90,7 +89,6 @@ pub(crate) async fn run(context: Arc<Context>, sockets: io::Result<Vec<Sockets>>
     context.services_synced().await;
     let start = |Sockets { udp, tcp }| Server::start(udp, tcp, resolver.clone(), LIMITS);
     let _servers = sockets.into_iter().map(start).collect::<io::Result<Vec<_>>>()?;
-    context.install(&Resource::SERVICES, service(addresses), Existing::Update).await;
     std::future::pending().await
 }
 
@@ -105,7 +103,7 @@ async fn wait_for_port(context: &Context) -> Vec<Sockets> {
     }
 }
 
-fn service(addresses: &[IpAddr]) -> Value {
+pub(crate) fn service(addresses: &[IpAddr]) -> Value {
     let ports = [("dns", "UDP"), ("dns-tcp", "TCP")]
         .map(|(name, protocol)| json!({"name": name, "port": PORT, "protocol": protocol}));
     let policy = if addresses.len() > 1 { "RequireDualStack" } else { "SingleStack" };
@@ -146,13 +144,20 @@ impl Resolver {
 impl Handler for Resolver {
     fn handle(&self, query: &[u8], by_tcp: bool) -> Action {
         let zone = Zone { domain: &self.domain, objects: self };
+        let (domains, plain) = networks::take_domains(query).unwrap_or_default();
         let node = |name: &str| {
-            if networks::contains(name) {
-                return Some(networks::addresses(name, &self.services, zone));
+            let found = networks::search(name, &domains, &self.services, zone);
+            if !found.is_empty() {
+                return Some(found);
             }
             self.nodes.get(&Key::new("", name)).map(|n| addresses_of(&n, "InternalIP"))
         };
-        wire::answer(query, by_tcp, zone, &node)
+        match wire::answer(query, by_tcp, zone, &node) {
+            Action::Forward if !domains.is_empty() => {
+                Action::Resolve(plain, Box::new(|reply| Some(reply.to_vec())))
+            }
+            action => action,
+        }
     }
 
     /// Reads the file for each query, since a VPN or DHCP may change it at any time.

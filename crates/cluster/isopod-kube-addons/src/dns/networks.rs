@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use isopod_kube_client::{Informer, Object};
 use isopod_kube_network::dns::{Record, Zone};
 use serde_json::Value;
+use simple_dns::Packet;
 
 const ANNOTATION: &str = "isopod.io/dns-names";
 const SUFFIX: &str = ".isopod.internal";
@@ -24,8 +25,34 @@ pub(super) fn names_of(service: &Value) -> Vec<String> {
     names.map(|name| format!("{name}.{}{SUFFIX}", service.namespace())).collect()
 }
 
+/// Returns the network domains that a pod's resolver at 127.0.0.11 added to a query as additional
+/// records, and the query without them.
+pub(super) fn take_domains(query: &[u8]) -> Option<(Vec<String>, Vec<u8>)> {
+    let mut packet = Packet::parse(query).ok()?;
+    let added = packet.additional_records.extract_if(.., |it| contains(&it.name.to_string()));
+    let domains = Vec::from_iter(added.map(|record| record.name.to_string()));
+    if domains.is_empty() {
+        return None;
+    }
+    Some((domains, packet.build_bytes_vec().ok()?))
+}
+
+/// Returns the addresses of a name in the zone, or of a name in the first domain that has it.
+pub(super) fn search(
+    name: &str,
+    domains: &[String],
+    services: &Informer,
+    zone: Zone<'_>,
+) -> Vec<IpAddr> {
+    if contains(name) {
+        return addresses(name, services, zone);
+    }
+    let mut found = domains.iter().map(|it| addresses(&format!("{name}.{it}"), services, zone));
+    found.find(|addresses| !addresses.is_empty()).unwrap_or_default()
+}
+
 /// Returns the addresses of every Service with a name.
-pub(super) fn addresses(name: &str, services: &Informer, zone: Zone<'_>) -> Vec<IpAddr> {
+fn addresses(name: &str, services: &Informer, zone: Zone<'_>) -> Vec<IpAddr> {
     let records = services.indexed(INDEX, name).into_iter().filter_map(|service| {
         zone.records(&format!("{}.{}.svc.{}", service.name(), service.namespace(), zone.domain))
     });

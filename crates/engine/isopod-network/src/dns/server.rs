@@ -26,7 +26,12 @@ pub struct Resolver {
 impl Resolver {
     /// Serves from now on.
     pub fn start(sockets: Sockets, upstream: Arc<dyn Upstream>) -> Result<Self> {
-        let server = Server::start(sockets.udp, sockets.tcp, Arc::new(View(upstream)), LIMITS)
+        Self::with_handler(sockets, Arc::new(View(upstream)))
+    }
+
+    /// Serves with a handler that decides about every query.
+    pub fn with_handler(sockets: Sockets, handler: Arc<dyn Handler>) -> Result<Self> {
+        let server = Server::start(sockets.udp, sockets.tcp, handler, LIMITS)
             .map_err(Error::system("start the container's DNS server"))?;
         Ok(Self { _server: server })
     }
