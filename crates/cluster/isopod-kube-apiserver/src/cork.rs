@@ -1,34 +1,61 @@
 //! Joins the frames of an HTTP/2 connection into few TLS records and system calls.
 //!
 //! The `h2` crate flushes after every DATA frame, which for a watch is after every event. Here a
-//! flush does nothing, and the connection's task flushes once, when it has no more to write.
+//! flush does nothing, and the connection's task flushes once its streams have stopped writing.
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
 const BUFFER_BYTES: usize = 32 << 10;
+/// The most polls of a busy connection between two flushes.
+const POSTPONEMENTS_MAX: u8 = 128;
 
 /// A stream whose clones share one buffer. All of them must be used by one task.
 pub(crate) struct Corked<S>(Arc<Mutex<BufWriter<S>>>);
 
 impl<S: AsyncWrite + Unpin> Corked<S> {
-    /// Returns the stream for the protocol, and the one to call [`Self::uncork`] on.
-    pub(crate) fn pair(stream: S) -> (Self, Self) {
+    /// Returns the stream for the protocol, and the handle that flushes it.
+    pub(crate) fn pair(stream: S) -> (Self, Cork<S>) {
         let shared = Arc::new(Mutex::new(BufWriter::with_capacity(BUFFER_BYTES, stream)));
-        (Self(Arc::clone(&shared)), Self(shared))
-    }
-
-    /// Sends what is buffered. If the socket is full, the task is woken when it has room.
-    pub(crate) fn uncork(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.lock()).poll_flush(context)
+        let cork = Cork { stream: Self(Arc::clone(&shared)), buffered: 0, postponements: 0 };
+        (Self(shared), cork)
     }
 
     fn lock(&self) -> MutexGuard<'_, BufWriter<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Decides when a [`Corked`] stream is flushed.
+pub(crate) struct Cork<S> {
+    stream: Corked<S>,
+    /// The buffer's length at the last call.
+    buffered: usize,
+    postponements: u8,
+}
+
+impl<S: AsyncWrite + Unpin> Cork<S> {
+    /// Flushes, unless the buffer is still growing. Each stream wakes the connection's task ahead of
+    /// the other streams, so the task yields to let them write too.
+    pub(crate) fn flush_when_quiet(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let buffered = self.stream.lock().buffer().len();
+        if buffered > std::mem::replace(&mut self.buffered, buffered)
+            && self.postponements < POSTPONEMENTS_MAX
+        {
+            self.postponements += 1;
+            return pin!(tokio::task::yield_now()).poll(context).map(Ok);
+        }
+        self.flush(context)
+    }
+
+    /// Sends what is buffered. If the socket is full, the task is woken when it has room.
+    pub(crate) fn flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        (self.buffered, self.postponements) = (0, 0);
+        Pin::new(&mut *self.stream.lock()).poll_flush(context)
     }
 }
 

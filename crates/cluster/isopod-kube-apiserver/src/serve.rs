@@ -51,6 +51,7 @@ impl Server {
         }
         drop(listener);
         self.stopping.send_replace(true);
+        self.deregister().await;
         tokio::time::timeout(DRAIN_TIMEOUT, async {
             while connections.join_next().await.is_some() {}
         })
@@ -90,7 +91,7 @@ impl Server {
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
             .max_concurrent_streams(STREAMS_PER_CONNECTION);
-        let (stream, cork) = Corked::pair(stream);
+        let (stream, mut cork) = Corked::pair(stream);
         let (mut connection, mut is_stopping) =
             (pin!(builder.serve_connection(TokioIo::new(stream), service)), false);
         poll_fn(|context| {
@@ -99,7 +100,9 @@ impl Server {
                 connection.as_mut().graceful_shutdown();
             }
             let has_ended = connection.as_mut().poll(context).is_ready();
-            let is_broken = matches!(cork.uncork(context), Poll::Ready(Err(_)));
+            let flushed =
+                if has_ended { cork.flush(context) } else { cork.flush_when_quiet(context) };
+            let is_broken = matches!(flushed, Poll::Ready(Err(_)));
             if has_ended || is_broken { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;

@@ -17,7 +17,7 @@ impl FieldPath {
     /// Returns the path of a field below this one.
     #[must_use]
     pub fn child(&self, name: &str) -> Self {
-        Self(if self.0.is_empty() { name.to_owned() } else { format!("{}.{name}", self.0) })
+        Self(if self.0.is_empty() { name.to_owned() } else { [&self.0, ".", name].concat() })
     }
 
     /// Returns the path of a list's element or a map's entry.

@@ -30,7 +30,9 @@ impl<'a> Cursor<'a> {
 
     /// Moves to a field if it is set.
     pub(super) fn find(&self, path: &str) -> Option<Self> {
-        Some(self.get(path)).filter(Self::is_set)
+        // Most fields are absent, and their paths need not be built.
+        let first = path.split_once('.').map_or(path, |(first, _)| first);
+        self.value.get(first).map(|_| self.get(path)).filter(Self::is_set)
     }
 
     /// Moves to a map's entry.
