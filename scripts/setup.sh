@@ -78,6 +78,7 @@ build() {
     need gcc libc6-dev
     have_rust
     say "Building isopod (the first time takes some minutes)"
+    scripts/build-dashboard
     release --package isopod
     # A build of their own keeps the features that isopod needs out of the small binaries.
     release --package isobox --package isopod-apk-cli --package isopod-init

@@ -23,6 +23,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-transfer",
         ],
     ),
+    ("dashboard", &["isopod-client", "isopod-kube-client"]),
     ("infra", &["isopod-client", "isopod-etcd-client", "isopod-kube-client"]),
     (
         "cluster",

@@ -40,7 +40,7 @@ fn collect(root: &Path, directory: &Path, files: &mut Vec<RustFile>) -> Result<(
         let entry = entry.with_context(|| format!("read {}", directory.display()))?;
         let path = entry.path();
         if path.is_dir() {
-            if entry.file_name() != "target" {
+            if entry.file_name() != "target" && entry.file_name() != "node_modules" {
                 collect(root, &path, files)?;
             }
         } else if path.extension().is_some_and(|extension| extension == "rs") {

@@ -1,0 +1,168 @@
+//! The listener and the routes.
+
+use std::convert::Infallible;
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::Context;
+use bytes::Bytes;
+use http::{HeaderMap, Method, StatusCode, header};
+use http_body_util::{BodyExt, Limited};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use isopod_command::output::{stderr, stdout};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+use crate::access::{Access, check_origin};
+use crate::assets::Assets;
+use crate::commands;
+use crate::options::Options;
+use crate::reply::{self, Failure, Request, Response};
+use crate::services::{Cluster, Engine};
+use crate::streams::{self, Source};
+
+const MAX_CONNECTIONS: usize = 512;
+const MAX_COMMANDS: usize = 8;
+const MAX_BODY_BYTES: usize = 1 << 20;
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The state that all connections share.
+pub(crate) struct Dashboard {
+    pub(crate) options: Options,
+    pub(crate) engine: Engine,
+    pub(crate) cluster: Cluster,
+    pub(crate) command_slots: Semaphore,
+    access: Access,
+    assets: Assets,
+    address: SocketAddr,
+}
+
+/// Serves until SIGINT or SIGTERM.
+pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
+    let assets = options.assets.clone().map_or(Assets::Embedded, Assets::Directory);
+    assets.check()?;
+    let port = options.port;
+    let listener = (TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await)
+        .with_context(|| format!("cannot listen on 127.0.0.1:{port} (choose another --port)"))?;
+    let dashboard = Arc::new(Dashboard {
+        engine: Engine::new(&options),
+        cluster: Cluster::new(&options),
+        command_slots: Semaphore::new(MAX_COMMANDS),
+        access: Access::new(),
+        address: listener.local_addr()?,
+        assets,
+        options,
+    });
+    let stop = isopod_daemon::signals::stop()?;
+    dashboard.print_link("Open this link in a browser. It works once. Ctrl-C stops the dashboard.");
+    tokio::select! {
+        _ = stop => Ok(()),
+        result = accept(listener, dashboard) => result,
+    }
+}
+
+async fn accept(listener: TcpListener, dashboard: Arc<Dashboard>) -> anyhow::Result<()> {
+    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    loop {
+        let slot = Arc::clone(&slots).acquire_owned().await?;
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let dashboard = Arc::clone(&dashboard);
+        tokio::spawn(async move {
+            serve_connection(stream, dashboard).await;
+            drop(slot);
+        });
+    }
+}
+
+async fn serve_connection(stream: TcpStream, dashboard: Arc<Dashboard>) {
+    stream.set_nodelay(true).ok();
+    let service = hyper::service::service_fn(move |request| {
+        let routed = route(Arc::clone(&dashboard), request);
+        async { Ok::<_, Infallible>(routed.await.unwrap_or_else(Failure::into_response)) }
+    });
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await.ok();
+}
+
+async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, Failure> {
+    check_origin(request.headers())?;
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let not_found = || Failure::new(StatusCode::NOT_FOUND, "no such route");
+    let Some(route) = uri.path_and_query().and_then(|path| path.as_str().strip_prefix("/api/"))
+    else {
+        let (media_type, body) = dashboard.assets.get(uri.path()).ok_or_else(not_found)?;
+        return Ok(reply::content(media_type, body));
+    };
+    if route == "login" && method == Method::POST {
+        let key = dashboard.access.redeem(request.headers())?;
+        dashboard.print_link("A browser signed in. To sign in another one:");
+        return Ok(reply::json(&json!({"key": key})));
+    }
+    dashboard.access.authenticate(request.headers())?;
+
+    let (name, path) = route.split_at(route.find('/').unwrap_or(route.len()));
+    match name {
+        "session" => Ok(reply::json(&dashboard.describe().await)),
+        "engine" => {
+            let body = read_body(request).await?;
+            Ok(reply::opaque(dashboard.engine.send(method, path, body).await?))
+        }
+        "cluster" => {
+            let mut headers = HeaderMap::new();
+            let media_type = request.headers().get(header::CONTENT_TYPE);
+            headers.extend(media_type.map(|value| (header::CONTENT_TYPE, value.clone())));
+            let body = read_body(request).await?;
+            let response = dashboard.cluster.send(method, path, headers, body).await?;
+            Ok(reply::opaque(response.into_body().bytes().await?.into()))
+        }
+        "command" if method == Method::POST => {
+            let body = read_body(request).await?;
+            let invocation = serde_json::from_slice(&body).map_err(Failure::bad_request)?;
+            Ok(reply::opaque(commands::run(&dashboard, &invocation).await?))
+        }
+        "engine-stream" => streams::follow(dashboard, Source::Engine(path.into()), request),
+        "engine-exec" => streams::follow(dashboard, Source::EngineExec(path.into()), request),
+        "cluster-stream" => streams::follow(dashboard, Source::Cluster(path.into()), request),
+        "cluster-exec" => streams::pod_exec(&dashboard, path, request).await,
+        _ => Err(not_found()),
+    }
+}
+
+async fn read_body(request: Request) -> Result<Bytes, Failure> {
+    let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await;
+    Ok(body.map_err(Failure::bad_request)?.to_bytes())
+}
+
+impl Dashboard {
+    /// Prints a link with the current token. As a fragment, the token appears in no request line.
+    /// No browser is started, because other users could read the token in its arguments.
+    fn print_link(&self, explanation: &str) {
+        writeln!(stderr(), "{explanation}").ok();
+        writeln!(stdout(), "http://{}/#token={}", self.address, self.access.token()).ok();
+    }
+
+    /// Describes the services that the page talks to.
+    async fn describe(&self) -> Value {
+        let plan = self.options.plan.as_ref().map(|path| {
+            let modified = path.metadata().and_then(|metadata| metadata.modified()).ok();
+            let since_epoch = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            let modified_ms = since_epoch.map(|time| time.as_secs_f64() * 1000.0);
+            json!({"path": path.to_string_lossy(), "modified": modified_ms})
+        });
+        json!({
+            "version": env!("CARGO_PKG_VERSION"),
+            "engine": self.engine.0.endpoint.to_string(),
+            "cluster": self.cluster.describe().await,
+            "plan": plan,
+        })
+    }
+}

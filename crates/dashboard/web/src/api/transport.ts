@@ -1,0 +1,122 @@
+// Requests to the dashboard's server, each with the session key.
+
+const KEY_ITEM = "isopod.key";
+
+export class ApiError extends Error {
+  constructor(
+    /** The HTTP status, or 0 if the dashboard's server does not answer. */
+    readonly status: number,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export function hasStatus(error: unknown, status: number): boolean {
+  return error instanceof ApiError && error.status === status;
+}
+
+function sessionKey(): string {
+  return localStorage.getItem(KEY_ITEM) ?? "";
+}
+
+function disconnected(): ApiError {
+  return new ApiError(0, "The connection to isopod dashboard is lost.");
+}
+
+/** Exchanges the token in the address for the session key, and removes it from the history. */
+export async function signIn(): Promise<void> {
+  const token = location.hash.match(/^#token=(\w+)/)?.[1];
+  if (!token) return;
+  history.replaceState(null, "", "#/");
+  const headers = { Authorization: `Bearer ${token}` };
+  const response = await fetch("/api/login", { method: "POST", headers }).catch(() => undefined);
+  if (response?.ok) localStorage.setItem(KEY_ITEM, (await response.json()).key);
+}
+
+export interface RequestOptions {
+  method?: string;
+  body?: unknown;
+  contentType?: string;
+  signal?: AbortSignal;
+}
+
+export async function requestText(route: string, options: RequestOptions = {}): Promise<string> {
+  const { method, body, signal, contentType = "application/json" } = options;
+  const headers = { Authorization: `Bearer ${sessionKey()}`, "Content-Type": contentType };
+  const init = { method, headers, signal, body: JSON.stringify(body) };
+  const response = await fetch(`/api/${route}`, init).catch(() => Promise.reject(disconnected()));
+  if (!response.ok) throw new ApiError(response.status, (await response.json()).message);
+  return response.text();
+}
+
+export async function request<T>(route: string, options?: RequestOptions): Promise<T> {
+  return JSON.parse((await requestText(route, options)) || "null");
+}
+
+/** An isopod command from the server's list of allowed ones. */
+export interface Invocation {
+  command: string;
+  flags?: Record<string, string>;
+  operands?: string[];
+}
+
+export function runCommand(invocation: Invocation, signal?: AbortSignal): Promise<string> {
+  return requestText("command", { method: "POST", body: invocation, signal });
+}
+
+export async function commandJson<T>(invocation: Invocation, signal?: AbortSignal): Promise<T> {
+  const flags = { output: "json", ...invocation.flags };
+  return JSON.parse(await runCommand({ ...invocation, flags }, signal));
+}
+
+export function openSocket(route: string, protocol: string, signal: AbortSignal): WebSocket {
+  signal.throwIfAborted();
+  const protocols = [protocol, `isopod.key.${sessionKey()}`];
+  const socket = new WebSocket(`ws://${location.host}/api/${route}`, protocols);
+  socket.binaryType = "arraybuffer";
+  const close = () => socket.close();
+  signal.addEventListener("abort", close);
+  socket.addEventListener("close", () => signal.removeEventListener("abort", close));
+  return socket;
+}
+
+export interface StreamHandlers {
+  /** Runs once the request has succeeded. */
+  onOpen?(socket: WebSocket): void;
+  onData(bytes: Uint8Array): void;
+}
+
+/** Follows a response until it ends. The server's first message holds the request's status. */
+export function stream(route: string, signal: AbortSignal, handlers: StreamHandlers) {
+  return new Promise<void>((resolve, reject) => {
+    const socket = openSocket(route, "isopod", signal);
+    let isOpen = false;
+    socket.onclose = () => (isOpen ? resolve() : reject(disconnected()));
+    socket.onmessage = ({ data }: MessageEvent<ArrayBuffer>) => {
+      try {
+        if (isOpen) return handlers.onData(new Uint8Array(data));
+        const { status, message } = JSON.parse(new TextDecoder().decode(data));
+        if (status !== 200) throw new ApiError(status, message);
+        isOpen = true;
+        handlers.onOpen?.(socket);
+      } catch (error) {
+        reject(error);
+        socket.close();
+      }
+    };
+  });
+}
+
+/** Follows a response that has one JSON document on each line. */
+export function streamJson<T>(route: string, signal: AbortSignal, onDocument: (item: T) => void) {
+  const decoder = new TextDecoder();
+  let partial = "";
+  return stream(route, signal, {
+    onData(bytes) {
+      const lines = (partial + decoder.decode(bytes, { stream: true })).split("\n");
+      partial = lines.pop() ?? "";
+      for (const line of lines.filter(Boolean)) onDocument(JSON.parse(line));
+    },
+  });
+}

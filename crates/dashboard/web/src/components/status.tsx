@@ -1,0 +1,82 @@
+// Health badges, and the findings of `isopod explain` beside them.
+
+import { commandTarget } from "../api/cluster";
+import { poll, useLive } from "../api/live";
+import type { Reference } from "../api/objects";
+import { commandJson } from "../api/transport";
+import { type Health, isUnhealthy } from "../health";
+import { showDialog } from "./dialog";
+import { Notice } from "./states";
+
+interface Finding {
+  object: string;
+  problem: string;
+  advice: string;
+}
+
+interface StatusProps {
+  health: Health;
+  /** The object to explain if it is unhealthy. */
+  of?: Reference;
+}
+
+export function Status({ health, of }: StatusProps) {
+  return (
+    <span class="status">
+      <span class={`badge ${health.tone}`}>{health.label}</span>
+      {of && isUnhealthy(health) && <WhyButton of={of} />}
+    </span>
+  );
+}
+
+export function WhyButton({ of }: { of: Reference }) {
+  const name = `${of.kind.toLowerCase()} ${of.name}`;
+  const explain = () => showDialog(`Why ${name} is unhealthy`, <Explanation of={of} />);
+  return (
+    <button type="button" class="link" aria-label={`Why? Explain ${name}`} onClick={explain}>
+      Why?
+    </button>
+  );
+}
+
+export function Explanation({ of }: { of: Reference }) {
+  const invocation = { command: "explain", ...commandTarget(of) };
+  const { data, error } = useLive(
+    poll(JSON.stringify(invocation), 10_000, (signal) =>
+      commandJson<Finding[]>(invocation, signal),
+    ),
+  );
+  if (error) return <p class="finding muted">isopod explain failed: {error.message}</p>;
+  if (!data) return <p class="finding muted">Looking for the cause…</p>;
+  if (data.length === 0) return <p class="finding muted">isopod explain finds no problem.</p>;
+  return (
+    <>
+      {data.map(({ object, problem, advice }) => (
+        <div key={object + problem} class="finding">
+          <p>
+            {object !== invocation.operands[0] && <strong>{object}: </strong>}
+            <WithCode text={problem} />
+          </p>
+          <p class="muted">
+            <WithCode text={advice} />
+          </p>
+        </div>
+      ))}
+    </>
+  );
+}
+
+/** Explains an unhealthy object at the top of its page. */
+export function Diagnosis({ health, of }: Required<StatusProps>) {
+  return isUnhealthy(health) ? (
+    <Notice>
+      <Explanation of={of} />
+    </Notice>
+  ) : null;
+}
+
+/** Sets the parts between backquotes as code. */
+function WithCode({ text }: { text: string }) {
+  const parts = text.split(/`([^`]+)`/);
+  return <>{parts.map((part, index) => (index % 2 ? <code key={part}>{part}</code> : part))}</>;
+}

@@ -1,0 +1,117 @@
+// All containers, grouped by compose project.
+
+import {
+  type Container,
+  containerHealth,
+  containerName,
+  containers,
+  projectOf,
+  publishedPorts,
+} from "../api/engine";
+import { useLive } from "../api/live";
+import { ActionButtons } from "../components/dialog";
+import { Card, Page } from "../components/layout";
+import { Empty, Loaded, NO_ENGINE } from "../components/states";
+import { Status } from "../components/status";
+import { type Column, NameLink, Table, useFilter } from "../components/table";
+import { count, formatAge } from "../format";
+import { severity } from "../health";
+import { href } from "../router";
+import { containerActions, projectActions } from "./container-actions";
+
+const COLUMNS: Column<Container>[] = [
+  {
+    title: "Name",
+    value: containerName,
+    render: (one) => (
+      <NameLink href={href("containers", containerName(one))} name={containerName(one)} />
+    ),
+  },
+  {
+    title: "Status",
+    width: "180px",
+    value: (one) => severity(containerHealth(one)),
+    render: (one) => (
+      <Status health={containerHealth(one)} of={{ kind: "container", name: containerName(one) }} />
+    ),
+  },
+  { title: "Image", value: (one) => one.Image },
+  { title: "Ports", value: portsText },
+  {
+    title: "Created",
+    width: "110px",
+    value: (one) => -one.Created,
+    render: (one) => formatAge(one.Created),
+  },
+  {
+    title: "Actions",
+    kind: "actions",
+    width: "120px",
+    render: (one) => <ActionButtons compact actions={containerActions(one)} />,
+  },
+];
+
+export function portsText(container: Container): string {
+  return publishedPorts(container)
+    .map(({ host, target }) => `${host} → ${target}`)
+    .join(", ");
+}
+
+export function ContainersPage() {
+  const live = useLive(containers);
+  const { field, matches } = useFilter("Filter containers");
+  const running = live.data?.filter(({ State }) => State === "running").length;
+  const isShown = (one: Container) =>
+    matches(containerName(one), one.Image, projectOf(one), containerHealth(one).label);
+  return (
+    <Page
+      title="Containers"
+      summary={live.data && `${count(live.data.length, "container")}, ${running} running`}
+      actions={field}
+    >
+      <Loaded live={live} offline={NO_ENGINE}>
+        {(all) => <Projects all={all} shown={all.filter(isShown)} />}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Projects({ all, shown }: { all: Container[]; shown: Container[] }) {
+  if (all.length === 0) {
+    return (
+      <Empty
+        title="No containers"
+        text="Start a compose project in its folder, and it appears here."
+        command="isopod up"
+      />
+    );
+  }
+  if (shown.length === 0) return <Empty icon="search" title="Nothing matches the filter" />;
+  const projects = [...new Set(shown.map(projectOf))].sort(
+    (a, b) => +!a - +!b || a.localeCompare(b),
+  );
+  return (
+    <>
+      {projects.map((project) => {
+        const isMember = (one: Container) => projectOf(one) === project;
+        const title = project || (projects.length > 1 ? "Other containers" : "Containers");
+        const aside = project && (
+          <>
+            <span class="tag">compose project</span>
+            <ActionButtons actions={projectActions(project, all.filter(isMember))} />
+          </>
+        );
+        return (
+          <Card key={project} title={title} aside={aside}>
+            <Table
+              label={title}
+              columns={COLUMNS}
+              rows={shown.filter(isMember)}
+              rowKey={({ Id }) => Id}
+            />
+          </Card>
+        );
+      })}
+    </>
+  );
+}

@@ -1,0 +1,171 @@
+// The paths that traffic takes: from Ingresses through Services to workloads, and from published
+// ports to containers.
+
+import { type Container, containerHealth, containerName, publishedPorts } from "../api/engine";
+import {
+  type EndpointSlice,
+  type Ingress,
+  type Pod,
+  podOwner,
+  type Reference,
+  referenceTo,
+  type Service,
+} from "../api/objects";
+import type { Edge, Vertex } from "../components/graph-layout";
+import type { Tone } from "../health";
+
+export interface Hop extends Vertex {
+  title: string;
+  detail: string;
+  tone: Tone;
+  object?: Reference;
+}
+
+/** The hops that belong to one Service or container. A filter shows all of them or none. */
+export interface Route {
+  hops: Hop[];
+  edges: Edge[];
+}
+
+export interface ClusterObjects {
+  ingresses: Ingress[];
+  services: Service[];
+  slices: EndpointSlice[];
+  pods: Pod[];
+}
+
+/** The readiness of a Service's endpoints in one workload, by pod or address. */
+interface Backend {
+  object?: Reference;
+  readiness: Map<string, boolean>;
+}
+
+function idOf({ kind, namespace, name }: Reference): string {
+  return `${kind}/${namespace}/${name}`;
+}
+
+function serviceId(namespace: string | undefined, name = ""): string {
+  return idOf({ kind: "Service", namespace, name });
+}
+
+export function clusterRoutes({ ingresses, services, slices, pods }: ClusterObjects): Route[] {
+  const backends = backendsByService(slices, pods);
+  const routes = new Map<string, Route>();
+  for (const service of services) {
+    const id = idOf(referenceTo(service));
+    routes.set(id, serviceRoute(service, [...(backends.get(id)?.values() ?? [])]));
+  }
+  for (const ingress of ingresses) {
+    const { namespace, name } = ingress.metadata;
+    for (const [address, service] of ingressRules(ingress)) {
+      const target = serviceId(namespace, service);
+      const missing: Hop = {
+        id: target,
+        column: 1,
+        title: service,
+        detail: "No such Service",
+        tone: "bad",
+        object: referenceTo(ingress),
+      };
+      const route = routes.get(target) ?? { hops: [missing], edges: [] };
+      const id = `${idOf(referenceTo(ingress))}/${address}`;
+      route.hops.push({
+        id,
+        column: 0,
+        title: address,
+        detail: `Ingress ${namespace}/${name}`,
+        tone: "idle",
+      });
+      route.edges.push([id, target]);
+      routes.set(target, route);
+    }
+  }
+  const hasEntry = ({ hops }: Route) => Number(hops.some(({ column }) => column === 0));
+  return [...routes.values()].sort((a, b) => hasEntry(b) - hasEntry(a));
+}
+
+/** Returns each address of an Ingress with the name of its Service. */
+function ingressRules({ spec }: Ingress): [string, string][] {
+  const rules = (spec.rules ?? []).flatMap(({ host = "*", http }) =>
+    (http?.paths ?? []).map(({ path = "/", backend }) => ({ address: host + path, backend })),
+  );
+  if (spec.defaultBackend)
+    rules.push({ address: "any other request", backend: spec.defaultBackend });
+  return rules.flatMap(({ address, backend }) =>
+    backend.service ? [[address, backend.service.name]] : [],
+  );
+}
+
+function backendsByService(
+  slices: EndpointSlice[],
+  pods: Pod[],
+): Map<string, Map<string, Backend>> {
+  const podsByUid = new Map(pods.map((pod) => [pod.metadata.uid, pod]));
+  const all = new Map<string, Map<string, Backend>>();
+  for (const { metadata, endpoints } of slices) {
+    const service = serviceId(metadata.namespace, metadata.labels?.["kubernetes.io/service-name"]);
+    const backends = all.get(service) ?? new Map<string, Backend>();
+    all.set(service, backends);
+    for (const { addresses, conditions, targetRef } of endpoints ?? []) {
+      const pod = podsByUid.get(targetRef?.uid ?? "");
+      const object = pod && (podOwner(pod) ?? referenceTo(pod));
+      const key = object ? idOf(object) : "";
+      const backend = backends.get(key) ?? { object, readiness: new Map() };
+      backend.readiness.set(pod?.metadata.uid ?? addresses.join(), conditions?.ready !== false);
+      backends.set(key, backend);
+    }
+  }
+  return all;
+}
+
+function serviceRoute(service: Service, backends: Backend[]): Route {
+  const object = referenceTo(service);
+  const id = idOf(object);
+  const targets = backends.map((backend) => backendHop(id, backend));
+  const { type, externalName, ports = [] } = service.spec;
+  const isServed = targets.some(({ tone }) => tone !== "bad");
+  const address = externalName ?? `${type} ${ports.map(({ port }) => `:${port}`).join(" ")}`;
+  const detail = `${object.namespace} · ${targets.length || externalName ? address : "no endpoints"}`;
+  const tone = externalName ? "idle" : isServed ? "good" : "bad";
+  return {
+    hops: [{ id, column: 1, title: object.name, detail, tone, object }, ...targets],
+    edges: targets.map((target) => [id, target.id]),
+  };
+}
+
+function backendHop(service: string, { object, readiness }: Backend): Hop {
+  const ready = [...readiness.values()].filter(Boolean).length;
+  return {
+    id: object ? idOf(object) : `${service}/addresses`,
+    column: 2,
+    title: object?.name ?? [...readiness.keys()].join(", "),
+    detail: `${object?.kind ?? "Addresses"} · ${ready} of ${readiness.size} ready`,
+    tone: ready === readiness.size ? "good" : ready > 0 ? "busy" : "bad",
+    object,
+  };
+}
+
+export function engineRoutes(containers: Container[]): Route[] {
+  const published = containers.filter((container) => publishedPorts(container).length > 0);
+  return published.map((container) => {
+    const [id, name, health] = [container.Id, containerName(container), containerHealth(container)];
+    const entries = publishedPorts(container).map(
+      ({ host, target }): Hop => ({
+        id: `${id}/${host}`,
+        column: 0,
+        title: host,
+        detail: `Published port, to :${target}`,
+        tone: "idle",
+      }),
+    );
+    const hop: Hop = {
+      id,
+      column: 2,
+      title: name,
+      detail: `Container · ${health.label}`,
+      tone: health.tone,
+      object: { kind: "container", name },
+    };
+    return { hops: [hop, ...entries], edges: entries.map((entry): Edge => [entry.id, id]) };
+  });
+}

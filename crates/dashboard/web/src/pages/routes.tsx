@@ -1,0 +1,81 @@
+// A picture of what routes to what.
+
+import { pods, watch } from "../api/cluster";
+import { containers } from "../api/engine";
+import { type Live, useLive } from "../api/live";
+import type { EndpointSlice, Ingress, Service } from "../api/objects";
+import { type Box, Graph } from "../components/graph";
+import { Page } from "../components/layout";
+import { Empty, Loaded, NO_CLUSTER } from "../components/states";
+import { WhyButton } from "../components/status";
+import { NameLink, useFilter } from "../components/table";
+import { objectHref } from "../router";
+import { clusterRoutes, engineRoutes, type Hop, type Route } from "./route-graph";
+
+function useClusterRoutes(): Live<Route[]> {
+  const ingresses = useLive(watch<Ingress>("Ingress"));
+  const services = useLive(watch<Service>("Service"));
+  const slices = useLive(watch<EndpointSlice>("EndpointSlice"));
+  const allPods = useLive(pods);
+  const error = ingresses.error ?? services.error ?? slices.error ?? allPods.error;
+  if (!ingresses.data || !services.data || !slices.data || !allPods.data) return { error };
+  const objects = {
+    ingresses: ingresses.data,
+    services: services.data,
+    slices: slices.data,
+    pods: allPods.data,
+  };
+  return { data: clusterRoutes(objects), error };
+}
+
+function toBox(hop: Hop): Box {
+  const { object, title, tone } = hop;
+  const needsHelp = object && (tone === "bad" || tone === "busy");
+  return {
+    ...hop,
+    title: <NameLink href={object && objectHref(object)} name={title} />,
+    aside: needsHelp && <WhyButton of={object} />,
+  };
+}
+
+export function RoutesPage() {
+  const cluster = useClusterRoutes();
+  const engine = useLive(containers);
+  const { field, matches } = useFilter("Filter routes");
+  // Either of the two may be absent.
+  const live: Live<Route[]> =
+    cluster.data || (cluster.error && engine.data)
+      ? {
+          data: [...(cluster.data ?? []), ...engineRoutes(engine.data ?? [])],
+          error: cluster.data && cluster.error,
+        }
+      : cluster;
+  const shown =
+    live.data?.filter(({ hops }) =>
+      matches(...hops.flatMap(({ title, detail }) => [title, detail])),
+    ) ?? [];
+  return (
+    <Page title="Routes" summary="Where requests come in, and what answers them" actions={field}>
+      <Loaded live={live} offline={NO_CLUSTER}>
+        {(routes) =>
+          routes.length === 0 ? (
+            <Empty
+              title="No routes"
+              text="Published ports, Services and Ingresses appear here."
+              command="isopod run -d -p 8080:80 nginx"
+            />
+          ) : (
+            <div class="card">
+              <Graph
+                label="Routes"
+                headings={["Entry", "Service", "Target"]}
+                boxes={shown.flatMap(({ hops }) => hops.map(toBox))}
+                edges={shown.flatMap(({ edges }) => edges)}
+              />
+            </div>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,66 @@
+// Takes the README's screenshot, or with a directory as the argument every page in both themes.
+
+import type { Page } from "playwright-core";
+import { launchBrowser, openPage, PLAN_FILE, startDashboard, visit } from "./harness";
+
+const README_SCREENSHOT = "../../../docs/dashboard.png";
+const ROUTES = [
+  "overview",
+  "routes",
+  "containers",
+  "containers/shop-web-1",
+  "containers/shop-web-1/logs",
+  "containers/shop-web-1/terminal",
+  "containers/shop-mailer-1",
+  "images",
+  "volumes",
+  "nodes",
+  "nodes/lab",
+  "workloads",
+  "workloads/Deployment/default/search",
+  "workloads/Deployment/default/storefront/history",
+  "pods",
+  "pods/default/catalog-0",
+  "roles",
+  "store",
+  "store/%2Fshop%2Flimits",
+  "hosts",
+  "plan",
+];
+
+async function show(page: Page, route: string): Promise<void> {
+  await visit(page, route);
+  // Some parts begin to load only when others have.
+  for (let round = 0; round < 2; round++) {
+    await page.waitForTimeout(600);
+    await page.waitForFunction(() => !/(Loading|cause|measurement)…/.test(document.body.textContent));
+  }
+  if (await page.locator(".chart").count()) await page.waitForTimeout(12_000);
+}
+
+const [directory, ...chosenRoutes] = process.argv.slice(2);
+const browser = await launchBrowser();
+const dashboard = startDashboard("--plan", PLAN_FILE);
+try {
+  const page = await openPage(browser, await dashboard.nextLink());
+  if (directory) {
+    for (const route of chosenRoutes.length > 0 ? chosenRoutes : ROUTES) {
+      await show(page, route);
+      for (const colorScheme of ["light", "dark"] as const) {
+        await page.emulateMedia({ colorScheme });
+        await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+        await page.waitForTimeout(300);
+        await page.screenshot({
+          path: `${directory}/${route.replace(/\W/g, "-")}.${colorScheme}.png`,
+        });
+      }
+    }
+  } else {
+    await page.setViewportSize({ width: 1180, height: 660 });
+    await show(page, "overview");
+    await page.screenshot({ path: README_SCREENSHOT });
+  }
+} finally {
+  dashboard.stop();
+  await browser.close();
+}
