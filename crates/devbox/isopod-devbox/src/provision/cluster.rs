@@ -5,10 +5,10 @@
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_ssh::quote;
 use isopod_vagrantfile::{Settings, texts};
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ use crate::{host, ignition, network, qemu};
 
 const API_PORT: u16 = 6443;
 const GUEST_KUBECONFIG: &str = "/var/lib/isopod/cluster/kubeconfig";
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the path and contents of the guest's `server.yaml` or `agent.yaml`.
 pub(crate) fn settings_file(machine: &Machine<'_>, options: &Settings) -> Result<(String, String)> {
@@ -40,19 +40,35 @@ pub(crate) fn settings_file(machine: &Machine<'_>, options: &Settings) -> Result
     Ok((format!("/etc/isopod/{role}.yaml"), format!("{settings:#}")))
 }
 
-/// Waits until the machine's node is Ready, and writes the kubeconfig if it is a server.
+/// Writes the kubeconfig if the machine is a server, and waits until its node is Ready.
 pub(super) fn run(guest: &Guest<'_>, options: &Settings) -> Result<()> {
     let machine = guest.machine;
     ensure!(ignition::is_used(machine), "it needs a box from `isopod host build --box`");
+    let mut path = machine.project.data.join("kubeconfig");
     if is_server(options) {
-        await_node(guest, machine)?;
-        return write_kubeconfig(guest, options);
+        let original = wait_for(guest, "the server has not started", &|| {
+            let output = guest.session.output(&format!("cat {GUEST_KUBECONFIG}"))?;
+            Ok((!output.stdout.is_empty()).then_some(output.stdout))
+        })?;
+        let original = isopod_yaml::from_str(&String::from_utf8(original)?)?;
+        let text = isopod_yaml::to_string(&kubeconfig(machine.project, &original)?)?;
+        host::write(&path, &text)?;
+        if let Some(copy) = options.text("kubeconfig") {
+            path = machine.path(&copy);
+            host::write(&path, &text)?;
+        }
     }
-    let servers = servers(machine.project)?;
-    match servers.iter().find(|server| server.state() == "running") {
-        Some(server) => await_node(&Guest::connect(server)?, machine),
-        None => bail!("no server runs: start one, and this machine joins by itself"),
-    }
+    ensure!(path.exists(), "no server is provisioned yet: define the servers first");
+    let name = machine.config.vm.text("hostname").unwrap_or_else(|| machine.name.clone());
+    let name = name.to_lowercase();
+    wait_for(guest, &format!("the node {name} is not Ready"), &|| {
+        Ok(is_ready(&path, &name)?.then(Vec::new))
+    })?;
+    machine.say(&format!(
+        "The node is Ready. To use the cluster: export KUBECONFIG={}",
+        path.display()
+    ));
+    Ok(())
 }
 
 fn is_server(options: &Settings) -> bool {
@@ -84,57 +100,58 @@ fn token(project: &Project) -> Result<String> {
     Ok(fs::read_to_string(file)?)
 }
 
-/// Asks a server about a machine's node until it is Ready.
-fn await_node(server: &Guest<'_>, machine: &Machine<'_>) -> Result<()> {
-    let config = &machine.config;
-    let name = config.vm.text("hostname").unwrap_or_else(|| machine.name.clone()).to_lowercase();
-    let limit = Duration::from_secs(config.vm.get("boot_timeout").as_u64().unwrap_or(300));
-    let command = format!("isopod kubectl get node {} -o json", quote(&name));
+/// Repeats an attempt until it has a result. After `boot_timeout` it shows the guest's logs.
+fn wait_for(
+    guest: &Guest<'_>,
+    problem: &str,
+    attempt: &dyn Fn() -> Result<Option<Vec<u8>>>,
+) -> Result<Vec<u8>> {
+    let limit_s = guest.machine.config.vm.get("boot_timeout").as_u64().unwrap_or(300);
     let started = Instant::now();
-    while started.elapsed() < limit {
-        let node: Value =
-            serde_json::from_slice(&server.session.output(&command)?.stdout).unwrap_or_default();
-        let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
-        if conditions.any(|it| it["type"] == "Ready" && it["status"] == "True") {
-            machine.say(&format!("The node {name} is Ready."));
-            return Ok(());
+    while started.elapsed().as_secs() < limit_s {
+        if let Some(result) = attempt()? {
+            return Ok(result);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    Guest::connect(machine)?.run("isopod-init status; tail -n 20 /var/log/isopod-*.log", true)?;
-    bail!("the node {name} is not Ready after {} s", limit.as_secs())
+    guest.run("isopod-init status; tail -n 20 /var/log/isopod-*.log", true)?;
+    bail!("{problem} after {limit_s} s")
 }
 
-/// Writes a kubeconfig with a context for each server whose API port is forwarded.
-fn write_kubeconfig(guest: &Guest<'_>, options: &Settings) -> Result<()> {
-    let machine = guest.machine;
-    let (mut clusters, mut contexts) = (Vec::new(), Vec::new());
-    let output = guest.session.output(&format!("cat {GUEST_KUBECONFIG}"))?;
-    let own: Value = isopod_yaml::from_str(&String::from_utf8_lossy(&output.stdout))?;
-    let ca = &own["clusters"][0]["cluster"]["certificate-authority-data"];
-    ensure!(ca.is_string(), "cannot read {GUEST_KUBECONFIG} in the guest");
-    for server in servers(machine.project)? {
-        let Some(port) = qemu::host_port(&server.directory, API_PORT.into()) else { continue };
-        let (name, url) = (&server.name, format!("https://127.0.0.1:{port}"));
-        let cluster = json!({ "server": url, "certificate-authority-data": ca });
-        clusters.push(json!({ "name": name, "cluster": cluster }));
-        contexts.push(json!({ "name": name, "context": { "cluster": name, "user": "admin" } }));
+/// Asks from the host, because starting a client in an emulated guest takes a second.
+fn is_ready(kubeconfig: &Path, node: &str) -> Result<bool> {
+    let mut kubectl = host::isopod()?;
+    kubectl.args(["kubectl", "get", "node", node, "-o", "json", "--kubeconfig"]).arg(kubeconfig);
+    let node: Value = serde_json::from_slice(&kubectl.output()?.stdout).unwrap_or_default();
+    let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+    Ok(conditions.any(|it| it["type"] == "Ready" && it["status"] == "True"))
+}
+
+/// Returns a server's kubeconfig for use on the host, with a context for each server.
+fn kubeconfig(project: &Project, original: &Value) -> Result<Value> {
+    let (mut names, mut urls) = (Vec::new(), Vec::new());
+    for server in servers(project)? {
+        if let Some(port) = qemu::host_port(&server.directory, API_PORT.into()) {
+            urls.push(format!("https://127.0.0.1:{port}"));
+            names.push(server.name);
+        }
     }
-    let Some(first) = contexts.first() else {
-        machine.say(&format!("Forward the guest's port {API_PORT} to get a kubeconfig."));
-        return Ok(());
+    let first = names.first().with_context(|| format!("forward the guest's port {API_PORT}"))?;
+    let cluster = |(name, url)| {
+        json!({ "name": name, "cluster": {
+            "server": url,
+            "certificate-authority-data": original["clusters"][0]["cluster"]["certificate-authority-data"],
+            // isopod's own clients fail over to the servers in this list.
+            "extensions": [{ "name": "isopod.io/servers", "extension": { "urls": urls } }],
+        }})
     };
-    let kubeconfig = json!({
+    let context = |name| json!({ "name": name, "context": { "cluster": name, "user": "admin" } });
+    Ok(json!({
         "apiVersion": "v1",
         "kind": "Config",
-        "current-context": first["name"],
-        "contexts": contexts,
-        "clusters": clusters,
-        "users": [{ "name": "admin", "user": own["users"][0]["user"] }],
-    });
-    let path = options.text("kubeconfig").map(|path| machine.path(&path));
-    let path = path.unwrap_or_else(|| machine.project.data.join("kubeconfig"));
-    host::write(&path, &isopod_yaml::to_string(&kubeconfig)?)?;
-    machine.say(&format!("To use the cluster: export KUBECONFIG={}", path.display()));
-    Ok(())
+        "current-context": first,
+        "contexts": names.iter().map(context).collect::<Value>(),
+        "clusters": names.iter().zip(&urls).map(cluster).collect::<Value>(),
+        "users": [{ "name": "admin", "user": original["users"][0]["user"] }],
+    }))
 }
