@@ -50,7 +50,8 @@ fn add_board(out: &mut Arguments, machine: &Machine) {
     }
     let (accelerator, cpu) = match (machine.accelerator, machine.architecture) {
         (Accelerator::Kvm, _) => ("kvm", "host"),
-        (Accelerator::Tcg, Architecture::X86_64) => ("tcg", "max"),
+        // Five-level paging and `rep movsb`, which a guest prefers if it has them, emulate slowly.
+        (Accelerator::Tcg, Architecture::X86_64) => ("tcg", "max,la57=off,erms=off,fsrm=off"),
         // The architected algorithm for pointer authentication is very slow to emulate.
         (Accelerator::Tcg, Architecture::Aarch64) => ("tcg", "max,pauth-impdef=on"),
     };
