@@ -3,9 +3,11 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use isopod_cri::v1::image_service_server::ImageService;
-use isopod_cri::{Request, Response, Status, async_trait, v1};
+use isopod_cri::{Request, Response, Status, Streaming, async_trait, v1};
 use isopod_engine::{ErrorKind, ListImages, PullImage, RegistryAuth};
 use isopod_registry::Reference;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 
 use crate::runtime::Reply;
 use crate::service::{Result, Service, idempotent, status};
@@ -39,6 +41,7 @@ impl Service {
     }
 
     async fn pull(&self, reference: String, auth: Option<v1::AuthConfig>) -> Result<()> {
+        let _pull = self.begin_pull(&reference);
         let request =
             PullImage { reference, auth: auth.map(credentials).transpose()?, ..Default::default() };
         let mut progress = self.engine.pull_image(request).await.map_err(status)?;
@@ -112,7 +115,9 @@ impl ImageService for Service {
         let is_local = present.is_some_and(|image| {
             reference.digest().is_none() && !self.engine.was_pulled(&reference, &image.id)
         });
-        if !(is_local && reference.domain() == "docker.io") {
+        // The agent asks for a copy from another node only if the original is gone.
+        let is_copy = self.shared_image(name.clone()).await.is_ok_and(|it| it.origin.is_some());
+        if !is_local || is_copy || reference.domain() != "docker.io" {
             match self.pull(name.clone(), request.auth).await {
                 Err(error) if is_local => {
                     tracing::info!(name, error = error.message(), "using the local image")
@@ -136,6 +141,37 @@ impl ImageService for Service {
             idempotent(self.engine.remove_image(&image.id, true, true).await.map(drop))?;
         }
         Ok(Response::new(v1::RemoveImageResponse {}))
+    }
+
+    async fn isopod_describe_image(
+        &self,
+        request: Request<v1::ImageSpec>,
+    ) -> Reply<v1::SharedImage> {
+        self.shared_image(request.into_inner().image).await.map(Response::new)
+    }
+
+    async fn isopod_read_blob(
+        &self,
+        request: Request<v1::SharedBlobRequest>,
+    ) -> Reply<BoxStream<v1::BlobChunk>> {
+        let chunks = self.shared_blob(request.into_inner()).await?;
+        Ok(Response::new(Box::pin(ReceiverStream::new(chunks))))
+    }
+
+    async fn isopod_missing_blobs(
+        &self,
+        request: Request<v1::SharedImage>,
+    ) -> Reply<v1::MissingBlobsResponse> {
+        let digests = self.missing_blobs(request.into_inner()).await?;
+        Ok(Response::new(v1::MissingBlobsResponse { digests }))
+    }
+
+    async fn isopod_copy_image(
+        &self,
+        request: Request<Streaming<v1::BlobChunk>>,
+    ) -> Reply<v1::CopyImageResponse> {
+        self.copy_image(request.into_inner()).await?;
+        Ok(Response::new(v1::CopyImageResponse {}))
     }
 
     async fn image_fs_info(

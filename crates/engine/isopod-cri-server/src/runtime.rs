@@ -81,12 +81,17 @@ impl RuntimeService for Service {
         &self,
         request: Request<UpdateRuntimeConfigRequest>,
     ) -> Reply<UpdateRuntimeConfigResponse> {
-        let cluster = request.metadata().get(CLUSTER_CIDR_KEY).and_then(|list| list.to_str().ok());
-        let cluster = cidrs(cluster.unwrap_or_default())?;
-        let network = request.into_inner().runtime_config.and_then(|config| config.network_config);
-        let (node, pods) = (cidrs(&network.unwrap_or_default().pod_cidr)?, self.pods.clone());
-        if !node.is_empty() {
-            blocking(move || pods.set_pod_cidrs(node, cluster)).await?;
+        let metadata = |key| request.metadata().get(key).and_then(|value| value.to_str().ok());
+        let network = request.get_ref().runtime_config.clone().and_then(|it| it.network_config);
+        let config = isopod_pods::NetworkConfig {
+            node: cidrs(&network.unwrap_or_default().pod_cidr)?,
+            cluster: cidrs(metadata(CLUSTER_CIDR_KEY).unwrap_or_default())?,
+            mtu: metadata(isopod_cri::POD_MTU_KEY).and_then(|text| text.parse().ok()),
+            requires_cni: metadata(isopod_cri::REQUIRE_CNI_KEY).is_some(),
+        };
+        if !config.node.is_empty() {
+            let pods = self.pods.clone();
+            blocking(move || pods.configure_network(config)).await?;
         }
         Ok(Response::new(UpdateRuntimeConfigResponse {}))
     }

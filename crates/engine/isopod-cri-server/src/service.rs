@@ -18,6 +18,8 @@ pub(crate) struct Service {
     pub(crate) pods: Arc<Pods>,
     pub(crate) samples: Arc<Mutex<HashMap<String, crate::stats::Sample>>>,
     pub(crate) streaming: Arc<crate::streaming::Streaming>,
+    /// The names that are being pulled.
+    pub(crate) pulls: Arc<Mutex<Vec<Weak<String>>>>,
     locks: Arc<Mutex<HashMap<String, Weak<RwLock<()>>>>>,
 }
 
@@ -30,6 +32,7 @@ impl Service {
             pods,
             samples: Arc::default(),
             streaming: Arc::default(),
+            pulls: Arc::default(),
             locks: Arc::default(),
         })
     }

@@ -269,7 +269,8 @@ impl Fabric {
         if self.home.is_none() {
             let mut host = self.host_firewall.lock().unwrap_or_else(PoisonError::into_inner);
             let zones = self.lock().zone_list();
-            host.update(&zones, self.forwarding.mode);
+            let cluster = self.lock().firewall.cluster.clone();
+            host.update(&zones, cluster.as_deref(), self.forwarding.mode);
         }
     }
 
@@ -307,6 +308,9 @@ impl Fabric {
         };
         if !link.is_up {
             links.set_up(link.index)?;
+        }
+        if let Some(mtu) = bridge.mtu.filter(|&mtu| mtu != link.mtu) {
+            links.set_mtu(link.index, mtu)?;
         }
         sysctl::set(&["ipv4", "conf", name, "route_localnet"], "1")?;
         let v6 = bridge.addresses.iter().any(Subnet::is_v6);

@@ -212,6 +212,15 @@ impl Links {
         self.execute(format!("bring up interface {index}"), &requests)
     }
 
+    pub(crate) fn set_mtu(&self, index: u32, mtu: u32) -> Result<()> {
+        let mut requests = Writer::default();
+        requests.message(NEW_LINK, netlink::ACK, |w| {
+            w.raw(&link_header(index, 0));
+            w.put_u32(IFLA_MTU, mtu);
+        });
+        self.execute(format!("set the MTU of interface {index} to {mtu}"), &requests)
+    }
+
     /// Makes an interface a port of a bridge and brings it up.
     pub(crate) fn set_master(&self, index: u32, bridge: u32) -> Result<()> {
         let mut requests = Writer::default();

@@ -11,6 +11,9 @@ use serde_json::{Value, json};
 
 use crate::{Sandbox, failed};
 
+const OWN_DIRECTORY: &str = "/etc/isopod/cni/net.d";
+const STANDARD_DIRECTORY: &str = "/etc/cni/net.d";
+
 /// The network list that a sandbox was added to, and the last plugin's result. `DEL` needs both.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -20,16 +23,22 @@ pub(crate) struct Attachment {
 }
 
 /// Reads the first configuration, by name, in `ISOPOD_CNI_CONF_DIR` or `/etc/isopod/cni/net.d`.
-/// `/etc/cni/net.d` is not the default, since Podman and others leave files there.
-pub(crate) fn configured() -> Result<Option<Attachment>> {
-    let directory =
-        std::env::var_os("ISOPOD_CNI_CONF_DIR").unwrap_or_else(|| "/etc/isopod/cni/net.d".into());
+/// Podman and others leave files in `/etc/cni/net.d`, so it counts only if a plugin is required.
+pub(crate) fn configured(is_required: bool) -> Result<Option<Attachment>> {
+    let own = std::env::var_os("ISOPOD_CNI_CONF_DIR").unwrap_or_else(|| OWN_DIRECTORY.into());
     let is_configuration = |path: &PathBuf| {
         path.extension().is_some_and(|end| end == "conflist" || end == "conf" || end == "json")
     };
-    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let Some(path) = files.map(|entry| entry.path()).filter(is_configuration).min() else {
-        return Ok(None);
+    let first_in = |directory: &Path| {
+        let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        files.map(|entry| entry.path()).filter(is_configuration).min()
+    };
+    let path = match first_in(own.as_ref()) {
+        Some(path) => path,
+        None if !is_required => return Ok(None),
+        None => first_in(STANDARD_DIRECTORY.as_ref()).ok_or_else(|| {
+            Error::new(ErrorKind::Conflict, format!("no CNI configuration in {STANDARD_DIRECTORY}"))
+        })?,
     };
     let action = format!("read the CNI configuration {}", path.display());
     let bytes = std::fs::read(&path).map_err(failed(&action))?;

@@ -6,7 +6,8 @@
 //! ```no_run
 //! # fn example(engine: std::sync::Arc<isopod_engine::Engine>) -> isopod_engine::Result<()> {
 //! let pods = isopod_pods::Pods::open(engine)?;
-//! pods.set_pod_cidrs(vec!["10.42.0.0/24".parse().expect("a CIDR")], Vec::new())?;
+//! let node = vec!["10.42.0.0/24".parse().expect("a CIDR")];
+//! pods.configure_network(isopod_pods::NetworkConfig { node, ..Default::default() })?;
 //! let id = pods.run(isopod_pods::SandboxConfig::default())?;
 //! println!("{:?}", pods.find(&id)?.addresses);
 //! # Ok(()) }
@@ -17,9 +18,11 @@ mod init;
 mod namespaces;
 mod network;
 mod pods;
+mod resolver;
 mod sandbox;
 
 pub use init::init_main;
+pub use network::NetworkConfig;
 pub use pods::Pods;
 pub use sandbox::{Dns, PidScope, PortMapping, Sandbox, SandboxConfig};
 

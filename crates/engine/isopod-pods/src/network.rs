@@ -15,14 +15,18 @@ use crate::Sandbox;
 
 const BRIDGE: &str = "cni0";
 
-/// The journal's record `pod-network`.
+/// The settings of the pod network, and the journal's record `pod-network`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Cidrs {
-    /// This node's, one for each family.
-    pub(crate) node: Vec<Subnet>,
-    /// Those of the whole cluster.
-    pub(crate) cluster: Vec<Subnet>,
+pub struct NetworkConfig {
+    /// This node's pod CIDRs, one for each family.
+    pub node: Vec<Subnet>,
+    /// The pod CIDRs of the whole cluster.
+    pub cluster: Vec<Subnet>,
+    /// The MTU of the bridge and of new pods; 1500 by default.
+    pub mtu: Option<u32>,
+    /// Whether pods wait for a CNI plugin instead of using the bridge.
+    pub requires_cni: bool,
 }
 
 /// The bridge and its rules, in a table apart from Docker's networks.
@@ -34,23 +38,27 @@ pub(crate) struct Network {
 
 impl Network {
     /// Creates or repairs the bridge and the rules for the sandboxes that are ready.
-    pub(crate) fn open(engine: &Engine, cidrs: &Cidrs, all: &[Arc<Sandbox>]) -> Result<Arc<Self>> {
+    pub(crate) fn open(
+        engine: &Engine,
+        settings: &NetworkConfig,
+        all: &[Arc<Sandbox>],
+    ) -> Result<Arc<Self>> {
         enable_bridge_netfilter();
         let config = engine.config();
         // The bridge is the node's, whichever data root has pods on it.
         let fabric = Fabric::new("pods", "isopod-pods", config.exec_root.join("pod-network"))
             .with_firewall_mode(config.network.firewall_mode)
-            .for_cluster(cidrs.cluster.clone());
+            .for_cluster(settings.cluster.clone());
         let gateway = |cidr: &Subnet| cidr.with_address(cidr.with_bits(cidr.first() + 1));
         let bridge = Bridge {
             // Other CIDRs make it another network, whose old bridge `reconcile` removes.
-            network_id: Vec::from_iter(cidrs.node.iter().map(Subnet::to_string)).join(","),
-            addresses: cidrs.node.iter().map(gateway).collect(),
-            mtu: None,
+            network_id: Vec::from_iter(settings.node.iter().map(Subnet::to_string)).join(","),
+            addresses: settings.node.iter().map(gateway).collect(),
+            mtu: settings.mtu,
             icc: true,
             zone: Zone {
                 bridge: BRIDGE.into(),
-                subnets: cidrs.node.clone(),
+                subnets: settings.node.clone(),
                 internal: false,
                 masquerade: true,
                 source_v4: None,

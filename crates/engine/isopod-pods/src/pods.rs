@@ -9,7 +9,8 @@ use isopod_engine::{Engine, Error, ErrorKind, Result};
 use isopod_journal::Batch;
 use isopod_network::{Namespace, Subnet};
 
-use crate::network::{Cidrs, Network};
+use crate::network::{Network, NetworkConfig};
+use crate::resolver::Resolvers;
 use crate::{Sandbox, SandboxConfig, cni, failed, namespaces};
 
 const PREFIX: &str = "sandbox/";
@@ -21,6 +22,7 @@ const FORMATS: &[(&str, u32)] = &[("sandbox", 1)];
 pub struct Pods {
     engine: Arc<Engine>,
     state: Mutex<State>,
+    resolvers: Resolvers,
 }
 
 #[derive(Debug, Default)]
@@ -28,7 +30,7 @@ struct State {
     sandboxes: BTreeMap<String, Arc<Sandbox>>,
     /// Sandboxes that are being created. They hold their names and addresses, but are not listed.
     pending: BTreeMap<String, Arc<Sandbox>>,
-    cidrs: Cidrs,
+    config: NetworkConfig,
     network: Option<Arc<Network>>,
     /// Where the search for a free address begins.
     cursor: u128,
@@ -43,10 +45,10 @@ impl State {
         if let Some(network) = &self.network {
             return Ok(Arc::clone(network));
         }
-        if self.cidrs.node.is_empty() {
+        if self.config.node.is_empty() {
             return Err(Error::new(ErrorKind::Conflict, "the node has no pod CIDR yet"));
         }
-        Ok(Arc::clone(self.network.insert(Network::open(engine, &self.cidrs, &self.all())?)))
+        Ok(Arc::clone(self.network.insert(Network::open(engine, &self.config, &self.all())?)))
     }
 }
 
@@ -55,10 +57,11 @@ impl Pods {
     pub fn open(engine: Arc<Engine>) -> Result<Self> {
         let journal = Arc::clone(engine.journal());
         journal.declare_formats(FORMATS)?;
-        let pods = Self { engine, state: Mutex::default() };
+        let pods = Self { engine, state: Mutex::default(), resolvers: Resolvers::default() };
         let mut state = pods.lock();
         if let Some(bytes) = journal.get(NETWORK_KEY) {
-            state.cidrs = serde_json::from_slice(&bytes).map_err(failed("read the pod CIDRs"))?;
+            state.config =
+                serde_json::from_slice(&bytes).map_err(failed("read the pod network's record"))?;
         }
         for (key, bytes) in journal.scan(PREFIX) {
             let mut sandbox: Sandbox =
@@ -66,15 +69,15 @@ impl Pods {
             let directory = pods.directory(&sandbox.id);
             sandbox.ready = !sandbox.stopped && namespaces::is_intact(&directory, &sandbox);
             sandbox.init = namespaces::running_init(&directory);
-            if !sandbox.ready {
+            if sandbox.ready {
+                pods.resolvers.start(&sandbox, &directory);
+            } else {
                 // Another sandbox may have these ports by the time this one is stopped.
                 sandbox.published.clear();
             }
             state.sandboxes.insert(sandbox.id.clone(), Arc::new(sandbox));
         }
-        let on_bridge =
-            |one: &Arc<Sandbox>| one.ready && one.cni.is_none() && !one.addresses.is_empty();
-        if state.sandboxes.values().any(on_bridge)
+        if state.sandboxes.values().any(is_on_bridge)
             && let Err(error) = state.network(&pods.engine)
         {
             tracing::error!(error = %error.full_message(), "failed to restore the pod network");
@@ -83,26 +86,27 @@ impl Pods {
         Ok(pods)
     }
 
-    /// Sets this node's pod CIDRs and those of the whole cluster, and creates the bridge.
-    pub fn set_pod_cidrs(&self, node: Vec<Subnet>, cluster: Vec<Subnet>) -> Result<()> {
-        if let Some(small) = node.iter().find(|cidr| cidr.last() - cidr.first() < 3) {
+    /// Sets up the network of new pods, and creates the bridge unless a CNI plugin replaces it.
+    pub fn configure_network(&self, mut config: NetworkConfig) -> Result<()> {
+        if let Some(small) = config.node.iter().find(|cidr| cidr.last() - cidr.first() < 3) {
             let message = format!("the pod CIDR {small} has no room for a pod");
             return Err(Error::new(ErrorKind::InvalidParameter, message));
         }
-        let cidrs = Cidrs { node: node.iter().map(Subnet::network).collect(), cluster };
+        config.node = config.node.iter().map(Subnet::network).collect();
         let mut state = self.lock();
-        if state.cidrs != cidrs {
-            let bytes = serde_json::to_vec(&cidrs).expect("plain data");
+        if state.config != config {
+            let bytes = serde_json::to_vec(&config).expect("plain data");
             self.engine.journal().commit(Batch::new().put(NETWORK_KEY, bytes))?;
-            if state.cidrs.node != cidrs.node {
+            if state.config.node != config.node {
                 // Their addresses lead nowhere now, so the agent has to create them again.
                 for one in state.sandboxes.values_mut() {
                     Arc::make_mut(one).ready &= one.cni.is_some() || one.addresses.is_empty();
                 }
             }
-            (state.cidrs, state.network) = (cidrs, None);
+            (state.config, state.network) = (config, None);
         }
-        if cni::configured()?.is_none() {
+        let has_plugin = state.config.requires_cni || cni::configured(false)?.is_some();
+        if !has_plugin || state.sandboxes.values().any(is_on_bridge) {
             state.network(&self.engine)?;
         }
         Ok(())
@@ -110,11 +114,16 @@ impl Pods {
 
     /// Fails unless a pod can be given a network.
     pub fn check_network(&self) -> Result<()> {
-        if cni::configured()?.is_none() && self.lock().cidrs.node.is_empty() {
+        if self.cni()?.is_none() && self.lock().config.node.is_empty() {
             let message = "the node has neither a pod CIDR nor a CNI configuration";
             return Err(Error::new(ErrorKind::Conflict, message));
         }
         Ok(())
+    }
+
+    fn cni(&self) -> Result<Option<cni::Attachment>> {
+        let is_required = self.lock().config.requires_cni;
+        cni::configured(is_required)
     }
 
     /// Creates a sandbox and returns its id.
@@ -141,7 +150,7 @@ impl Pods {
         let mut sandbox = Sandbox {
             id: isopod_base::id::full(),
             created_at_ns: i64::try_from(Timestamp::now().nanos()).unwrap_or(i64::MAX),
-            cni: if config.host_network { None } else { cni::configured()? },
+            cni: if config.host_network { None } else { self.cni()? },
             config,
             ..Sandbox::default()
         };
@@ -176,6 +185,7 @@ impl Pods {
             let network = self.lock().network(&self.engine)?;
             network.attach(sandbox, &namespace)?;
         }
+        self.resolvers.start(sandbox, &directory);
         namespaces::mark_ready(&directory)?;
         sandbox.init = namespaces::running_init(&directory);
         sandbox.ready = true;
@@ -211,6 +221,7 @@ impl Pods {
     fn tear_down(&self, sandbox: &Sandbox) -> Result<()> {
         let directory = self.directory(&sandbox.id);
         let network = self.lock().network.clone();
+        self.resolvers.stop(sandbox);
         if let Some(attachment) = &sandbox.cni {
             let pin = directory.join("net");
             let netns = Namespace::mounted_at(&pin)?.map(|_| pin).unwrap_or_default();
@@ -258,6 +269,10 @@ impl Pods {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn is_on_bridge(sandbox: &Arc<Sandbox>) -> bool {
+    sandbox.ready && sandbox.cni.is_none() && !sandbox.addresses.is_empty()
 }
 
 /// A sandbox whose init has died is not ready: no process can join its PID namespace.

@@ -25,3 +25,10 @@ pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// Request metadata of `UpdateRuntimeConfig` that lists the cluster's pod CIDRs, with commas.
 /// isopod's engine does not masquerade traffic to them; other runtimes ignore it.
 pub const CLUSTER_CIDR_KEY: &str = "isopod-cluster-cidr";
+
+/// Request metadata of `UpdateRuntimeConfig` with the MTU of pods on the engine's own network.
+pub const POD_MTU_KEY: &str = "isopod-pod-mtu";
+
+/// Request metadata of `UpdateRuntimeConfig` that turns the engine's own network off, so that pods
+/// wait for a CNI plugin. Its value does not matter.
+pub const REQUIRE_CNI_KEY: &str = "isopod-require-cni";

@@ -1,4 +1,4 @@
-//! Binds our bridges to firewalld's `trusted` zone, in its runtime configuration.
+//! Binds our bridges and pod CIDRs to firewalld's `trusted` zone, in its runtime configuration.
 //!
 //! firewalld ends its forward chain with a reject rule and may own its table exclusively, so rules
 //! cannot be appended there. It is recognised by its rules rather than on D-Bus: an engine in
@@ -62,6 +62,13 @@ impl Bindings {
         let is_bound = |bridge: &str| {
             rules.iter().any(|rule| rule.find_text(&format!("{bridge}\0")).is_some())
         };
+        // A reload drops the sources together with the bridge.
+        if previous != self.bridges || !self.bridges.iter().all(|bridge| is_bound(bridge)) {
+            for cidr in target.cluster.into_iter().flatten() {
+                // This fails if the administrator chose another zone for them.
+                let _ = run(&program()?, &[ZONE, &format!("--add-source={cidr}")]);
+            }
+        }
         for bridge in self.bridges.iter().filter(|bridge| !is_bound(bridge)) {
             run(&program()?, &[ZONE, &format!("--add-interface={bridge}")])?;
         }

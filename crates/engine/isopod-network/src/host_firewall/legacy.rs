@@ -40,8 +40,9 @@ impl ForwardChain {
     fn change(&self, operation: &str, exemption: &Exemption) -> Result<()> {
         let comment = exemption.to_string();
         let mut arguments = vec!["-w", LOCK_WAIT, operation, "FORWARD"];
-        arguments.extend(exemption.input().into_iter().flat_map(|bridge| ["-i", bridge]));
-        arguments.extend(exemption.output().into_iter().flat_map(|bridge| ["-o", bridge]));
+        let [from, to] = if exemption.cidr().is_some() { ["-s", "-d"] } else { ["-i", "-o"] };
+        arguments.extend(exemption.input().into_iter().flat_map(|bridge| [from, bridge]));
+        arguments.extend(exemption.output().into_iter().flat_map(|bridge| [to, bridge]));
         arguments.extend(["-m", "comment", "--comment", &comment, "-j", "ACCEPT"]);
         run(&self.program, &arguments).map(drop)
     }

@@ -13,7 +13,7 @@ mod nftables;
 use crate::error::{Error, Result};
 use crate::firewall::Zone;
 use crate::links::Links;
-use crate::nft::ruleset;
+use crate::nft::{Subnet, ruleset};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -45,6 +45,7 @@ enum Traffic {
 /// An accept rule in a host's chain. It displays as its comment, such as `isopod:from:isopod0`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Exemption {
+    /// The name of a bridge, or a cluster's pod CIDR. No interface has a slash in its name.
     bridge: String,
     traffic: Traffic,
 }
@@ -59,6 +60,10 @@ impl Exemption {
             _ => return None,
         };
         Some(Self { bridge: bridge.to_owned(), traffic })
+    }
+
+    fn cidr(&self) -> Option<Subnet> {
+        self.bridge.contains('/').then(|| self.bridge.parse().ok())?
     }
 
     fn input(&self) -> Option<&str> {
@@ -85,6 +90,8 @@ impl fmt::Display for Exemption {
 #[derive(Debug)]
 struct Target<'a> {
     zones: &'a [Zone],
+    /// The cluster's pod CIDRs, if the zones hold pods. A node forwards for other nodes' pods too.
+    cluster: Option<&'a [Subnet]>,
     mode: FirewallMode,
     /// Existing interfaces that are not our bridges. Rules for them belong to another engine.
     foreign: BTreeSet<String>,
@@ -99,18 +106,29 @@ struct Edit {
 }
 
 impl Target<'_> {
+    fn owns(&self, rule: &Exemption) -> bool {
+        if rule.cidr().is_some() {
+            self.cluster.is_some()
+        } else {
+            !self.foreign.contains(&rule.bridge)
+        }
+    }
+
     /// Plans the changes to a chain. `rules` has `None` for each rule of the host.
     fn plan(&self, rules: &[Option<Exemption>], drops_by_default: bool, v6: bool) -> Edit {
         let mut missing = BTreeSet::new();
         if drops_by_default && self.mode == FirewallMode::Cooperative {
             let applies = |zone: &&Zone| zone.subnets.iter().any(|subnet| subnet.is_v6() == v6);
             missing.extend(self.zones.iter().filter(applies).flat_map(exemptions));
+            for cidr in self.cluster.into_iter().flatten().filter(|cidr| cidr.is_v6() == v6) {
+                let exemption = |traffic| Exemption { bridge: cidr.to_string(), traffic };
+                missing.extend([Traffic::From, Traffic::To].map(exemption));
+            }
         }
         let tail = rules.iter().rposition(Option::is_none).map_or(0, |last| last + 1);
         let mut delete = Vec::new();
         for (position, rule) in rules.iter().enumerate() {
-            let Some(rule) = rule.as_ref().filter(|rule| !self.foreign.contains(&rule.bridge))
-            else {
+            let Some(rule) = rule.as_ref().filter(|rule| self.owns(rule)) else {
                 continue;
             };
             if position < tail || !missing.remove(rule) {
@@ -138,8 +156,13 @@ pub(crate) struct HostFirewall {
 impl HostFirewall {
     /// Brings the host's chains in line with `zones`. Failures are only logged: containers still
     /// run, and the administrator can allow their traffic by hand.
-    pub(crate) fn update(&mut self, zones: &[Zone], mode: FirewallMode) {
-        let errors = self.try_update(zones, mode).unwrap_or_else(|error| vec![error]);
+    pub(crate) fn update(
+        &mut self,
+        zones: &[Zone],
+        cluster: Option<&[Subnet]>,
+        mode: FirewallMode,
+    ) {
+        let errors = self.try_update(zones, cluster, mode).unwrap_or_else(|error| vec![error]);
         let failures: Vec<_> =
             errors.iter().map(|error| isopod_base::chain(error).to_string()).collect();
         for error in failures.iter().filter(|failure| !self.failures.contains(failure)) {
@@ -148,10 +171,15 @@ impl HostFirewall {
         self.failures = failures;
     }
 
-    fn try_update(&mut self, zones: &[Zone], mode: FirewallMode) -> Result<Vec<Error>> {
+    fn try_update(
+        &mut self,
+        zones: &[Zone],
+        cluster: Option<&[Subnet]>,
+        mode: FirewallMode,
+    ) -> Result<Vec<Error>> {
         let mut foreign: BTreeSet<_> = Links::open()?.bridge_names()?.into_iter().collect();
         foreign.retain(|name| zones.iter().all(|zone| zone.bridge != *name));
-        let target = Target { zones, mode, foreign };
+        let target = Target { zones, cluster, mode, foreign };
         let chains = ruleset::chains()?;
         let forward = chains.iter().filter(|chain| chain.is_iptables_forward());
         let mut outcomes: Vec<_> = forward.map(|chain| nftables::update(chain, &target)).collect();
@@ -207,7 +235,8 @@ mod tests {
     /// Returns `chain` after the planned edit. `host` stands for a rule of the host.
     fn edited(chain: &str, drops: bool, v6: bool, mode: FirewallMode) -> String {
         let zones = [zone("a", false), zone("b", true)];
-        let target = Target { zones: &zones, mode, foreign: ["other".to_owned()].into() };
+        let target =
+            Target { zones: &zones, cluster: None, mode, foreign: ["other".to_owned()].into() };
         let parse = |word| Exemption::from_comment(&format!("{MARKER}{word}"));
         let rules: Vec<_> = chain.split_whitespace().map(parse).collect();
         let edit = target.plan(&rules, drops, v6);
@@ -221,6 +250,7 @@ mod tests {
         for (before, after) in [
             ("", "from:a to:a within:b"),
             ("host to:a from:a within:b", "host to:a from:a within:b"),
+            ("to:10.42.0.0/16 from:a to:a within:b", "to:10.42.0.0/16 from:a to:a within:b"),
             ("from:a to:a host within:b", "host within:b from:a to:a"),
             ("from:a from:a to:a within:b to:gone", "from:a to:a within:b"),
             ("from:a to:a within:b from:other", "from:a to:a within:b from:other"),

@@ -1,6 +1,6 @@
 //! Exemptions in the `FORWARD` chain of iptables-nft.
 //!
-//! The rules use only interface names, a counter and a comment. iptables-nft refuses to list or
+//! The rules use only interface names, addresses, a counter and a comment. iptables-nft refuses to list or
 //! save a table that holds an expression it would not have written itself.
 
 use super::{Exemption, MARKER, Target};
@@ -33,11 +33,14 @@ pub(super) fn update(chain: &Chain, target: &Target<'_>) -> Result<()> {
 
 fn rule(exemption: &Exemption) -> Rule {
     let mut rule = Rule::new();
-    if let Some(bridge) = exemption.input() {
-        rule = rule.interface(Direction::Source, bridge);
-    }
-    if let Some(bridge) = exemption.output() {
-        rule = rule.interface(Direction::Destination, bridge);
+    let ends =
+        [(Direction::Source, exemption.input()), (Direction::Destination, exemption.output())];
+    for (direction, bridge) in ends {
+        rule = match (bridge, exemption.cidr()) {
+            (None, _) => rule,
+            (_, Some(cidr)) => rule.in_subnet(direction, cidr),
+            (Some(bridge), None) => rule.interface(direction, bridge),
+        };
     }
     rule.counter().accept().comment(exemption.to_string())
 }

@@ -139,6 +139,12 @@ impl Images {
         Ok(self.inner.journal.commit(batch)?)
     }
 
+    /// Returns the time at which a canonical name was last given to an image.
+    pub fn tagged_at(&self, name: &str) -> Result<Option<Timestamp>, ImageError> {
+        let key = format!("{}{name}", records::NAME);
+        Ok(records::get::<NameRecord>(&self.inner.journal, &key)?.map(|record| record.tagged))
+    }
+
     /// The image of a target, if it is here.
     pub(crate) fn image(&self, target: &Digest) -> Result<Option<Image>, ImageError> {
         match self.record_of(target)? {
