@@ -11,6 +11,7 @@ mod runtime;
 mod sandboxes;
 mod service;
 mod sessions;
+mod sharing;
 mod stats;
 mod streaming;
 
