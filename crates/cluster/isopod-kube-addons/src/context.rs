@@ -3,7 +3,6 @@
 use std::hash::Hash;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
-use std::time::Duration;
 
 use isopod_kube_client::{Client, Informer, Informers, Key, Object, Recorder, Resource, WorkQueue};
 use isopod_kube_network::{Node, Shared, addresses_of, service_of};
@@ -12,8 +11,6 @@ use tokio::io::unix::AsyncFd;
 
 use crate::{Options, Result};
 
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-const MANAGER: &str = "isopod-addons";
 const SERVICE_INDEX: &str = "service";
 
 /// The connection to the cluster, and the settings.
@@ -24,18 +21,14 @@ pub(crate) struct Context {
     pub(crate) options: Options,
 }
 
-/// The treatment of a built-in object that exists already.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Existing {
-    /// The administrator's changes stay.
-    Keep,
-    /// Our fields are applied again.
-    Update,
-}
-
 impl Context {
+    /// Returns whether this machine runs an add-on's part for a node.
     pub(crate) fn is_enabled(&self, addon: &str) -> bool {
-        self.options.node_name.is_some() && !self.options.disabled.iter().any(|name| name == addon)
+        self.options.node_name.is_some() && !self.is_disabled(addon)
+    }
+
+    pub(crate) fn is_disabled(&self, addon: &str) -> bool {
+        self.options.disabled.iter().any(|name| name == addon)
     }
 
     pub(crate) fn node_name(&self) -> &str {
@@ -53,7 +46,7 @@ impl Context {
         node
     }
 
-    /// Calls `changed` when a node comes, goes, or gets other addresses or pod ranges.
+    /// Calls `changed` when a node comes, goes, is lost, or gets other addresses or pod ranges.
     pub(crate) fn on_node_change(&self, changed: impl Fn() + Send + 'static) {
         self.informers.get(&Resource::NODES).on_change(move |change| {
             let read = |side: &Option<Shared>| side.as_ref().map(|node| Node::read("", node));
@@ -99,6 +92,7 @@ impl Context {
     }
 
     /// Lists `own` in an object's `status.loadBalancer`, beside the addresses of other nodes.
+    /// A lost node cannot withdraw its own, so the others do.
     pub(crate) async fn publish(
         &self,
         resource: &Resource,
@@ -108,11 +102,11 @@ impl Context {
         let entries = object["status"]["loadBalancer"]["ingress"].items();
         let listed: Vec<IpAddr> =
             entries.iter().filter_map(|e| e["ip"].text().parse().ok()).collect();
-        let mut addresses = own.to_vec();
+        let mut addresses = if self.node().is_lost { Vec::new() } else { own.to_vec() };
         for node in self.informers.get(&Resource::NODES).list() {
-            if node.name() != self.node_name() {
-                addresses
-                    .extend(Node::read("", &node).addresses.iter().filter(|a| listed.contains(a)));
+            let node = Node::read(node.name(), &node);
+            if node.name != self.node_name() && !node.is_lost {
+                addresses.extend(node.addresses.iter().filter(|address| listed.contains(address)));
             }
         }
         addresses.sort_unstable();
@@ -130,50 +124,6 @@ impl Context {
             Err(error) => return Err(error.into()),
         }
         Ok(())
-    }
-
-    /// Creates a built-in object, and retries until the server has it.
-    pub(crate) async fn install(&self, resource: &Resource, mut object: Value, existing: Existing) {
-        object["apiVersion"] = resource.api_version.as_ref().into();
-        object["kind"] = resource.kind.as_ref().into();
-        object["metadata"]["labels"][MANAGED_BY] = MANAGER.into();
-        let queue = started_queue();
-        loop {
-            queue.next().await;
-            let result = match existing {
-                Existing::Keep => self.client.create(resource, &object).await,
-                Existing::Update => self.client.apply(resource, &object, MANAGER).await,
-            };
-            match result {
-                Err(error) if error.reason() != "AlreadyExists" => {
-                    let error = format!(
-                        "{} {}: {}",
-                        resource.kind,
-                        object.key(),
-                        isopod_base::chain(&error)
-                    );
-                    settle(&queue, &(), "create a built-in object", Err(error.into()));
-                }
-                _ => return,
-            }
-        }
-    }
-
-    /// Deletes the object of an add-on that is turned off, unless somebody else made it.
-    pub(crate) async fn uninstall(&self, resource: &Resource, key: &Key) {
-        let attempt = async || -> Result<()> {
-            if let Some(object) = self.client.find(resource, key).await?
-                && object.label(MANAGED_BY) == Some(MANAGER)
-            {
-                let options = json!({"preconditions": {"uid": object.uid()}});
-                self.client.delete(resource, key, &options).await?;
-            }
-            Ok(())
-        };
-        // A server without a node must not take the add-ons from the nodes that run them.
-        while self.options.node_name.is_some() && attempt().await.is_err() {
-            tokio::time::sleep(Duration::from_secs(5)).await;
-        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,10 +10,12 @@ use isopod_http::listener::Listener;
 use isopod_kube_client::{Informer, Key, Object, Query, Resource, WorkQueue};
 use isopod_kube_ingress::{Objects, Problem, Proxy, Routes, secrets_of, services_of};
 use isopod_kube_network::Shared;
+use isopod_kube_network::overlay::gateway;
+use isopod_kube_overlay::Backend;
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::context::{Context, Existing, Task, lock, settle, slices_of, started_queue};
+use crate::context::{Context, Task, lock, settle, slices_of, started_queue};
 
 const CLASS: &str = "traefik";
 const CONTROLLER: &str = "traefik.io/ingress-controller";
@@ -35,15 +38,15 @@ struct Controller {
     problems: BTreeSet<Problem>,
 }
 
+pub(crate) fn class() -> Value {
+    json!({"spec": {"controller": CONTROLLER}, "metadata": {"name": CLASS,
+        "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}})
+}
+
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     if !context.is_enabled("traefik") {
-        context.uninstall(&Resource::INGRESS_CLASSES, &Key::new("", CLASS)).await;
         return Ok(());
     }
-    let class = json!({"spec": {"controller": CONTROLLER}, "metadata": {"name": CLASS,
-        "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}});
-    context.install(&Resource::INGRESS_CLASSES, class, Existing::Keep).await;
-
     let (queue, status_queue) = (started_queue(), WorkQueue::new());
     for resource in [Resource::INGRESSES, Resource::INGRESS_CLASSES] {
         let (informer, queue) = (context.informers.get(&resource), queue.clone());
@@ -59,7 +62,8 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     });
     context.services_synced().await;
 
-    let proxy = Proxy::new();
+    let (proxy, shared) = (Proxy::new(), Arc::clone(&context));
+    proxy.set_source(Box::new(move |endpoint| source_for(&shared, endpoint)));
     let _ports =
         Task::spawn(keep_ports(Arc::clone(&context), Arc::clone(&proxy), status_queue.clone()));
     context.on_node_change(move || on_node.add(()));
@@ -71,6 +75,16 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         controller.update_routes().await;
         controller.queue.done(&());
     }
+}
+
+/// Returns the address from which a pod of another node is reached. NetworkPolicy admits it, and
+/// not the tunnel's address, which also stands for the outside clients of node ports.
+fn source_for(context: &Context, endpoint: IpAddr) -> Option<IpAddr> {
+    let is_pod = context.options.cluster_cidrs.iter().any(|cidr| cidr.contains(endpoint));
+    let own =
+        context.node().pod_cidrs.into_iter().find(|cidr| cidr.is_v6() == endpoint.is_ipv6())?;
+    let is_routed = context.options.backend != Backend::None;
+    (is_routed && is_pod && !own.contains(endpoint)).then(|| gateway(&own))
 }
 
 /// Returns the Ingresses of our classes, and those without a class.

@@ -12,6 +12,7 @@
 //! ```
 
 mod balancer;
+mod builtin;
 mod context;
 mod dns;
 mod health;
@@ -20,6 +21,7 @@ mod http;
 mod ingress;
 mod manifests;
 mod metrics;
+mod overlay;
 mod policy;
 mod services;
 mod storage;
@@ -31,6 +33,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use isopod_kube_client::{Client, Informers, Recorder};
+use isopod_kube_overlay::Backend;
+use isopod_netfilter::Subnet;
 use tokio::task::JoinSet;
 
 use crate::context::Context;
@@ -39,16 +43,18 @@ type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Resu
 type Addon = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
 /// The settings of the add-ons.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Options {
-    /// This machine's node. Without one, only the manifests folder is applied.
+    /// This machine's node. Without one, only the part of [`Self::server`] runs.
     pub node_name: Option<String>,
     /// The node's addresses, the primary one first.
     pub node_ips: Vec<IpAddr>,
     /// The add-ons that are turned off: k3s's names, `kube-proxy` and `network-policy`.
     pub disabled: Vec<String>,
     /// The ranges of pod addresses.
-    pub cluster_cidrs: Vec<String>,
+    pub cluster_cidrs: Vec<Subnet>,
+    /// The way in which pod traffic crosses nodes.
+    pub backend: Backend,
     /// The ranges of Service addresses.
     pub service_cidrs: Vec<String>,
     /// The addresses of cluster DNS.
@@ -57,16 +63,29 @@ pub struct Options {
     pub cluster_domain: String,
     /// The resolver configuration to forward to, in place of the host's.
     pub resolv_conf: Option<PathBuf>,
-    /// The folder of manifests to apply.
-    pub manifests: Option<PathBuf>,
     /// The directory of the default storage class's volumes.
     pub storage_directory: PathBuf,
-    /// The directory with the cluster's `ca.crt` and `ca.key`. The metrics API needs it.
-    pub pki_directory: Option<PathBuf>,
+    /// The part that serves the whole cluster, which only servers run.
+    pub server: Option<ServerOptions>,
 }
 
-/// Runs the add-ons. One that fails is logged and does not stop the others, so this returns only
-/// after a panic.
+/// The settings and credentials of the add-ons that serve the whole cluster.
+#[derive(Clone)]
+pub struct ServerOptions {
+    /// The client that writes the built-in objects and lists pods for the metrics API.
+    pub client: Client,
+    /// That client's kubeconfig, whose credentials also read the kubelets' statistics.
+    pub kubeconfig: PathBuf,
+    /// The certificate and key of the metrics API, from the kubeconfig's CA.
+    pub metrics_identity: (PathBuf, PathBuf),
+    /// The folder of manifests to apply.
+    pub manifests: PathBuf,
+    /// The client that applies them, which must be allowed to write any object.
+    pub manifests_client: Client,
+}
+
+/// Runs the add-ons. `client` is that of the node's part. An add-on that fails is logged and does
+/// not stop the others, so this returns only after a panic.
 pub async fn run(client: Client, options: Options) -> Result<()> {
     let recorder =
         Recorder::start(&client, "isopod-addons", options.node_name.as_deref().unwrap_or_default());
@@ -74,7 +93,9 @@ pub async fn run(client: Client, options: Options) -> Result<()> {
         Arc::new(Context { informers: Informers::new(&client), client, recorder, options });
     let dns_sockets = dns::bind(&context);
     let dns_slices = dns_sockets.iter().flatten().flat_map(dns::Sockets::slice).collect();
-    let addons: [(&str, Addon); 9] = [
+    let addons: [(&str, Addon); 11] = [
+        ("builtin", Box::pin(builtin::run(context.clone()))),
+        ("flannel", Box::pin(overlay::run(context.clone()))),
         ("kube-proxy", Box::pin(services::run(context.clone(), dns_slices))),
         ("kube-proxy", Box::pin(health::run(context.clone()))),
         ("network-policy", Box::pin(policy::run(context.clone()))),

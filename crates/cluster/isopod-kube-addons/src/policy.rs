@@ -1,17 +1,19 @@
 //! Keeps the nftables table of NetworkPolicies in step with the API.
 
-use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use isopod_kube_client::{Informer, Query, Resource, WorkQueue};
-use isopod_kube_network::policy::{self, Cluster, Plan, TABLE};
-use isopod_kube_network::{Element, Shared};
+use isopod_kube_network::Shared;
+use isopod_kube_network::overlay::{self, Member};
+use isopod_kube_network::policy::{self, Cluster, TABLE};
+use isopod_kube_overlay::Backend;
 use tokio::task::spawn_blocking;
 
 use crate::Result;
 use crate::context::{Context, Task, settle, started_queue};
-use crate::table::{Table, watch_ruleset};
+use crate::table::{PlannedTable, Table, watch_ruleset};
 
 /// The fields of pods and namespaces that a plan depends on and that can change.
 const INPUTS: [&str; 5] =
@@ -22,11 +24,6 @@ struct Watches {
     pods: Informer,
     namespaces: Informer,
     _ruleset: Task,
-}
-
-struct Enforcer {
-    table: Table,
-    elements: BTreeSet<Element>,
 }
 
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
@@ -41,14 +38,14 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     policies.synced().await;
     context.informers.get(&Resource::NODES).synced().await;
 
-    let mut enforcer = Enforcer { table: Table::new(TABLE), elements: BTreeSet::new() };
+    let mut enforcer = PlannedTable::new(TABLE);
     let mut watches = None;
     loop {
         queue.next().await;
         let policies = policies.list();
         if policies.is_empty() {
             watches = None;
-            settle(&queue, &(), "remove the rules of NetworkPolicies", enforcer.table.delete());
+            settle(&queue, &(), "remove the rules of NetworkPolicies", enforcer.delete());
             continue;
         }
         let watches = watches.get_or_insert_with(|| Watches::start(&context, &queue));
@@ -61,7 +58,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         } else {
             Vec::new()
         };
-        let inputs = policies.clone();
+        let (inputs, proxies) = (policies.clone(), proxies(&context));
         let result;
         (result, enforcer) = spawn_blocking(move || {
             let cluster = Cluster {
@@ -70,11 +67,12 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
                 namespaces: &namespaces,
                 node: &node,
                 dns: &dns,
+                proxies: &proxies,
             };
             (enforcer.apply(policy::plan(&cluster)), enforcer)
         })
         .await?;
-        warn_if_not_enforced(&context, &policies, &result, enforcer.elements.is_empty());
+        warn_if_not_enforced(&context, &policies, &result, enforcer.is_empty());
         settle(&queue, &(), "enforce NetworkPolicies", result);
     }
 }
@@ -99,17 +97,15 @@ impl Watches {
     }
 }
 
-impl Enforcer {
-    fn apply(&mut self, Plan { layout, elements }: Plan) -> Result<()> {
-        self.table.verify();
-        if self.table.is_unknown() {
-            self.elements.clear();
-        }
-        let removed: Vec<_> = self.elements.difference(&elements).cloned().collect();
-        let added: Vec<_> = elements.difference(&self.elements).cloned().collect();
-        self.elements = elements;
-        self.table.commit(layout, &removed, &added)
-    }
+/// Returns the addresses from which the Ingress controllers of other nodes connect to pods.
+fn proxies(context: &Context) -> Vec<IpAddr> {
+    let is_served = context.is_enabled("traefik") && context.options.backend != Backend::None;
+    let Some(own) = Member::read(&context.node_object()).filter(|_| is_served) else {
+        return Vec::new();
+    };
+    let nodes = context.informers.get(&Resource::NODES).list();
+    let peers = overlay::peers(&own, &nodes, &context.options.cluster_cidrs);
+    peers.iter().flat_map(|peer| &peer.pod_cidrs).map(overlay::gateway).collect()
 }
 
 fn warn_if_not_enforced(

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use crate::Result;
-use crate::context::{Context, Existing, settle};
+use crate::context::{Context, settle};
 
 const CLASS: &str = "local-path";
 const PROVISIONER: &str = "rancher.io/local-path";
@@ -44,25 +44,22 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     }
     let queue = WorkQueue::new();
     queue.add(Job::Mount);
-    let work = async {
-        loop {
-            let job = queue.next().await;
-            let directory = context.options.storage_directory.clone();
-            let result = match &job {
-                Job::Mount => spawn_blocking(move || mount_all(&directory)).await?,
-                Job::Provision(key) => provision(&context, key).await,
-                Job::Reclaim(key) => reclaim(&context, key).await,
-            };
-            settle(&queue, &job, "manage a local volume", result);
-        }
-    };
-    tokio::join!(work, watch(&context, &queue)).0
+    if context.is_enabled("local-storage") {
+        watch(&context, &queue);
+    }
+    loop {
+        let job = queue.next().await;
+        let directory = context.options.storage_directory.clone();
+        let result = match &job {
+            Job::Mount => spawn_blocking(move || mount_all(&directory)).await?,
+            Job::Provision(key) => provision(&context, key).await,
+            Job::Reclaim(key) => reclaim(&context, key).await,
+        };
+        settle(&queue, &job, "manage a local volume", result);
+    }
 }
 
-async fn watch(context: &Context, queue: &WorkQueue<Job>) {
-    if !context.is_enabled("local-storage") {
-        return context.uninstall(&Resource::STORAGE_CLASSES, &Key::new("", CLASS)).await;
-    }
+fn watch(context: &Context, queue: &WorkQueue<Job>) {
     let (on_claim, on_volume) = (queue.clone(), queue.clone());
     context.informers.get(&Resource::PERSISTENT_VOLUME_CLAIMS).on_change(move |change| {
         on_claim.add(Job::Provision(change.object().key()));
@@ -72,11 +69,13 @@ async fn watch(context: &Context, queue: &WorkQueue<Job>) {
             on_volume.add(Job::Reclaim(change.object().key()));
         }
     });
-    let class = json!({
+}
+
+pub(crate) fn class() -> Value {
+    json!({
         "metadata": {"name": CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
         "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer", "reclaimPolicy": "Delete",
-    });
-    context.install(&Resource::STORAGE_CLASSES, class, Existing::Keep).await;
+    })
 }
 
 async fn provision(context: &Context, key: &Key) -> Result<()> {

@@ -1,9 +1,11 @@
 //! One of our nftables tables in the kernel, and notice of other programs' changes to the ruleset.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
-use isopod_kube_network::{Element, Layout, transaction};
+use isopod_kube_network::{Element, Layout, Plan, transaction};
 use isopod_netfilter::{Batch, INET, ruleset};
 use isopod_netlink::{Reader, Socket};
 use rustix::io::Errno;
@@ -100,33 +102,77 @@ impl Table {
     }
 }
 
-/// Calls `changed` after any program has changed a table, a chain or a rule.
-pub(crate) async fn watch_ruleset(changed: impl Fn()) {
-    let watch = async {
-        let socket = Socket::open_groups(Some(NETFILTER), 1 << (NFNLGRP_NFTABLES - 1))?;
-        let socket = register(socket.as_fd().try_clone_to_owned()?)?;
-        loop {
-            let mut ready = socket.readable().await?;
-            tokio::time::sleep(SETTLE).await;
-            ready.clear_ready();
-            if drain(socket.as_fd()) {
-                changed();
-            }
-        }
-    };
-    let Err::<std::convert::Infallible, std::io::Error>(error) = watch.await;
-    tracing::warn!("cannot watch the nftables ruleset: {error}");
+/// A table that is planned as a whole.
+pub(crate) struct PlannedTable {
+    table: Table,
+    elements: BTreeSet<Element>,
 }
 
-/// Reads the queued notifications, and returns whether one matters or was lost.
-fn drain(socket: BorrowedFd<'_>) -> bool {
+impl PlannedTable {
+    pub(crate) fn new(name: &'static str) -> Self {
+        Self { table: Table::new(name), elements: BTreeSet::new() }
+    }
+
+    /// Commits the difference from the last plan.
+    pub(crate) fn apply(&mut self, Plan { layout, elements }: Plan) -> Result<()> {
+        self.table.verify();
+        if self.table.is_unknown() {
+            self.elements.clear();
+        }
+        let removed: Vec<_> = self.elements.difference(&elements).cloned().collect();
+        let added: Vec<_> = elements.difference(&self.elements).cloned().collect();
+        self.elements = elements;
+        self.table.commit(layout, &removed, &added)
+    }
+
+    /// Returns whether the last plan had no elements.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.elements.is_empty()
+    }
+
+    pub(crate) fn delete(&mut self) -> Result<()> {
+        self.table.delete()
+    }
+}
+
+/// Calls `changed` after any program has changed a table, a chain or a rule.
+pub(crate) fn watch_ruleset(changed: impl Fn()) -> impl Future<Output = ()> {
+    let open = || Socket::open_groups(Some(NETFILTER), 1 << (NFNLGRP_NFTABLES - 1));
+    watch_netlink(open, |kind, _| RULESET_MESSAGES.contains(&kind), changed)
+}
+
+/// Subscribes at once. The future calls `changed` after each burst with a relevant notification.
+pub(crate) fn watch_netlink(
+    open: fn() -> io::Result<Socket>,
+    is_relevant: fn(u16, &[u8]) -> bool,
+    changed: impl Fn(),
+) -> impl Future<Output = ()> {
+    let socket = open();
+    async move {
+        let watch = async move {
+            let socket = register(socket?.as_fd().try_clone_to_owned()?)?;
+            loop {
+                let mut ready = socket.readable().await?;
+                tokio::time::sleep(SETTLE).await;
+                ready.clear_ready();
+                if drain(socket.as_fd(), is_relevant) {
+                    changed();
+                }
+            }
+        };
+        let Err::<std::convert::Infallible, io::Error>(error) = watch.await;
+        tracing::warn!("cannot watch the kernel's network configuration: {error}");
+    }
+}
+
+/// Reads the queued notifications, and returns whether one is relevant or was lost.
+fn drain(socket: BorrowedFd<'_>, is_relevant: fn(u16, &[u8]) -> bool) -> bool {
     let mut buffer = vec![0; 1 << 16];
     let mut changed = false;
     loop {
         match recv(socket, &mut buffer, RecvFlags::DONTWAIT) {
             Ok((length, _)) => {
-                changed |=
-                    Reader::new(&buffer[..length]).any(|m| RULESET_MESSAGES.contains(&m.kind));
+                changed |= Reader::new(&buffer[..length]).any(|m| is_relevant(m.kind, m.body));
             }
             Err(Errno::NOBUFS) => changed = true,
             Err(_) => return changed,

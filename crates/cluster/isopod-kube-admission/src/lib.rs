@@ -12,6 +12,7 @@
 //! # Ok::<(), isopod_kube_admission::PluginError>(())
 //! ```
 
+mod addons_restriction;
 mod certificates;
 mod chain;
 mod classes;
@@ -29,6 +30,7 @@ use std::ops::Deref;
 use isopod_kube_schema::{FieldError, Quantity};
 use serde_json::{Value, json};
 
+pub use addons_restriction::restrict_addons;
 pub use chain::{Chain, PluginError};
 pub use quota::{charge_quota, quota_usage};
 

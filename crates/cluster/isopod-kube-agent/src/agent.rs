@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use crate::cgroups::Cgroups;
 use crate::images::Images;
 use crate::node::Machine;
+use crate::peers::Peers;
 use crate::runtime::Runtime;
 use crate::sources::Sources;
 use crate::volumes::Drivers;
@@ -28,6 +29,7 @@ pub(crate) struct Agent {
     pub(crate) machine: Machine,
     pub(crate) cgroups: Cgroups,
     pub(crate) images: Images,
+    pub(crate) peers: Option<Peers>,
     pub(crate) sources: Sources,
     pub(crate) drivers: Drivers,
     pub(crate) host_ips: Vec<String>,
@@ -69,6 +71,7 @@ impl Agent {
             recorder: Recorder::start(&client, "kubelet", &options.node_name),
             http: isopod_http::Client::new(&http)?,
             images: Images::new(&options),
+            peers: options.peer_kubeconfig.as_deref().map(Peers::start).transpose()?,
             sources: Sources::default(),
             drivers: Drivers::default(),
             host_ips: options.node_ips.iter().map(ToString::to_string).collect(),

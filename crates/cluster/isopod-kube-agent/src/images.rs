@@ -1,10 +1,10 @@
 //! Pull policies, pull back-off, and the collection of unused images.
 
 mod credentials;
+mod markers;
+mod sharing;
 
 use std::collections::{HashMap, HashSet};
-use std::fs;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use isopod_base::units::go_duration;
@@ -15,10 +15,12 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::Options;
+use self::markers::Markers;
+use self::sharing::{Outcome, Sharing, Stage};
 use crate::agent::Agent;
 use crate::runtime::call;
 use crate::worker::Worker;
+use crate::{Options, describe};
 
 const PARALLEL_PULLS: usize = 4;
 /// An image that was used this recently is not collected.
@@ -26,36 +28,45 @@ const MINIMUM_AGE: Duration = Duration::from_secs(120);
 
 pub(crate) struct Images {
     pulls: Semaphore,
-    /// Holds an empty file for each image that the agent has pulled, with the time of its last use.
-    markers: PathBuf,
+    markers: Markers,
+    sharing: Sharing,
 }
 
-/// The failed pulls of one pod by image: their number, the time of the next, and the last error.
+/// The failed pulls of one pod, by image.
 #[derive(Default)]
-pub(crate) struct PullFailures(HashMap<String, (u32, Instant, String)>);
+pub(crate) struct PullFailures(HashMap<String, Failure>);
+
+struct Failure {
+    count: u32,
+    next_attempt: Instant,
+    error: String,
+    /// Another node has a newer build, so the image on this node must not run.
+    is_outdated: bool,
+}
+
+/// The search for one container's image.
+struct Search<'a> {
+    worker: &'a Worker,
+    pod: &'a Pod,
+    container: &'a str,
+    /// The image as the pod names it.
+    text: &'a str,
+    /// That name with its tag.
+    reference: String,
+    policy: &'a str,
+}
 
 impl Images {
     pub(crate) fn new(options: &Options) -> Self {
         Self {
             pulls: Semaphore::new(PARALLEL_PULLS),
-            markers: options.root_directory.join("pulled-images-v1"),
+            markers: Markers(options.root_directory.join("pulled-images-v1")),
+            sharing: Sharing::default(),
         }
-    }
-
-    fn marker(&self, id: &str) -> PathBuf {
-        self.markers.join(id.replace(['/', '.'], "_"))
-    }
-
-    fn touch(&self, id: &str, create: bool) {
-        if create {
-            fs::create_dir_all(&self.markers).ok();
-        }
-        let file = fs::File::options().append(true).create(create).open(self.marker(id));
-        file.and_then(|file| file.set_modified(std::time::SystemTime::now())).ok();
     }
 }
 
-/// Returns a container's image, after a pull if its policy demands one.
+/// Returns a container's image, after a copy from another node or a pull if its policy demands one.
 pub(crate) async fn ensure(
     worker: &Worker,
     pod: &Pod,
@@ -63,101 +74,163 @@ pub(crate) async fn ensure(
     sandbox: &v1::PodSandboxConfig,
     failures: &mut PullFailures,
 ) -> Result<v1::Image, Reason> {
-    let (name, text, policy) =
+    let (container, text, policy) =
         (spec["name"].text(), spec["image"].text(), spec["imagePullPolicy"].text());
     let reference = with_default_tag(text).map_err(|error| {
         let message = format!("Failed to apply default image tag {text:?}: couldn't parse image name {text:?}: {error}");
-        worker.event(name, "Warning", "InspectFailed", &message);
+        worker.event(container, "Warning", "InspectFailed", &message);
         Reason::new("InvalidImageName", message)
     })?;
-    let present = status(&worker.agent, &reference).await?;
-    if let Some(image) =
-        present.as_ref().filter(|image| policy != "Always" || is_local(image, &reference))
-    {
-        worker.agent.images.touch(&image.id, false);
-        worker.event(
-            name,
-            "Normal",
-            "Pulled",
-            &format!("Container image {text:?} already present on machine"),
-        );
-        return Ok(image.clone());
+    let search = Search { worker, pod, container, text, reference, policy };
+    let waiting = failures.0.get(&search.reference).filter(|it| it.next_attempt > Instant::now());
+    if let Some(failure) = waiting {
+        let present = if failure.is_outdated { None } else { search.present(false).await? };
+        let message = format!("Back-off pulling image {text:?}: ErrImagePull: {}", failure.error);
+        return present.ok_or_else(|| Reason::new("ImagePullBackOff", message));
+    }
+    let is_registry_first = policy == "Always" && !repository(text).starts_with("docker.io/");
+    let is_current_copy = match (policy, is_registry_first) {
+        ("Never", _) => Ok(false),
+        (_, true) => search.ask_nodes(Stage::BeforeRegistry).await.map(|_| false),
+        (_, false) => search.ask_nodes(Stage::First).await,
+    };
+    let is_current_copy = is_current_copy.map_err(|error| search.fail(failures, error, true))?;
+    if let Some(image) = search.present(is_current_copy).await? {
+        return Ok(image);
     }
     if policy == "Never" {
         let message = format!("Container image {text:?} is not present with pull policy of Never");
-        worker.event(name, "Warning", "ErrImageNeverPull", &message);
+        worker.event(container, "Warning", "ErrImageNeverPull", &message);
         return Err(Reason::new("ErrImageNeverPull", message));
     }
-    let failed = failures.0.get(&reference);
-    if let Some((_, _, error)) = failed.filter(|(_, due, _)| *due > Instant::now()) {
-        return Err(Reason::new(
-            "ImagePullBackOff",
-            format!("Back-off pulling image {text:?}: ErrImagePull: {error}"),
-        ));
-    }
-    worker.event(name, "Normal", "Pulling", &format!("Pulling image {text:?}"));
-    let began = Instant::now();
-    let (id, waited) = match pull(worker, pod, &reference, sandbox).await {
-        Ok(pulled) => pulled,
-        Err(error) => {
-            let count = failed.map_or(0, |(count, ..)| *count) + 1;
-            failures.0.insert(reference, (count, Instant::now() + backoff(count), error.clone()));
-            worker.event(
-                name,
-                "Warning",
-                "Failed",
-                &format!("Failed to pull image {text:?}: {error}"),
-            );
-            return Err(Reason::new("ErrImagePull", error));
-        }
-    };
-    failures.0.remove(&reference);
-    let image = status(&worker.agent, &id).await?;
-    let image = image
-        .ok_or_else(|| Reason::new("ImageInspectError", "the image was removed after its pull"))?;
-    worker.agent.images.touch(&image.id, present.is_none_or(|old| old.id != image.id));
-    let millis = |time: Duration| {
-        go_duration(Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000))
-    };
-    let (own, total) = (millis(began.elapsed().saturating_sub(waited)), millis(began.elapsed()));
-    let message = format!(
-        "Successfully pulled image {text:?} in {own} ({total} including waiting). Image size: {} bytes.",
-        image.size
-    );
-    worker.event(name, "Normal", "Pulled", &message);
+    let image = search.fetch(sandbox).await.map_err(|error| search.fail(failures, error, false))?;
+    failures.0.remove(&search.reference);
     Ok(image)
 }
 
-/// Tries each matching credential. Returns the image's ID and the time spent in the queue.
-async fn pull(
-    worker: &Worker,
-    pod: &Pod,
-    reference: &str,
-    sandbox: &v1::PodSandboxConfig,
-) -> Result<(String, Duration), String> {
-    let mut logins: Vec<_> = credentials::for_image(worker, pod, &repository(reference))
-        .await
-        .into_iter()
-        .map(Some)
-        .collect();
-    if logins.is_empty() {
-        logins.push(None);
+impl Search<'_> {
+    fn event(&self, kind: &str, reason: &str, message: &str) {
+        self.worker.event(self.container, kind, reason, message);
     }
-    let began = Instant::now();
-    let _permit = worker.agent.images.pulls.acquire().await;
-    let (waited, mut errors) = (began.elapsed(), Vec::new());
-    for auth in logins {
-        let request = v1::PullImageRequest {
-            image: Some(image_spec(reference)),
-            auth,
-            sandbox_config: Some(sandbox.clone()),
+
+    fn fail(&self, failures: &mut PullFailures, error: String, is_outdated: bool) -> Reason {
+        self.event("Warning", "Failed", &format!("Failed to pull image {:?}: {error}", self.text));
+        let count = failures.0.get(&self.reference).map_or(0, |failure| failure.count) + 1;
+        let next_attempt = Instant::now() + backoff(count);
+        let failure = Failure { count, next_attempt, error: error.clone(), is_outdated };
+        failures.0.insert(self.reference.clone(), failure);
+        Reason::new("ErrImagePull", error)
+    }
+
+    async fn logins(&self) -> Vec<v1::AuthConfig> {
+        credentials::for_image(self.worker, self.pod, &repository(&self.reference)).await
+    }
+
+    async fn image(&self, name: &str) -> Result<Option<v1::Image>, String> {
+        status(&self.worker.agent, name).await.map_err(|reason| reason.message)
+    }
+
+    /// Returns the image on this node, if the pod may run it without a pull.
+    async fn present(&self, is_current_copy: bool) -> Result<Option<v1::Image>, Reason> {
+        let markers = &self.worker.agent.images.markers;
+        let image = status(&self.worker.agent, &self.reference).await?;
+        let is_enough = |image: &v1::Image| {
+            self.policy != "Always" || is_current_copy || is_local(image, &self.reference)
         };
-        match worker.agent.runtime.images().pull_image(request).await {
-            Ok(response) => return Ok((response.into_inner().image_ref, waited)),
-            Err(status) => errors.push(status.message().to_owned()),
+        let Some(image) = image.filter(is_enough) else { return Ok(None) };
+        if markers.is_private(&image.id) && !markers.admits(&image.id, &self.logins().await) {
+            return Ok(None);
+        }
+        markers.touch(&image.id);
+        let message = format!("Container image {:?} already present on machine", self.text);
+        self.event("Normal", "Pulled", &message);
+        Ok(Some(image))
+    }
+
+    /// Takes a better image from another node. Returns whether the name is now a current copy.
+    async fn ask_nodes(&self, stage: Stage) -> Result<bool, String> {
+        let (agent, text) = (&self.worker.agent, self.text);
+        match Box::pin(sharing::update(agent, &self.reference, stage)).await? {
+            Outcome::Unshared => Ok(false),
+            Outcome::Current => Ok(true),
+            Outcome::Copied(node) => {
+                self.event("Normal", "Copied", &format!("Copied image {text:?} from node {node}"));
+                let image = self.image(&self.reference).await?.ok_or("the copy was removed")?;
+                if !agent.images.markers.is_private(&image.id) {
+                    agent.images.markers.record(&image.id, None, true).map_err(describe)?;
+                }
+                Ok(true)
+            }
+            Outcome::Outranked(node) => {
+                let (own, label) = (&agent.options.node_name, sharing::BUILDER_LABEL);
+                let message = format!(
+                    "Other nodes run the older image {text:?} of node {node}. To share this one: kubectl label node {own} {label}=true"
+                );
+                self.event("Warning", "ImageNotShared", &message);
+                Ok(false)
+            }
         }
     }
-    Err(errors.join(", "))
+
+    /// Pulls the image, or failing that copies it from any node.
+    async fn fetch(&self, sandbox: &v1::PodSandboxConfig) -> Result<v1::Image, String> {
+        let markers = &self.worker.agent.images.markers;
+        let (before, began) = (self.image(&self.reference).await?, Instant::now());
+        self.event("Normal", "Pulling", &format!("Pulling image {:?}", self.text));
+        let (id, login, waited) = match self.pull(sandbox).await {
+            Ok(pulled) => pulled,
+            Err(error) => {
+                let is_copy = self.ask_nodes(Stage::AfterRegistry { has_image: before.is_some() });
+                let is_copy = is_copy.await.map_err(|other| format!("{error}; {other}"))?;
+                let copy = if is_copy { self.present(true).await.ok().flatten() } else { None };
+                return copy.ok_or(error);
+            }
+        };
+        let image = self.image(&id).await?.ok_or("the image was removed after its pull")?;
+        // The runtime also answers for a local image's ID, without asking a registry.
+        if markers.is_private(&image.id) && is_local(&image, &self.reference) {
+            return Err("the image is private; name it as its registry does".into());
+        }
+        let is_new = before.is_none_or(|old| old.id != image.id);
+        markers.record(&image.id, login.as_ref(), is_new).map_err(describe)?;
+        let millis = |time: Duration| {
+            go_duration(Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000))
+        };
+        let (own, total) =
+            (millis(began.elapsed().saturating_sub(waited)), millis(began.elapsed()));
+        let message = format!(
+            "Successfully pulled image {:?} in {own} ({total} including waiting). Image size: {} bytes.",
+            self.text, image.size
+        );
+        self.event("Normal", "Pulled", &message);
+        Ok(image)
+    }
+
+    /// Tries each matching login. Returns the image's ID, the login and the time spent in the queue.
+    async fn pull(
+        &self,
+        sandbox: &v1::PodSandboxConfig,
+    ) -> Result<(String, Option<v1::AuthConfig>, Duration), String> {
+        let mut logins = Vec::from_iter(self.logins().await.into_iter().map(Some));
+        if logins.is_empty() {
+            logins.push(None);
+        }
+        let (agent, began) = (&self.worker.agent, Instant::now());
+        let _permit = agent.images.pulls.acquire().await;
+        let (waited, mut errors) = (began.elapsed(), Vec::new());
+        for login in logins {
+            let request = v1::PullImageRequest {
+                image: Some(image_spec(&self.reference)),
+                auth: login.clone(),
+                sandbox_config: Some(sandbox.clone()),
+            };
+            match agent.runtime.images().pull_image(request).await {
+                Ok(response) => return Ok((response.into_inner().image_ref, login, waited)),
+                Err(status) => errors.push(status.message().to_owned()),
+            }
+        }
+        Err(errors.join(", "))
+    }
 }
 
 async fn status(agent: &Agent, reference: &str) -> Result<Option<v1::Image>, Reason> {
@@ -225,17 +298,13 @@ pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, String> {
     for image in
         call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await?.images
     {
-        let Ok(last_use) =
-            fs::metadata(agent.images.marker(&image.id)).and_then(|it| it.modified())
-        else {
-            continue;
-        };
+        let Some(last_use) = agent.images.markers.last_use(&image.id) else { continue };
         // A second tag means that a user of the engine has claimed it.
         if image.pinned
             || image.repo_tags.len() > 1
             || image.repo_digests.iter().chain([&image.id]).any(|name| used.contains(name))
         {
-            agent.images.touch(&image.id, false);
+            agent.images.markers.touch(&image.id);
         } else if last_use.elapsed().is_ok_and(|age| age >= MINIMUM_AGE) {
             unused.push((last_use, image.id, image.size));
         }
@@ -246,7 +315,7 @@ pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, String> {
         let request = v1::RemoveImageRequest { image: Some(image_spec(&id)) };
         if freed < bytes && call(agent.runtime.images().remove_image(request)).await.is_ok() {
             tracing::info!(image = id, size, "removed an unused image");
-            fs::remove_file(agent.images.marker(&id)).ok();
+            agent.images.markers.remove(&id);
             freed += size;
         }
     }

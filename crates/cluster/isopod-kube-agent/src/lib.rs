@@ -23,6 +23,7 @@ mod kubelet_flags;
 mod logs;
 mod node;
 mod options;
+mod peers;
 mod runtime;
 mod server;
 mod sources;
@@ -68,6 +69,9 @@ pub enum Error {
     /// The HTTP client for probes cannot be created.
     #[error(transparent)]
     Http(#[from] isopod_http::ConfigError),
+    /// The kubeconfig for other nodes cannot be used.
+    #[error(transparent)]
+    Peers(#[from] isopod_kube_client::ConfigError),
     /// The host has no usable cgroups.
     #[error(transparent)]
     Cgroups(#[from] isopod_cgroups::Error),

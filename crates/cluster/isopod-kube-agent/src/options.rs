@@ -45,6 +45,10 @@ pub struct Options {
     pub cluster_domain: String,
     /// The cluster's pod CIDRs, to which the runtime need not masquerade traffic.
     pub cluster_cidrs: Vec<String>,
+    /// The cluster's pod network, which decides the MTU of pods. `None` leaves it to the runtime.
+    pub network_backend: Option<isopod_kube_overlay::Backend>,
+    /// The kubeconfig with which other nodes are listed and called, for images and probes.
+    pub peer_kubeconfig: Option<PathBuf>,
     /// The resolver settings that pods inherit; by default the host's.
     pub resolv_conf: Option<PathBuf>,
     /// The cgroup in which `kubepods` is created.
@@ -91,6 +95,8 @@ impl Options {
             cluster_dns: Vec::new(),
             cluster_domain: "cluster.local".into(),
             cluster_cidrs: Vec::new(),
+            network_backend: None,
+            peer_kubeconfig: None,
             resolv_conf: None,
             cgroup_root: "/".into(),
             systemd_cgroups: false,

@@ -2,6 +2,7 @@
 
 mod access;
 mod container_logs;
+mod peers;
 mod streams;
 mod tls;
 
@@ -128,6 +129,8 @@ impl Service {
                 Ok(respond(StatusCode::OK, "text/plain", "ok".into()))
             }
             ["pods"] => Ok(json(pod_list(agent))),
+            ["images"] => peers::image(agent, &parameters).await,
+            ["paths"] => Ok(json(peers::paths(agent, &parameters).await?)),
             ["stats", "summary"] => {
                 Ok(json(summary(!parameters.flag("only_cpu_and_memory")).await?))
             }

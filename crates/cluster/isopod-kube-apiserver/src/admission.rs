@@ -49,6 +49,10 @@ impl Server {
         let (scope, write) = (Scope { server: self, call }, Write { call, operation, old });
         let verdict = self.access.admission.validate(&scope.request(operation, old), object);
         verdict.map_err(|refusal| report(call, object, refusal))?;
+        if let Some(node) = call.user.addons_node() {
+            isopod_kube_admission::restrict_addons(&scope.request(operation, old), node, object)
+                .map_err(|refusal| report(call, object, refusal))?;
+        }
         self.enforce_policies(write, object)?;
         self.call_validating_webhooks(write, object).await?;
         self.charge_quotas(write, object).await

@@ -114,6 +114,11 @@ impl Server {
         let mut target = Target::new(&format!("https://{name}.{namespace}.svc:{port}"), tls)?;
         target.url.set_path(path);
         let mut endpoints = self.ready_endpoints(service.value(), port);
+        // An endpoint on this machine is up when this server is, whatever became of the others.
+        let own = self.config.advertise_address.to_string();
+        if endpoints.iter().any(|(host, _)| *host == own) {
+            endpoints.retain(|(host, _)| *host == own);
+        }
         if endpoints.is_empty() {
             let host = spec["clusterIP"]
                 .as_str()

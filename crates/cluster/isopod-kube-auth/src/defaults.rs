@@ -1,4 +1,4 @@
-//! The default roles and bindings, read from the table in `defaults.txt`.
+//! The default roles and bindings, read from the tables in `defaults.txt` and `addons.txt`.
 //!
 //! ```text
 //! role [NAMESPACE/]NAME [into=ROLE] [aggregates]    a ClusterRole, or with a namespace a Role
@@ -19,8 +19,12 @@ const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
 /// Returns the roles and bindings that every cluster has. Aggregated roles have no rules yet.
 pub fn default_policy() -> Vec<Value> {
+    [include_str!("defaults.txt"), include_str!("addons.txt")].into_iter().flat_map(parse).collect()
+}
+
+fn parse(table: &str) -> Vec<Value> {
     let (mut roles, mut bindings) = (Vec::new(), Vec::new());
-    for line in include_str!("defaults.txt").lines().filter(|line| !line.starts_with('#')) {
+    for line in table.lines().filter(|line| !line.starts_with('#')) {
         match (&line.split_whitespace().collect::<Vec<_>>()[..], roles.last_mut()) {
             (["role", name, options @ ..], _) => roles.push(role(name, options)),
             (["binding", name, subjects @ ..], Some(role)) => {
@@ -149,7 +153,7 @@ mod tests {
 
     #[test]
     fn the_table_has_every_object_of_upstream() {
-        let policy = default_policy();
+        let policy = parse(include_str!("defaults.txt"));
         let count = |kind: &str| policy.iter().filter(|object| object["kind"] == kind).count();
         assert_eq!(
             ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"].map(count),

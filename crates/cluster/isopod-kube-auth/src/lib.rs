@@ -11,6 +11,7 @@
 //! assert!(!Rbac::new(&policy, &user).authorize(&list("secrets")).allowed);
 //! ```
 
+mod addons;
 mod audit;
 mod bootstrap_token;
 mod defaults;
@@ -26,6 +27,7 @@ use std::ops::Deref;
 
 use serde_json::Value;
 
+pub use addons::reads_ingress_secret;
 pub use audit::{AuditDecision, AuditLevel, AuditPolicy, AuditStage};
 pub use bootstrap_token::bootstrap_user;
 pub use defaults::{default_policy, reconcile};

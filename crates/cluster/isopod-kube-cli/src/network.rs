@@ -1,8 +1,13 @@
 //! `isopod kube-network`: Services, DNS, Ingress and the other add-ons of one node.
 
-use anyhow::Result;
+use std::net::IpAddr;
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
-use isopod_kube_addons::Options;
+use isopod_kube_addons::{Options, ServerOptions};
+use isopod_kube_client::{Client, Config};
+use isopod_kube_overlay::Backend;
 
 use crate::component::{self, path};
 use crate::process::{self, split};
@@ -19,12 +24,27 @@ pub(crate) const FLAGS: &[Flag] = &[
     boolean("disable-agent", ' ', "Do not run a node on this machine"),
     boolean("disable-kube-proxy", ' ', "Do not route Services"),
     boolean("disable-network-policy", ' ', "Do not enforce NetworkPolicy"),
+    text(
+        "flannel-backend",
+        ' ',
+        "Pod network between nodes: vxlan, host-gw, or none for a CNI plugin",
+    )
+    .default("vxlan"),
     list("service-cidr", ' ', "Range of Service IPs, or one for each IP family")
         .default("10.43.0.0/16"),
 ];
 
-const OWN_FLAGS: &[Flag] =
-    &[text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster)")];
+const OWN_FLAGS: &[Flag] = &[
+    text(
+        "cluster-kubeconfig",
+        ' ',
+        "On a server: credentials for the built-in objects and metrics",
+    ),
+    text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster)"),
+    text("manifests-kubeconfig", ' ', "On a server: credentials for the manifests folder"),
+    text("metrics-cert-file", ' ', "On a server: certificate of the metrics API"),
+    text("metrics-key-file", ' ', "Key of that certificate"),
+];
 
 pub(crate) static COMMAND: Action = Action {
     names: &["kube-network"],
@@ -43,9 +63,7 @@ pub(crate) static COMMAND: Action = Action {
 fn options(flags: &Parsed) -> Result<Options> {
     let data = path(flags, "data-dir").unwrap_or_else(isopod_kube_client::default_data_directory);
     let data = std::path::absolute(data)?;
-    let on_server = |name: &str| {
-        Some(data.join("server")).filter(|server| server.is_dir()).map(|server| server.join(name))
-    };
+    let cluster_cidrs = process::cluster_cidrs(flags)?;
     let mut disabled = split(flags, "disable");
     let switches = ["kube-proxy", "network-policy"].into_iter();
     disabled.extend(switches.filter(|name| flags.on(&format!("disable-{name}"))).map(String::from));
@@ -53,14 +71,47 @@ fn options(flags: &Parsed) -> Result<Options> {
         node_name: (!flags.on("disable-agent")).then(|| component::node_name(flags)).transpose()?,
         node_ips: component::node_ips(flags)?,
         disabled,
-        cluster_cidrs: process::cluster_cidrs(flags)?,
+        cluster_cidrs: cluster_cidrs.iter().map(|cidr| cidr.parse()).collect::<Result<_, _>>()?,
+        backend: backend(flags)?,
         service_cidrs: process::cidrs(flags, "service-cidr", "10.43.0.0/16")?,
         cluster_dns: component::cluster_dns(flags)?,
         cluster_domain: component::cluster_domain(flags),
         resolv_conf: path(flags, "resolv-conf"),
-        manifests: on_server("manifests"),
         storage_directory: path(flags, "default-local-storage-path")
             .unwrap_or_else(|| data.join("storage")),
-        pki_directory: on_server("pki"),
+        server: server_options(flags, &data)?,
     })
+}
+
+fn server_options(flags: &Parsed, data: &Path) -> Result<Option<ServerOptions>> {
+    let Some(kubeconfig) = path(flags, "cluster-kubeconfig") else { return Ok(None) };
+    let required =
+        |name| path(flags, name).with_context(|| format!("--cluster-kubeconfig needs --{name}"));
+    let connect =
+        |file: &Path| anyhow::Ok(Client::new(&Config::load(Some(file), None)?, "isopod-addons")?);
+    Ok(Some(ServerOptions {
+        client: connect(&kubeconfig)?,
+        kubeconfig,
+        metrics_identity: (required("metrics-cert-file")?, required("metrics-key-file")?),
+        manifests: data.join("server/manifests"),
+        manifests_client: connect(&required("manifests-kubeconfig")?)?,
+    }))
+}
+
+pub(crate) fn backend(flags: &Parsed) -> Result<Backend> {
+    let name = flags.get("flannel-backend").unwrap_or("vxlan");
+    name.parse().map_err(|error| anyhow!("invalid --flannel-backend {name:?}: {error}"))
+}
+
+/// Returns the node's addresses: those that were given, or else the interface's first.
+pub(crate) fn addresses_on(interface: &str, given: Vec<IpAddr>) -> Result<Vec<IpAddr>> {
+    let context = || format!("invalid --flannel-iface {interface:?}");
+    let own = isopod_kube_overlay::interface_addresses(interface).with_context(context)?;
+    let first =
+        *given.first().or(own.first()).context("it has no address").with_context(context)?;
+    ensure!(
+        own.contains(&first),
+        "--node-ip {first} is not an address of --flannel-iface {interface}"
+    );
+    Ok(if given.is_empty() { vec![first] } else { given })
 }

@@ -20,6 +20,7 @@ mod upstream;
 
 pub use proxy::Proxy;
 pub use routes::{Backend, Objects, Problem, Routes, Scheme, secrets_of, services_of};
+pub use upstream::Source;
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 type Body = http_body_util::combinators::BoxBody<bytes::Bytes, hyper::Error>;

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::headers::{self, Origin};
-use crate::upstream::{Pool, Stream};
+use crate::upstream::{Pool, Source, Stream};
 use crate::{Body, Cause, Routes, body_of, certificates, lock};
 
 /// Connections of one port at the same time. More wait in the listening socket.
@@ -50,6 +50,11 @@ impl Proxy {
     pub fn set_routes(&self, routes: Routes) {
         self.pool.retain(|address| routes.has_endpoint(address));
         *lock(&self.routes) = Arc::new(routes);
+    }
+
+    /// Sets the local address of new connections to endpoints.
+    pub fn set_source(&self, source: Source) {
+        *lock(&self.pool.source) = Some(source);
     }
 
     /// Returns the TLS settings for a listener, which choose the certificate by SNI.

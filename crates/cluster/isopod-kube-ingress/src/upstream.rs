@@ -1,7 +1,7 @@
 //! Connections to endpoints, kept for reuse.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::TcpSocket;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
@@ -33,6 +33,9 @@ pub(crate) struct Failure {
     pub(crate) unsent: Option<Request<Body>>,
 }
 
+/// Chooses the local address for connections to an endpoint, or leaves that to the kernel.
+pub type Source = Box<dyn Fn(IpAddr) -> Option<IpAddr> + Send>;
+
 type Target = (SocketAddr, Scheme);
 /// A connection, and the time since which it is unused.
 type Idle = (Instant, http1::SendRequest<Body>);
@@ -42,6 +45,7 @@ type Idle = (Instant, http1::SendRequest<Body>);
 pub(crate) struct Pool {
     idle: Mutex<HashMap<Target, Vec<Idle>>>,
     shared: Mutex<HashMap<SocketAddr, http2::SendRequest<Body>>>,
+    pub(crate) source: Mutex<Option<Source>>,
 }
 
 impl Pool {
@@ -84,7 +88,7 @@ impl Pool {
         }
         let mut builder = http1::Builder::new();
         builder.title_case_headers(true);
-        let (sender, connection) = builder.handshake(connect(target).await?).await?;
+        let (sender, connection) = builder.handshake(self.connect(target).await?).await?;
         tokio::spawn(connection.with_upgrades());
         Ok(sender)
     }
@@ -93,11 +97,16 @@ impl Pool {
         if let Some(sender) = lock(&self.shared).get(&address).filter(|sender| sender.is_ready()) {
             return Ok(sender.clone());
         }
-        let stream = connect((address, Scheme::H2c)).await?;
+        let stream = self.connect((address, Scheme::H2c)).await?;
         let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
         tokio::spawn(connection);
         lock(&self.shared).insert(address, sender.clone());
         Ok(sender)
+    }
+
+    async fn connect(&self, target: Target) -> Result<TokioIo<Box<dyn Stream>>, Cause> {
+        let source = lock(&self.source).as_ref().and_then(|source| source(target.0.ip()));
+        connect(source, target).await
     }
 
     /// Offers a connection for reuse once its response has ended, and closes it if nobody takes it.
@@ -124,9 +133,17 @@ impl Pool {
     }
 }
 
-async fn connect((address, scheme): Target) -> Result<TokioIo<Box<dyn Stream>>, Cause> {
+async fn connect(
+    source: Option<IpAddr>,
+    (address, scheme): Target,
+) -> Result<TokioIo<Box<dyn Stream>>, Cause> {
     let connecting = async {
-        let stream = TcpStream::connect(address).await?;
+        let socket = if address.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;
+        if let Some(source) = source {
+            // The address is missing until the node has its pod network.
+            socket.bind(SocketAddr::new(source, 0)).ok();
+        }
+        let stream = socket.connect(address).await?;
         stream.set_nodelay(true)?;
         if scheme != Scheme::Https {
             return Ok::<Box<dyn Stream>, Cause>(Box::new(stream));

@@ -1,4 +1,4 @@
-//! Plans for Services, NetworkPolicies and cluster DNS.
+//! Plans for routes between nodes, Services, NetworkPolicies and cluster DNS.
 //!
 //! Everything here is a pure function of API objects. `isopod-kube-addons` feeds the planners from
 //! informers and commits their transactions.
@@ -17,13 +17,14 @@
 pub mod dns;
 mod endpoints;
 mod node;
+pub mod overlay;
 pub mod policy;
 pub mod services;
 mod table;
 
 pub use endpoints::{Endpoint, SERVICE_NAME_LABEL, endpoints, service_of, usable};
 pub use node::{Node, addresses_of};
-pub use table::{Chain, Element, Layout, transaction};
+pub use table::{Chain, Element, Layout, Plan, transaction};
 
 use std::sync::Arc;
 

@@ -17,6 +17,8 @@ pub struct Node {
     pub addresses: Vec<IpAddr>,
     /// The ranges of its pods.
     pub pod_cidrs: Vec<Subnet>,
+    /// Whether the control plane has lost contact with it.
+    pub is_lost: bool,
 }
 
 impl Node {
@@ -27,6 +29,7 @@ impl Node {
             addresses: [addresses_of(node, "InternalIP"), addresses_of(node, "ExternalIP")]
                 .concat(),
             pod_cidrs: parse_all(&node["spec"]["podCIDRs"]),
+            is_lost: node.condition("Ready").is_some_and(|ready| ready["status"] == "Unknown"),
         }
     }
 

@@ -1,7 +1,7 @@
 //! An nftables table as data, and the transaction that turns one state of it into another.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use isopod_netfilter::{Batch, Field, Hook, INET, Rule, SetType, octets};
@@ -13,6 +13,15 @@ pub struct Layout {
     pub sets: BTreeMap<String, SetType>,
     /// The chains by name.
     pub chains: BTreeMap<String, Chain>,
+}
+
+/// The desired state of a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The sets and chains.
+    pub layout: Layout,
+    /// The sets' elements.
+    pub elements: BTreeSet<Element>,
 }
 
 /// A chain with its rules.

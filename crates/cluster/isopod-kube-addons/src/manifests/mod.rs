@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::Digest;
-use isopod_kube_client::{Discovery, Key, Object, Resource, WorkQueue};
+use isopod_kube_client::{Client, Discovery, Key, Object, Resource, WorkQueue};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use serde_json::{Value, json};
 use tokio::io::unix::AsyncFd;
@@ -33,6 +33,7 @@ type Reference = [String; 4];
 
 struct Folder {
     context: Arc<Context>,
+    client: Client,
     root: PathBuf,
     inotify: Arc<AsyncFd<OwnedFd>>,
     /// The digest of each file that is fully applied.
@@ -49,11 +50,12 @@ struct Applied {
 }
 
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
-    let Some(root) = context.options.manifests.clone() else { return Ok(()) };
+    let Some(server) = &context.options.server else { return Ok(()) };
+    let (root, client) = (server.manifests.clone(), server.manifests_client.clone());
     let inotify = Arc::new(register(inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?)?);
     let queue = started_queue();
     let _watch = Task::spawn(watch(Arc::clone(&inotify), queue.clone()));
-    let mut folder = Folder { context, root, inotify, applied: HashMap::new() };
+    let mut folder = Folder { context, client, root, inotify, applied: HashMap::new() };
     loop {
         queue.next().await;
         settle(&queue, &(), "apply the manifests folder", folder.reconcile().await);
@@ -121,7 +123,7 @@ impl Folder {
             return Ok(None);
         }
         self.applied.remove(file);
-        let client = &self.context.client;
+        let client = &self.client;
         let is_disabled = files::is_disabled(file, &self.context.options.disabled);
         let manifests = if is_disabled { Vec::new() } else { files::parse(&text)? };
         let stored =
@@ -156,7 +158,7 @@ impl Folder {
     ) -> Result<Reference> {
         let (api_version, kind) = (object["apiVersion"].text(), object["kind"].text());
         if discovery.of_kind(api_version, kind).is_none() {
-            *discovery = Discovery::fetch(&self.context.client).await?;
+            *discovery = Discovery::fetch(&self.client).await?;
         }
         let found = discovery.of_kind(api_version, kind);
         let resource = &found
@@ -173,7 +175,7 @@ impl Folder {
                 !["uid", "resourceVersion", "managedFields"].contains(&name.as_str())
             });
         }
-        self.context.client.apply(resource, &object, MANAGER).await?;
+        self.client.apply(resource, &object, MANAGER).await?;
         Ok([resource.group(), &resource.kind, object.namespace(), object.name()].map(str::to_owned))
     }
 
@@ -185,7 +187,7 @@ impl Folder {
         if Digest::sha256(files::read(&self.root.join(file))?.as_bytes()) != *digest {
             return Err("the file changed while it was applied".into());
         }
-        let client = &self.context.client;
+        let client = &self.client;
         *discovery = Discovery::fetch(client).await?;
         for [group, kind, namespace, name] in obsolete {
             let mut resources = discovery.resources.iter().map(|found| &found.resource);

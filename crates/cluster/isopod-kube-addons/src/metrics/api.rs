@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use http::{Method, StatusCode};
-use isopod_kube_client::{Config, Error, Key, Object, Query, Resource};
+use isopod_kube_client::{Client, Error, Key, Object, Query, Resource};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::scrape::Scraper;
 use super::usage::{Report, Usage};
+use crate::ServerOptions;
 use crate::context::Context;
 use crate::http::Reply;
 
@@ -22,12 +23,17 @@ const PARALLEL_SCRAPES: usize = 32;
 
 pub(super) struct Api {
     context: Arc<Context>,
+    client: Client,
     scraper: Scraper,
 }
 
 impl Api {
-    pub(super) fn new(context: Arc<Context>, kubelet_access: Config) -> Self {
-        Self { context, scraper: Scraper::new(kubelet_access) }
+    pub(super) fn new(context: Arc<Context>, server: &ServerOptions) -> Self {
+        Self {
+            context,
+            client: server.client.clone(),
+            scraper: Scraper::new(server.kubeconfig.clone()),
+        }
     }
 
     pub(super) async fn respond(self: Arc<Self>, request: Parts) -> Reply {
@@ -101,7 +107,7 @@ impl Api {
         resource: &Resource,
         query: &Query,
     ) -> Result<Vec<Value>, Error> {
-        let objects = self.context.client.list(resource, query).await?;
+        let objects = self.client.list(resource, query).await?;
         let is_node = !resource.namespaced;
         let node_of = |object: &Value| {
             if is_node { object.name() } else { object["spec"]["nodeName"].text() }.to_owned()

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -32,14 +33,14 @@ type Slot = Arc<tokio::sync::Mutex<Option<Scraped>>>;
 
 /// The last sample of each node.
 pub(super) struct Scraper {
-    /// The credentials for kubelets, without a server.
-    access: Config,
+    /// The credentials for kubelets. They are read for each scrape, since they are renewed.
+    kubeconfig: PathBuf,
     nodes: Mutex<HashMap<String, Slot>>,
 }
 
 impl Scraper {
-    pub(super) fn new(access: Config) -> Self {
-        Self { access, nodes: Mutex::default() }
+    pub(super) fn new(kubeconfig: PathBuf) -> Self {
+        Self { kubeconfig, nodes: Mutex::default() }
     }
 
     /// Returns a node's current usage. Concurrent callers share one reading.
@@ -68,7 +69,8 @@ impl Scraper {
         let address = *Node::read("", node).addresses.first().ok_or("the node has no address")?;
         let port = port_number(&node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]);
         let server = format!("https://{}", SocketAddr::new(address, port.unwrap_or(KUBELET_PORT)));
-        Ok(Client::new(&Config { server, ..self.access.clone() }, "metrics-server")?)
+        let Config { ca, identity, .. } = Config::load(Some(&self.kubeconfig), None)?;
+        Ok(Client::new(&Config { server, ca, identity, ..Config::default() }, "metrics-server")?)
     }
 
     /// Forgets the nodes that no longer exist.

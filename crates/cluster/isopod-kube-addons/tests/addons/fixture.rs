@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use isopod_kube_addons::Options;
+use isopod_kube_addons::{Options, ServerOptions};
 use isopod_kube_client::{Client, Config, Key, Object, Patch, Query, Resource};
 use isopod_testkit::{NetworkSandbox, ProcessGuard, TempDir, is_root, isopod, skip, temp_dir};
 use serde_json::{Value, json};
@@ -89,12 +89,12 @@ impl Node {
             disabled: vec!["metrics-server".into()],
             service_cidrs: vec!["10.43.0.0/16".into(), "fd43::/112".into()],
             cluster_cidrs: Vec::new(),
+            backend: Default::default(),
             cluster_dns: vec!["10.43.0.10".parse().unwrap()],
             cluster_domain: "cluster.local".into(),
             resolv_conf: Some(directory.join("resolv.conf")),
-            manifests: Some(directory.join("manifests")),
             storage_directory: directory.join("storage"),
-            pki_directory: None,
+            server: None,
         };
         let (client, runtime) = (Client::new(&config, "test").unwrap(), Runtime::new().unwrap());
         let mut node = Self { options, outside, directory, addons: None, client, runtime };
@@ -115,11 +115,17 @@ impl Node {
     pub(crate) fn restart(&mut self) {
         self.stop();
         let config = Config::load(Some(&self.directory.join("kubeconfig")), None).unwrap();
+        let admin = Client::new(&config, "addons").unwrap();
+        let identity = self.directory.join("metrics.pem");
+        let server = Some(ServerOptions {
+            client: admin.clone(),
+            kubeconfig: self.directory.join("kubeconfig"),
+            metrics_identity: (identity.clone(), identity),
+            manifests: self.directory.join("manifests"),
+            manifests_client: admin.clone(),
+        });
         let addons = self.addons.insert(Runtime::new().unwrap());
-        addons.spawn(isopod_kube_addons::run(
-            Client::new(&config, "addons").unwrap(),
-            self.options.clone(),
-        ));
+        addons.spawn(isopod_kube_addons::run(admin, Options { server, ..self.options.clone() }));
     }
 
     /// Applies an object in `default`, and its status if it has one.

@@ -19,7 +19,7 @@ fn start_kubelet(pki: &Path) {
     let request = Request {
         purpose: Purpose::Server,
         name: "node".into(),
-        names: vec![NODE_IP.into()],
+        names: vec![NODE_IP.into(), "metrics-server.kube-system.svc".into()],
         days: 1,
     };
     let (issued, file) =
@@ -51,7 +51,8 @@ fn usage_is_served_to_the_api_server_only() {
     on_node(|node| {
         let pki = node.directory.join("data/server/pki");
         start_kubelet(&pki);
-        (node.options.disabled, node.options.pki_directory) = (Vec::new(), Some(pki));
+        std::fs::copy(pki.join("stand-in.pem"), node.directory.join("metrics.pem")).unwrap();
+        node.options.disabled.clear();
         node.restart();
         let address = format!("addresses: [{{type: InternalIP, address: {NODE_IP}}}]");
         let spec = "podCIDRs: [10.42.0.0/24, 'fd42::/64']";

@@ -51,8 +51,8 @@ const PRESSURES: [(&str, [(&str, &str); 2]); 3] = [
 pub(super) struct Reporter {
     written_at: Option<Instant>,
     runtime_down_since: Option<Instant>,
-    /// The pod CIDRs that the runtime has been given.
-    configured_cidrs: String,
+    /// The pod CIDRs and the MTU that the runtime has been given.
+    configured: (String, Option<u32>),
 }
 
 impl Reporter {
@@ -123,7 +123,10 @@ impl Reporter {
         // A restarted runtime may have forgotten them.
         let is_forgotten =
             runtime.network_problem.borrow().is_some() || self.runtime_down_since.is_some();
-        if !cidrs.is_empty() && (is_forgotten || cidrs != self.configured_cidrs) {
+        let backend = agent.options.network_backend;
+        let mtu =
+            backend.and_then(|backend| backend.pod_mtu(*agent.options.node_ips.first()?).ok());
+        if !cidrs.is_empty() && (is_forgotten || (cidrs.clone(), mtu) != self.configured) {
             let network_config = Some(v1::NetworkConfig { pod_cidr: cidrs.clone() });
             let runtime_config = Some(v1::RuntimeConfig { network_config });
             let mut request =
@@ -131,9 +134,14 @@ impl Reporter {
             if let Ok(value) = agent.options.cluster_cidrs.join(",").parse() {
                 request.metadata_mut().insert(isopod_cri::CLUSTER_CIDR_KEY, value);
             }
+            if backend == Some(isopod_kube_overlay::Backend::None) {
+                request.metadata_mut().insert(isopod_cri::REQUIRE_CNI_KEY, 1.into());
+            } else if let Some(mtu) = mtu {
+                request.metadata_mut().insert(isopod_cri::POD_MTU_KEY, mtu.into());
+            }
             match call_within(RUNTIME_PATIENCE, runtime.pods().update_runtime_config(request)).await
             {
-                Ok(_) => self.configured_cidrs = cidrs,
+                Ok(_) => self.configured = (cidrs, mtu),
                 Err(status) if status.code() == isopod_cri::Code::Unavailable => {}
                 Err(status) => {
                     tracing::warn!("the runtime refuses the pod CIDR {cidrs}: {}", status.message())

@@ -45,6 +45,8 @@ impl Attributes {
             subresources: match first {
                 "stats" => &["stats"],
                 "metrics" => &["metrics"],
+                "images" => &["images"],
+                "paths" => &["paths", "proxy"],
                 "pods" => &["pods", "proxy"],
                 "healthz" => &["healthz", "proxy"],
                 _ => &["proxy"],

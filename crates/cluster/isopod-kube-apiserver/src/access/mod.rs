@@ -95,6 +95,9 @@ impl Server {
         if let Some(node) = user.node().filter(|_| !allowed && self.access.authorizes_nodes) {
             decision = NodeAuthorizer::new(self, node).authorize(action);
         }
+        if user.addons_node().is_some() {
+            decision.allowed |= isopod_kube_auth::reads_ingress_secret(self, action);
+        }
         if decision.allowed || !self.access.uses_rbac {
             return decision;
         }
@@ -127,12 +130,12 @@ impl Server {
     }
 }
 
-/// Whether a request needs no credentials: health and version.
+/// Whether a request needs no credentials: health, version and the CA certificate.
 fn is_public(info: &RequestInfo) -> bool {
     info.verb == "get"
         && matches!(
             info.path.as_str(),
-            "/healthz" | "/livez" | "/readyz" | "/version" | "/version/"
+            "/cacerts" | "/healthz" | "/livez" | "/readyz" | "/version" | "/version/"
         )
 }
 

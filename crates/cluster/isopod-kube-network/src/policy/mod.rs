@@ -14,7 +14,7 @@ use isopod_netfilter::{Field, Hook, Rule, octets};
 use serde_json::Value;
 
 use crate::table::{key, suffix};
-use crate::{Element, Layout, Node, Shared, TCP, UDP};
+use crate::{Element, Node, Plan, Shared, TCP, UDP};
 use select::{Peers, Port, addresses};
 
 /// The name of the table, in the `inet` family.
@@ -38,15 +38,8 @@ pub struct Cluster<'a> {
     pub node: &'a Node,
     /// The addresses of the built-in DNS server.
     pub dns: &'a [IpAddr],
-}
-
-/// The desired state of the table.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
-    /// The sets and chains.
-    pub layout: Layout,
-    /// The sets' elements.
-    pub elements: BTreeSet<Element>,
+    /// The addresses from which other nodes' Ingress controllers connect.
+    pub proxies: &'a [IpAddr],
 }
 
 /// Ingress or egress.
@@ -89,6 +82,9 @@ pub fn plan(cluster: &Cluster<'_>) -> Plan {
     let local: Vec<_> = index.local_pods().flat_map(addresses).collect();
     for side in &SIDES {
         plan.begin_chain(side, &local);
+        if side.subject == Destination {
+            plan.admit_proxies(side, cluster.proxies);
+        }
         let (mut isolated, mut has_starting_pod) = (BTreeSet::new(), false);
         let mut may_resolve = BTreeSet::new();
         for policy in cluster.policies.iter().filter(|policy| side.applies_to(policy)) {
@@ -187,6 +183,16 @@ impl Plan {
             let keys = local.iter().map(|&address| (address, octets(address).repeat(2)));
             let set = self.fill(("local-pods", v6), &pair, keys);
             self.layout.add_rule(side.chain, Rule::new().family(v6).in_set(&pair, &set).accept());
+        }
+    }
+
+    /// The Ingress controller of a pod's own node passes no forward chain. Those of other nodes get
+    /// the same access, so that it does not matter at which node a request arrives.
+    fn admit_proxies(&mut self, side: &Side, proxies: &[IpAddr]) {
+        for v6 in [false, true] {
+            let (rule, addresses) = (Rule::new().family(v6), proxies.iter().copied());
+            let rule = self.match_addresses(rule, ("proxies", v6), Source, addresses);
+            self.layout.add_rule(side.chain, rule.accept());
         }
     }
 

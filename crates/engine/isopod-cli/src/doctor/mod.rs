@@ -2,6 +2,7 @@
 //!
 //! The checks only read, and work when no engine can start.
 
+mod cluster;
 mod host;
 mod rootless;
 
@@ -25,7 +26,7 @@ pub(crate) static DOCTOR: Command = Command {
     usage: "[OPTIONS]",
     summary: "Check this host for problems and show how to fix them",
     details: "Checks the kernel, cgroups, overlayfs, AppArmor, subordinate ids, systemd, the \
-              firewall and DNS\nfor the calling user. Exits with 1 if a check reports an error, \
+              firewall and DNS\nfor the calling user, and on a node the paths to other nodes.\nExits with 1 if a check reports an error, \
               else with 0.",
     examples: &[("doctor", "Check this host"), ("doctor -o json", "Print the results as JSON")],
     flags: &[&[text("output", 'o', "Output format: json or table")]],
@@ -94,6 +95,7 @@ async fn doctor(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         advice: found.advice,
     }));
     findings.push(engine_finding);
+    findings.extend(cluster::check());
 
     let ok = findings.iter().all(|finding| finding.status != Severity::Error);
     if as_json {

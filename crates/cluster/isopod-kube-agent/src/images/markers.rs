@@ -1,0 +1,76 @@
+//! A file for each image that the agent has pulled or copied, with the time of its last use.
+//!
+//! The file of a private image lists a hash of each login that has pulled it, one in a line. That
+//! of any other image is empty.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use isopod_base::Digest;
+use isopod_cri::v1::AuthConfig;
+
+pub(super) struct Markers(pub(super) PathBuf);
+
+impl Markers {
+    fn path(&self, id: &str) -> PathBuf {
+        self.0.join(id.replace(['/', '.'], "_"))
+    }
+
+    /// Records a use of an image, if it is the agent's.
+    pub(super) fn touch(&self, id: &str) {
+        let file = fs::File::options().append(true).open(self.path(id));
+        file.and_then(|file| file.set_modified(SystemTime::now())).ok();
+    }
+
+    pub(super) fn last_use(&self, id: &str) -> Option<SystemTime> {
+        fs::metadata(self.path(id)).and_then(|it| it.modified()).ok()
+    }
+
+    pub(super) fn remove(&self, id: &str) {
+        fs::remove_file(self.path(id)).ok();
+    }
+
+    /// Records that a login, or nobody in particular, obtained an image. `is_new` says that the
+    /// node did not have it before.
+    pub(super) fn record(
+        &self,
+        id: &str,
+        login: Option<&AuthConfig>,
+        is_new: bool,
+    ) -> io::Result<()> {
+        let (known, exists) = (self.logins(id), self.last_use(id).is_some());
+        let is_public = known.is_empty() && (exists || !is_new);
+        if is_public || login.is_some_and(|login| known.contains(&hash(id, login))) {
+            self.touch(id);
+            return Ok(());
+        }
+        fs::create_dir_all(&self.0)?;
+        let mut options = fs::File::options();
+        std::os::unix::fs::OpenOptionsExt::mode(options.create(true).append(true), 0o600);
+        let mut file = options.open(self.path(id))?;
+        match login {
+            Some(login) => writeln!(file, "{}", hash(id, login)).and_then(|()| file.sync_all()),
+            None => file.set_len(0),
+        }
+    }
+
+    pub(super) fn is_private(&self, id: &str) -> bool {
+        !self.logins(id).is_empty()
+    }
+
+    /// Returns whether one of these logins has pulled the image.
+    pub(super) fn admits(&self, id: &str, logins: &[AuthConfig]) -> bool {
+        let known = self.logins(id);
+        logins.iter().any(|login| known.contains(&hash(id, login)))
+    }
+
+    fn logins(&self, id: &str) -> Vec<String> {
+        fs::read_to_string(self.path(id)).unwrap_or_default().lines().map(str::to_owned).collect()
+    }
+}
+
+fn hash(id: &str, login: &AuthConfig) -> String {
+    Digest::sha256(format!("{id}\0{}\0{}", login.username, login.password).as_bytes()).to_string()
+}

@@ -1,0 +1,290 @@
+//! Copies images that were built on other nodes.
+//!
+//! Whoever supplies an image runs code on this node. So only trusted nodes, which are the servers
+//! and those that the administrator has labelled, can take the place of a registry. Other nodes
+//! supply only what no registry and no trusted node has.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use http::Method;
+use isopod_cri::v1;
+use isopod_kube_client::{Body, Client, Error, Object};
+use prost::Message;
+use serde_json::Value;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::agent::Agent;
+use crate::peers::{Peers, SERVER_LABEL};
+use crate::runtime::call;
+use crate::{describe, lock};
+
+/// A kubelet cannot set a label with this prefix.
+pub(super) const BUILDER_LABEL: &str = "node-restriction.kubernetes.io/image-builder";
+const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which a node that did not answer is asked only as a last resort.
+const SILENCE: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// The most untrusted nodes that are asked for one image.
+const UNTRUSTED_MAX: usize = 64;
+const OFFER_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Default)]
+pub(super) struct Sharing {
+    /// Held during a copy, so that the replicas of a pod share one.
+    copying: tokio::sync::Mutex<()>,
+    silent_since: Mutex<HashMap<String, Instant>>,
+}
+
+/// The point in the search for an image at which nodes are asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Before any pull.
+    First,
+    /// Before a pull that takes precedence, so only an image that is shared already is updated.
+    BeforeRegistry,
+    /// After a failed pull. `has_image` says whether any image has the name here.
+    AfterRegistry { has_image: bool },
+}
+
+/// The state of an image's name after [`update`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// It is no copy, or its original is gone.
+    Unshared,
+    /// It is a copy, and no node has a better one.
+    Current,
+    /// It was just copied from this node.
+    Copied(String),
+    /// It was built here, but other nodes use the older build of this trusted node.
+    Outranked(String),
+}
+
+/// An image that this node or another has under the name.
+#[derive(Clone)]
+struct Offer {
+    node: Arc<Value>,
+    image: v1::SharedImage,
+    is_trusted: bool,
+}
+
+impl Offer {
+    fn new(node: &Arc<Value>, image: v1::SharedImage) -> Self {
+        let is_trusted = is_trusted(node) && image.origin.as_ref().is_none_or(|it| it.is_trusted);
+        Self { node: Arc::clone(node), image, is_trusted }
+    }
+
+    /// Returns the node that has the original.
+    fn origin(&self) -> &str {
+        self.image.origin.as_ref().map_or(self.node.name(), |origin| &origin.node)
+    }
+
+    fn replaces(&self, own: &Self) -> bool {
+        let is_newer = self.image.named_at > own.image.named_at;
+        self.image.id != own.image.id
+            && match (self.is_trusted, own.is_trusted) {
+                (false, true) => false,
+                // A newer build of the machine's own user stays.
+                (true, false) => is_newer || own.image.origin.is_some(),
+                _ => is_newer,
+            }
+    }
+}
+
+fn is_trusted(node: &Value) -> bool {
+    node.label(SERVER_LABEL).is_some() || node.label(BUILDER_LABEL) == Some("true")
+}
+
+/// Gives a name the best image that the cluster's nodes have under it.
+pub(super) async fn update(
+    agent: &Agent,
+    reference: &str,
+    stage: Stage,
+) -> Result<Outcome, String> {
+    let (Some(peers), Some(own_node)) = (&agent.peers, agent.node()) else {
+        return Ok(Outcome::Unshared);
+    };
+    let own = own_offer(agent, &own_node, reference).await;
+    if reference.contains('@') || (own.is_none() && stage == Stage::BeforeRegistry) {
+        return Ok(Outcome::Unshared);
+    }
+    let accepts_untrusted = match &own {
+        Some(own) => !own.is_trusted,
+        None => stage == Stage::AfterRegistry { has_image: false },
+    };
+    let is_last_resort = matches!(stage, Stage::AfterRegistry { .. });
+    let mut nodes =
+        candidates(&peers.nodes().await, agent, reference, own.as_ref(), accepts_untrusted);
+    if !is_last_resort {
+        let mut silent = lock(&agent.images.sharing.silent_since);
+        silent.retain(|_, since| since.elapsed() < SILENCE);
+        nodes.retain(|node| !silent.contains_key(node.name()));
+    }
+    let (mut offers, lacking) = ask_all(agent, peers, &nodes, reference).await;
+    // Removing the original is the way back to the registry's image.
+    let is_withdrawn = |offer: &Offer| {
+        let is_ours = offer.origin() == own_node.name();
+        !is_last_resort && if is_ours { own.is_none() } else { lacking.contains(&offer.origin()) }
+    };
+    offers.retain(|offer| {
+        own_node.label("kubernetes.io/arch") == Some(&offer.image.architecture)
+            && (offer.is_trusted || accepts_untrusted)
+            && !is_withdrawn(offer)
+    });
+    offers.sort_by_key(|offer| std::cmp::Reverse((offer.is_trusted, offer.image.named_at)));
+    let own = own.as_ref().filter(|own| !is_withdrawn(own));
+    match (offers.first(), own) {
+        (Some(best), own) if own.is_none_or(|own| best.replaces(own)) => {
+            let holders = offers.iter().filter(|offer| offer.image.id == best.image.id);
+            copy(agent, peers, reference, best, holders.map(|offer| &offer.node).collect()).await
+        }
+        (_, Some(own)) if own.image.origin.is_some() => Ok(Outcome::Current),
+        (Some(best), Some(own))
+            if best.is_trusted && !own.is_trusted && best.image.id != own.image.id =>
+        {
+            Ok(Outcome::Outranked(best.origin().to_owned()))
+        }
+        _ => Ok(Outcome::Unshared),
+    }
+}
+
+async fn own_offer(agent: &Agent, node: &Arc<Value>, reference: &str) -> Option<Offer> {
+    let spec = super::image_spec(reference);
+    let image = call(agent.runtime.images().isopod_describe_image(spec)).await.ok()?;
+    let mut offer = Offer::new(node, image);
+    offer.is_trusted |= offer.image.origin.as_ref().is_some_and(|origin| origin.is_trusted);
+    Some(offer)
+}
+
+/// Returns the nodes to ask: the trusted ones, and of the others those likeliest to have the image.
+fn candidates(
+    nodes: &[Arc<Value>],
+    agent: &Agent,
+    reference: &str,
+    own: Option<&Offer>,
+    accepts_untrusted: bool,
+) -> Vec<Arc<Value>> {
+    let can_share = |node: &&Arc<Value>| {
+        let runtime = node["status"]["nodeInfo"]["containerRuntimeVersion"].text();
+        let is_other = node.name() != agent.options.node_name;
+        let is_lost = node.condition("Ready").is_none_or(|ready| ready["status"] == "Unknown");
+        is_other && !is_lost && runtime.starts_with("isopod://")
+    };
+    if !agent.runtime.version.runtime_name.starts_with("isopod") {
+        return Vec::new();
+    }
+    let (mut trusted, mut others): (Vec<_>, Vec<_>) =
+        nodes.iter().filter(can_share).cloned().partition(|node| is_trusted(node));
+    if accepts_untrusted {
+        let name = super::repository(reference) + super::split(reference).1;
+        others.sort_by_cached_key(|node| {
+            let mut names =
+                node["status"]["images"].items().iter().flat_map(|it| it["names"].items());
+            (own.is_none_or(|own| own.origin() != node.name()), !names.any(|it| *it == name))
+        });
+        trusted.extend(others.into_iter().take(UNTRUSTED_MAX));
+    }
+    trusted
+}
+
+/// Returns the nodes' offers, and the names of those that answer that they have none.
+async fn ask_all<'a>(
+    agent: &Agent,
+    peers: &Peers,
+    nodes: &'a [Arc<Value>],
+    reference: &str,
+) -> (Vec<Offer>, Vec<&'a str>) {
+    let answers = nodes.iter().map(|node| async move {
+        timeout(ASK_TIMEOUT, ask(peers, node, reference)).await.map_err(describe)?
+    });
+    let (mut offers, mut lacking) = (Vec::new(), Vec::new());
+    for (node, answer) in nodes.iter().zip(join_all(answers).await) {
+        match answer {
+            Ok(Some(image)) => offers.push(Offer::new(node, image)),
+            Ok(None) => lacking.push(node.name()),
+            Err(error) => {
+                tracing::warn!(
+                    node = node.name(),
+                    image = reference,
+                    "cannot ask for an image: {error}"
+                );
+                lock(&agent.images.sharing.silent_since).insert(node.name().into(), Instant::now());
+            }
+        }
+    }
+    (offers, lacking)
+}
+
+async fn ask(peers: &Peers, node: &Value, name: &str) -> Result<Option<v1::SharedImage>, String> {
+    let mut body = match get(&peers.connect(node)?, &[("name", name)]).await {
+        Err(error) if error.is_not_found() => return Ok(None),
+        body => body.map_err(describe)?,
+    };
+    let mut bytes = Vec::new();
+    while let Some(chunk) = body.chunk().await.map_err(describe)? {
+        bytes.extend_from_slice(&chunk);
+        if bytes.len() > OFFER_BYTES_MAX {
+            return Err("the answer is too large".into());
+        }
+    }
+    v1::SharedImage::decode(&*bytes).map(Some).map_err(describe)
+}
+
+async fn get(client: &Client, query: &[(&str, &str)]) -> Result<Body, Error> {
+    let query = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
+    let path = format!("/images?{query}");
+    Ok(client
+        .request(Method::GET, &path, Default::default(), Default::default())
+        .await?
+        .into_body())
+}
+
+/// Copies an offer's missing blobs from the first of its holders that delivers them.
+async fn copy(
+    agent: &Agent,
+    peers: &Peers,
+    reference: &str,
+    offer: &Offer,
+    holders: Vec<&Arc<Value>>,
+) -> Result<Outcome, String> {
+    let origin =
+        Some(v1::ImageOrigin { node: offer.origin().into(), is_trusted: offer.is_trusted });
+    // The name is ours, whatever the other node says.
+    let image = v1::SharedImage { name: reference.into(), origin, ..offer.image.clone() };
+    let _copying = agent.images.sharing.copying.lock().await;
+    let mut errors = Vec::new();
+    for node in holders {
+        match copy_from(agent, &peers.connect(node)?, &image).await {
+            Ok(()) => return Ok(Outcome::Copied(node.name().to_owned())),
+            Err(error) => errors.push(format!("cannot copy it from node {}: {error}", node.name())),
+        }
+    }
+    Err(errors.join(", "))
+}
+
+async fn copy_from(agent: &Agent, client: &Client, image: &v1::SharedImage) -> Result<(), String> {
+    let missing = call(agent.runtime.images().isopod_missing_blobs(image.clone())).await?.digests;
+    let (sender, mut receiver) = mpsc::channel(16);
+    let download = async move {
+        // If the engine stops reading, its own error says why.
+        sender.send(v1::BlobChunk { image: Some(image.clone()), ..Default::default() }).await.ok();
+        for digest in missing {
+            let query = [("name", &*image.name), ("blob", &*digest)];
+            let mut body = get(client, &query).await.map_err(describe)?;
+            let mut chunk = v1::BlobChunk { digest, ..Default::default() };
+            while sender.send(chunk).await.is_ok() {
+                let next = timeout(CHUNK_TIMEOUT, body.chunk()).await.map_err(describe)?;
+                let Some(data) = next.map_err(describe)? else { break };
+                chunk = v1::BlobChunk { data: data.into(), ..Default::default() };
+            }
+        }
+        Ok::<(), String>(())
+    };
+    let chunks = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
+    let mut images = agent.runtime.images();
+    let (downloaded, stored) = tokio::join!(download, images.isopod_copy_image(chunks));
+    downloaded.and(stored.map(drop).map_err(|status| status.message().to_owned()))
+}

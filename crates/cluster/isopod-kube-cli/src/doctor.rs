@@ -1,0 +1,124 @@
+//! `isopod cluster doctor`: has each node probe the others, and names what is wrong.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use futures_util::{StreamExt, stream};
+use http::Method;
+use isopod_command::{Operands, Parsed, text};
+use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
+use isopod_kube_network::overlay::Member;
+use isopod_kube_overlay::diagnosis::{Problem, diagnose};
+use isopod_kube_overlay::probe::Path;
+use serde_json::{Value, json};
+
+use crate::Action;
+
+/// Longer than the slowest probe, in which every packet is lost.
+const NODE_TIMEOUT: Duration = Duration::from_secs(45);
+const PARALLEL_NODES: usize = 16;
+
+pub(crate) static COMMAND: Action = Action {
+    names: &["doctor"],
+    usage: "[OPTIONS]",
+    summary: "Test the network between every pair of nodes",
+    details: "Each node tries the others' TCP ports, and sends small and full-sized packets through \
+              the pod network.\nExits with 1 if a port is blocked or an MTU is wrong.",
+    examples: &[("doctor", "Test this machine's cluster")],
+    flags: &[&[
+        text("context", ' ', "Context of the kubeconfig"),
+        text("kubeconfig", ' ', "Path of the kubeconfig (default: $KUBECONFIG or ~/.kube/config)"),
+        text("output", 'o', "Output format: json or table"),
+    ]],
+    operands: Operands::None,
+    run: |(), flags| run(&flags),
+    ..Action::DEFAULT
+};
+
+fn run(flags: &Parsed) -> Result<()> {
+    let as_json = match flags.get("output") {
+        None | Some("table") => false,
+        Some("json") => true,
+        Some(other) => bail!("invalid output {other:?}: expected json or table"),
+    };
+    let config = Config::load(flags.get("kubeconfig").map(AsRef::as_ref), flags.get("context"))?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (nodes, paths, problems) = runtime.block_on(examine(&config))?;
+    let summary = match nodes {
+        0 | 1 => "there is no second node, so no path to test".to_owned(),
+        _ => format!("{paths} paths between {nodes} nodes work"),
+    };
+    let mut out = std::io::stdout().lock();
+    if as_json {
+        let errors = problems.iter().map(|it| ("error", &it.message, Some(&it.advice)));
+        let checks = errors.chain(problems.is_empty().then_some(("ok", &summary, None))).map(
+            |(status, message, advice)| json!({"check": "cluster", "status": status, "message": message, "advice": advice}),
+        );
+        writeln!(
+            out,
+            "{:#}",
+            json!({"ok": problems.is_empty(), "checks": Vec::from_iter(checks)})
+        )?;
+    } else if problems.is_empty() {
+        writeln!(out, "ok     {summary}")?;
+    } else {
+        for Problem { message, advice } in &problems {
+            writeln!(out, "error  {message}\n       fix: {advice}")?;
+        }
+    }
+    anyhow::ensure!(problems.is_empty(), "the network between the nodes has faults");
+    Ok(())
+}
+
+/// Returns the numbers of nodes and of tested paths, and the problems.
+async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
+    let client = Client::new(config, "isopod-doctor")?;
+    let mut nodes = client.list(&Resource::NODES, &Query::default()).await?;
+    nodes.retain(|node| Member::read(node).is_some());
+    if nodes.len() < 2 {
+        return Ok((nodes.len(), 0, BTreeSet::new()));
+    }
+    let slice = client.get(&Resource::ENDPOINT_SLICES, &Key::new("default", "kubernetes")).await;
+    let route = format!("/paths?api-port={}", slice.unwrap_or_default()["ports"][0]["port"]);
+    let answers = stream::iter(&nodes).map(async |node| {
+        let answer = tokio::time::timeout(NODE_TIMEOUT, ask(&client, config, node, &route)).await;
+        (node.name(), answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer"))))
+    });
+    let (mut count, mut problems) = (0, BTreeSet::new());
+    for (node, answer) in answers.buffer_unordered(PARALLEL_NODES).collect::<Vec<_>>().await {
+        match answer {
+            Ok(paths) => {
+                count += paths.len();
+                problems.extend(paths.iter().flat_map(|path| diagnose(node, path)));
+            }
+            Err(error) => drop(problems.insert(Problem {
+                message: format!("{node} did not run its probes: {error:#}"),
+                advice: format!(
+                    "check that isopod runs on {node}, and that its kubelet port is open"
+                ),
+            })),
+        }
+    }
+    Ok((nodes.len(), count, problems))
+}
+
+/// Asks through the API server. An agent's credentials may not do that, and go to the node itself.
+async fn ask(client: &Client, config: &Config, node: &Value, route: &str) -> Result<Vec<Path>> {
+    let proxied = format!("/api/v1/nodes/{}/proxy{route}", node.name());
+    let answer: Result<Value, Error> = match client.send(Method::GET, &proxied, &Value::Null).await
+    {
+        Err(error) if error.code() == 403 && config.identity.is_some() => {
+            let address = Member::read(node).map(|member| member.addresses[0]).ok_or(error)?;
+            let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].int() as u16;
+            let (ca, identity) = (config.ca.clone(), config.identity.clone());
+            let server = format!("https://{}", SocketAddr::new(address, port));
+            let direct = Config { server, ca, identity, ..Config::default() };
+            Client::new(&direct, "isopod-doctor")?.send(Method::GET, route, &Value::Null).await
+        }
+        answer => answer,
+    };
+    Ok(serde_json::from_value(answer?["paths"].take())?)
+}

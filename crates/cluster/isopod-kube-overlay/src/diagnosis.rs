@@ -1,0 +1,122 @@
+//! Turns the results of probes into causes and advice.
+
+use isopod_kube_network::overlay::VXLAN_PORT;
+use serde::Serialize;
+
+use crate::probe::{Path, PodPath, Port};
+
+/// A fault on the path between two nodes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Problem {
+    /// The fault.
+    pub message: String,
+    /// Its remedy.
+    pub advice: String,
+}
+
+/// Returns the faults on a path from the node `from`. One that both ends see has the same text at
+/// both, so that it can be listed once.
+pub fn diagnose(from: &str, path: &Path) -> Vec<Problem> {
+    let to = &*path.node;
+    let mut problems = Vec::from_iter(path.ports.iter().filter_map(|&(port, state)| match state {
+        Port::Open => None,
+        Port::Refused => Some(Problem {
+            message: format!("{to} refuses connections from {from} to TCP port {port}"),
+            advice: format!(
+                "check that isopod runs on {to}, and that no firewall rejects the port"
+            ),
+        }),
+        Port::Blocked => Some(Problem {
+            message: format!("TCP port {port} is blocked from {from} to {to}"),
+            advice: format!(
+                "check that {to} is up, and allow the port in its firewall: ufw allow {port}/tcp"
+            ),
+        }),
+    }));
+    let is_reachable = path.ports.first().is_some_and(|(_, state)| *state == Port::Open);
+    let pair = format!("{} and {}", from.min(to), from.max(to));
+    let pod_problems = path.pod_networks.iter().filter_map(|pods| match &pods.error {
+        Some(error) => Some(Problem {
+            message: format!("{from} cannot test the pod network to {to}: {error}"),
+            advice: format!("read the events of the node: kubectl describe node {from}"),
+        }),
+        None => pod_problem(&pair, pods, is_reachable, &path.pod_networks),
+    });
+    problems.extend(pod_problems);
+    problems
+}
+
+fn pod_problem(pair: &str, pods: &PodPath, is_reachable: bool, all: &[PodPath]) -> Option<Problem> {
+    let (answers_ping, is_tunnel) = (pods.path_mtu > 0, pods.overhead > 0);
+    let is_dead = |path: &PodPath| path.path_mtu == 0 && !path.passes_tcp;
+    let version = if pods.v6 { 6 } else { 4 };
+    let (message, advice) = if is_dead(pods) && !all.iter().all(is_dead) {
+        (
+            format!("IPv{version} pod traffic is dropped between {pair}"),
+            format!("check the IPv{version} rules of both firewalls, and `kubectl describe node`"),
+        )
+    } else if is_dead(pods) && is_tunnel {
+        (
+            format!("UDP port {VXLAN_PORT} (VXLAN) is blocked between {pair}"),
+            format!(
+                "allow it on both nodes and in the network: ufw allow {VXLAN_PORT}/udp. If it is open, see `kubectl describe node`"
+            ),
+        )
+    } else if is_dead(pods) {
+        (
+            format!("packets with pod addresses are dropped between {pair}"),
+            "host-gw needs one link that passes any address; otherwise use --flannel-backend vxlan"
+                .into(),
+        )
+    } else if answers_ping && pods.path_mtu < pods.pod_mtu {
+        let (carried, expected) = (pods.path_mtu + pods.overhead, pods.pod_mtu + pods.overhead);
+        (
+            format!("wrong MTU: the path between {pair} carries {carried} bytes, not {expected}"),
+            format!("set the MTU of both nodes' interfaces to {carried}, then restart their pods"),
+        )
+    } else if is_tunnel && is_reachable && !pods.passes_tcp {
+        (
+            format!("VXLAN passes ICMP but not TCP between {pair}"),
+            format!(
+                "allow the pod range in both firewalls. If it is, try `ethtool -K {} tx-checksum-ip-generic off`",
+                crate::DEVICE
+            ),
+        )
+    } else {
+        return None;
+    };
+    Some(Problem { message, advice })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_fault_is_named() {
+        for (port, overhead, path_mtu, passes_tcp, expected) in [
+            (Port::Open, 50, 1450, true, ""),
+            // A firewall that only drops ICMP does no harm.
+            (Port::Open, 50, 0, true, ""),
+            (Port::Blocked, 50, 1450, false, "TCP port 10250 is blocked from b to a"),
+            (Port::Refused, 50, 1450, true, "a refuses connections from b to TCP port 10250"),
+            (Port::Open, 50, 0, false, "UDP port 8472 (VXLAN) is blocked between a and b"),
+            (Port::Open, 0, 0, false, "packets with pod addresses are dropped between a and b"),
+            (
+                Port::Open,
+                50,
+                1350,
+                true,
+                "wrong MTU: the path between a and b carries 1400 bytes, not 1500",
+            ),
+            (Port::Open, 50, 1450, false, "VXLAN passes ICMP but not TCP between a and b"),
+        ] {
+            let pod_mtu = 1500 - overhead;
+            let pods = PodPath { overhead, pod_mtu, path_mtu, passes_tcp, ..PodPath::default() };
+            let path =
+                Path { node: "a".into(), ports: vec![(10250, port)], pod_networks: vec![pods] };
+            let messages = diagnose("b", &path).into_iter().map(|problem| problem.message);
+            assert_eq!(Vec::from_iter(messages).join("; "), expected);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Brings the kernel in line with the list of nodes.
+//!
+//! With VXLAN, a node's end of the tunnel has the first address of each of its pod ranges, and a
+//! MAC address that follows from the first range.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+
+use isopod_base::Digest;
+use isopod_kube_network::overlay::Member;
+use isopod_netfilter::Subnet;
+
+use crate::Backend;
+use crate::links::{Links, Mac};
+use crate::routes::Entry;
+
+/// The name of the VXLAN device.
+pub const DEVICE: &str = "isopod-vxlan";
+
+/// Routes the pod ranges of `peers` to them, and removes the routes to other nodes. Entries that
+/// are right stay untouched. Returns the peers that cannot be reached, each with the reason.
+pub fn connect(
+    backend: Backend,
+    own: &Member,
+    peers: &[Member],
+) -> io::Result<BTreeMap<String, String>> {
+    let links = Links::open()?;
+    let device = match backend {
+        Backend::Vxlan => Some(ensure_device(&links, own)?),
+        _ => remove_device(&links).map(|()| None)?,
+    };
+    let (mut desired, mut unreachable) = (BTreeMap::new(), BTreeMap::new());
+    for peer in peers {
+        match entries(device, own, peer) {
+            Ok(entries) => desired.extend(entries.into_iter().map(|entry| (entry, &peer.name))),
+            Err(reason) => drop(unreachable.insert(peer.name.clone(), reason)),
+        }
+    }
+    let present: BTreeSet<Entry> = links.entries(device)?;
+    for &stale in present.iter().filter(|entry| !desired.contains_key(entry)) {
+        links.delete_entry(stale)?;
+    }
+    for (&entry, &name) in desired.iter().filter(|(entry, _)| !present.contains(entry)) {
+        if let Err(error) = links.add_entry(entry) {
+            let hint = if device.is_none() { "; host-gw needs all nodes on one link" } else { "" };
+            unreachable.insert(name.clone(), format!("{error}{hint}"));
+        }
+    }
+    Ok(unreachable)
+}
+
+/// Removes the device and the routes, if there are any.
+pub fn disconnect() -> io::Result<()> {
+    let links = Links::open()?;
+    remove_device(&links)?;
+    links.entries(None)?.into_iter().try_for_each(|entry| links.delete_entry(entry))
+}
+
+fn entries(device: Option<u32>, own: &Member, peer: &Member) -> Result<Vec<Entry>, String> {
+    let address = |v6| {
+        let version = if v6 { 6 } else { 4 };
+        peer.address(v6).ok_or_else(|| format!("it has no IPv{version} address; set its --node-ip"))
+    };
+    let route = |cidr: &Subnet, gateway| Entry::Route {
+        device,
+        network: cidr.address(),
+        prefix: cidr.prefix(),
+        gateway,
+    };
+    let Some(device) = device else {
+        return peer.pod_cidrs.iter().map(|cidr| Ok(route(cidr, address(cidr.is_v6())?))).collect();
+    };
+    let (mac, node) = (mac(peer), address(own.addresses[0].is_ipv6())?);
+    let mut entries = vec![Entry::Forwarding { device, mac, node }];
+    for cidr in &peer.pod_cidrs {
+        let gateway = cidr.address();
+        entries.extend([Entry::Neighbour { device, mac, gateway }, route(cidr, gateway)]);
+    }
+    Ok(entries)
+}
+
+fn mac(member: &Member) -> Mac {
+    let digest = Digest::sha256(member.pod_cidrs[0].to_string().as_bytes());
+    let [.., a, b, c, d, e] =
+        u64::from_str_radix(&digest.hex()[..10], 16).unwrap_or(0).to_be_bytes();
+    // Unicast, and locally administered.
+    [0x0e, a, b, c, d, e]
+}
+
+/// Creates or repairs the VXLAN device, and returns its index.
+fn ensure_device(links: &Links, own: &Member) -> io::Result<u32> {
+    let source = own.addresses[0];
+    if links.with_address(source)?.is_none() {
+        return Err(io::Error::other(format!("no interface has the node's address {source}")));
+    }
+    let current = links.named(DEVICE)?;
+    let link =
+        match current.filter(|it| it.vxlan_source == Some(source) && it.mac == Some(mac(own))) {
+            Some(link) => link,
+            None => {
+                remove_device(links)?;
+                links.add_vxlan(DEVICE, mac(own), source).map_err(explain)?;
+                links.named(DEVICE)?.ok_or(io::ErrorKind::NotFound)?
+            }
+        };
+    // A node's own programs may send through the tunnel from an address that is routed outside it.
+    set_sysctl("ipv4", "rp_filter", "2")?;
+    if own.pod_cidrs.iter().any(Subnet::is_v6) {
+        set_sysctl("ipv6", "disable_ipv6", "0")?;
+    }
+    let mtu = Backend::Vxlan.pod_mtu(source)?;
+    if !link.is_up || link.mtu != mtu {
+        links.set_up(link.index, mtu).map_err(explain)?;
+    }
+    let present = links.addresses_of(link.index)?;
+    let addresses = own.pod_cidrs.iter().map(Subnet::address);
+    for address in addresses.filter(|address: &IpAddr| !present.contains(address)) {
+        links.add_address(link.index, address)?;
+    }
+    Ok(link.index)
+}
+
+fn remove_device(links: &Links) -> io::Result<()> {
+    links.named(DEVICE)?.map_or(Ok(()), |link| links.delete(link.index))
+}
+
+fn set_sysctl(family: &str, name: &str, value: &str) -> io::Result<()> {
+    let path = format!("/proc/sys/net/{family}/conf/{DEVICE}/{name}");
+    if std::fs::read_to_string(&path).is_ok_and(|current| current.trim() == value) {
+        return Ok(());
+    }
+    std::fs::write(&path, value).map_err(|error| io::Error::other(format!("write {path}: {error}")))
+}
+
+fn explain(error: io::Error) -> io::Error {
+    let cause = match error.kind() {
+        io::ErrorKind::Unsupported => "the kernel lacks the module vxlan",
+        io::ErrorKind::AddrInUse | io::ErrorKind::AlreadyExists => {
+            "another device or program, such as flannel, uses UDP port 8472"
+        }
+        _ => return io::Error::other(format!("set up {DEVICE}: {error}")),
+    };
+    io::Error::other(format!("set up {DEVICE}: {cause}"))
+}
