@@ -59,11 +59,13 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "cluster")]
     Part::internal("kube-control", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
+    Part::internal("kube-upgrade-trial", isopod_kube_cli::upgrade_trial_main),
+    #[cfg(feature = "cluster")]
     Part::internal("kube-network", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
     Part::new(
         "cluster",
-        "Show and revert changes to Kubernetes objects",
+        "Operate a Kubernetes cluster: status, snapshots, upgrades",
         isopod_kube_cli::cluster_main,
     ),
     #[cfg(feature = "os")]
@@ -81,6 +83,12 @@ pub(crate) const PARTS: &[Part] = &[
         isopod_assemble_cli::main,
     )
     .links(&["linuxkit"]),
+    #[cfg(feature = "dashboard")]
+    Part::new(
+        "dashboard",
+        "Show containers, the cluster and the store in a browser",
+        isopod_dashboard::main,
+    ),
     #[cfg(feature = "toolbox")]
     Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
     #[cfg(feature = "engine")]
@@ -100,11 +108,16 @@ pub(crate) const PARTS: &[Part] = &[
 /// Runs the engine. The registry runs inside its process, because it shares the engine's store.
 #[cfg(feature = "engine")]
 fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
-    use isopod_docker_api::Extension;
+    use isopod_docker_api::{Additions, Extension};
 
     const EXTENSIONS: &[Extension] =
         &[Extension { name: "registry", serve: isopod_registry_server::ride }];
-    isopod_docker_api::engine_main_with(arguments, EXTENSIONS, &[isopod_cri_server::start])
+    let additions = Additions {
+        extensions: EXTENSIONS,
+        front_ends: &[isopod_cri_server::start],
+        delegate: None,
+    };
+    isopod_docker_api::engine_main_with(arguments, additions)
 }
 
 /// Executes the toolbox, which is a small binary of its own, beside this one or on `PATH`.

@@ -37,8 +37,11 @@ impl Server {
         try_join_all(self.local_api_services().into_iter().map(|object| self.ensure(object)))
             .await?;
         self.mark_default_range_ready().await?;
-        try_join_all(self.current_objects().into_iter().map(|object| self.replace(object))).await?;
-        Ok(())
+        let settings = json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
+            "data": self.authentication_settings()});
+        self.replace(settings).await?;
+        self.register().await
     }
 
     /// Returns an APIService for each built-in version, with priorities in the order of discovery.
@@ -99,27 +102,6 @@ impl Server {
         self.ensure(service).await
     }
 
-    /// Returns the objects that follow the settings, and so are written at every start.
-    fn current_objects(&self) -> Vec<Value> {
-        let address = self.config.advertise_address;
-        let ports = json!([{"name": "https", "port": self.config.port}]);
-        let metadata = |label: &str, value: &str| json!({"name": "kubernetes", "namespace": "default", "labels": {label: value}});
-        let mut objects = vec![json!({"apiVersion": "v1", "kind": "ConfigMap",
-            "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
-            "data": self.authentication_settings()})];
-        // An endpoint may not be a loopback address.
-        if !address.is_loopback() {
-            objects.push(json!({"apiVersion": "v1", "kind": "Endpoints",
-                "metadata": metadata("endpointslice.kubernetes.io/skip-mirror", "true"),
-                "subsets": [{"addresses": [{"ip": address.to_string()}], "ports": ports}]}));
-            objects.push(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
-                "metadata": metadata("kubernetes.io/service-name", "kubernetes"),
-                "addressType": if address.is_ipv6() { "IPv6" } else { "IPv4" }, "ports": ports,
-                "endpoints": [{"addresses": [address.to_string()], "conditions": {"ready": true}}]}));
-        }
-        objects
-    }
-
     pub(crate) fn call_for(&self, object: &Value) -> Call {
         let served = self.registry.builtin(object["kind"].as_str().unwrap_or_default());
         Call::internal(served, text(object, "namespace"), text(object, "name"))
@@ -140,7 +122,7 @@ impl Server {
 
     /// Creates or overwrites a built-in object. A refusal, as by a webhook that is down, must not
     /// keep the server from starting, so it is only logged.
-    async fn replace(&self, mut object: Value) -> Result<()> {
+    pub(crate) async fn replace(&self, mut object: Value) -> Result<()> {
         let call = self.call_for(&object);
         call.canonicalize(&mut object).map_err(ApiError::internal)?;
         let result = match self.storage.get(&call.key()) {

@@ -14,6 +14,9 @@ pub struct Config {
     pub advertise_address: IpAddr,
     /// The port at that address.
     pub port: u16,
+    /// The name of this server's Lease, by which several servers share the Service `kubernetes`.
+    /// Without one, this server makes itself the only endpoint.
+    pub server_name: Option<String>,
     /// The ranges of Service IPs: one, or one for each IP family. The first is the default.
     pub service_ranges: Vec<ServiceRange>,
     /// The range of node ports.
@@ -59,6 +62,7 @@ impl Default for Config {
         Self {
             advertise_address: Ipv4Addr::LOCALHOST.into(),
             port: 6443,
+            server_name: None,
             service_ranges: vec!["10.43.0.0/16".parse().expect("a valid range")],
             node_ports: 30000..=32767,
             client_ca: String::new(),

@@ -47,11 +47,12 @@ impl Server {
             {
                 owners.remove(address.name());
             } else if address.label(MANAGER_LABEL) == Some(MANAGER) {
-                self.delete(
-                    &Call::internal(Arc::clone(&served), "", address.name()),
-                    &DeleteOptions::default(),
-                )
-                .await?;
+                let call = Call::internal(Arc::clone(&served), "", address.name());
+                match self.delete(&call, &DeleteOptions::default()).await {
+                    // Another server may have been faster.
+                    Err(error) if error.code != 404 => return Err(error),
+                    _ => {}
+                }
             }
         }
         for (ip, (namespace, name)) in owners {

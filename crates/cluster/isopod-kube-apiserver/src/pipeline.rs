@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::{CACHE_CONTROL, CONNECTION, HeaderValue, WARNING};
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION, HeaderValue, WARNING};
 use http::request::Parts;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
@@ -13,17 +13,19 @@ use crate::access::User;
 use crate::audit::Trail;
 use crate::call::{Call, Warnings};
 use crate::decode::Input;
-use crate::encode::{Encoder, Response, header, respond_error};
+use crate::encode::{Encoder, Response, header, respond, respond_error};
 use crate::metrics::{AUTHENTICATIONS, REJECTIONS};
 use crate::request::RequestInfo;
 use crate::tls::ClientCertificate;
-use crate::{ApiError, HISTORY_PATH, Result, Server};
+use crate::{ApiError, HISTORY_PATH, ROUTES_PATH, Result, RouteRequest, Server};
 
 const BODY_BYTES_MAX: usize = 3 << 20;
 /// The limit for producing a response's head. A watch's body has its own.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const DISCARD_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest wait for other servers' writes before a request is refused.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const WARNING_LENGTH_MAX: usize = 1024;
 
 /// A request, and the state that outlives a failure to answer it.
@@ -48,6 +50,18 @@ impl Exchange {
             trail.set_request(&input);
         }
         Ok(input)
+    }
+
+    /// The body stays out of the audit log, because it may hold credentials.
+    async fn route_request(&mut self, user: User) -> Result<RouteRequest> {
+        Ok(RouteRequest {
+            method: self.parts.method.clone(),
+            path: self.info.path[ROUTES_PATH.len()..].to_owned(),
+            query: self.parts.uri.query().unwrap_or_default().to_owned(),
+            body: read(&mut self.body).await?,
+            user,
+            peer: self.peer,
+        })
     }
 }
 
@@ -99,11 +113,21 @@ impl Server {
         exchange: &mut Exchange,
         certificate: &ClientCertificate,
     ) -> Result<Response> {
-        let user = self.identify(exchange, certificate).await?;
+        let user = self.identify(exchange, certificate).await;
+        if let Some(routes) = self.open_routes(&exchange.info.path) {
+            let user = user.unwrap_or_else(|_| User::anonymous());
+            let lane = format!("{}@{}", user.name, exchange.peer);
+            let _seat = self.flow_control.seat(&lane, &exchange.info).await?;
+            return self.route_added(Some(routes), &exchange.route_request(user).await?).await;
+        }
+        let user = user?;
         let seat = self.flow_control.seat(&user.name, &exchange.info).await;
         let _seat = seat.inspect_err(|_| self.metrics.count(&REJECTIONS, &["queue-full"]))?;
         let _inflight = self.metrics.start_request(exchange.info.verb);
-        let verdict = self.authorize(&user, &exchange.info);
+        let mut verdict = self.authorize(&user, &exchange.info);
+        if verdict.is_err() && self.catch_up().await {
+            verdict = self.authorize(&user, &exchange.info);
+        }
         if exchange.trail.is_some() {
             exchange.warnings.annotate(
                 "authorization.k8s.io/decision",
@@ -114,6 +138,9 @@ impl Server {
                 .annotate("authorization.k8s.io/reason", verdict.as_deref().unwrap_or_default());
         }
         verdict?;
+        if exchange.info.path.starts_with(ROUTES_PATH) {
+            return self.route_added(None, &exchange.route_request(user).await?).await;
+        }
         if let Some(service) = self.extension_for(&exchange.info.path) {
             let body = exchange.input().await?.bytes;
             return Ok(self.forward(service.value(), &user, &exchange.parts, body).await);
@@ -124,6 +151,12 @@ impl Server {
         }
     }
 
+    /// Waits briefly for the writes of other servers, so that a credential, a permission or a
+    /// resource that one of them has just acknowledged is not refused here. Returns whether it did.
+    async fn catch_up(&self) -> bool {
+        matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, self.storage.sync()).await, Ok(Ok(())))
+    }
+
     /// Returns the user that a request acts as, and starts its audit trail.
     async fn identify(
         &self,
@@ -131,7 +164,10 @@ impl Server {
         certificate: &ClientCertificate,
     ) -> Result<User> {
         let Exchange { parts, info, peer, trail, .. } = exchange;
-        let caller = self.authenticate(certificate, &parts.headers, info).await;
+        let mut caller = self.authenticate(certificate, &parts.headers, info).await;
+        if caller.is_err() && parts.headers.contains_key(AUTHORIZATION) && self.catch_up().await {
+            caller = self.authenticate(certificate, &parts.headers, info).await;
+        }
         self.metrics.count(&AUTHENTICATIONS, &[if caller.is_ok() { "success" } else { "error" }]);
         if let Some(audit) = &self.config.audit {
             *trail = audit.begin(caller.as_ref().unwrap_or(&User::default()), info, parts, *peer);
@@ -161,6 +197,7 @@ impl Server {
             [endpoint @ ("healthz" | "livez" | "readyz"), check] => {
                 self.health(endpoint, Some(check), &info.query).await
             }
+            ["cacerts"] => Ok(respond(200, "text/plain", self.config.client_ca.clone())),
             ["version"] => Ok(crate::health::version()),
             [".well-known", "openid-configuration"] => Ok(self.issuer_configuration()),
             ["openid", "v1", "jwks"] => Ok(self.issuer_keys()),
@@ -177,10 +214,13 @@ impl Server {
         exchange: &mut Exchange,
     ) -> Result<Response> {
         let Exchange { info, parts, warnings, .. } = &*exchange;
-        let served = self
-            .registry
-            .find(&info.group, &info.version, &info.resource)
-            .ok_or_else(ApiError::no_route)?;
+        let find = || self.registry.find(&info.group, &info.version, &info.resource);
+        let mut served = find();
+        if served.is_none() && self.catch_up().await {
+            self.refresh_custom_resources();
+            served = find();
+        }
+        let served = served.ok_or_else(ApiError::no_route)?;
         let verbs = match info.subresource.as_str() {
             "" => &served.verbs[..],
             name => served.subresource(name).ok_or_else(ApiError::no_route)?.verbs,

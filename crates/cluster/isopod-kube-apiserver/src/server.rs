@@ -1,6 +1,6 @@
 //! The server's state, its start, and its periodic work.
 
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
@@ -14,15 +14,16 @@ use crate::flow_control::FlowControl;
 use crate::metrics::Metrics;
 use crate::openapi::Documents;
 use crate::registry::Registry;
-use crate::{Config, Result};
+use crate::{Config, Result, Routes};
 
+const BOOTSTRAP_ATTEMPTS: u32 = 5;
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An API server.
 pub struct Server {
     pub(crate) config: Config,
     pub(crate) access: Access,
-    pub(crate) storage: Storage,
+    pub(crate) storage: Arc<Storage>,
     pub(crate) registry: Registry,
     pub(crate) definitions: Definitions,
     pub(crate) documents: Documents,
@@ -33,6 +34,9 @@ pub struct Server {
     /// Held while a Service is allocated and stored, so that local writers do not conflict.
     pub(crate) allocation: Mutex<()>,
     pub(crate) stopping: watch::Sender<bool>,
+    pub(crate) routes: RwLock<Vec<Arc<dyn Routes>>>,
+    /// The URLs of all servers.
+    pub(crate) urls: watch::Sender<Vec<String>>,
 }
 
 impl Server {
@@ -42,7 +46,7 @@ impl Server {
             flow_control: FlowControl::new(config.seats_per_user),
             access: Access::new(&config)?,
             config,
-            storage,
+            storage: Arc::new(storage),
             registry: Registry::new(),
             definitions: Definitions::default(),
             documents: Documents::default(),
@@ -51,26 +55,44 @@ impl Server {
             metrics: Metrics::default(),
             allocation: Mutex::new(()),
             stopping: watch::Sender::new(false),
+            routes: RwLock::default(),
+            urls: watch::Sender::default(),
         });
-        server.bootstrap().await?;
-        server.bootstrap_policy().await?;
+        // Another server's failure can interrupt these steps, which are safe to repeat.
+        let bootstrap = async || {
+            server.bootstrap().await?;
+            server.bootstrap_policy().await
+        };
+        let mut attempts = 1;
+        while let Err(error) = bootstrap().await {
+            if error.code != 500 || attempts == BOOTSTRAP_ATTEMPTS {
+                return Err(error);
+            }
+            attempts += 1;
+        }
         tokio::spawn(Arc::clone(&server).follow_roles());
         server.refresh_custom_resources();
         tokio::spawn(Arc::clone(&server).reconcile_definitions());
         tokio::spawn(Arc::clone(&server).follow_api_services());
         tokio::spawn(Arc::clone(&server).follow_services());
+        tokio::spawn(Arc::clone(&server).follow_servers());
         tokio::spawn(Arc::clone(&server).maintain());
         tokio::spawn(Arc::clone(&server).compact());
         Ok(server)
     }
 
+    /// Returns the objects, for added routes. Writes to it pass neither admission nor validation.
+    pub fn storage(&self) -> &Arc<Storage> {
+        &self.storage
+    }
+
     /// Pends until the server shuts down.
-    pub(crate) async fn stopped(&self) {
+    pub async fn stopped(&self) {
         self.stopping.subscribe().wait_for(|stopping| *stopping).await.ok();
     }
 
     /// Sleeps, and returns whether the server still runs.
-    async fn pause(&self, duration: Duration) -> bool {
+    pub(crate) async fn pause(&self, duration: Duration) -> bool {
         tokio::time::timeout(duration, self.stopped()).await.is_err()
     }
 

@@ -22,7 +22,8 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    pub(crate) fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
+    /// Returns an error without details.
+    pub fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
         Self { code, reason, message: message.into(), details: Value::Null }
     }
 
@@ -30,7 +31,8 @@ impl ApiError {
         Self { details, ..self }
     }
 
-    pub(crate) fn bad_request(message: impl ToString) -> Self {
+    /// Returns a 400.
+    pub fn bad_request(message: impl ToString) -> Self {
         Self::new(400, "BadRequest", message.to_string())
     }
 
@@ -38,7 +40,8 @@ impl ApiError {
         Self::new(401, "Unauthorized", "Unauthorized")
     }
 
-    pub(crate) fn internal(cause: impl ToString) -> Self {
+    /// Returns a 500.
+    pub fn internal(cause: impl ToString) -> Self {
         let cause = cause.to_string();
         Self::new(500, "InternalError", format!("Internal error occurred: {cause}"))
             .with_details(json!({"causes": [{"message": cause}]}))

@@ -14,7 +14,7 @@ use crate::audit_log::{AuditLog, Rotation};
 use crate::pki::Pki;
 
 const BOOTSTRAP_TOKENS: &str = "enable-bootstrap-token-auth";
-const PROXY_NAME: &str = "system:auth-proxy";
+pub(crate) const PROXY_NAME: &str = "system:auth-proxy";
 
 pub(crate) const FLAGS: &[Flag] = &[
     list("audit-log-maxage", ' ', "Days for which rotated audit logs are kept; 0 for no limit")
@@ -82,9 +82,7 @@ impl AccessFlags {
     /// Returns the defaults of `isopod server`, followed by its `--kube-apiserver-arg`s. The front
     /// proxy has a CA of its own, since any certificate of that CA could name any user.
     pub(crate) fn for_server(flags: &Parsed, pki: &Pki) -> Result<Self> {
-        let proxy = Pki::open(&pki.path("front-proxy"))?;
-        proxy.issue_proxy_client(PROXY_NAME)?;
-        let file = |name: &str| proxy.path(name).display().to_string();
+        let file = |name: &str| pki.path("front-proxy").join(name).display().to_string();
         let defaults = [
             (BOOTSTRAP_TOKENS, "true".into()),
             ("enable-admission-plugins", "NodeRestriction".into()),

@@ -1,4 +1,4 @@
-//! `isopod agent`: the node agent.
+//! `isopod agent`: joins a cluster with a token, or with a kubeconfig is only the node agent.
 
 use std::path::PathBuf;
 
@@ -9,8 +9,8 @@ use isopod_command::{Flag, Operands, Parsed, list, text, typed};
 use isopod_kube_agent::Options;
 use isopod_kube_client::Client;
 
-use crate::Action;
 use crate::component::{self, Outcome, path};
+use crate::{Action, joined_agent, process};
 
 /// The flags that `isopod server` passes on.
 pub(crate) const FLAGS: &[Flag] = &[
@@ -23,28 +23,45 @@ pub(crate) const FLAGS: &[Flag] = &[
 
 const OWN_FLAGS: &[Flag] = &[
     text("client-ca-file", ' ', "CA of the kubelet API's clients"),
+    text("config", 'c', "YAML file of flags, in k3s's format (default: /etc/isopod/agent.yaml)"),
     text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster)"),
+    text("peer-kubeconfig", ' ', "Credentials for copying images from other nodes"),
     text("tls-cert-file", ' ', "Certificate of the kubelet API"),
     text("tls-private-key-file", ' ', "Key of that certificate"),
+];
+
+pub(crate) const ALL_FLAGS: &[&[Flag]] = &[
+    component::FLAGS,
+    crate::join::FLAGS,
+    component::NODE_FLAGS,
+    crate::control::CLUSTER_CIDR,
+    crate::network::FLAGS,
+    FLAGS,
+    OWN_FLAGS,
 ];
 
 pub(crate) static COMMAND: Action = Action {
     names: &["agent"],
     usage: "[OPTIONS]",
     summary: "Run the pods of one Kubernetes node",
-    details: "It takes the kubelet's place in any cluster. `isopod server` runs one by itself.",
-    examples: &[("agent --kubeconfig node.yaml --cluster-dns 10.96.0.10", "Join a cluster")],
-    flags: &[
-        component::FLAGS,
-        component::NODE_FLAGS,
-        crate::control::CLUSTER_CIDR,
-        FLAGS,
-        OWN_FLAGS,
+    details: "With a token it joins an isopod cluster, and also runs the node's network. With --kubeconfig it takes the kubelet's place in any cluster. `isopod server` runs a node by itself.",
+    examples: &[
+        ("agent --server https://192.0.2.1:6443 --token TOKEN", "Join an isopod cluster"),
+        ("agent --kubeconfig node.yaml --cluster-dns 10.96.0.10", "Replace the kubelet"),
     ],
+    flags: ALL_FLAGS,
     operands: Operands::None,
-    run: |(), flags| component::run(&flags, "kubelet", |client, _| start(client, &flags)),
+    run: |(), flags| match joined_agent::is_selected(&flags) {
+        true => process::run(flags.on("debug"), joined_agent::run(&flags)),
+        false => component::run(&flags, "kubelet", |client, _| start(client, &flags)),
+    },
     ..Action::DEFAULT
 };
+
+/// Reports a mistake in the node's flags, which would otherwise make its process fail for ever.
+pub(crate) fn check_flags(flags: &Parsed) -> Result<()> {
+    options(flags).map(drop)
+}
 
 fn start(client: Client, flags: &Parsed) -> Result<impl Future<Output = Outcome> + use<>> {
     let (options, own_engine) = (options(flags)?, !flags.given("container-runtime-endpoint"));
@@ -85,6 +102,9 @@ fn options(flags: &Parsed) -> Result<Options> {
     options.cluster_dns = component::cluster_dns(flags)?;
     options.cluster_domain = component::cluster_domain(flags);
     options.cluster_cidrs = crate::process::cluster_cidrs(flags)?;
+    options.network_backend =
+        flags.given("flannel-backend").then(|| crate::network::backend(flags)).transpose()?;
+    options.peer_kubeconfig = path(flags, "peer-kubeconfig");
     options.resolv_conf = path(flags, "resolv-conf");
     options.listen.set_port(flags.int("kubelet-port").unwrap_or(10250) as u16);
     options.tls_identity = path(flags, "tls-cert-file").zip(path(flags, "tls-private-key-file"));

@@ -18,6 +18,9 @@ pub(crate) const FLAGS: &[Flag] = &[
     text("namespace", 'n', "Namespace of the object"),
 ];
 
+/// [`FLAGS`] without the namespace.
+pub(crate) const CONNECTION_FLAGS: &[Flag] = FLAGS.split_at(2).0;
+
 pub(crate) struct Client {
     client: isopod_kube_client::Client,
     namespace: String,

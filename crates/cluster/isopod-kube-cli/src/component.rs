@@ -18,7 +18,7 @@ pub(crate) const FLAGS: &[Flag] = &[
     boolean("debug", ' ', "Log in detail"),
     text("kubeconfig", ' ', "Path of the kubeconfig (default: $KUBECONFIG or ~/.kube/config)"),
     text("pid-file", ' ', "File to lock and write the process ID to"),
-    text("server", 's', "URL of the API server, in place of the kubeconfig's"),
+    text("server", 's', "URL of a server to join, or to use in place of the kubeconfig's"),
 ];
 
 /// The flags that describe a node. `isopod server` passes them on.
@@ -26,6 +26,7 @@ pub(crate) const NODE_FLAGS: &[Flag] = &[
     list("cluster-dns", ' ', "IP of cluster DNS (default: the tenth of each Service range)")
         .named("ip"),
     text("cluster-domain", ' ', "Cluster DNS domain").default("cluster.local"),
+    text("flannel-iface", ' ', "Interface for traffic between nodes; sets the default --node-ip"),
     list("node-ip", 'i', "IP addresses of this host (default: that of the default route)")
         .named("ip"),
     text("node-name", ' ', "Name of this node (default: the host name)"),
@@ -65,8 +66,17 @@ pub(crate) fn node_name(flags: &Parsed) -> Result<String> {
     Ok(name)
 }
 
+/// Returns the name of a server, which needs no valid host name while it runs no node.
+pub(crate) fn machine_name(flags: &Parsed) -> Result<String> {
+    node_name(flags)
+        .or_else(|error| if flags.given("node-name") { Err(error) } else { Ok("server".into()) })
+}
+
 pub(crate) fn node_ips(flags: &Parsed) -> Result<Vec<IpAddr>> {
     let given = addresses(flags, "node-ip")?;
+    if let Some(interface) = flags.get("flannel-iface") {
+        return crate::network::addresses_on(interface, given);
+    }
     let default = || vec![host::advertise_address(std::net::Ipv4Addr::UNSPECIFIED.into())];
     Ok(if given.is_empty() { default() } else { given })
 }

@@ -1,4 +1,5 @@
-//! k3s's configuration file: YAML whose keys are flags, with drop-ins in `FILE.d/`.
+//! k3s's configuration file: YAML whose keys are flags, with drop-ins in `FILE.d/`. Also the
+//! variables that stand for flags.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,11 +10,32 @@ use anyhow::{Context, Result, bail};
 use isopod_command::Flag;
 use serde_json::Value;
 
-/// k3s's own file is read only when it is named: it may point to a live datastore and kubeconfig.
-const DEFAULT_FILE: &str = "/etc/isopod/server.yaml";
+/// The flags that have a variable, and its name after one of the prefixes.
+const VARIABLES: &[(&str, &str)] = &[
+    ("agent-token", "AGENT_TOKEN"),
+    ("agent-token-file", "AGENT_TOKEN_FILE"),
+    ("node-name", "NODE_NAME"),
+    ("server", "URL"),
+    ("token", "TOKEN"),
+    ("token-file", "TOKEN_FILE"),
+];
+const PREFIXES: [&str; 2] = ["ISOPOD_", "K3S_"];
 
-/// Inserts the file's settings as flags. A flag on the command line replaces the file's value.
+/// Returns the names of the variables that stand for flags.
+pub(crate) fn variables() -> impl Iterator<Item = String> {
+    VARIABLES.iter().flat_map(|(_, name)| PREFIXES.map(|prefix| format!("{prefix}{name}")))
+}
+
+fn variable(name: &str) -> Option<String> {
+    let value = |prefix| std::env::var(format!("{prefix}{name}")).ok().filter(|it| !it.is_empty());
+    PREFIXES.into_iter().find_map(value)
+}
+
+/// Inserts the settings of the file and the variables as flags. As in k3s, the command line wins
+/// over the file, and the file over the variables. k3s's own file is read only when it is named:
+/// it may point to a live datastore and kubeconfig.
 pub(crate) fn prepend_flags(
+    default_file: &str,
     mut arguments: Vec<OsString>,
     flags: &[&'static [Flag]],
 ) -> Result<Vec<OsString>> {
@@ -24,27 +46,35 @@ pub(crate) fn prepend_flags(
     let Ok(given) = isopod_command::parse(syntax, flags, &words, true) else {
         return Ok(arguments);
     };
-    let named = given
-        .get("config")
-        .map(PathBuf::from)
-        .or_else(|| std::env::var_os("K3S_CONFIG_FILE").map(PathBuf::from));
-    let exists = |file: &PathBuf| file.exists() || drop_in_directory(file).exists();
-    let Some(file) = named.or_else(|| Some(PathBuf::from(DEFAULT_FILE)).filter(exists)) else {
+    // With a kubeconfig, `isopod agent` is a child that got all its flags, or another cluster's node.
+    if given.given("kubeconfig") && !given.given("config") {
         return Ok(arguments);
-    };
-    let mut inserted = Vec::new();
-    for (key, values) in read(&file)? {
-        if !flags.iter().copied().flatten().any(|flag| flag.long == key) {
-            writeln!(
-                std::io::stderr(),
-                "isopod: warning: {}: ignoring the unsupported key {key:?}",
-                file.display()
-            )
-            .ok();
-        } else if !given.given(&key) {
-            inserted.extend(values.iter().map(|value| OsString::from(format!("--{key}={value}"))));
+    }
+    let named = given.get("config").map(String::from).or_else(|| variable("CONFIG_FILE"));
+    let exists = |file: &PathBuf| file.exists() || drop_in_directory(file).exists();
+    let file = named.map(PathBuf::from).or_else(|| Some(default_file.into()).filter(exists));
+    let mut settings = file.as_deref().map(read).transpose()?.unwrap_or_default();
+    let is_flag = |key: &str| flags.iter().copied().flatten().any(|flag| flag.long == key);
+    if let Some(file) = file {
+        for key in settings.keys().filter(|key| !is_flag(key)) {
+            let warning = format!("{}: ignoring the unsupported key {key:?}", file.display());
+            writeln!(std::io::stderr(), "isopod: warning: {warning}").ok();
         }
     }
+    // A token and its file are one setting.
+    let spellings = |key: &str| {
+        let base = key.strip_suffix("-file").filter(|base| base.ends_with("token")).unwrap_or(key);
+        [base.to_owned(), format!("{base}-file")]
+    };
+    for (key, name) in VARIABLES {
+        if !spellings(key).iter().any(|key| settings.contains_key(key)) {
+            settings.extend(variable(name).map(|value| (key.to_string(), vec![value])));
+        }
+    }
+    settings.retain(|key, _| is_flag(key) && !spellings(key).iter().any(|key| given.given(key)));
+    let inserted = settings.iter().flat_map(|(key, values)| {
+        values.iter().map(move |value| OsString::from(format!("--{key}={value}")))
+    });
     arguments.splice(1..1, inserted);
     Ok(arguments)
 }

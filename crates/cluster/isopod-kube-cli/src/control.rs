@@ -3,6 +3,7 @@
 use anyhow::Result;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_kube_client::{Client, Config};
+use isopod_kube_controllers::Settings;
 
 use crate::component::{self, Outcome, path};
 use crate::{Action, host, process};
@@ -11,6 +12,8 @@ use crate::{Action, host, process};
 pub(crate) const FLAGS: &[Flag] = &[
     boolean("disable-controller-manager", ' ', "Do not run the controllers"),
     boolean("disable-scheduler", ' ', "Do not run the scheduler"),
+    list("kube-controller-manager-arg", ' ', "A kube-controller-manager flag, as NAME=VALUE")
+        .check(|argument| set_period(&mut Settings::default(), argument)),
 ];
 
 pub(crate) const CLUSTER_CIDR: &[Flag] =
@@ -51,15 +54,37 @@ fn start(
         signing_ca: path(flags, "cluster-signing-cert-file")
             .zip(path(flags, "cluster-signing-key-file")),
     };
+    let mut periods = Settings::default();
+    for argument in flags.list("kube-controller-manager-arg") {
+        set_period(&mut periods, argument).map_err(anyhow::Error::msg)?;
+    }
     let scheduler = isopod_kube_scheduler::Options { identity };
     let (has_controllers, has_scheduler) =
         (!flags.on("disable-controller-manager"), !flags.on("disable-scheduler"));
     Ok(async move {
         let scheduler = isopod_kube_scheduler::run(client.with_agent("kube-scheduler"), scheduler);
         tokio::select! {
-            outcome = isopod_kube_controllers::run(client, controllers), if has_controllers => outcome,
+            outcome = isopod_kube_controllers::run_with(client, controllers, periods), if has_controllers => outcome,
             outcome = scheduler, if has_scheduler => outcome,
             else => Err("both the controllers and the scheduler are disabled".into()),
         }
     })
+}
+
+/// Applies one of kube-controller-manager's flags.
+fn set_period(settings: &mut Settings, argument: &str) -> Result<(), String> {
+    let (name, value) =
+        argument.trim_start_matches('-').split_once('=').ok_or("expected NAME=VALUE")?;
+    let (period_ms, least_s) = match name {
+        // Nodes send a heartbeat every 10 seconds.
+        "node-monitor-grace-period" => (&mut settings.node_grace_period_ms, 15),
+        "horizontal-pod-autoscaler-sync-period" => (&mut settings.autoscaler_period_ms, 1),
+        _ => return Err("only node-monitor-grace-period and horizontal-pod-autoscaler-sync-period are supported".into()),
+    };
+    let period = isopod_base::units::parse_duration(value).map_err(|error| error.to_string())?;
+    if !(least_s..=86_400).contains(&period.as_secs()) {
+        return Err(format!("{name} must be between {least_s}s and 24h"));
+    }
+    *period_ms = period.as_millis() as i64;
+    Ok(())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, list, switch_on, text, typed};
-use isopod_kube_apiserver::{Config, Tls};
+use isopod_kube_apiserver::{Config, Server, Tls};
 use isopod_kube_storage::Storage;
 
 use crate::access_flags::{self, AccessFlags};
@@ -63,7 +63,7 @@ pub(crate) static COMMAND: Action = Action {
 
 async fn start(flags: &Parsed) -> Result<()> {
     let (bind, endpoints) =
-        (process::bind_address(flags, "secure-port")?, split(flags, "etcd-servers"));
+        (process::bind_address(flags, "secure-port", 6443)?, split(flags, "etcd-servers"));
     ensure!(!endpoints.is_empty(), "--etcd-servers must be specified");
     ensure!(!flags.off("allow-privileged"), "--allow-privileged=false is not supported");
     let mut config = config(flags, bind.ip())?;
@@ -86,7 +86,10 @@ async fn start(flags: &Parsed) -> Result<()> {
     config.port = listener.address().port();
     let storage =
         Storage::open(Box::new(process::connect(flags, "etcd", endpoints).await?), None).await?;
-    process::serve(config, storage, listener, tls, || Ok(())).await
+    let end = process::until_signal(std::future::pending())?;
+    let server =
+        Server::start(config, storage).await.context("cannot create the system objects")?;
+    process::serve(server, listener, tls, end).await
 }
 
 fn config(flags: &Parsed, bind: std::net::IpAddr) -> Result<Config> {

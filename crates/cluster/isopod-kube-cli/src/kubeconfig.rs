@@ -1,4 +1,4 @@
-//! Writes kubeconfigs.
+//! Writes kubeconfigs. They list all servers in an extension, which isopod's own client follows.
 
 use std::path::Path;
 
@@ -6,18 +6,48 @@ use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_certificates::Issued;
-use serde_json::json;
+use isopod_kube_client::SERVERS_EXTENSION;
+use serde_json::{Value, json};
 
 /// The file name in the data directory.
 pub(crate) const FILE_NAME: &str = "kubeconfig";
 
-pub(crate) fn write(path: &Path, mode: u32, server: &str, ca: &str, admin: &Issued) -> Result<()> {
+/// The way to a cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Access<'a> {
+    pub(crate) url: &'a str,
+    /// The servers to fail over to.
+    pub(crate) servers: &'a [String],
+    pub(crate) ca: &'a str,
+}
+
+impl Access<'_> {
+    /// Writes a kubeconfig for people.
+    pub(crate) fn write(&self, path: &Path, mode: u32, user: &Issued) -> Result<()> {
+        write(path, mode, self.cluster(), user)
+    }
+
+    /// Writes a kubeconfig for a child process, which tries the servers in the order of the list.
+    pub(crate) fn write_internal(&self, path: &Path, user: &Issued) -> Result<()> {
+        let mut cluster = self.cluster();
+        cluster["tls-server-name"] = isopod_kube_join::SERVER_NAME.into();
+        cluster["extensions"][0]["extension"]["ordered"] = true.into();
+        write(path, 0o600, cluster, user)
+    }
+
+    fn cluster(&self) -> Value {
+        json!({"server": self.url, "certificate-authority-data": STANDARD.encode(self.ca),
+            "extensions": [{"name": SERVERS_EXTENSION, "extension": {"urls": self.servers}}]})
+    }
+}
+
+fn write(path: &Path, mode: u32, cluster: Value, user: &Issued) -> Result<()> {
     let config = json!({
         "apiVersion": "v1", "kind": "Config", "current-context": "default",
         "contexts": [{"name": "default", "context": {"cluster": "default", "user": "default"}}],
-        "clusters": [{"name": "default", "cluster": {"server": server, "certificate-authority-data": STANDARD.encode(ca)}}],
+        "clusters": [{"name": "default", "cluster": cluster}],
         "users": [{"name": "default", "user": {
-            "client-certificate-data": STANDARD.encode(&admin.certificate), "client-key-data": STANDARD.encode(&admin.key)}}],
+            "client-certificate-data": STANDARD.encode(&user.certificate), "client-key-data": STANDARD.encode(&user.key)}}],
     });
     let path = std::path::absolute(path)?;
     if let Some(parent) = path.parent() {

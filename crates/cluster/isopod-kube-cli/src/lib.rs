@@ -15,17 +15,24 @@ mod client;
 mod component;
 mod config_file;
 mod control;
+mod credentials;
 mod diff;
+mod doctor;
 mod history;
 mod host;
+mod join;
+mod joined_agent;
 mod kube_apiserver;
 mod kubeconfig;
+mod machine;
+mod membership;
 mod network;
 mod operations;
 mod pki;
 mod process;
 mod server;
 mod supervisor;
+mod tokens;
 mod undo;
 mod up;
 
@@ -35,6 +42,7 @@ use std::path::Path;
 
 use isopod_command::{Command, Program, Request};
 
+pub use operations::upgrade_trial_main;
 pub use up::names_manifests;
 
 type Action = Command<(), anyhow::Result<()>>;
@@ -47,7 +55,7 @@ pub fn server_main(arguments: Vec<OsString>) -> i32 {
     if name.is_some_and(|name| name == "kube-apiserver") {
         return run("isopod", &["kube-apiserver"], &[&kube_apiserver::COMMAND], arguments);
     }
-    match config_file::prepend_flags(arguments, server::FLAGS) {
+    match config_file::prepend_flags("/etc/isopod/server.yaml", arguments, server::FLAGS) {
         Ok(arguments) => run("isopod", &["server"], &[&server::COMMAND], arguments),
         Err(error) => report(&error, USAGE_CODE),
     }
@@ -58,17 +66,27 @@ pub fn server_main(arguments: Vec<OsString>) -> i32 {
 pub fn command_main(arguments: Vec<OsString>) -> i32 {
     let name =
         arguments.first().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    run(
-        "isopod",
-        &[&name],
-        &[&agent::COMMAND, &control::COMMAND, &network::COMMAND, &up::UP, &up::DOWN],
-        arguments,
-    )
+    if name == "agent" {
+        return match config_file::prepend_flags(
+            "/etc/isopod/agent.yaml",
+            arguments,
+            agent::ALL_FLAGS,
+        ) {
+            Ok(arguments) => run("isopod", &["agent"], &[&agent::COMMAND], arguments),
+            Err(error) => report(&error, USAGE_CODE),
+        };
+    }
+    run("isopod", &[&name], &[&control::COMMAND, &network::COMMAND, &up::UP, &up::DOWN], arguments)
 }
 
 /// Runs `isopod cluster`.
 pub fn cluster_main(arguments: Vec<OsString>) -> i32 {
-    let commands = [&[&history::COMMAND, &undo::COMMAND], operations::COMMANDS].concat();
+    let commands = [
+        &[&doctor::COMMAND, &history::COMMAND, &undo::COMMAND],
+        operations::COMMANDS,
+        tokens::COMMANDS,
+    ]
+    .concat();
     run("isopod cluster", &[], &commands, arguments)
 }
 
@@ -81,8 +99,9 @@ fn run(name: &str, prefix: &[&str], commands: &[&Action], arguments: Vec<OsStrin
     };
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),
+        groups: if prefix.is_empty() { &[operations::SNAPSHOT_GROUP, tokens::GROUP] } else { &[] },
         usage_code: USAGE_CODE,
-        ..Program::new(name, "Show and revert changes to Kubernetes objects")
+        ..Program::new(name, "Operate a Kubernetes cluster")
     };
     match program.select(&words) {
         Ok(Request::Command { index, flags }) => {

@@ -1,25 +1,31 @@
 //! The certificates and keys in a server's data directory.
 
+use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use isopod_base::files;
 use isopod_base::times::Timestamp;
-use isopod_certificates::{Authority, Issued, Purpose, Request};
+use isopod_certificates::{Authority, Issued, Profile, Purpose};
+use isopod_command::Parsed;
 use isopod_kube_storage::EncryptionKey;
 
 /// The group that may do anything.
 pub(crate) const MASTERS: &str = "system:masters";
 
 const CA_DAYS: u32 = 3650;
-const LEAF_DAYS: u32 = 365;
+const LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+const LIFETIME_MIN: Duration = Duration::from_secs(10);
 const PRIVATE: u32 = 0o600;
 
-/// A directory with a CA. The CA and the keys stay; certificates are issued again at each start.
+/// A directory with a CA. The CA and the keys stay; certificates are issued again at each start,
+/// and before they expire.
 pub(crate) struct Pki {
     directory: PathBuf,
     pub(crate) ca: Authority,
+    pub(crate) lifetime: Duration,
 }
 
 impl Pki {
@@ -33,7 +39,12 @@ impl Pki {
             files::replace(&key, ca.key().as_bytes(), PRIVATE)?;
             files::replace(&certificate, ca.certificate().as_bytes(), 0o644)?;
         }
-        Ok(Self { directory: directory.to_owned(), ca: Authority::load(&certificate, &key)? })
+        let ca = Authority::load(&certificate, &key)?;
+        Ok(Self { directory: directory.to_owned(), ca, lifetime: LIFETIME })
+    }
+
+    pub(crate) fn with_lifetime(self, lifetime: Duration) -> Self {
+        Self { lifetime, ..self }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -42,51 +53,55 @@ impl Pki {
 
     /// Writes `FILE.crt` and `FILE.key`, for a server with these host names and addresses.
     pub(crate) fn issue_server(&self, file: &str, name: &str, names: Vec<String>) -> Result<()> {
-        let request =
-            Request { purpose: Purpose::Server, name: name.into(), names, days: LEAF_DAYS };
-        self.write(file, &self.ca.issue(&request, Timestamp::now())?)
+        write_pair(&self.directory, file, &self.sign(name, None, &[Purpose::Server], names)?)
+    }
+
+    /// Writes `member.crt` and `member.key`, for both ends of a connection between Raft peers.
+    pub(crate) fn issue_peer(&self, name: &str, address: IpAddr) -> Result<()> {
+        let purposes = [Purpose::Server, Purpose::Client];
+        write_pair(
+            &self.directory,
+            "member",
+            &self.sign(name, None, &purposes, vec![address.to_string()])?,
+        )
     }
 
     /// Writes `client.crt` and `client.key`, with which the server passes users on to extensions.
     pub(crate) fn issue_proxy_client(&self, name: &str) -> Result<()> {
-        let request = Request {
-            purpose: Purpose::Client,
-            name: name.into(),
-            names: Vec::new(),
-            days: LEAF_DAYS,
-        };
-        self.write("client", &self.ca.issue(&request, Timestamp::now())?)
+        write_pair(
+            &self.directory,
+            "client",
+            &self.sign(name, None, &[Purpose::Client], Vec::new())?,
+        )
     }
 
     /// Writes `FILE.crt` and `FILE.key`, for a user in a group.
     pub(crate) fn issue_client(&self, file: &str, user: &str, group: &str) -> Result<Issued> {
         let issued = self.sign_client(user, group)?;
-        self.write(file, &issued)?;
+        write_pair(&self.directory, file, &issued)?;
         Ok(issued)
     }
 
     /// Returns a certificate and key for a user in a group.
     pub(crate) fn sign_client(&self, user: &str, group: &str) -> Result<Issued> {
-        let request = Request {
-            purpose: Purpose::Client,
-            name: user.into(),
-            names: Vec::new(),
-            days: LEAF_DAYS,
-        };
-        Ok(self.ca.issue_in_organization(&request, group, Timestamp::now())?)
+        self.sign(user, Some(group), &[Purpose::Client], Vec::new())
     }
 
-    fn write(&self, name: &str, issued: &Issued) -> Result<()> {
-        files::replace_volatile(
-            &self.path(&format!("{name}.key")),
-            issued.key.as_bytes(),
-            PRIVATE,
-        )?;
-        Ok(files::replace_volatile(
-            &self.path(&format!("{name}.crt")),
-            issued.certificate.as_bytes(),
-            0o644,
-        )?)
+    fn sign(
+        &self,
+        name: &str,
+        group: Option<&str>,
+        purposes: &[Purpose],
+        names: Vec<String>,
+    ) -> Result<Issued> {
+        let profile = Profile {
+            name: name.into(),
+            organization: group.map(str::to_owned),
+            purposes: purposes.into(),
+            names,
+            lifetime: self.lifetime,
+        };
+        Ok(self.ca.issue_profile(&profile, Timestamp::now())?)
     }
 
     /// Returns the path of the P-256 key that signs service account tokens, which it creates once.
@@ -97,6 +112,23 @@ impl Pki {
         }
         Ok(path)
     }
+}
+
+/// Returns the value of `--certificate-lifetime`.
+pub(crate) fn lifetime(flags: &Parsed) -> Result<Duration> {
+    let lifetime = match flags.given("certificate-lifetime") {
+        true => Duration::from_nanos(flags.duration_ns("certificate-lifetime").max(0) as u64),
+        false => LIFETIME,
+    };
+    ensure!(lifetime >= LIFETIME_MIN, "--certificate-lifetime must be at least {LIFETIME_MIN:?}");
+    Ok(lifetime)
+}
+
+/// Writes `NAME.key` and `NAME.crt`.
+pub(crate) fn write_pair(directory: &Path, name: &str, issued: &Issued) -> Result<()> {
+    let path = |extension| directory.join(format!("{name}.{extension}"));
+    files::replace_volatile(&path("key"), issued.key.as_bytes(), PRIVATE)?;
+    Ok(files::replace_volatile(&path("crt"), issued.certificate.as_bytes(), 0o644)?)
 }
 
 /// Reads the key that encrypts Secrets, which it creates once.

@@ -1,8 +1,9 @@
-//! The steps that `isopod server` and `kube-apiserver` share.
+//! The steps that `isopod server`, `isopod agent` and `kube-apiserver` share.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -10,10 +11,11 @@ use isopod_command::Parsed;
 use isopod_daemon::{log, notify, signals};
 use isopod_http::listener::Listener;
 use isopod_kube_apiserver::{Config, Server, ServiceRange, Tls};
-use isopod_kube_storage::{Remote, RemoteOptions, RemoteTls, Storage};
+use isopod_kube_storage::{Remote, RemoteOptions, RemoteTls};
 
 /// Parsers and merges recurse as deep as an object nests. Only touched pages take memory.
 const STACK_BYTES: usize = 16 << 20;
+const START_ATTEMPTS: u32 = 3;
 const DATASTORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the server's future on a multi-threaded runtime, with logging.
@@ -31,27 +33,53 @@ pub(crate) fn listen(address: SocketAddr) -> Result<Listener> {
     Listener::bind(address, None).with_context(|| format!("cannot listen on {address}"))
 }
 
-/// Starts the server, calls `ready`, and serves until SIGTERM or SIGINT.
+/// Handles SIGTERM and SIGINT from now on. The result reports readiness to systemd, and ends at a
+/// signal or when `work` fails.
+pub(crate) fn until_signal(
+    work: impl Future<Output = anyhow::Error>,
+) -> Result<impl Future<Output = Result<()>>> {
+    let stop = signals::stop()?;
+    Ok(async {
+        notify::send("READY=1");
+        let outcome = tokio::select! {
+            error = work => Err(error),
+            signal = stop => {
+                tracing::info!(signal = signal.name(), "shutting down");
+                Ok(())
+            }
+        };
+        notify::send("STOPPING=1");
+        outcome
+    })
+}
+
+/// Serves the API until `end`, and returns its result.
 pub(crate) async fn serve(
-    config: Config,
-    storage: Storage,
+    server: Arc<Server>,
     listener: Listener,
     tls: Tls,
-    ready: impl FnOnce() -> Result<()>,
+    end: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    let stop = signals::stop()?;
-    let server =
-        Server::start(config, storage).await.context("cannot create the system objects")?;
-    ready()?;
     tracing::info!(address = %listener.address(), "serving the Kubernetes API");
-    notify::send("READY=1");
-    let stop = async {
-        let signal = stop.await;
-        tracing::info!(signal = signal.name(), "shutting down");
-        notify::send("STOPPING=1");
-    };
-    server.serve(listener, tls, stop).await;
-    Ok(())
+    let mut outcome = Ok(());
+    server.serve(listener, tls, async { outcome = end.await }).await;
+    outcome
+}
+
+/// Repeats a step of the start that the failure of another server may interrupt.
+pub(crate) async fn patiently<T, E>(step: impl AsyncFn() -> Result<T, E>) -> Result<T, E> {
+    for _ in 1..START_ATTEMPTS {
+        if let Ok(done) = step().await {
+            return Ok(done);
+        }
+    }
+    step().await
+}
+
+/// Returns the absolute path of `--data-dir`.
+pub(crate) fn data_directory(flags: &Parsed) -> Result<PathBuf> {
+    let given = flags.get("data-dir").map(PathBuf::from);
+    Ok(std::path::absolute(given.unwrap_or_else(isopod_kube_client::default_data_directory))?)
 }
 
 /// Connects to etcd with the TLS files of the flags `PREFIX-cafile`, `-certfile` and `-keyfile`.
@@ -98,10 +126,14 @@ pub(crate) fn addresses(flags: &Parsed, name: &str) -> Result<Vec<IpAddr>> {
     split(flags, name).iter().map(parse).collect()
 }
 
-pub(crate) fn bind_address(flags: &Parsed, port_flag: &str) -> Result<SocketAddr> {
+pub(crate) fn bind_address(
+    flags: &Parsed,
+    port_flag: &str,
+    default_port: u16,
+) -> Result<SocketAddr> {
     let address =
         addresses(flags, "bind-address")?.pop().unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
-    Ok(SocketAddr::new(address, flags.int(port_flag).unwrap_or(6443) as u16))
+    Ok(SocketAddr::new(address, flags.int(port_flag).map_or(default_port, |port| port as u16)))
 }
 
 pub(crate) fn ranges(flags: &Parsed, name: &str, default: &str) -> Result<Vec<ServiceRange>> {

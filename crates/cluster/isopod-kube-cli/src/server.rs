@@ -1,26 +1,34 @@
 //! `isopod server`: a cluster that needs no configuration, with k3s's flags.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
-use isopod_kube_apiserver::{Config, Tls};
-use isopod_kube_storage::{Backend, Embedded, Storage};
+use isopod_kube_apiserver::{Config, Server};
+use isopod_kube_client::Client;
+use isopod_kube_join::{CA, Member, Role};
+use isopod_kube_storage::{Embedded, Storage, StorageError};
 
-use crate::children::Parent;
-use crate::pki::{self, MASTERS, Pki};
+use crate::credentials::{Credentials, FOREIGN_DATASTORE, OWN_KUBECONFIG};
+use crate::machine::Machine;
+use crate::membership::{self, Membership};
+use crate::operations::service;
+use crate::pki::{self, Pki};
 use crate::process::{self, addresses, split};
 use crate::supervisor::Supervisor;
-use crate::{Action, agent, component, control, host, kubeconfig, network};
+use crate::{Action, agent, children, component, control, host, join, kubeconfig, network};
 
 pub(crate) const FLAGS: &[&[Flag]] = &[
     OWN_FLAGS,
+    join::FLAGS,
+    membership::FLAGS,
     component::NODE_FLAGS,
     control::CLUSTER_CIDR,
     control::FLAGS,
     agent::FLAGS,
     network::FLAGS,
+    service::FLAGS,
 ];
 
 const OWN_FLAGS: &[Flag] = &[
@@ -31,6 +39,13 @@ const OWN_FLAGS: &[Flag] = &[
     )
     .named("ip"),
     list("bind-address", ' ', "IP address to listen on").named("ip").default("0.0.0.0"),
+    typed(
+        "certificate-lifetime",
+        ' ',
+        "duration",
+        "Lifetime of certificates, which renew by themselves",
+    )
+    .default("8760h"),
     text("config", 'c', "YAML file of flags, in k3s's format (default: /etc/isopod/server.yaml)"),
     text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster for root)"),
     text("datastore-cafile", ' ', "CA certificate of the external datastore"),
@@ -68,6 +83,7 @@ pub(crate) static COMMAND: Action = Action {
     examples: &[
         ("server", "Start with the defaults"),
         ("server -d ./cluster -o ./kubeconfig --bind-address 127.0.0.1", "Keep everything local"),
+        ("server --server https://192.0.2.1:6443 --token TOKEN", "Join as a further server"),
         ("server --datastore-endpoint http://127.0.0.1:2379", "Store objects in etcd"),
     ],
     flags: FLAGS,
@@ -77,84 +93,128 @@ pub(crate) static COMMAND: Action = Action {
 };
 
 async fn start(flags: &Parsed) -> Result<()> {
-    let bind = process::bind_address(flags, "https-listen-port")?;
-    let domain = flags.get("cluster-domain").unwrap_or("cluster.local");
-    let mut config = config(flags, bind, domain)?;
-    let mode = u32::from_str_radix(flags.get("write-kubeconfig-mode").unwrap_or("600"), 8)
-        .ok()
-        .filter(|mode| *mode <= 0o777);
-    let mode = mode.context("--write-kubeconfig-mode: expected octal permissions such as 644")?;
-    let data = flags
-        .get("data-dir")
-        .map_or_else(isopod_kube_client::default_data_directory, PathBuf::from);
-    let data = std::path::absolute(data)?;
+    let bind = process::bind_address(flags, "https-listen-port", 6443)?;
+    // Mistakes are reported before anything is joined or written.
+    let (address, mode) = (config(flags, bind)?.advertise_address, kubeconfig_mode(flags)?);
+    pki::lifetime(flags)?;
+    let (data, addresses) = (process::data_directory(flags)?, component::node_ips(flags)?);
     let directory = data.join("server");
     ensure!(
         !directory.join("db").exists(),
         "{} is a data directory of k3s, which isopod cannot read; use another --data-dir",
         data.display()
     );
-
-    let listener = process::listen(bind)?;
-    config.port = listener.address().port();
     pki::create_private_directory(&directory)?;
-    let backend: Box<dyn Backend> = match split(flags, "datastore-endpoint") {
-        endpoints if endpoints.is_empty() => {
-            Box::new(Embedded::open(&directory.join("store")).await?)
-        }
-        endpoints => Box::new(process::connect(flags, "datastore", endpoints).await?),
-    };
-    let storage =
-        Storage::open(backend, Some(pki::encryption_key(&directory.join("cred"))?)).await?;
-
-    let pki = Pki::open(&directory.join("pki"))?;
-    let mut names = process::serving_names(&config, domain);
-    names.extend(["tls-san", "node-ip", "bind-address"].iter().flat_map(|name| split(flags, name)));
-    names.extend(Some(host::hostname()).filter(|name| host::is_host_name(name)));
-    pki.issue_server("apiserver", "kube-apiserver", names)?;
-    pki.issue_client("kubelet-client", "system:apiserver", MASTERS)?;
-    let tls = Tls::from_files(
-        &pki.path("apiserver.crt"),
-        &pki.path("apiserver.key"),
-        Some(&pki.path("ca.crt")),
-    )?;
-    config.client_ca = pki.ca.certificate().to_owned();
-    config.service_account_signing_key = Some(pki.service_account_key()?);
-    crate::access_flags::AccessFlags::for_server(flags, &pki)?.apply(&mut config)?;
-
-    let local = if bind.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bind.ip() };
-    let url = format!("https://{}", SocketAddr::new(local, config.port));
-    let path = flags
-        .get("write-kubeconfig")
-        .map_or_else(|| data.join(kubeconfig::FILE_NAME), PathBuf::from);
-    let children =
-        Parent { flags, config: &config, pki: &pki, data: &data, url: &url }.children()?;
-    let mut supervisor = None;
-    let ready = || {
-        let admin = pki.issue_client("admin", "system:admin", MASTERS)?;
-        kubeconfig::write(&path, mode, &url, pki.ca.certificate(), &admin)?;
-        tracing::info!("wrote the kubeconfig; use it with: export KUBECONFIG={}", path.display());
-        supervisor = Some(Supervisor::start(children));
-        Ok(())
-    };
-    let served = process::serve(config, storage, listener, tls, ready).await;
-    if let Some(supervisor) = supervisor {
-        supervisor.stop().await;
+    let mut membership = Membership { flags, data: &data, address, api_port: 0 };
+    if flags.on("witness") && !flags.given("datastore-endpoint") {
+        return membership.run_witness().await;
     }
+    let listener = process::listen(bind)?;
+    membership.api_port = listener.address().port();
+    let (storage, member) = open_storage(&membership).await?;
+
+    let flags = &membership.inherited_flags()?;
+    let mut config = Config { port: membership.api_port, ..config(flags, bind)? };
+    let local = if bind.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bind.ip() };
+    let credentials = Credentials {
+        flags,
+        membership: &membership,
+        pki: Pki::open(&directory.join("pki"))?.with_lifetime(pki::lifetime(flags)?),
+        names: serving_names(flags, &config),
+        url: format!("https://{}", SocketAddr::new(local, config.port)),
+        kubeconfig: component::path(flags, "write-kubeconfig")
+            .unwrap_or_else(|| data.join(kubeconfig::FILE_NAME)),
+        mode,
+        has_member: member.is_some(),
+    };
+    let tls = credentials.configure(&mut config)?;
+    let server =
+        Server::start(config, storage).await.context("cannot create the system objects")?;
+    credentials.accept_joins(&server, member.clone()).await?;
+    let store = member.as_deref().map(Member::store);
+    service::serve(&server, store, flags, &data)?;
+
+    if !children::has_node(flags) && !flags.on("disable-agent") {
+        tracing::warn!("a node needs root, so this server runs no pods");
+    }
+    let children = credentials.write_kubeconfigs(&server.server_urls().borrow().clone())?;
+    let path = credentials.kubeconfig.display();
+    tracing::info!("wrote the kubeconfig; use it with: export KUBECONFIG={path}");
+    let own = isopod_kube_client::Config::load(Some(&directory.join(OWN_KUBECONFIG)), None)?;
+    let client = Client::new(&own, "isopod-server")?;
+    let machine =
+        Machine { client: &client, flags, data: &data, role: Role::Server, store, addresses };
+    let end = process::until_signal(async {
+        tokio::select! {
+            Some(error) = async { Some(member.as_ref()?.failed().await) } => error.into(),
+            error = credentials.maintain(&server) => error,
+            error = machine.run() => error,
+        }
+    })?;
+    let supervisor = Supervisor::start(children);
+    let served = process::serve(Arc::clone(&server), listener, tls, end).await;
+    if let Some(member) = &member {
+        member.stop().await;
+    }
+    supervisor.stop().await;
     served
 }
 
-fn config(flags: &Parsed, bind: SocketAddr, domain: &str) -> Result<Config> {
+/// Joins the cluster if that is asked for, and loads its objects.
+async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Arc<Member>>)> {
+    let directory = membership.data.join("server");
+    let key = || pki::encryption_key(&directory.join("cred")).map(Some);
+    let endpoints = split(membership.flags, "datastore-endpoint");
+    if endpoints.is_empty() {
+        let member = membership.open_member().await?;
+        let backend = Embedded::new(member.store().clone());
+        let open = async || anyhow::Ok(Storage::open(Box::new(backend.clone()), key()?).await?);
+        return Ok((process::patiently(open).await?, Some(Arc::new(member))));
+    }
+    let backend = process::connect(membership.flags, "datastore", endpoints).await?;
+    membership.join_external().await?;
+    let own_ca = std::fs::read_to_string(directory.join(CA)).ok();
+    let storage = match Storage::open(Box::new(backend), key()?).await {
+        Err(StorageError::Unreadable { .. }) if own_ca.is_none() => {
+            bail!(FOREIGN_DATASTORE)
+        }
+        opened => opened?,
+    };
+    match isopod_kube_join::stored_ca(&storage) {
+        None => ensure!(
+            !membership.has_joined(),
+            "--datastore-endpoint is not the datastore of the cluster that this server joined"
+        ),
+        stored => ensure!(stored == own_ca, FOREIGN_DATASTORE),
+    }
+    Ok((storage, None))
+}
+
+fn config(flags: &Parsed, bind: SocketAddr) -> Result<Config> {
     process::cluster_cidrs(flags)?;
-    let given = [addresses(flags, "advertise-address")?, addresses(flags, "node-ip")?].concat();
+    let mut given = [addresses(flags, "advertise-address")?, addresses(flags, "node-ip")?].concat();
+    given.extend(Some(bind.ip()).filter(|ip| !ip.is_unspecified()));
+    given.extend(component::node_ips(flags)?);
+    let domain = component::cluster_domain(flags);
     Ok(Config {
-        advertise_address: given
-            .first()
-            .copied()
-            .unwrap_or_else(|| host::advertise_address(bind.ip())),
+        advertise_address: given[0],
+        server_name: Some(component::machine_name(flags)?),
         service_ranges: process::ranges(flags, "service-cidr", "10.43.0.0/16")?,
         node_ports: process::node_ports(flags)?,
         service_account_issuer: format!("https://kubernetes.default.svc.{domain}"),
         ..Config::default()
     })
+}
+
+fn kubeconfig_mode(flags: &Parsed) -> Result<u32> {
+    let mode = u32::from_str_radix(flags.get("write-kubeconfig-mode").unwrap_or("600"), 8);
+    let mode = mode.ok().filter(|mode| *mode <= 0o777);
+    mode.context("--write-kubeconfig-mode: expected octal permissions such as 644")
+}
+
+fn serving_names(flags: &Parsed, config: &Config) -> Vec<String> {
+    let mut names = process::serving_names(config, &component::cluster_domain(flags));
+    names.extend(["tls-san", "node-ip", "bind-address"].iter().flat_map(|name| split(flags, name)));
+    names.extend(Some(host::hostname()).filter(|name| host::is_host_name(name)));
+    names
 }

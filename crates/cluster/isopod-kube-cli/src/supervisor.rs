@@ -1,4 +1,4 @@
-//! Keeps the server's child processes running.
+//! Keeps a server's or an agent's child processes running.
 //!
 //! A child locks its pid file for as long as it lives. It outlives a killed server, so that DNS and
 //! Ingress keep answering. The next server adopts it if its binary and arguments are the same.
@@ -15,7 +15,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use isopod_base::Backoff;
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, WaitOptions, pidfd_open, pidfd_send_signal, waitpid,
+};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -108,12 +110,13 @@ impl Child {
         // The path that was started may hold a newer binary by now.
         let mut command = Command::new("/proc/self/exe");
         command.arg0(&words[0]).args(&words[1..]).env_remove("NOTIFY_SOCKET");
+        for name in crate::config_file::variables() {
+            command.env_remove(name);
+        }
         // Ctrl-C reaches only the server, which then stops its children.
         let spawned =
             command.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0).spawn()?;
-        let mut process = Process::open(Pid::from_child(&spawned))?;
-        process.spawned = Some(spawned);
-        Ok(Some(process))
+        Ok(Some(Process::open(Pid::from_child(&spawned))?))
     }
 
     /// Returns the process that holds the pid file.
@@ -129,7 +132,6 @@ impl Child {
 struct Process {
     pid: Pid,
     pidfd: AsyncFd<OwnedFd>,
-    spawned: Option<std::process::Child>,
 }
 
 impl Process {
@@ -138,7 +140,7 @@ impl Process {
         reason = "an OwnedFd cannot change its descriptor, and the replacement is unsafe"
     )]
     fn open(pid: Pid) -> std::io::Result<Self> {
-        Ok(Self { pid, pidfd: AsyncFd::new(pidfd_open(pid, PidfdFlags::empty())?)?, spawned: None })
+        Ok(Self { pid, pidfd: AsyncFd::new(pidfd_open(pid, PidfdFlags::empty())?)? })
     }
 
     /// Returns whether it runs this binary with these arguments.
@@ -154,7 +156,8 @@ impl Process {
 
     async fn ended(&mut self) {
         self.pidfd.readable().await.ok();
-        self.spawned.take().map(|mut child| child.wait());
+        // An adopted process is a child too if this one has re-executed itself.
+        waitpid(Some(self.pid), WaitOptions::NOHANG).ok();
     }
 
     async fn stop(&mut self) {

@@ -44,7 +44,7 @@ impl Patch {
     }
 }
 
-/// A client of one server. Clones share their connections.
+/// A client of one cluster. Clones share their connections.
 #[derive(Clone)]
 pub struct Client {
     transport: Arc<Transport>,
@@ -276,6 +276,7 @@ impl Client {
         }
         let mut request = Request::builder().method(method).uri(path).body(Full::new(body))?;
         *request.headers_mut() = headers;
+        self.transport.start_monitor();
         self.transport.send(request).await
     }
 

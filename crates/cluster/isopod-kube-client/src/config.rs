@@ -9,6 +9,10 @@ use serde_json::{Value, json};
 
 use crate::Object;
 
+/// The name of the extension of a kubeconfig's cluster that lists its servers, under `urls`.
+/// The cluster's `server` is tried first, unless it is in that list and `ordered` is true.
+pub const SERVERS_EXTENSION: &str = "isopod.io/servers";
+
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// A kubeconfig that cannot be used.
@@ -38,6 +42,20 @@ pub struct Config {
     pub token: Option<String>,
     /// A file with a bearer token, which is read for each request because it rotates.
     pub token_file: Option<PathBuf>,
+    /// The kubeconfig, if isopod maintains it. A client fails over between the servers that it
+    /// lists and takes its renewed certificate, unless `server` or `identity` were changed.
+    pub source: Option<Source>,
+}
+
+/// A kubeconfig with the extension [`SERVERS_EXTENSION`], as it was when it was read.
+#[derive(Clone)]
+pub struct Source {
+    pub(crate) paths: Vec<PathBuf>,
+    pub(crate) context: String,
+    pub(crate) server: String,
+    pub(crate) identity: Option<(Vec<u8>, Vec<u8>)>,
+    /// The URLs of all servers, the preferred one first.
+    pub(crate) urls: Vec<String>,
 }
 
 /// Returns the directory of `isopod server`'s state, which holds its `kubeconfig`.
@@ -111,7 +129,7 @@ impl Entry<'_> {
     }
 }
 
-fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, String> {
+pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, String> {
     let parse = |path: &PathBuf| -> Result<Value, Box<dyn std::error::Error>> {
         let text = std::fs::read_to_string(path)?;
         Ok(isopod_yaml::parse_one(&text, &isopod_yaml::Options::kubernetes())?.to_json()?)
@@ -128,7 +146,8 @@ fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, String> {
     };
     let current =
         files.iter().map(|file| file["current-context"].text()).find(|name| !name.is_empty());
-    let context = find("context", context.or(current).ok_or("it has no current-context")?)?;
+    let context_name = context.or(current).ok_or("it has no current-context")?;
+    let context = find("context", context_name)?;
     let cluster = find("cluster", context.0["cluster"].text())?;
     let user = match context.text("user") {
         Some(name) => find("user", &name)?,
@@ -149,7 +168,21 @@ fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, String> {
         identity: user.content("client-certificate")?.zip(user.content("client-key")?),
         token: user.text("token"),
         token_file: user.text("tokenFile").map(|file| user.1.join(file)),
+        source: None,
     };
+    let extensions = cluster.0["extensions"].items();
+    if let Some(listed) = extensions.iter().find(|entry| entry["name"] == SERVERS_EXTENSION) {
+        let is_ordered = listed["extension"]["ordered"] == true;
+        let urls = listed["extension"]["urls"].items().iter();
+        let urls = urls.filter(|url| is_ordered || **url != config.server);
+        config.source = Some(Source {
+            paths: paths.to_vec(),
+            context: context_name.to_owned(),
+            server: config.server.clone(),
+            identity: config.identity.clone(),
+            urls: urls.map(|url| url.text().to_owned()).collect(),
+        });
+    }
     if user.0["exec"].is_object() {
         let status = Entry(&run_plugin(&user.0["exec"], user.1)?, user.1);
         let pem = |name| status.text(name).map(String::into_bytes);

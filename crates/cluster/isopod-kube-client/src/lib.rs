@@ -24,9 +24,11 @@
 mod cache;
 mod client;
 mod config;
+mod dialer;
 mod discovery;
 mod election;
 mod error;
+mod failover;
 mod informer;
 mod queue;
 mod recorder;
@@ -37,7 +39,7 @@ mod watch;
 
 pub use cache::{Change, IndexFunction};
 pub use client::{Client, Patch};
-pub use config::{Config, ConfigError, default_data_directory};
+pub use config::{Config, ConfigError, SERVERS_EXTENSION, Source, default_data_directory};
 pub use discovery::{Discovered, Discovery};
 pub use election::Leadership;
 pub use error::Error;

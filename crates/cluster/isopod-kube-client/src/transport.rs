@@ -1,7 +1,8 @@
 //! Connections to the server: shared HTTP/2 ones, and HTTP/1.1 for upgrades and older proxies.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::Shutdown;
+use std::os::fd::AsFd;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,18 +11,15 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use isopod_http::{Scheme, Url};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use isopod_tls::Followed;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::{Config, Error};
+use crate::dialer::{Dialer, Endpoint, Protocols};
+use crate::{Config, Error, failover};
 
 /// Servers allow at least 100 streams, and watches hold theirs.
 const STREAMS_PER_CONNECTION: usize = 90;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -66,54 +64,43 @@ impl Body {
 #[derive(Clone)]
 struct Shared {
     sender: http2::SendRequest<Full<Bytes>>,
+    endpoint: Arc<Endpoint>,
+    /// Its certificate. After a renewal, the connection only finishes its streams.
+    dialer: Arc<Dialer>,
     load: Arc<()>,
+    /// A duplicate, because hyper keeps a connection open while it has streams.
+    socket: Arc<std::net::TcpStream>,
+}
+
+impl Shared {
+    fn streams(&self) -> usize {
+        Arc::strong_count(&self.load) - 1
+    }
 }
 
 pub(crate) struct Transport {
     pub(crate) server: Arc<str>,
-    url: Url,
-    name: ServerName<'static>,
-    http1: TlsConnector,
-    http2: TlsConnector,
+    pub(crate) dialer: Followed<Arc<Dialer>>,
     shared: tokio::sync::Mutex<Vec<Shared>>,
+    /// Starts the failover's monitor with the first request, when there is a runtime.
+    monitor: Option<Once>,
 }
 
 impl Transport {
     pub(crate) fn new(config: &Config) -> Result<Self, Cause> {
-        let url = Url::parse(&config.server)?;
-        if url.scheme() != Scheme::Https {
-            return Err("the server's URL must begin with https://".into());
-        }
-        let certificates =
-            |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-        let identity = match &config.identity {
-            Some((chain, key)) => Some(isopod_tls::Identity {
-                chain: certificates(chain)?,
-                key: PrivateKeyDer::from_pem_slice(key)?,
-            }),
-            None => None,
-        };
-        let mut tls = match &config.ca {
-            _ if config.is_insecure => isopod_tls::client_of_any(identity)?,
-            None => isopod_tls::client(isopod_tls::system_roots(), identity)?,
-            Some(pem) => {
-                let mut roots = rustls::RootCertStore::empty();
-                roots.add_parsable_certificates(certificates(pem)?);
-                isopod_tls::client(roots, identity)?
-            }
-        };
-        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let http1 = Arc::new(tls.clone()).into();
-        tls.alpn_protocols.insert(0, b"h2".to_vec());
-        let name = config.tls_server_name.as_deref().unwrap_or(url.host()).to_owned();
         Ok(Self {
             server: config.server.as_str().into(),
-            name: name.try_into()?,
-            url,
-            http1,
-            http2: Arc::new(tls).into(),
+            dialer: Dialer::following(config)?,
             shared: tokio::sync::Mutex::default(),
+            monitor: config.source.is_some().then(Once::new),
         })
+    }
+
+    /// Makes sure that a server that fails is left, if the kubeconfig lists others.
+    pub(crate) fn start_monitor(self: &Arc<Self>) {
+        if let Some(monitor) = &self.monitor {
+            monitor.call_once(|| drop(tokio::spawn(failover::monitor(Arc::downgrade(self)))));
+        }
     }
 
     /// Sends a request whose URI is a path. One with an `Upgrade` header gets its own connection.
@@ -121,63 +108,87 @@ impl Transport {
         &self,
         mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Body>, Cause> {
-        let uri: Uri = format!("{}{}", self.server, request.uri()).parse()?;
+        let dialer = self.dialer.get();
         if request.headers().contains_key(http::header::UPGRADE) {
-            return self.send_alone(self.connect(&self.http1).await?, request, &uri).await;
+            let endpoint = choose(&dialer).await;
+            let stream = dialer.connect(&endpoint, Protocols::Http1).await?;
+            return send_alone(stream, &endpoint, request).await;
         }
         let mut all = self.shared.lock().await;
-        all.retain(|shared| !shared.sender.is_closed());
-        let has_room = |shared: &&Shared| Arc::strong_count(&shared.load) <= STREAMS_PER_CONNECTION;
+        let is_current = |shared: &Shared| Arc::ptr_eq(&shared.dialer, &dialer);
+        all.retain(|it| !it.sender.is_closed() && (is_current(it) || it.streams() > 0));
+        let has_room = |it: &&Shared| is_current(it) && it.streams() < STREAMS_PER_CONNECTION;
         let mut shared = match all.iter().find(has_room) {
             Some(shared) => shared.clone(),
             None => {
-                let stream = self.connect(&self.http2).await?;
+                let endpoint = choose(&dialer).await;
+                let stream = dialer.connect(&endpoint, Protocols::Any).await?;
                 if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
                     drop(all);
-                    return self.send_alone(stream, request, &uri).await;
+                    return send_alone(stream, &endpoint, request).await;
                 }
-                let shared = share(stream).await?;
+                // The monitor checks one server, so all connections go to the same one.
+                close(&mut all, |other| other.endpoint.base != endpoint.base);
+                let shared = share(stream, endpoint, Arc::clone(&dialer)).await?;
                 all.push(shared.clone());
                 shared
             }
         };
         drop(all);
-        *request.uri_mut() = uri;
+        let server = Arc::clone(&shared.endpoint.base);
+        *request.uri_mut() = format!("{server}{}", request.uri()).parse()?;
         let response = shared.sender.send_request(request).await?;
-        Ok(response.map(|incoming| self.body(incoming, Some(shared.load))))
+        Ok(response.map(|incoming| Body { incoming, server, _load: Some(shared.load) }))
     }
 
-    async fn send_alone(
-        &self,
-        stream: TlsStream<TcpStream>,
-        mut request: Request<Full<Bytes>>,
-        uri: &Uri,
-    ) -> Result<Response<Body>, Cause> {
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection.with_upgrades());
-        *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
-        request.headers_mut().insert(http::header::HOST, self.url.authority().parse()?);
-        Ok(sender.send_request(request).await?.map(|incoming| self.body(incoming, None)))
+    /// Returns whether a connection is open.
+    pub(crate) async fn is_busy(&self) -> bool {
+        self.shared.lock().await.iter().any(|shared| !shared.sender.is_closed())
     }
 
-    fn body(&self, incoming: Incoming, load: Option<Arc<()>>) -> Body {
-        Body { incoming, server: Arc::clone(&self.server), _load: load }
-    }
-
-    async fn connect(&self, connector: &TlsConnector) -> Result<TlsStream<TcpStream>, Cause> {
-        let connect = async {
-            let addresses = isopod_http::lookup(self.url.host()).await?.into_iter();
-            let addresses: Vec<_> =
-                addresses.map(|ip| SocketAddr::new(ip, self.url.port())).collect();
-            let stream = TcpStream::connect(&addresses[..]).await?;
-            stream.set_nodelay(true)?;
-            Ok(connector.connect(self.name.clone(), stream).await?)
-        };
-        tokio::time::timeout(CONNECT_TIMEOUT, connect).await?
+    /// Closes the connections to other servers, and those to this one too if they hang.
+    pub(crate) async fn switch_to(&self, ready: Arc<Endpoint>, are_hanging: bool) {
+        tracing::info!(server = &*ready.base, "failing over");
+        close(&mut *self.shared.lock().await, |it| are_hanging || it.endpoint.base != ready.base);
     }
 }
 
-async fn share(stream: TlsStream<TcpStream>) -> Result<Shared, Cause> {
+/// Returns a server that is ready, or else the preferred one, whose answer then tells why not.
+async fn choose(dialer: &Arc<Dialer>) -> Arc<Endpoint> {
+    let ready = match dialer.endpoints.len() {
+        1 => None,
+        _ => failover::find_ready(dialer).await,
+    };
+    ready.unwrap_or_else(|| Arc::clone(&dialer.endpoints[0]))
+}
+
+fn close(all: &mut Vec<Shared>, is_unwanted: impl Fn(&Shared) -> bool) {
+    for shared in all.extract_if(.., |shared| is_unwanted(shared)) {
+        shared.socket.shutdown(Shutdown::Both).ok();
+    }
+}
+
+/// Sends one request over HTTP/1.1.
+pub(crate) async fn send_alone(
+    stream: TlsStream<TcpStream>,
+    endpoint: &Endpoint,
+    mut request: Request<Full<Bytes>>,
+) -> Result<Response<Body>, Cause> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection.with_upgrades());
+    let uri: Uri = format!("{}{}", endpoint.base, request.uri()).parse()?;
+    *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
+    request.headers_mut().insert(http::header::HOST, endpoint.url.authority().parse()?);
+    let response = sender.send_request(request).await?;
+    Ok(response.map(|incoming| Body { incoming, server: Arc::clone(&endpoint.base), _load: None }))
+}
+
+async fn share(
+    stream: TlsStream<TcpStream>,
+    endpoint: Arc<Endpoint>,
+    dialer: Arc<Dialer>,
+) -> Result<Shared, Cause> {
+    let socket = Arc::new(stream.get_ref().0.as_fd().try_clone_to_owned()?.into());
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
@@ -185,5 +196,5 @@ async fn share(stream: TlsStream<TcpStream>) -> Result<Shared, Cause> {
         .handshake(TokioIo::new(stream))
         .await?;
     tokio::spawn(connection);
-    Ok(Shared { sender, load: Arc::default() })
+    Ok(Shared { sender, endpoint, dialer, load: Arc::default(), socket })
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use isopod_kube_client::{Client, Key, Leadership, Recorder};
-use isopod_kube_reconcile::Settings;
+pub use isopod_kube_reconcile::{Settings, next_time};
 
 /// The settings of the controllers.
 #[derive(Debug, Clone)]
@@ -30,6 +30,15 @@ pub async fn run(
     client: Client,
     options: Options,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    run_with(client, options, Settings::default()).await
+}
+
+/// The same as [`run`], with the periods of `periods`.
+pub async fn run_with(
+    client: Client,
+    options: Options,
+    periods: Settings,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let signer = options
         .signing_ca
         .map(|(certificate, key)| signer::Signer::load(&certificate, &key))
@@ -38,7 +47,7 @@ pub async fn run(
         cluster_cidrs: options.cluster_cidrs,
         root_ca: options.root_ca,
         signs_certificates: signer.is_some(),
-        ..Settings::default()
+        ..periods
     };
     let recorder = Recorder::start(&client, "kube-controller-manager", "");
     let executor = Arc::new(requests::Executor { client: client.clone(), signer });

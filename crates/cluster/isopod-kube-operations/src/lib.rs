@@ -2,4 +2,8 @@
 //!
 //! This crate reads no flags and prints nothing. The commands are in `isopod-kube-cli`.
 
+pub mod routes;
 pub mod simulate;
+pub mod snapshot;
+pub mod status;
+pub mod upgrade;

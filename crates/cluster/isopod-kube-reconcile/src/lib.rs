@@ -35,6 +35,7 @@ pub use cache::{Cache, Collection, Key};
 pub use manager::{Manager, Task, Work};
 pub use object::Millis;
 pub use trim::trim;
+pub use workloads::schedule::next_time;
 
 /// The settings of the controllers.
 #[derive(Debug, Clone)]

@@ -1,6 +1,7 @@
 //! The backend that runs isopod's store inside this process.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -20,25 +21,54 @@ const REQUEST_BYTES: usize = 2 << 20;
 const PAGE_KEYS: usize = 1000;
 const PAGE_BYTES: usize = 4 << 20;
 const WATCH_WINDOW: usize = 4096;
+/// An election starts after one to two times this, which keeps a failover under 3 seconds.
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(800);
+const TERM_POLL: Duration = Duration::from_millis(200);
 
-/// A single-member store in a directory.
-#[derive(Debug)]
+/// A member of the store, in this process.
+#[derive(Debug, Clone)]
 pub struct Embedded(Store);
 
 impl Embedded {
-    /// Opens the store in `directory`, or creates it.
+    /// Returns the settings of a store that holds Kubernetes objects in `directory`.
+    pub fn config(directory: &Path) -> StoreConfig {
+        StoreConfig {
+            history_bytes: HISTORY_BYTES,
+            max_request_bytes: REQUEST_BYTES,
+            election: ELECTION_TIMEOUT,
+            ..StoreConfig::new(directory)
+        }
+    }
+
+    /// Opens the single-member store in `directory`, or creates it.
     pub async fn open(directory: &Path) -> Result<Self> {
-        let mut config = StoreConfig::new(directory);
-        config.history_bytes = HISTORY_BYTES;
-        config.max_request_bytes = REQUEST_BYTES;
-        let store = Store::open(config).map_err(StorageError::unavailable)?;
+        let store = Store::open(Self::config(directory)).map_err(StorageError::unavailable)?;
         store.wait_ready().await.map_err(convert)?;
         Ok(Self(store))
     }
 
+    /// Uses a member that was opened with [`Self::config`].
+    pub fn new(store: Store) -> Self {
+        Self(store)
+    }
+
     async fn propose(&self, request: Request) -> Result<Response> {
-        let applied = self.0.propose(Command::internal(request)).await.map_err(convert)?;
-        applied.outcome.result.map_err(convert)
+        let term = self.0.term();
+        let applied = tokio::select! {
+            biased;
+            applied = self.0.propose(Command::internal(request)) => applied,
+            () = self.superseded(term) => Err(StoreError::TimeoutLeaderFail),
+        };
+        applied.map_err(convert)?.outcome.result.map_err(convert)
+    }
+
+    /// Pends until a leader of a later term has had time to commit what it inherited. A proposal
+    /// that is still open then was lost with the old leader, and need not wait for its timeout.
+    async fn superseded(&self, term: u64) {
+        while self.0.term() == term || self.0.barrier().await.is_err() {
+            tokio::time::sleep(TERM_POLL).await;
+        }
+        tokio::time::sleep(TERM_POLL).await;
     }
 }
 

@@ -35,7 +35,7 @@ pub use embedded::Embedded;
 pub use history::{History, Version};
 pub use isopod_etcd_client::{Options as RemoteOptions, TlsOptions as RemoteTls};
 pub use object::{Key, Object};
-pub use record::EncryptionKey;
+pub use record::{EncryptionKey, write_time_s};
 pub use remote::Remote;
 pub use storage::{Storage, Write};
 

@@ -89,6 +89,12 @@ impl Record {
     }
 }
 
+/// Returns the time at which a stored value was written. It needs no key.
+pub fn write_time_s(value: &[u8]) -> Option<i64> {
+    let [VERSION, _encoding, rest @ ..] = value.strip_prefix(MAGIC)? else { return None };
+    Some(i64::from_be_bytes(*rest.first_chunk()?))
+}
+
 fn decrypt(cipher: &EncryptionKey, key: &[u8], sealed: &[u8]) -> Option<Bytes> {
     let (nonce, sealed) = sealed.split_first_chunk()?;
     let mut buffer = sealed.to_vec();

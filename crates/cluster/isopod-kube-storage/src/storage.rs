@@ -71,6 +71,11 @@ impl Storage {
         Ok(storage)
     }
 
+    /// Returns the backend, for keys that are not objects and for snapshots.
+    pub fn backend(&self) -> &dyn Backend {
+        self.mirror.backend.as_ref()
+    }
+
     /// Returns the cache's revision.
     pub fn revision(&self) -> Revision {
         *self.mirror.cache.revision.borrow()

@@ -4,8 +4,9 @@ use crate::describe::Description;
 use crate::error::CertificateError;
 use isopod_base::times::Timestamp;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+    SanType,
 };
 use std::fs::File;
 use std::io::Read;
@@ -15,6 +16,8 @@ use time::{Duration, OffsetDateTime};
 
 /// How far back validity reaches, for clocks that are late.
 const CLOCK_SKEW: Duration = Duration::hours(1);
+
+const DAY_SECONDS: u64 = 24 * 3600;
 
 /// How much of a file is read.
 const LIMIT_BYTES: u64 = 1 << 20;
@@ -41,6 +44,53 @@ pub struct Request {
     pub days: u32,
 }
 
+/// The contents of a certificate, in more detail than a [`Request`].
+#[derive(Debug, Clone)]
+pub struct Profile {
+    /// The subject's common name.
+    pub name: String,
+    /// The subject's organization, which Kubernetes reads as a group.
+    pub organization: Option<String>,
+    /// The extended key usages.
+    pub purposes: Vec<Purpose>,
+    /// Host names and IP addresses.
+    pub names: Vec<String>,
+    /// The time until it expires; never later than the authority.
+    pub lifetime: std::time::Duration,
+}
+
+impl Profile {
+    fn of(request: &Request, organization: Option<&str>) -> Self {
+        Self {
+            name: request.name.clone(),
+            organization: organization.map(str::to_owned),
+            purposes: vec![request.purpose],
+            names: request.names.clone(),
+            lifetime: days(request.days),
+        }
+    }
+}
+
+/// A new key, and the request that another machine signs for it.
+#[derive(Debug)]
+pub struct SigningRequest {
+    /// The PKCS #10 request, in PEM. It has no subject: the signer chooses that.
+    pub request: String,
+    /// The private key (PKCS #8), in PEM.
+    pub key: String,
+}
+
+impl SigningRequest {
+    /// Generates the key.
+    pub fn generate() -> Result<Self, CertificateError> {
+        let key = new_key()?;
+        let request = CertificateParams::default().serialize_request(&key);
+        let request = request.and_then(|request| request.pem());
+        let request = request.map_err(CertificateError::make("make a signing request"))?;
+        Ok(Self { request, key: key.serialize_pem() })
+    }
+}
+
 /// A certificate and its key, both in PEM.
 #[derive(Debug)]
 pub struct Issued {
@@ -62,7 +112,7 @@ impl Authority {
     /// A new authority.
     pub fn create(name: &str, now: Timestamp, days: u32) -> Result<Self, CertificateError> {
         let key = new_key()?;
-        let mut params = params(name, now, days)?;
+        let mut params = params(name, now, self::days(days))?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let until = timestamp(params.not_after);
@@ -105,9 +155,7 @@ impl Authority {
 
     /// Signs a certificate with a new key.
     pub fn issue(&self, request: &Request, now: Timestamp) -> Result<Issued, CertificateError> {
-        let key = new_key()?;
-        let certificate = self.sign(request, None, &key, now)?;
-        Ok(Issued { certificate, key: key.serialize_pem() })
+        self.issue_profile(&Profile::of(request, None), now)
     }
 
     /// Like [`Self::issue`], with an organization in the subject. Kubernetes reads it as a group.
@@ -117,9 +165,30 @@ impl Authority {
         organization: &str,
         now: Timestamp,
     ) -> Result<Issued, CertificateError> {
+        self.issue_profile(&Profile::of(request, Some(organization)), now)
+    }
+
+    /// Signs a certificate of a profile, with a new key.
+    pub fn issue_profile(
+        &self,
+        profile: &Profile,
+        now: Timestamp,
+    ) -> Result<Issued, CertificateError> {
         let key = new_key()?;
-        let certificate = self.sign(request, Some(organization), &key, now)?;
-        Ok(Issued { certificate, key: key.serialize_pem() })
+        Ok(Issued { certificate: self.sign(profile, &key, now)?, key: key.serialize_pem() })
+    }
+
+    /// Signs a certificate, in PEM, for the key of a PKCS #10 request. The request's own subject
+    /// and extensions are ignored.
+    pub fn certify(
+        &self,
+        profile: &Profile,
+        request: &str,
+        now: Timestamp,
+    ) -> Result<String, CertificateError> {
+        let request = CertificateSigningRequestParams::from_pem(request)
+            .map_err(CertificateError::make("read the signing request"))?;
+        self.sign(profile, &request.public_key, now)
     }
 
     /// Signs a certificate, in PEM, for a key that there is.
@@ -130,31 +199,31 @@ impl Authority {
         now: Timestamp,
     ) -> Result<String, CertificateError> {
         let key = read_key(key_path)?;
-        self.sign(request, None, &key, now)
+        self.sign(&Profile::of(request, None), &key, now)
     }
 
     fn sign(
         &self,
-        request: &Request,
-        organization: Option<&str>,
-        key: &KeyPair,
+        profile: &Profile,
+        key: &impl PublicKeyData,
         now: Timestamp,
     ) -> Result<String, CertificateError> {
         if self.until <= now {
             return Err(CertificateError::Expired { until: self.until.rfc3339() });
         }
-        let mut params = params(&request.name, now, request.days)?;
-        if let Some(organization) = organization {
-            params.distinguished_name.push(DnType::OrganizationName, organization);
+        let mut params = params(&profile.name, now, profile.lifetime)?;
+        if let Some(organization) = &profile.organization {
+            params.distinguished_name.push(DnType::OrganizationName, organization.as_str());
         }
         params.not_after = params.not_after.min(date(self.until)?);
         params.subject_alt_names =
-            request.names.iter().map(|name| alternative(name)).collect::<Result<_, _>>()?;
+            profile.names.iter().map(|name| alternative(name)).collect::<Result<_, _>>()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![match request.purpose {
+        let usage = |purpose: &Purpose| match purpose {
             Purpose::Server => ExtendedKeyUsagePurpose::ServerAuth,
             Purpose::Client => ExtendedKeyUsagePurpose::ClientAuth,
-        }];
+        };
+        params.extended_key_usages = profile.purposes.iter().map(usage).collect();
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(key, &self.issuer);
         Ok(certificate.map_err(CertificateError::make("sign the certificate"))?.pem())
@@ -180,12 +249,22 @@ fn new_key() -> Result<KeyPair, CertificateError> {
     KeyPair::generate().map_err(CertificateError::make("make a key"))
 }
 
-fn params(name: &str, now: Timestamp, days: u32) -> Result<CertificateParams, CertificateError> {
+fn days(count: u32) -> std::time::Duration {
+    std::time::Duration::from_secs(u64::from(count) * DAY_SECONDS)
+}
+
+fn params(
+    name: &str,
+    now: Timestamp,
+    lifetime: std::time::Duration,
+) -> Result<CertificateParams, CertificateError> {
     let mut params = CertificateParams::default();
     let now = date(now)?;
     params.not_before = now - CLOCK_SKEW;
-    params.not_after = now
-        .checked_add(Duration::days(days.into()))
+    let days = u32::try_from(lifetime.as_secs() / DAY_SECONDS).unwrap_or(u32::MAX);
+    params.not_after = Duration::try_from(lifetime)
+        .ok()
+        .and_then(|lifetime| now.checked_add(lifetime))
         .filter(|end| end.year() <= 9999)
         .ok_or(CertificateError::Calendar { days })?;
     params.distinguished_name = DistinguishedName::new();

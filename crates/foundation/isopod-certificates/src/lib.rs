@@ -24,6 +24,6 @@ mod authority;
 mod describe;
 mod error;
 
-pub use authority::{Authority, Issued, Purpose, Request};
+pub use authority::{Authority, Issued, Profile, Purpose, Request, SigningRequest};
 pub use describe::Description;
 pub use error::CertificateError;

@@ -1,6 +1,7 @@
 //! Create.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use isopod_base::id::random_bytes;
 use isopod_kube_storage::Object;
@@ -16,7 +17,8 @@ const SYSTEM_METADATA: [&str; 5] =
     ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
 /// The longest prefix of a generated name, which leaves five of a DNS label's 63 characters.
 const PREFIX_LENGTH_MAX: usize = 58;
-const ATTEMPTS_MAX: usize = 8;
+/// Any other server's write of a Service makes an allocation start again.
+const ATTEMPTS_MAX: u64 = 64;
 
 impl Server {
     /// Creates a decoded and defaulted object.
@@ -46,7 +48,7 @@ impl Server {
         let generates_name =
             text(&object, "name").is_empty() && !text(&object, "generateName").is_empty();
         let mut name = text(&object, "name").to_owned();
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 0..ATTEMPTS_MAX {
             let mut candidate = object.clone();
             if generates_name {
                 name = generate_name(text(&object, "generateName"));
@@ -72,6 +74,9 @@ impl Server {
                 }
                 return Err(error);
             }
+            // Random pauses keep servers from colliding again.
+            let pause_ms = u64::from(random_bytes::<1>()[0]) % (attempt + 1);
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }
         Err(ApiError::conflict(
             &call.served.group,

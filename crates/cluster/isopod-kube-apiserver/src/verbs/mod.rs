@@ -61,6 +61,8 @@ impl Server {
                 encoder.value(201, &self.bind(&call, call.decode(input)?).await?)
             }
             ("create", "") if is_stored => {
+                // Admission must see a namespace or a quota that another server has just stored.
+                self.storage.sync().await?;
                 encoder.object(201, &*self.create(&call, call.decode(input)?).await?)
             }
             ("create", _) => encoder.value(201, &self.review(&call, call.decode(input)?).await?),

@@ -1,16 +1,39 @@
 //! The commands of `isopod cluster` that operate a whole cluster.
 
+mod restore;
+pub(crate) mod service;
 mod simulate;
+mod snapshot;
+mod status;
+mod upgrade;
 
+use std::ffi::OsString;
+use std::io::Write;
 use std::path::Path;
 
-use anyhow::Result;
-use isopod_command::{Flag, Parsed, text};
+use anyhow::{Result, bail};
+use isopod_command::output::{sanitize, stdout};
+use isopod_command::{Flag, Group, Parsed, text};
+use isopod_daemon::log;
 use isopod_kube_client::{Client, Config};
+use isopod_kube_operations::status::Members;
 
 use crate::Action;
 
-pub(crate) static COMMANDS: &[&Action] = &[&simulate::COMMAND];
+pub(crate) static COMMANDS: &[&Action] = &[
+    &restore::RECOVER,
+    &restore::RESTORE,
+    &simulate::COMMAND,
+    &snapshot::DELETE,
+    &snapshot::LIST,
+    &snapshot::SAVE,
+    &status::REMOVE,
+    &status::STATUS,
+    &upgrade::COMMAND,
+];
+
+pub(crate) const SNAPSHOT_GROUP: Group =
+    Group { name: "snapshot", summary: "Save, list and delete snapshots of the cluster" };
 
 const CONNECTION_FLAGS: &[Flag] = &[
     text("context", ' ', "Context of the kubeconfig to use"),
@@ -21,9 +44,40 @@ const CONNECTION_FLAGS: &[Flag] = &[
     ),
 ];
 
+const OUTPUT_FLAGS: &[Flag] = &[text("output", 'o', "Output format: text or json").default("text")];
+
+/// Runs the internal command that supervises the trial of a new binary during an upgrade.
+pub fn upgrade_trial_main(arguments: Vec<OsString>) -> i32 {
+    log::to_stderr(log::LevelFilter::INFO, true);
+    let trial = isopod_kube_operations::upgrade::run_trial(arguments.get(1..).unwrap_or_default());
+    block_on(async { Ok(trial.await?) }).map_or_else(|error| crate::report(&error, 1), |()| 0)
+}
+
 fn connect(flags: &Parsed) -> Result<Client> {
     let config = Config::load(flags.get("kubeconfig").map(Path::new), flags.get("context"))?;
     Ok(Client::new(&config, "isopod-cluster")?)
+}
+
+async fn members(client: &Client) -> Result<Members> {
+    match Members::fetch(client).await {
+        Err(error) if error.is_not_found() => {
+            bail!("{} is not an isopod server, or its version is too old", client.server())
+        }
+        members => Ok(members?),
+    }
+}
+
+fn wants_json(flags: &Parsed) -> Result<bool> {
+    match flags.get("output") {
+        None | Some("text") => Ok(false),
+        Some("json") => Ok(true),
+        Some(_) => bail!("--output must be text or json"),
+    }
+}
+
+/// Prints a line, which may hold text from other machines.
+fn say(line: &str) -> Result<()> {
+    Ok(writeln!(stdout(), "{}", sanitize(line))?)
 }
 
 fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {

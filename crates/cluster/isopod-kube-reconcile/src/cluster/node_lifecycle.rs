@@ -14,6 +14,9 @@ pub(crate) const NODE_LIFECYCLE: Controller =
 const LEASE_NAMESPACE: &str = "kube-node-lease";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+/// Kubernetes' default of `--unhealthy-zone-threshold`.
+const OUTAGE_PERCENT: usize = 55;
+const OUTAGE_CHECK_MS: i64 = 10_000;
 
 /// The taint that each true condition causes.
 const PRESSURES: [(&str, &str); 4] = [
@@ -61,8 +64,12 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Value) {
         plan.wake(plan.now + plan.settings.node_grace_period_ms);
     }
     let has_ready_peer = plan.cache.all("Node").any(|other| other.is_condition_true("Ready"));
+    let is_spared = !node.is_condition_true("Ready") && !is_evicting(node) && is_outage(plan.cache);
+    if is_spared {
+        plan.wake(plan.now + OUTAGE_CHECK_MS);
+    }
     let now = plan.now;
-    plan.update(node, |new| set_taints(new, node, has_ready_peer, now));
+    plan.update(node, |new| set_taints(new, node, has_ready_peer && !is_spared, now));
     if ready["status"] == "Unknown" {
         for pod in plan.cache.pods_on(node.name()).into_iter().filter(|pod| pods::is_ready(pod)) {
             let mut status = pod["status"].clone();
@@ -70,6 +77,25 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Value) {
             plan.set_status(pod, status);
         }
     }
+}
+
+fn is_evicting(node: &Value) -> bool {
+    let is_own = |taint: &Value| [NOT_READY, UNREACHABLE].contains(&taint["key"].text());
+    node["spec"]["taints"]
+        .items()
+        .iter()
+        .any(|taint| is_own(taint) && taint["effect"] == "NoExecute")
+}
+
+/// Returns whether so many nodes are down that the network is the likelier cause. Their pods are
+/// probably still serving then, and the other nodes could not take them all.
+fn is_outage(cache: &Cache) -> bool {
+    let (mut all, mut down) = (0, 0);
+    for node in cache.all("Node") {
+        all += 1;
+        down += usize::from(!node.is_condition_true("Ready"));
+    }
+    down > 2 && down * 100 >= all * OUTAGE_PERCENT
 }
 
 fn mark_unknown(plan: &mut Plan<'_>, node: &Value) {
@@ -94,14 +120,14 @@ fn mark_unknown(plan: &mut Plan<'_>, node: &Value) {
         .report("NodeNotReady", format!("Node {} status is now: NodeNotReady", node.name()));
 }
 
-fn set_taints(new: &mut Value, node: &Value, has_ready_peer: bool, now: i64) {
+fn set_taints(new: &mut Value, node: &Value, may_evict: bool, now: i64) {
     let ready = node.condition_or_null("Ready")["status"].text();
     let (is_not_ready, is_unreachable) = (ready == "False", ready == "Unknown");
     let mut taints = vec![
         (UNREACHABLE, "NoSchedule", is_unreachable),
         // When no node is ready, the fault is likely here, and evicted pods have nowhere to go.
-        (NOT_READY, "NoExecute", is_not_ready && has_ready_peer),
-        (UNREACHABLE, "NoExecute", is_unreachable && has_ready_peer),
+        (NOT_READY, "NoExecute", is_not_ready && may_evict),
+        (UNREACHABLE, "NoExecute", is_unreachable && may_evict),
         ("node.kubernetes.io/unschedulable", "NoSchedule", node["spec"]["unschedulable"] == true),
     ];
     // A node that has not reported yet keeps the taint that admission gave it.

@@ -9,5 +9,5 @@ pub(crate) mod job;
 pub(crate) mod reload;
 pub(crate) mod replica_set;
 mod revisions;
-mod schedule;
+pub(crate) mod schedule;
 pub(crate) mod stateful_set;

@@ -91,6 +91,12 @@ impl Schedule {
     }
 }
 
+/// Returns the first time after `now` that a cron expression names in UTC. Returns `None` if the
+/// expression is invalid or names none. Times are seconds since the Unix epoch.
+pub fn next_time(expression: &str, now: i64) -> Option<i64> {
+    Schedule::parse(expression, Tz::UTC)?.around(now, now).1
+}
+
 fn field(text: &str, least: u32, most: u32, names: &str) -> Option<u64> {
     let number = |word: &str| {
         let named =

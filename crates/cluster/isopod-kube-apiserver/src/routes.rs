@@ -1,0 +1,82 @@
+//! The routes that the program around this server adds under `/v1-isopod/`.
+
+use std::net::IpAddr;
+use std::sync::{Arc, PoisonError};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Full};
+use isopod_kube_auth::User;
+
+use crate::encode::Response;
+use crate::{ApiError, Result, Server};
+
+/// The prefix of all added routes.
+pub const ROUTES_PATH: &str = "/v1-isopod/";
+
+/// The answer of a route.
+pub type RouteResult = std::result::Result<http::Response<Bytes>, ApiError>;
+
+/// A request for an added route.
+#[derive(Debug)]
+pub struct RouteRequest {
+    /// The method.
+    pub method: http::Method,
+    /// The decoded path after [`ROUTES_PATH`].
+    pub path: String,
+    /// The query, still encoded.
+    pub query: String,
+    /// The body, of at most 3 MiB.
+    pub body: Bytes,
+    /// The caller.
+    pub user: User,
+    /// The address that the connection came from.
+    pub peer: IpAddr,
+}
+
+/// A set of routes. Their requests are authorized as non-resource URLs, and have 60 seconds.
+pub trait Routes: Send + Sync {
+    /// Returns whether a path skips authorization, because [`Self::respond`] checks the caller.
+    /// A caller without valid credentials then arrives as `system:anonymous`.
+    fn checks_caller(&self, _path: &str) -> bool {
+        false
+    }
+
+    /// Answers a request, or returns `None` if the route is not one of this set.
+    fn respond<'a>(
+        &'a self,
+        server: &'a Server,
+        request: &'a RouteRequest,
+    ) -> BoxFuture<'a, Option<RouteResult>>;
+}
+
+impl Server {
+    /// Serves further routes.
+    pub fn add_routes(&self, routes: Arc<dyn Routes>) {
+        self.routes.write().unwrap_or_else(PoisonError::into_inner).push(routes);
+    }
+
+    fn added_routes(&self) -> Vec<Arc<dyn Routes>> {
+        self.routes.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the routes that check the callers of a path themselves.
+    pub(crate) fn open_routes(&self, path: &str) -> Option<Arc<dyn Routes>> {
+        let path = path.strip_prefix(ROUTES_PATH)?;
+        self.added_routes().into_iter().find(|routes| routes.checks_caller(path))
+    }
+
+    /// Answers with `open` alone if the request skipped authorization, or else with any set.
+    pub(crate) async fn route_added(
+        &self,
+        open: Option<Arc<dyn Routes>>,
+        request: &RouteRequest,
+    ) -> Result<Response> {
+        for routes in open.map_or_else(|| self.added_routes(), |routes| vec![routes]) {
+            if let Some(result) = routes.respond(self, request).await {
+                return Ok(result?.map(|body| Full::new(body).boxed_unsync()));
+            }
+        }
+        Err(ApiError::no_route())
+    }
+}

@@ -1,0 +1,207 @@
+//! The list of a cluster's servers, and the endpoints of the Service `kubernetes`.
+//!
+//! Each server has a Lease in `kube-system`. A server that sees another's Lease stand still clears
+//! its holder. The endpoints follow from the stored Leases alone, so all servers agree on them
+//! whatever their clocks say.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use isopod_base::times::Timestamp;
+use isopod_kube_schema::format_micro_time;
+use isopod_kube_storage::{Object, Revision, StorageError, Write};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use crate::access::string;
+use crate::verbs::Change;
+use crate::{ApiError, Result, Server};
+
+const NAMESPACE: &str = "kube-system";
+const NAME_LABEL: &str = "isopod.io/server";
+const URL_ANNOTATION: &str = "isopod.io/url";
+const LEASE_DURATION: Duration = Duration::from_secs(10);
+const RENEW_INTERVAL: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The revision of each Lease, and when this server first saw it.
+type Observations = HashMap<String, (Revision, Instant)>;
+
+impl Server {
+    /// Returns the URLs of all servers, sorted, now and whenever they change. It includes servers
+    /// that are down.
+    pub fn server_urls(&self) -> watch::Receiver<Vec<String>> {
+        self.urls.subscribe()
+    }
+
+    /// Returns whether a server of this name is running.
+    pub fn is_server_up(&self, name: &str) -> bool {
+        self.server_leases().iter().any(|lease| holder(lease) == name)
+    }
+
+    /// Enters this server in the list.
+    pub(crate) async fn register(&self) -> Result<()> {
+        if let Some(name) = &self.config.server_name {
+            self.renew_lease(name).await?;
+        }
+        self.publish_servers().await;
+        Ok(())
+    }
+
+    /// Takes this server out of the endpoints, unless it is the only one in them.
+    pub(crate) async fn deregister(&self) {
+        let Some(name) = &self.config.server_name else { return };
+        let release = async {
+            let leases = self.server_leases();
+            let own = leases.iter().find(|lease| holder(lease) == name);
+            if let Some(own) = own.filter(|_| has_other_holder(&leases, name)) {
+                self.clear_holder(own).await.ok();
+                self.publish_servers().await;
+            }
+        };
+        tokio::time::timeout(RELEASE_TIMEOUT, release).await.ok();
+    }
+
+    /// Keeps the Lease and the endpoints current until the server stops.
+    pub(crate) async fn follow_servers(self: Arc<Self>) {
+        let Some(name) = &self.config.server_name else { return };
+        let (mut seen, mut renewed) = (Observations::new(), Instant::now());
+        while self.pause(POLL_INTERVAL).await {
+            let leases = self.server_leases();
+            // A sole server has nobody to prove its life to, and so stays idle.
+            let is_due = has_other_holder(&leases, name) && renewed.elapsed() >= RENEW_INTERVAL;
+            let mut result = Ok(());
+            if is_due || leases.iter().all(|lease| holder(lease) != name) {
+                result = self.renew_lease(name).await;
+                renewed = Instant::now();
+            }
+            match result.and(self.expire_leases(name, &mut seen).await) {
+                Ok(()) => self.publish_servers().await,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot update the list of servers");
+                    // The others could not renew either.
+                    seen.clear();
+                }
+            }
+        }
+    }
+
+    fn server_leases(&self) -> Vec<Arc<Object>> {
+        let mut leases = self.storage.all(&self.registry.builtin("Lease").collection, NAMESPACE);
+        leases.retain(|lease| lease.label(NAME_LABEL).is_some());
+        leases
+    }
+
+    async fn renew_lease(&self, name: &str) -> Result<()> {
+        let now = Timestamp::now();
+        let now = format_micro_time(now.seconds(), now.nanos().rem_euclid(1_000_000_000) as u32);
+        let address = SocketAddr::new(self.config.advertise_address, self.config.port);
+        let mut lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+            "metadata": {"name": format!("isopod-server-{name}"), "namespace": NAMESPACE,
+                // A label's value is shorter than a host name may be.
+                "labels": {NAME_LABEL: format!("{name:.63}").trim_end_matches(['.', '-'])},
+                "annotations": {URL_ANNOTATION: format!("https://{address}"),
+                    "isopod.io/version": env!("CARGO_PKG_VERSION")}},
+            "spec": {"holderIdentity": name, "leaseDurationSeconds": LEASE_DURATION.as_secs(),
+                "renewTime": now}});
+        let call = self.call_for(&lease);
+        if let Some(stored) = self.storage.get(&call.key()) {
+            lease["metadata"]["resourceVersion"] = stored.revision.to_string().into();
+        }
+        call.canonicalize(&mut lease).map_err(ApiError::internal)?;
+        match self.update(&call, &Change::Replace(lease)).await {
+            Err(error) if error.code != 409 => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn expire_leases(&self, own_name: &str, seen: &mut Observations) -> Result<()> {
+        let mut leases = self.server_leases();
+        leases.retain(|lease| !["", own_name].contains(&holder(lease)));
+        seen.retain(|name, (revision, _)| {
+            leases.iter().any(|lease| lease.name() == name && lease.revision == *revision)
+        });
+        for lease in leases {
+            let first = seen.entry(lease.name().into()).or_insert((lease.revision, Instant::now()));
+            if first.1.elapsed() >= LEASE_DURATION {
+                self.clear_holder(&lease).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn clear_holder(&self, stored: &Object) -> Result<()> {
+        let (mut lease, key) =
+            (stored.parse(), self.registry.builtin("Lease").key(NAMESPACE, stored.name()));
+        lease["spec"]["holderIdentity"] = "".into();
+        match self.storage.put(Write::new(&key, stored.revision, "system:apiserver"), &lease).await
+        {
+            Ok(_) | Err(StorageError::Conflict) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn publish_servers(&self) {
+        let leases = self.server_leases();
+        let mut urls: Vec<_> = leases.iter().map(|lease| url(lease).to_owned()).collect();
+        urls.sort();
+        urls.dedup();
+        self.urls.send_if_modified(|known| std::mem::replace(known, urls.clone()) != urls);
+
+        let live = leases.iter().filter(|lease| !holder(lease).is_empty());
+        let live = live.filter_map(|lease| url(lease).strip_prefix("https://")?.parse().ok());
+        let addresses = match self.config.server_name {
+            Some(_) => live.collect(),
+            None => vec![SocketAddr::new(self.config.advertise_address, self.config.port)],
+        };
+        for mut object in endpoints(addresses) {
+            let call = self.call_for(&object);
+            let is_current = call.canonicalize(&mut object).is_ok()
+                && self.storage.get(&call.key()).is_some_and(|stored| {
+                    let fields = ["subsets", "endpoints", "ports"];
+                    fields.iter().all(|field| stored.value()[field] == object[field])
+                });
+            if !is_current {
+                self.replace(object).await.ok();
+            }
+        }
+    }
+}
+
+fn holder(lease: &Object) -> &str {
+    string(&lease.value()["spec"]["holderIdentity"])
+}
+
+fn url(lease: &Object) -> &str {
+    string(&lease.value()["metadata"]["annotations"][URL_ANNOTATION])
+}
+
+fn has_other_holder(leases: &[Arc<Object>], own_name: &str) -> bool {
+    leases.iter().any(|lease| !["", own_name].contains(&holder(lease)))
+}
+
+/// Returns the Endpoints and the EndpointSlice. A slice has one port and one IP family, so servers
+/// that differ from the first in those are left out, as are loopback addresses, which are invalid.
+fn endpoints(mut addresses: Vec<SocketAddr>) -> Vec<Value> {
+    addresses.retain(|address| !address.ip().is_loopback());
+    addresses.sort();
+    addresses.dedup();
+    let Some(&first) = addresses.first() else { return Vec::new() };
+    addresses.retain(|other| other.port() == first.port() && other.is_ipv6() == first.is_ipv6());
+    let ips = || addresses.iter().map(|address| address.ip().to_string());
+    let ports = json!([{"name": "https", "port": first.port()}]);
+    let metadata = |label: &str, value: &str| json!({"name": "kubernetes", "namespace": "default", "labels": {label: value}});
+    let ready = |ip| json!({"addresses": [ip], "conditions": {"ready": true}});
+    vec![
+        json!({"apiVersion": "v1", "kind": "Endpoints",
+            "metadata": metadata("endpointslice.kubernetes.io/skip-mirror", "true"),
+            "subsets": [{"addresses": Value::from_iter(ips().map(|ip| json!({"ip": ip}))), "ports": ports}]}),
+        json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+            "metadata": metadata("kubernetes.io/service-name", "kubernetes"),
+            "addressType": if first.is_ipv6() { "IPv6" } else { "IPv4" }, "ports": ports,
+            "endpoints": Value::from_iter(ips().map(ready))}),
+    ]
+}

@@ -1,0 +1,128 @@
+//! The certificates and kubeconfigs of a running server, and their renewal.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Error, Result, ensure};
+use isopod_base::times::Timestamp;
+use isopod_command::Parsed;
+use isopod_kube_apiserver::{Config, Server, Tls};
+use isopod_kube_join::{Enrollment, EnrollmentOptions, Member};
+
+use crate::access_flags::{AccessFlags, PROXY_NAME};
+use crate::children::{self, Parent};
+use crate::kubeconfig::Access;
+use crate::membership::Membership;
+use crate::pki::{MASTERS, Pki};
+use crate::supervisor::Child;
+use crate::{component, join, machine, process};
+
+/// The kubeconfig of the server's supervisor, in its directory.
+pub(crate) const OWN_KUBECONFIG: &str = "cred/supervisor.kubeconfig";
+pub(crate) const FOREIGN_DATASTORE: &str = "the datastore belongs to a cluster with another CA; join that cluster with --server and --token";
+const RETRY_S: i64 = 5;
+
+pub(crate) struct Credentials<'a> {
+    pub(crate) flags: &'a Parsed,
+    pub(crate) membership: &'a Membership<'a>,
+    pub(crate) pki: Pki,
+    /// The names in the serving certificate.
+    pub(crate) names: Vec<String>,
+    /// The server's URL on its own machine.
+    pub(crate) url: String,
+    /// The administrator's kubeconfig, and its permissions.
+    pub(crate) kubeconfig: PathBuf,
+    pub(crate) mode: u32,
+    /// Whether the store is the embedded one.
+    pub(crate) has_member: bool,
+}
+
+impl Credentials<'_> {
+    /// Issues the API server's certificates, and enters them and the keys in its settings.
+    pub(crate) fn configure(&self, config: &mut Config) -> Result<Tls> {
+        let pki = &self.pki;
+        self.issue_own()?;
+        config.client_ca = pki.ca.certificate().to_owned();
+        config.service_account_signing_key = Some(pki.service_account_key()?);
+        AccessFlags::for_server(self.flags, pki)?.apply(config)?;
+        let (certificate, key) = (pki.path("apiserver.crt"), pki.path("apiserver.key"));
+        Ok(Tls::from_files(&certificate, &key, Some(&pki.path("ca.crt")))?)
+    }
+
+    /// Publishes the tokens, and adds the routes by which machines join.
+    pub(crate) async fn accept_joins(
+        &self,
+        server: &Server,
+        member: Option<Arc<Member>>,
+    ) -> Result<()> {
+        let data = self.membership.data;
+        let enrollment = Enrollment::new(EnrollmentOptions {
+            directory: data.join("server"),
+            member,
+            settings: join::settings(self.flags, crate::server::FLAGS)?,
+            serving_names: self.names.clone(),
+            lifetime: self.pki.lifetime,
+        })?;
+        ensure!(self.has_member || enrollment.claim_datastore(server).await?, FOREIGN_DATASTORE);
+        self.membership.publish_tokens(&enrollment, server, self.pki.ca.certificate()).await?;
+        if children::has_node(self.flags) {
+            let (name, password) = (component::node_name(self.flags)?, join::node_password(data)?);
+            process::patiently(async || enrollment.claim_own_name(server, &name, &password).await)
+                .await?;
+        }
+        server.add_routes(Arc::new(enrollment));
+        Ok(())
+    }
+
+    /// Writes all kubeconfigs with new certificates, and returns the children's command lines.
+    pub(crate) fn write_kubeconfigs(&self, servers: &[String]) -> Result<Vec<Child>> {
+        let (pki, data) = (&self.pki, self.membership.data);
+        let servers = if servers.len() > 1 { servers } else { &[] };
+        let servers: Vec<_> = servers.iter().filter(|url| **url != self.url).cloned().collect();
+        let cluster = Access { url: &self.url, servers: &servers, ca: pki.ca.certificate() };
+        let children = Parent { flags: self.flags, pki, data, cluster }.children()?;
+        let own = pki.sign_client("system:isopod-server", MASTERS)?;
+        cluster.write_internal(&data.join("server").join(OWN_KUBECONFIG), &own)?;
+        let admin = pki.issue_client("admin", "system:admin", MASTERS)?;
+        cluster.write(&self.kubeconfig, self.mode, &admin)?;
+        Ok(children)
+    }
+
+    /// Renews all certificates before they expire, and keeps the kubeconfigs' servers current.
+    /// Everything that uses them follows their files. It does not return.
+    pub(crate) async fn maintain(&self, server: &Server) -> Error {
+        let (mut urls, mut renew_at_s) =
+            (server.server_urls(), machine::renewal_time_s(self.pki.lifetime));
+        loop {
+            tokio::select! {
+                Ok(()) = urls.changed() => {}
+                () = machine::sleep_until(renew_at_s) => {}
+            }
+            let servers = urls.borrow_and_update().clone();
+            renew_at_s = match self.renew(&servers) {
+                Ok(()) => machine::renewal_time_s(self.pki.lifetime),
+                Err(error) => {
+                    tracing::error!("cannot renew the certificates; retrying: {error:#}");
+                    Timestamp::now().seconds() + RETRY_S
+                }
+            };
+        }
+    }
+
+    fn renew(&self, servers: &[String]) -> Result<()> {
+        self.issue_own()?;
+        if self.has_member {
+            self.membership.issue_peer_certificate()?;
+        }
+        self.write_kubeconfigs(servers)?;
+        tracing::info!(servers = servers.join(","), "renewed the certificates and kubeconfigs");
+        Ok(())
+    }
+
+    fn issue_own(&self) -> Result<()> {
+        self.pki.issue_server("apiserver", "kube-apiserver", self.names.clone())?;
+        self.pki.issue_client("kubelet-client", "system:apiserver", MASTERS)?;
+        let proxy = Pki::open(&self.pki.path("front-proxy"))?.with_lifetime(self.pki.lifetime);
+        proxy.issue_proxy_client(PROXY_NAME)
+    }
+}

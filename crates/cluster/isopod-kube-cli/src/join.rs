@@ -1,0 +1,119 @@
+//! The flags and files that joining agents and servers have in common.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use isopod_base::files;
+use isopod_command::{Dialect, Flag, Kind, Parsed, Syntax, text};
+use isopod_http::{Scheme, Url};
+use isopod_kube_join::{Settings, Token};
+
+use crate::process::split;
+
+/// The flags that hold for the whole cluster. A joining machine inherits those that it is not given.
+const CLUSTER_FLAGS: &[&str] = &[
+    "certificate-lifetime",
+    "cluster-cidr",
+    "cluster-dns",
+    "cluster-domain",
+    "disable",
+    "disable-kube-proxy",
+    "disable-network-policy",
+    "flannel-backend",
+    "service-cidr",
+    "service-node-port-range",
+];
+
+pub(crate) const FLAGS: &[Flag] = &[
+    text("token", 't', "Token of the cluster ($ISOPOD_TOKEN, $K3S_TOKEN)"),
+    text("token-file", ' ', "File that holds the token ($ISOPOD_TOKEN_FILE, $K3S_TOKEN_FILE)"),
+];
+
+/// Returns the token of the flag `name`, or of `NAME-file`. A machine that has joined can do
+/// without the file.
+pub(crate) fn token(flags: &Parsed, name: &str, has_joined: bool) -> Result<Option<Token>> {
+    if let Some(text) = flags.get(name) {
+        return Ok(Some(text.parse().with_context(|| format!("--{name}"))?));
+    }
+    match flags.get(&format!("{name}-file")).map(Path::new) {
+        Some(path) if !has_joined || path.exists() => read_token(path).map(Some),
+        _ => Ok(None),
+    }
+}
+
+pub(crate) fn read_token(path: &Path) -> Result<Token> {
+    let context = || format!("cannot use the token file {}", path.display());
+    let text = std::fs::read_to_string(path).with_context(context)?;
+    text.trim_start_matches('\u{feff}').parse().with_context(context)
+}
+
+/// Returns the URL of `--server`.
+pub(crate) fn server_url(flags: &Parsed) -> Result<Option<String>> {
+    let Some(text) = flags.get("server").filter(|text| !text.is_empty()) else { return Ok(None) };
+    let url = Url::parse(text).ok().filter(|url| url.scheme() == Scheme::Https);
+    ensure!(url.is_some(), "--server: {text:?} is not a URL such as https://192.0.2.1:6443");
+    Ok(Some(text.trim_end_matches('/').to_owned()))
+}
+
+/// Reads the secret that ties the node's name to this machine, which it creates once.
+pub(crate) fn node_password(data: &Path) -> Result<String> {
+    let path = data.join("node-password");
+    if !path.exists() {
+        files::replace(&path, isopod_base::id::full().as_bytes(), 0o600)?;
+    }
+    let text = std::fs::read_to_string(&path);
+    Ok(text.with_context(|| format!("cannot read {}", path.display()))?.trim().to_owned())
+}
+
+/// Returns the cluster's flags that were given.
+pub(crate) fn given_settings(flags: &Parsed) -> Settings {
+    let given = CLUSTER_FLAGS.iter().filter(|name| flags.given(name));
+    given.map(|name| (name.to_string(), split(flags, name))).collect()
+}
+
+/// Returns all of the cluster's flags, with the defaults of `tables` for those not given.
+pub(crate) fn settings(flags: &Parsed, tables: &[&[Flag]]) -> Result<Settings> {
+    let mut settings = given_settings(flags);
+    let dns = crate::children::cluster_dns(flags)?;
+    settings.insert("cluster-dns".into(), dns.iter().map(ToString::to_string).collect());
+    for flag in tables.iter().copied().flatten().filter(|flag| CLUSTER_FLAGS.contains(&flag.long)) {
+        let default = if matches!(flag.kind, Kind::Bool) { "false" } else { flag.default };
+        let values = Some(default.to_owned()).filter(|default| !default.is_empty());
+        settings.entry(flag.long.into()).or_insert_with(|| values.into_iter().collect());
+    }
+    Ok(settings)
+}
+
+/// Returns the flags, with the cluster's values for those that were not given.
+pub(crate) fn inherit(
+    flags: &Parsed,
+    tables: &[&'static [Flag]],
+    settings: &Settings,
+) -> Result<Parsed> {
+    let mut words = Vec::new();
+    for name in tables.iter().copied().flatten().map(|flag| flag.long) {
+        let is_inherited = !flags.given(name) && CLUSTER_FLAGS.contains(&name);
+        let values =
+            settings.get(name).filter(|_| is_inherited).map_or(flags.list(name), Vec::as_slice);
+        words.extend(values.iter().map(|value| format!("--{name}={value}")));
+    }
+    isopod_command::parse(Syntax::new(Dialect::Pflag), tables, &words, true)
+        .map_err(|problem| anyhow!("this version cannot use the cluster's settings: {problem:?}"))
+}
+
+/// Reads a JSON file of format version 1, if it exists.
+pub(crate) fn read_state<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+    let read = || -> Result<T> {
+        let state: serde_json::Value = serde_json::from_slice(&std::fs::read(path)?)?;
+        ensure!(state["version"] == 1, "it was written by a newer isopod; upgrade this one");
+        Ok(serde_json::from_value(state)?)
+    };
+    path.exists().then(read).transpose().with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Writes a JSON object durably and privately, with its format version.
+pub(crate) fn write_state(path: &Path, state: &impl serde::Serialize) -> Result<()> {
+    let mut state = serde_json::to_value(state)?;
+    state["version"] = 1.into();
+    Ok(files::replace(path, format!("{state:#}\n").as_bytes(), 0o600)?)
+}

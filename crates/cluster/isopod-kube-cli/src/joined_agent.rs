@@ -1,0 +1,280 @@
+//! `isopod agent --server URL --token TOKEN`: joins a cluster, supervises the node's processes, and
+//! keeps their certificates and their list of servers current.
+//!
+//! `agent/credentials.json` holds all that the machine got. The kubeconfigs and certificate files
+//! are derived from it, so a crash never leaves a certificate without its key.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, ensure};
+use isopod_base::times::Timestamp;
+use isopod_certificates::{Issued, SigningRequest};
+use isopod_command::Parsed;
+use isopod_kube_client::{Client, Config};
+use isopod_kube_join::{
+    Cluster, JoinError, Joiner, NodeCertificates, NodeGrant, NodeRequest, Role, Token,
+    wait_for_servers,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::children::{self, NodeProcesses};
+use crate::kubeconfig::Access;
+use crate::machine::{self, Machine};
+use crate::supervisor::{self, Supervisor};
+use crate::{agent, component, join, pki, process};
+
+const CREDENTIALS: &str = "agent/credentials.json";
+const RENEWAL_RETRY_S: i64 = 2;
+
+#[derive(Serialize, Deserialize)]
+struct Credentials {
+    name: String,
+    /// The URL that the machine was given.
+    url: String,
+    ca: String,
+    keys: NodeCertificates,
+    grant: NodeGrant,
+    issued_s: i64,
+}
+
+/// Returns whether the command line means to join. Otherwise `isopod agent` is only the node.
+pub(crate) fn is_selected(flags: &Parsed) -> bool {
+    let has_joined =
+        || process::data_directory(flags).is_ok_and(|it| it.join(CREDENTIALS).exists());
+    let has_token = flags.given("token") || flags.given("token-file");
+    let has_kubeconfig = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+    !flags.given("kubeconfig")
+        && (has_token || has_joined() || flags.given("server") && !has_kubeconfig)
+}
+
+pub(crate) async fn run(flags: &Parsed) -> Result<()> {
+    let data = process::data_directory(flags)?;
+    ensure!(children::has_node(flags) || flags.on("disable-agent"), "a node needs root: use sudo");
+    ensure!(
+        !data.join("server").exists(),
+        "{} is the data directory of a server; use another --data-dir, or delete it to leave that cluster",
+        data.display()
+    );
+    let saved: Option<Credentials> = join::read_state(&data.join(CREDENTIALS))?;
+    let url = join::server_url(flags)?.or(saved.as_ref().map(|saved| saved.url.clone()));
+    let url = url.context("--token needs --server, the URL of a server: https://HOST:6443")?;
+    let token = join::token(flags, "token", saved.is_some())?;
+    ensure!(
+        token.is_some() || saved.is_some(),
+        "--server needs --token: copy server/agent-token from a server's data directory, or run: \
+         isopod cluster token create"
+    );
+    let (name, addresses) = (component::node_name(flags)?, component::node_ips(flags)?);
+    agent::check_flags(flags)?;
+    for directory in ["agent", "agent/cred", "agent/pki"] {
+        pki::create_private_directory(&data.join(directory))?;
+    }
+    let _lock = supervisor::lock_pid_file(&data.join("agent/supervisor.pid"))?;
+    let password = join::node_password(&data)?;
+    let node = Node { data: &data, name, url, token, password, addresses };
+
+    // With valid credentials, pods come back after a reboot even while no server can be reached.
+    let (credentials, renew_at_s) = match saved {
+        Some(saved) if node.can_use(&saved) => (saved, 0),
+        saved => {
+            let joined = node.join(saved).await.context("cannot join the cluster")?;
+            let renew_at_s = joined.renewal_time_s();
+            (joined, renew_at_s)
+        }
+    };
+    node.install(&credentials)?;
+    let flags = &join::inherit(flags, agent::ALL_FLAGS, &credentials.grant.settings)?;
+    let directory = data.join("agent");
+    let processes = NodeProcesses { flags, data: &data, directory: &directory, url: &node.url };
+    let has_node = children::has_node(flags);
+    let children = vec![
+        processes.child("agent", has_node.then(|| processes.agent()).transpose()?),
+        processes.child("kube-network", has_node.then(|| processes.network(true)).transpose()?),
+    ];
+    let config = Config::load(Some(&processes.kubeconfig("node")), None)?;
+    let client = Client::new(&config, "isopod-agent")?;
+    let addresses = node.addresses.clone();
+    let machine =
+        Machine { client: &client, flags, data: &data, role: Role::Agent, store: None, addresses };
+    let work = process::until_signal(async {
+        tokio::select! {
+            error = node.maintain(credentials, renew_at_s, &client) => error,
+            error = machine.run() => error,
+        }
+    })?;
+    let supervisor = Supervisor::start(children);
+    tracing::info!(node = node.name, server = node.url, "joined the cluster");
+    let outcome = work.await;
+    supervisor.stop().await;
+    outcome
+}
+
+impl Credentials {
+    fn renewal_time_s(&self) -> i64 {
+        machine::renewal_time_s(Duration::from_secs(self.grant.lifetime_s))
+    }
+
+    /// Returns the servers to use. Each node prefers another, which spreads the load. The given
+    /// URL stays in the list, because it may be the only one that this machine can reach.
+    fn servers(&self) -> Vec<String> {
+        let is_loopback = |url: &str| {
+            let url = isopod_http::Url::parse(url);
+            url.is_ok_and(|url| url.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
+        };
+        let mut urls = self.grant.servers.clone();
+        urls.retain(|url| !is_loopback(url) || is_loopback(&self.url));
+        let rank =
+            |url: &String| isopod_base::Digest::sha256(format!("{} {url}", self.name).as_bytes());
+        urls.sort_by_cached_key(|url| rank(url).hex().to_owned());
+        if !urls.contains(&self.url) {
+            urls.push(self.url.clone());
+        }
+        urls
+    }
+}
+
+struct Node<'a> {
+    data: &'a Path,
+    name: String,
+    url: String,
+    token: Option<Token>,
+    password: String,
+    addresses: Vec<IpAddr>,
+}
+
+impl Node<'_> {
+    fn can_use(&self, saved: &Credentials) -> bool {
+        let age_s = Timestamp::now().seconds().saturating_sub(saved.issued_s);
+        (&saved.name, &saved.url) == (&self.name, &self.url)
+            && age_s < saved.grant.lifetime_s as i64
+            && self.token.as_ref().is_none_or(|token| token.accepts(&saved.ca))
+    }
+
+    fn joiner(&self, saved: Option<&Credentials>) -> Joiner {
+        let identity = |saved: &Credentials| {
+            (saved.grant.certificates.node.clone().into(), saved.keys.node.clone().into())
+        };
+        Joiner {
+            token: self.token.clone(),
+            known_ca: saved.map(|saved| saved.ca.clone()),
+            identity: saved.map(identity),
+        }
+    }
+
+    /// Generates the keys, and returns them after the request for their certificates.
+    fn request(&self) -> Result<(NodeRequest, NodeCertificates)> {
+        let generate = SigningRequest::generate;
+        let (node, network, kubelet) = (generate()?, generate()?, generate()?);
+        let request = NodeRequest {
+            name: self.name.clone(),
+            password: self.password.clone(),
+            addresses: self.addresses.clone(),
+            requests: NodeCertificates {
+                node: node.request,
+                network: network.request,
+                kubelet: kubelet.request,
+            },
+        };
+        Ok((
+            request,
+            NodeCertificates { node: node.key, network: network.key, kubelet: kubelet.key },
+        ))
+    }
+
+    fn credentials(&self, ca: String, keys: NodeCertificates, grant: NodeGrant) -> Credentials {
+        let (name, url) = (self.name.clone(), self.url.clone());
+        Credentials { name, url, ca, keys, grant, issued_s: Timestamp::now().seconds() }
+    }
+
+    async fn join(&self, saved: Option<Credentials>) -> Result<Credentials> {
+        let known = saved.as_ref().filter(|saved| saved.url == self.url);
+        let urls = known.map_or_else(|| vec![self.url.clone()], Credentials::servers);
+        let (request, keys) = self.request()?;
+        let (cluster, grant) = self.joiner(saved.as_ref()).join_node(&urls, &request).await?;
+        Ok(self.credentials(cluster.ca, keys, grant))
+    }
+
+    async fn renew(&self, old: &Credentials) -> Result<Credentials> {
+        let (request, keys) = self.request()?;
+        let mut failure = JoinError::Unavailable("no server is known".into());
+        for url in old.servers() {
+            match self.joiner(Some(old)).renew(&Cluster { url, ca: old.ca.clone() }, &request).await
+            {
+                Ok(grant) => return Ok(self.credentials(old.ca.clone(), keys, grant)),
+                Err(error @ JoinError::Unavailable(_)) => failure = error,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(failure.into())
+    }
+
+    /// Stores the credentials, and writes the files that the children follow.
+    fn install(&self, credentials: &Credentials) -> Result<()> {
+        join::write_state(&self.data.join(CREDENTIALS), credentials)?;
+        let Credentials { url, ca, keys, grant: NodeGrant { certificates, .. }, .. } = credentials;
+        let pair = |certificate: &str, key: &str| Issued {
+            certificate: certificate.into(),
+            key: key.into(),
+        };
+        let (directory, servers) = (self.data.join("agent"), credentials.servers());
+        let access = Access { url, servers: &servers, ca };
+        access.write_internal(
+            &directory.join("cred/node.kubeconfig"),
+            &pair(&certificates.node, &keys.node),
+        )?;
+        access.write_internal(
+            &directory.join("cred/addons.kubeconfig"),
+            &pair(&certificates.network, &keys.network),
+        )?;
+        isopod_base::files::replace_volatile(&directory.join("pki/ca.crt"), ca.as_bytes(), 0o644)?;
+        pki::write_pair(
+            &directory.join("pki"),
+            "kubelet",
+            &pair(&certificates.kubelet, &keys.kubelet),
+        )
+    }
+
+    async fn maintain(
+        &self,
+        mut credentials: Credentials,
+        mut renew_at_s: i64,
+        client: &Client,
+    ) -> Error {
+        let (settings, mut reported) = (credentials.grant.settings.clone(), String::new());
+        loop {
+            tokio::select! {
+                servers = wait_for_servers(client, &credentials.grant.servers) => {
+                    tracing::info!("the servers are now {}", servers.join(", "));
+                    credentials.grant.servers = servers;
+                }
+                () = machine::sleep_until(renew_at_s) => match self.renew(&credentials).await {
+                    Ok(renewed) => {
+                        tracing::info!("renewed the node's certificates");
+                        (renew_at_s, credentials, reported) = (renewed.renewal_time_s(), renewed, String::new());
+                    }
+                    Err(error) => {
+                        let cause = format!("{error:#}");
+                        if std::mem::replace(&mut reported, cause.clone()) != cause {
+                            tracing::warn!("cannot renew the node's certificates; retrying: {cause}");
+                        }
+                        renew_at_s = Timestamp::now().seconds() + RENEWAL_RETRY_S;
+                        continue;
+                    }
+                },
+            }
+            match self.install(&credentials) {
+                Ok(()) if credentials.grant.settings == settings => {}
+                Ok(()) => {
+                    tracing::info!("the cluster's settings have changed; restarting");
+                    return machine::restart();
+                }
+                Err(error) => {
+                    tracing::error!("cannot store the node's credentials; retrying: {error:#}");
+                    renew_at_s = Timestamp::now().seconds() + RENEWAL_RETRY_S;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The work that the supervisor of every server and joined agent does for its machine.
+
+use std::net::{IpAddr, UdpSocket};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Error, Result};
+use isopod_base::times::Timestamp;
+use isopod_command::Parsed;
+use isopod_kube_client::{Client, Informer, Key, Patch, Query, Resource};
+use isopod_kube_join::Role;
+use isopod_kube_operations::upgrade;
+use serde_json::json;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use crate::component;
+
+const ADDRESS_POLL: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The wall clock is read again this often, because it can jump, and runs on during a suspend.
+const CLOCK_POLL_S: i64 = 60;
+
+/// A machine of the cluster.
+pub(crate) struct Machine<'a> {
+    /// A client of the cluster: the administrator on a server, and the node on an agent.
+    pub(crate) client: &'a Client,
+    pub(crate) flags: &'a Parsed,
+    pub(crate) data: &'a Path,
+    pub(crate) role: Role,
+    /// A server's member of the embedded store.
+    pub(crate) store: Option<&'a isopod_store::Store>,
+    /// The node's addresses when the supervisor started.
+    pub(crate) addresses: Vec<IpAddr>,
+}
+
+impl Machine<'_> {
+    /// Runs until something fails that the supervisor cannot go on without.
+    pub(crate) async fn run(&self) -> Error {
+        tracing::debug!(data = %self.data.display(), role = %self.role, "supervising");
+        tokio::select! {
+            error = follow_address(self.flags, &self.addresses) => error,
+            Err(error) = self.follow_upgrades() => error,
+            Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
+        }
+    }
+
+    async fn follow_upgrades(&self) -> Result<()> {
+        let flags = self.flags;
+        let options = upgrade::MachineOptions {
+            name: component::machine_name(flags)?,
+            directory: self.data.join("upgrade"),
+            has_engine: crate::children::has_node(flags)
+                && !flags.given("container-runtime-endpoint"),
+            store: self.store.cloned(),
+        };
+        upgrade::follow(self.client.clone(), options).await;
+        Ok(())
+    }
+
+    /// Keeps the machine's version and role on its Node.
+    async fn describe_node(&self) -> Result<()> {
+        let key = Key::new("", &component::node_name(self.flags)?);
+        let mut metadata = json!({"labels": {}, "annotations": {
+            "isopod.io/version": env!("CARGO_PKG_VERSION"), "isopod.io/role": self.role}});
+        if self.role == Role::Server {
+            metadata["labels"]["node-role.kubernetes.io/control-plane"] = "true".into();
+        }
+        let nodes = Informer::start(self.client, &Resource::NODES, Query::named(&key));
+        let changed = Arc::new(Notify::new());
+        let notifier = Arc::clone(&changed);
+        nodes.on_change(move |_| notifier.notify_one());
+        loop {
+            let is_stale = nodes.get(&key).is_some_and(|node| {
+                ["labels", "annotations"].iter().any(|part| {
+                    let mut wanted = metadata[part].as_object().into_iter().flatten();
+                    wanted.any(|(name, value)| node["metadata"][part][name] != *value)
+                })
+            });
+            if !is_stale {
+                changed.notified().await;
+                continue;
+            }
+            let (path, patch) = (Resource::NODES.path(&key), json!({"metadata": metadata}));
+            if let Err(error) = self.client.patch(&path, Patch::Merge, &patch).await {
+                tracing::debug!(%error, "cannot annotate the node");
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// Restarts the supervisor once the machine has lost its address and has another.
+pub(crate) async fn follow_address(flags: &Parsed, addresses: &[IpAddr]) -> Error {
+    // Binding is a cheap test of whether the machine still has an address.
+    let is_usable = |ip: &IpAddr| !ip.is_loopback() && UdpSocket::bind((*ip, 0)).is_ok();
+    if flags.given("node-ip") {
+        return std::future::pending().await;
+    }
+    loop {
+        sleep(ADDRESS_POLL).await;
+        if addresses.iter().all(is_usable) {
+            continue;
+        }
+        let present = component::node_ips(flags).unwrap_or_default();
+        if present != addresses && present.first().is_some_and(is_usable) {
+            tracing::info!("the machine's address is now {}; restarting", present[0]);
+            return restart();
+        }
+    }
+}
+
+/// Replaces this process with a new run of the same command, and returns only if that fails. The
+/// store survives that as it does a crash, and the new run adopts or replaces the children.
+pub(crate) fn restart() -> Error {
+    let mut words = std::env::args_os();
+    let mut command = Command::new("/proc/self/exe");
+    Error::new(command.arg0(words.next().unwrap_or_default()).args(words).exec())
+        .context("cannot restart")
+}
+
+/// Returns the time at which certificates issued now are renewed: after two thirds of their life.
+pub(crate) fn renewal_time_s(lifetime: Duration) -> i64 {
+    Timestamp::now().seconds() + lifetime.as_secs() as i64 * 2 / 3
+}
+
+/// Sleeps until the wall clock has reached a time.
+pub(crate) async fn sleep_until(time_s: i64) {
+    while let left_s @ 1.. = time_s - Timestamp::now().seconds() {
+        sleep(Duration::from_secs(left_s.min(CLOCK_POLL_S).unsigned_abs())).await;
+    }
+}

@@ -1,0 +1,220 @@
+//! A server's place in its cluster: the first join, the member of the Raft group, and the tokens.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_base::files;
+use isopod_command::{Flag, Parsed, boolean, text, typed};
+use isopod_kube_apiserver::Server;
+use isopod_kube_join::{
+    CA, Cluster, Enrollment, Joiner, Member, MemberOptions, Role, SHARED_FILES, ServerGrant,
+    ServerRequest, Settings, Token,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::pki::{self, Pki};
+use crate::{children, component, join, machine, process};
+
+/// Exists on a server that joined, in its directory.
+const JOINED: &str = "joined.json";
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) const FLAGS: &[Flag] = &[
+    text("agent-token", ' ', "Token that joins only agents (default: random)"),
+    text("agent-token-file", ' ', "File that holds that token"),
+    boolean("cluster-init", ' ', "Accepted for k3s's sake: every server can be joined"),
+    typed("peer-port", ' ', "uint16", "Port for Raft between servers").default("2380"),
+    text("server", 's', "URL of a server to join ($ISOPOD_URL, $K3S_URL)"),
+    boolean("witness", ' ', "Only vote, as the third member beside two servers"),
+];
+
+#[derive(Serialize, Deserialize)]
+struct Joined {
+    settings: Settings,
+}
+
+/// The server that is starting.
+pub(crate) struct Membership<'a> {
+    pub(crate) flags: &'a Parsed,
+    pub(crate) data: &'a Path,
+    /// The address at which other machines reach it.
+    pub(crate) address: IpAddr,
+    pub(crate) api_port: u16,
+}
+
+impl Membership<'_> {
+    /// Returns whether the server got its CA from another.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.data.join("server").join(JOINED).exists()
+    }
+
+    /// Returns the flags, with the cluster's values for those that a joined server is not given.
+    pub(crate) fn inherited_flags(&self) -> Result<Parsed> {
+        let joined: Option<Joined> = join::read_state(&self.data.join("server").join(JOINED))?;
+        let settings = joined.map(|joined| joined.settings).unwrap_or_default();
+        join::inherit(self.flags, crate::server::FLAGS, &settings)
+    }
+
+    /// Joins with `--server` unless the server has its CA. For an external datastore.
+    pub(crate) async fn join_external(&self) -> Result<()> {
+        ensure!(
+            !self.flags.on("witness"),
+            "--witness needs the embedded store, not --datastore-endpoint"
+        );
+        match join::server_url(self.flags)? {
+            Some(url) if self.data.join("server").join(CA).exists() => {
+                self.check_same_cluster(&url).await
+            }
+            Some(url) => self.join(&url, None).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Opens the embedded store, after joining with `--server` if there is none yet, and waits
+    /// until it has a quorum.
+    pub(crate) async fn open_member(&self) -> Result<Member> {
+        let options = MemberOptions {
+            directory: self.data.join("server"),
+            name: component::machine_name(self.flags)?,
+            address: self.address,
+            bind: process::bind_address(self.flags, "peer-port", 2380)?,
+            api_url: format!("https://{}", SocketAddr::new(self.address, self.api_port)),
+            is_witness: self.flags.on("witness"),
+        };
+        let mut joins = None;
+        match join::server_url(self.flags)? {
+            Some(url) if options.has_store() => self.check_same_cluster(&url).await?,
+            Some(url) => {
+                let port = options.listen()?;
+                let membership = self.join(&url, Some(port.address)).await?.membership;
+                joins = Some((port, membership.unwrap_or_default()));
+            }
+            None if options.has_store() => {}
+            None => ensure!(
+                !options.is_witness && !self.has_joined(),
+                "this machine has no store yet, and must join a cluster: give --server and --token"
+            ),
+        }
+        self.issue_peer_certificate()?;
+        let (port, membership) = joins.unzip();
+        let member = Member::open(options, port.zip(membership.as_deref()))?;
+        member.settle().await?;
+        Ok(member)
+    }
+
+    /// Writes the certificate that the member shows to its peers, and returns its lifetime.
+    pub(crate) fn issue_peer_certificate(&self) -> Result<Duration> {
+        let lifetime = pki::lifetime(&self.inherited_flags()?)?;
+        let pki = Pki::open(&self.data.join("server/pki/peer"))?.with_lifetime(lifetime);
+        pki.issue_peer(&component::machine_name(self.flags)?, self.address)?;
+        Ok(lifetime)
+    }
+
+    async fn join(&self, url: &str, peer: Option<SocketAddr>) -> Result<ServerGrant> {
+        let token = join::token(self.flags, "token", false)?;
+        let advice = "--server needs --token: copy server/token from a server's data directory";
+        let joiner = Joiner { token: Some(token.context(advice)?), ..Joiner::default() };
+        let is_witness = self.flags.on("witness");
+        let has_node = children::has_node(self.flags) && !is_witness;
+        let request = ServerRequest {
+            name: component::machine_name(self.flags)?,
+            password: has_node.then(|| join::node_password(self.data)).transpose()?,
+            peer,
+            is_witness,
+            settings: join::given_settings(self.flags),
+        };
+        let grant = joiner.join_server(url, &request).await.context("cannot join the cluster")?;
+        let directory = self.data.join("server");
+        join::write_state(&directory.join(JOINED), &Joined { settings: grant.settings.clone() })?;
+        // The CA's certificate comes last, so that it proves that the rest is complete.
+        for (name, bytes) in SHARED_FILES.iter().filter_map(|name| grant.files.get_key_value(*name))
+        {
+            let path = directory.join(name);
+            pki::create_private_directory(path.parent().unwrap_or(&directory))?;
+            files::replace(&path, bytes, if name.ends_with(".crt") { 0o644 } else { 0o600 })?;
+        }
+        tracing::info!(server = url, "joined the cluster");
+        Ok(grant)
+    }
+
+    /// Refuses `--server` on a machine that has a cluster of its own, which would ignore it.
+    async fn check_same_cluster(&self, url: &str) -> Result<()> {
+        let ca = std::fs::read_to_string(self.data.join("server").join(CA)).unwrap_or_default();
+        let mut is_foreign =
+            join::token(self.flags, "token", true)?.is_some_and(|token| !token.accepts(&ca));
+        if !self.has_joined() {
+            let other = tokio::time::timeout(CHECK_TIMEOUT, Cluster::unverified(url)).await;
+            is_foreign |= matches!(other, Ok(Ok(other)) if other.ca != ca);
+        }
+        if is_foreign {
+            bail!(
+                "{} holds another cluster than that of --server and --token; use another \
+                 --data-dir, or delete it with all that cluster's objects",
+                self.data.display()
+            );
+        }
+        Ok(())
+    }
+
+    /// Makes the cluster accept the tokens of the flags or files, or random ones, and writes them.
+    pub(crate) async fn publish_tokens(
+        &self,
+        enrollment: &Enrollment,
+        server: &Server,
+        ca: &str,
+    ) -> Result<()> {
+        // On a server that joins, `--token` is a credential, and may be one that expires.
+        let is_first = !self.has_joined() && join::server_url(self.flags)?.is_none();
+        for (name, role, user) in
+            [("token", Role::Server, "server"), ("agent-token", Role::Agent, "node")]
+        {
+            let path = self.data.join("server").join(name);
+            let stored = path.exists().then(|| join::read_token(&path)).transpose()?;
+            let given = match is_first || role == Role::Agent {
+                true => join::token(self.flags, name, stored.is_some())?,
+                false => None,
+            };
+            ensure!(
+                given.as_ref().is_none_or(|token| token.accepts(ca)),
+                "--{name} is that of another cluster; to join that one, add --server and use an empty data directory"
+            );
+            let token =
+                given.or(stored.clone()).unwrap_or_else(Token::generate).pinned_to(ca, user);
+            let replaced = stored.as_ref().filter(|stored| stored.pinned_to(ca, user) != token);
+            process::patiently(async || {
+                enrollment.accept_token(server, role, &token, replaced).await
+            })
+            .await?;
+            if stored.as_ref() != Some(&token) {
+                files::replace(&path, format!("{token}\n").as_bytes(), 0o600)?;
+            }
+        }
+        // k3s's instructions for agents name this file. It fails only if it exists.
+        std::os::unix::fs::symlink("agent-token", self.data.join("server/node-token")).ok();
+        Ok(())
+    }
+
+    /// Runs a witness, which serves no API and has no children.
+    pub(crate) async fn run_witness(&self) -> Result<()> {
+        let addresses = component::node_ips(self.flags)?;
+        let member = self.open_member().await?;
+        let renew = async || -> Result<()> {
+            loop {
+                machine::sleep_until(machine::renewal_time_s(self.issue_peer_certificate()?)).await;
+            }
+        };
+        let work = process::until_signal(async {
+            tokio::select! {
+                error = member.failed() => error.into(),
+                error = machine::follow_address(self.flags, &addresses) => error,
+                Err(error) = renew() => error,
+            }
+        })?;
+        tracing::info!("voting as a witness");
+        let outcome = work.await;
+        member.stop().await;
+        outcome
+    }
+}

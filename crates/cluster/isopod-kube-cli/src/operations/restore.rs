@@ -1,0 +1,146 @@
+//! `isopod cluster restore` and `recover`, which work on the files of a stopped server.
+
+use std::io::{IsTerminal, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use isopod_command::output::stdout;
+use isopod_command::{Flag, Operands, Parsed, boolean, text};
+use isopod_kube_operations::snapshot::{DEFAULT_DIRECTORY, Recovery, Restore, TOKEN_FILE};
+
+use super::{block_on, say};
+use crate::Action;
+
+const FLAGS: &[Flag] = &[
+    text(
+        "data-dir",
+        'd',
+        "Directory of the server's state (default: /var/lib/isopod/cluster for root)",
+    ),
+    boolean("dry-run", ' ', "Say what would be lost, and change nothing"),
+    boolean("yes", 'y', "Do not ask for confirmation"),
+];
+
+pub(super) static RESTORE: Action = Action {
+    names: &["restore", "snapshot restore"],
+    usage: "[OPTIONS] FILE|NAME",
+    summary: "Restore a cluster from a snapshot, on a stopped or new server",
+    details: "Stop every server first. This machine becomes the only server of a cluster with the snapshot's objects, CA and keys. The state that it replaces is kept in DATA-DIR/server/replaced-TIME.",
+    examples: &[
+        ("restore on-demand-alpha-1790000000", "Go back to one of this server's snapshots"),
+        ("restore --token-file token backup.snapshot", "Restore on a new machine"),
+    ],
+    flags: &[
+        FLAGS,
+        &[
+            text(
+                "token",
+                't',
+                "Token of the cluster that took the snapshot (default: this server's)",
+            ),
+            text("token-file", ' ', "File with that token"),
+        ],
+    ],
+    operands: Operands::Exactly(1),
+    run: |(), flags| restore(&flags),
+    ..Action::DEFAULT
+};
+
+pub(super) static RECOVER: Action = Action {
+    names: &["recover"],
+    usage: "[OPTIONS]",
+    summary: "Make this stopped server the only one, after a lost quorum",
+    details: "Use it when half or more of the servers are gone for good. It says what will be lost, and asks. If several servers remain, compare their dry runs and use the one with the highest revision.",
+    examples: &[("recover --dry-run", "See what would be lost"), ("recover", "Recover")],
+    flags: &[FLAGS],
+    operands: Operands::None,
+    run: |(), flags| block_on(recover(&flags)),
+    ..Action::DEFAULT
+};
+
+fn restore(flags: &Parsed) -> Result<()> {
+    let directory = server_directory(flags)?;
+    let named = directory.join(DEFAULT_DIRECTORY).join(&flags.operands[0]);
+    let given = Path::new(&flags.operands[0]);
+    let file = if !given.exists() && named.exists() { &named } else { given };
+    ensure!(file.exists(), "{} is neither a file nor a snapshot of this server", given.display());
+    let restore = Restore::prepare(file, &token(flags, &directory)?, &directory)?;
+
+    let header = &restore.header;
+    say(&format!(
+        "The snapshot holds {} objects. {} took it at {}.",
+        header.objects, header.server, header.created
+    ))?;
+    if restore.replaces_store() {
+        say("Every change since then will be lost, and this will be the only server.")?;
+    }
+    if !is_confirmed(flags, restore.replaces_store())? {
+        return Ok(());
+    }
+    print_next_steps("Restored", restore.commit()?)
+}
+
+async fn recover(flags: &Parsed) -> Result<()> {
+    let recovery = Recovery::prepare(&server_directory(flags)?).await?;
+    ensure!(
+        !recovery.lost_members.is_empty(),
+        "this server is the only member and needs no recovery; start it"
+    );
+    let time = recovery.last_write.map_or("an unknown time".into(), |time| time.rfc3339());
+    say(&format!(
+        "This server holds {} objects, up to revision {}, written at {time}.",
+        recovery.objects, recovery.revision
+    ))?;
+    say(&format!("These members will be removed for good: {}.", recovery.lost_members.join(", ")))?;
+    say("Any later write that reached only them will be lost, even if it was acknowledged.")?;
+    say("They must not run: if they still form a quorum, there will be two clusters.")?;
+    if !is_confirmed(flags, true)? {
+        return Ok(());
+    }
+    print_next_steps("Recovered", recovery.commit()?)
+}
+
+fn server_directory(flags: &Parsed) -> Result<PathBuf> {
+    let data = flags
+        .get("data-dir")
+        .map_or_else(isopod_kube_client::default_data_directory, PathBuf::from);
+    Ok(std::path::absolute(data)?.join("server"))
+}
+
+fn token(flags: &Parsed, directory: &Path) -> Result<String> {
+    if let Some(token) = flags.get("token") {
+        return Ok(token.to_owned());
+    }
+    if let Some(file) = flags.get("token-file") {
+        return std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"));
+    }
+    let variable =
+        ["ISOPOD_TOKEN", "K3S_TOKEN"].into_iter().find_map(|name| std::env::var(name).ok());
+    (variable
+        .filter(|token| !token.is_empty())
+        .or_else(|| std::fs::read_to_string(directory.join(TOKEN_FILE)).ok()))
+    .context("the snapshot is encrypted with its cluster's token; pass --token or --token-file")
+}
+
+/// Returns whether to go on: not in a dry run. It fails if the user declines or cannot be asked.
+fn is_confirmed(flags: &Parsed, loses_data: bool) -> Result<bool> {
+    if flags.on("dry-run") || flags.on("yes") || !loses_data {
+        return Ok(!flags.on("dry-run"));
+    }
+    ensure!(std::io::stdin().is_terminal(), "nothing was changed; pass --yes to go on");
+    write!(stdout(), "Go on? [y/N] ")?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    ensure!(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()), "nothing was changed");
+    Ok(true)
+}
+
+fn print_next_steps(verb: &str, replaced: Option<PathBuf>) -> Result<()> {
+    say(&format!("{verb}. Start `isopod server` on this machine."))?;
+    replaced
+        .map(|path| say(&format!("The earlier state is in {}.", path.display())))
+        .transpose()?;
+    say(
+        "To add an earlier server again, delete its DATA-DIR/server/store and start it with --server URL.",
+    )
+}

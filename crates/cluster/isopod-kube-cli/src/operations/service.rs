@@ -1,0 +1,130 @@
+//! The part of `isopod server` that serves the commands of this module, and takes snapshots.
+
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use isopod_base::times::Timestamp;
+use isopod_command::{Flag, Parsed, boolean, text, typed};
+use isopod_kube_apiserver::{ApiError, RouteRequest, RouteResult, Server};
+use isopod_kube_controllers::next_time;
+use isopod_kube_join::{SERVER_NAME, SHARED_FILES};
+use isopod_kube_operations::routes::{MACHINE_ROUTES, Refusal, Request, Routes};
+use isopod_kube_operations::snapshot::{DEFAULT_DIRECTORY, Snapshots, check_name};
+use isopod_store::Store;
+
+const DEFAULT_SCHEDULE: &str = "0 */12 * * *";
+const DEFAULT_NAME: &str = "etcd-snapshot";
+
+/// The flags of `isopod server` for snapshots, which are k3s's.
+pub(crate) const FLAGS: &[Flag] = &[
+    boolean("etcd-disable-snapshots", ' ', "Do not save snapshots on a schedule"),
+    boolean("etcd-snapshot-compress", ' ', "Compress snapshots, which is always done"),
+    text("etcd-snapshot-dir", ' ', "Directory for snapshots (default: DATA-DIR/server/snapshots)"),
+    text("etcd-snapshot-name", ' ', "Start of the names of scheduled snapshots")
+        .default(DEFAULT_NAME)
+        .check(|name| check_name(name).map_err(|error| error.to_string())),
+    typed("etcd-snapshot-retention", ' ', "uint", "Scheduled snapshots to keep; 0 keeps all")
+        .default("5"),
+    text(
+        "etcd-snapshot-schedule-cron",
+        ' ',
+        "Times of scheduled snapshots, as a cron expression in UTC",
+    )
+    .default(DEFAULT_SCHEDULE)
+    .check(check_schedule),
+];
+
+fn check_schedule(expression: &str) -> Result<(), String> {
+    let next = next_time(expression, Timestamp::now().seconds());
+    next.map(drop).ok_or_else(|| format!("expected a cron expression such as {DEFAULT_SCHEDULE:?}"))
+}
+
+/// Adds the routes to a server, and starts its schedule of snapshots.
+pub(crate) fn serve(
+    server: &Arc<Server>,
+    store: Option<&Store>,
+    flags: &Parsed,
+    data: &Path,
+) -> Result<()> {
+    let (name, own) = (crate::component::machine_name(flags)?, data.join("server"));
+    let directory =
+        flags.get("etcd-snapshot-dir").map_or_else(|| own.join(DEFAULT_DIRECTORY), PathBuf::from);
+    ensure!(
+        !directory.is_file(),
+        "--etcd-snapshot-dir: {} is not a directory",
+        directory.display()
+    );
+    let pki = own.join("pki");
+    let snapshots =
+        Arc::new(Snapshots::new(std::path::absolute(directory)?, own, name.clone(), SHARED_FILES));
+
+    // An external datastore has backups of its own, as with k3s.
+    if store.is_some() && !flags.on("etcd-disable-snapshots") {
+        let (server, snapshots) = (Arc::clone(server), Arc::clone(&snapshots));
+        let prefix = flags.get("etcd-snapshot-name").unwrap_or(DEFAULT_NAME).to_owned();
+        let schedule =
+            flags.get("etcd-snapshot-schedule-cron").unwrap_or(DEFAULT_SCHEDULE).to_owned();
+        let retention = flags.int("etcd-snapshot-retention").unwrap_or(5) as usize;
+        tokio::spawn(async move {
+            let next = |now| next_time(&schedule, now);
+            tokio::select! {
+                () = snapshots.save_on_schedule(server.storage().backend(), &prefix, retention, next) => {}
+                () = server.stopped() => {}
+            }
+        });
+    }
+    let access = Box::new(move || {
+        let read = |name: &str| std::fs::read(pki.join(name)).ok();
+        isopod_kube_client::Config {
+            ca: read("ca.crt"),
+            identity: read("kubelet-client.crt").zip(read("kubelet-client.key")),
+            tls_server_name: Some(SERVER_NAME.into()),
+            ..Default::default()
+        }
+    });
+    server.add_routes(Arc::new(Added(Routes { name, store: store.cloned(), snapshots, access })));
+    Ok(())
+}
+
+struct Added(Routes);
+
+impl isopod_kube_apiserver::Routes for Added {
+    fn checks_caller(&self, path: &str) -> bool {
+        path.starts_with(MACHINE_ROUTES)
+    }
+
+    fn respond<'a>(
+        &'a self,
+        server: &'a Server,
+        request: &'a RouteRequest,
+    ) -> Pin<Box<dyn Future<Output = Option<RouteResult>> + Send + 'a>> {
+        let RouteRequest { method, path, user, body, .. } = request;
+        let is_master = user.groups.iter().any(|group| group == crate::pki::MASTERS);
+        let (method, node) = (method.as_str(), user.node());
+        let request = Request { method, path, user: &user.name, node, is_master, body };
+        Box::pin(async move {
+            let reply = tokio::select! {
+                biased;
+                reply = self.0.respond(server.storage(), request) => reply?,
+                // A machine's request for its step would otherwise delay the shutdown.
+                () = server.stopped() => Err(Refusal { code: 503, message: "the server is shutting down".into() }),
+            };
+            Some(reply.map(http::Response::new).map_err(api_error))
+        })
+    }
+}
+
+fn api_error(Refusal { code, message }: Refusal) -> ApiError {
+    let reason = match code {
+        400 => "BadRequest",
+        403 => "Forbidden",
+        404 => "NotFound",
+        409 => "Conflict",
+        413 => "RequestEntityTooLarge",
+        503 => "ServiceUnavailable",
+        _ => "InternalError",
+    };
+    ApiError::new(code, reason, message)
+}

@@ -1,0 +1,70 @@
+//! The choice among several servers.
+//!
+//! A server counts as usable while `/readyz` succeeds. That covers one that is down, one that
+//! cannot be reached, and one that is cut off from the quorum and would serve a stale cache.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use http_body_util::Full;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::dialer::{Dialer, Endpoint, Protocols};
+use crate::transport::{Transport, send_alone};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Longer than an election, during which no server is ready.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The head start of each server over the next, as in Happy Eyeballs.
+const STAGGER: Duration = Duration::from_millis(200);
+
+/// Returns the first server that is ready, with a head start for the preferred ones.
+pub(crate) async fn find_ready(dialer: &Arc<Dialer>) -> Option<Arc<Endpoint>> {
+    let (mut waiting, mut checks) = (dialer.endpoints.iter(), JoinSet::new());
+    loop {
+        if let Some(endpoint) = waiting.next() {
+            checks.spawn(timeout(CHECK_TIMEOUT, check(Arc::clone(dialer), Arc::clone(endpoint))));
+        }
+        tokio::select! {
+            ended = checks.join_next() => if let Ok(Ok(Some(ready))) = ended? {
+                return Some(ready);
+            },
+            () = sleep(STAGGER), if waiting.len() > 0 => {}
+        }
+    }
+}
+
+async fn check(dialer: Arc<Dialer>, endpoint: Arc<Endpoint>) -> Option<Arc<Endpoint>> {
+    let stream = dialer.connect(&endpoint, Protocols::Http1).await.ok()?;
+    let response = send_alone(stream, &endpoint, readiness_request()).await.ok()?;
+    response.status().is_success().then_some(endpoint)
+}
+
+fn readiness_request() -> Request<Full<Bytes>> {
+    let mut request = Request::default();
+    *request.uri_mut() = http::Uri::from_static("/readyz");
+    request
+}
+
+/// Checks the server in use for as long as the client lives. If it fails while another is ready,
+/// its connections are closed, so that watches resume elsewhere. While none is ready they stay.
+pub(crate) async fn monitor(transport: Weak<Transport>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let Some(transport) = transport.upgrade() else { return };
+        let dialer = transport.dialer.get();
+        if dialer.endpoints.len() < 2 || !transport.is_busy().await {
+            continue;
+        }
+        let answer = timeout(CHECK_TIMEOUT, transport.send(readiness_request())).await;
+        if matches!(&answer, Ok(Ok(response)) if response.status().is_success()) {
+            continue;
+        }
+        if let Some(ready) = find_ready(&dialer).await {
+            transport.switch_to(ready, answer.is_err()).await;
+        }
+    }
+}

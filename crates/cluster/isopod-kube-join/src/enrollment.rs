@@ -1,0 +1,265 @@
+//! The server's side of joining: the routes `join/*` and `tokens` under `/v1-isopod/`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use isopod_base::times::Timestamp;
+use isopod_certificates::Authority;
+use isopod_kube_apiserver::{ApiError, RouteRequest, RouteResult, Routes, Server};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::nodes::{self, Claimant};
+use crate::protocol::{
+    ClusterInfo, MoveRequest, NewToken, NodeGrant, NodeRequest, Proven, Role, ServerGrant,
+    ServerRequest, Settings, VERSION,
+};
+use crate::token_records::{TokenRecords, store_ca};
+use crate::{CA, JoinError, Member, PEER_CA, PEER_CA_KEY, SHARED_FILES, Token, read_file};
+
+/// The longest that a request for the list of servers waits for a change.
+const LONG_POLL: Duration = Duration::from_secs(45);
+/// A witness gets neither the cluster's CA key nor the key of its Secrets.
+const WITNESS_FILES: &[&str] = &[PEER_CA_KEY, PEER_CA, CA];
+
+type Result<T> = std::result::Result<T, ApiError>;
+
+/// The settings of an [`Enrollment`].
+pub struct EnrollmentOptions {
+    /// The server's directory, with [`SHARED_FILES`].
+    pub directory: PathBuf,
+    /// The server's member, unless it uses an external datastore.
+    pub member: Option<Arc<Member>>,
+    /// The flags that joining machines inherit.
+    pub settings: Settings,
+    /// The names and addresses in the server's own certificate.
+    pub serving_names: Vec<String>,
+    /// The lifetime of the nodes' certificates.
+    pub lifetime: Duration,
+}
+
+/// The routes by which machines join.
+pub struct Enrollment {
+    options: EnrollmentOptions,
+    ca: Authority,
+}
+
+impl Enrollment {
+    /// Reads the CA.
+    pub fn new(options: EnrollmentOptions) -> std::result::Result<Self, JoinError> {
+        let certificate = options.directory.join(CA);
+        Ok(Self { ca: Authority::load(&certificate, &certificate.with_extension("key"))?, options })
+    }
+
+    /// Ties the datastore to this CA. Returns false if it belongs to a cluster with another one.
+    pub async fn claim_datastore(&self, server: &Server) -> Result<bool> {
+        Ok(store_ca(server.storage(), self.ca.certificate()).await?)
+    }
+
+    /// Accepts a token that never expires, unless it was revoked, and revokes the one it replaces.
+    pub async fn accept_token(
+        &self,
+        server: &Server,
+        role: Role,
+        token: &Token,
+        replaced: Option<&Token>,
+    ) -> Result<()> {
+        let description = format!("the default {role} token");
+        let new = NewToken { token: None, role, ttl_s: 0, description };
+        self.tokens(server).add(token, &new).await?;
+        if let Some(replaced) = replaced {
+            self.tokens(server).revoke(replaced).await?;
+        }
+        Ok(())
+    }
+
+    /// Reserves the name of this server's own node.
+    pub async fn claim_own_name(&self, server: &Server, name: &str, password: &str) -> Result<()> {
+        nodes::claim(server.storage(), name, password, Claimant::Owner).await
+    }
+
+    fn tokens<'a>(&'a self, server: &'a Server) -> TokenRecords<'a> {
+        TokenRecords { storage: server.storage(), ca: self.ca.certificate() }
+    }
+
+    async fn route(&self, server: &Server, request: &RouteRequest) -> Result<Option<Value>> {
+        let path: Vec<_> = request.path.split('/').collect();
+        let answer = match (request.method.as_str(), &path[..]) {
+            ("GET", ["join", "cluster"]) => encode(&ClusterInfo {
+                version: VERSION.into(),
+                time_s: Timestamp::now().seconds(),
+                ca: self.ca.certificate().into(),
+            }),
+            ("GET", ["join", "servers"]) => servers(server, request).await,
+            ("POST", ["join", "node"]) => self.join_node(server, request).await,
+            ("POST", ["join", "server"]) => self.join_server(server, decode(request)?).await,
+            ("POST", ["join", "move"]) => self.move_member(decode(request)?).await,
+            ("GET", ["tokens"]) => {
+                server.storage().sync().await?;
+                Ok(json!({"items": self.tokens(server).list()}))
+            }
+            ("POST", ["tokens"]) => self.create_token(server, decode(request)?).await,
+            ("DELETE", ["tokens", id]) => self.delete_token(server, id).await,
+            _ => return Ok(None),
+        };
+        answer.map(Some)
+    }
+
+    async fn join_node(&self, server: &Server, request: &RouteRequest) -> Result<Value> {
+        let Proven::<NodeRequest> { proof, content: node } = decode(request)?;
+        let (proof, claimant) = match request.user.node() == Some(&node.name) {
+            true => (None, Claimant::Trusted),
+            false => {
+                let proof = self.tokens(server).verify(proof.as_deref(), Role::Agent).await?;
+                (Some(proof), Claimant::Newcomer)
+            }
+        };
+        nodes::check_name(&node.name)?;
+        let servers = server.server_urls().borrow().clone();
+        let hosts = servers.iter().filter_map(|url| isopod_http::Url::parse(url).ok());
+        let mut reserved = self.options.serving_names.clone();
+        reserved.extend(hosts.map(|url| url.host().to_owned()));
+        let names = nodes::kubelet_names(&node, request.peer, &reserved)?;
+        let lifetime = self.options.lifetime;
+        let certificates = nodes::certify(&self.ca, &node, names, lifetime)?;
+        nodes::claim(server.storage(), &node.name, &node.password, claimant).await?;
+        tracing::info!(node = node.name, peer = %request.peer, "issued a node's certificates");
+        let (lifetime_s, settings) = (lifetime.as_secs(), self.options.settings.clone());
+        encode(&Proven {
+            proof,
+            content: NodeGrant { certificates, lifetime_s, settings, servers },
+        })
+    }
+
+    async fn join_server(&self, server: &Server, request: Proven<ServerRequest>) -> Result<Value> {
+        let proof = self.tokens(server).verify(request.proof.as_deref(), Role::Server).await?;
+        let joiner = request.content;
+        nodes::check_name(&joiner.name)?;
+        self.check_settings(&joiner)?;
+        if self.options.member.is_none() && server.is_server_up(&joiner.name) {
+            return Err(conflict(format!(
+                "a server named {:?} is running; set --node-name",
+                joiner.name
+            )));
+        }
+        if let Some(password) = &joiner.password {
+            nodes::claim(server.storage(), &joiner.name, password, Claimant::Trusted).await?;
+        }
+        let read = |name: &&str| {
+            let bytes = read_file(&self.options.directory.join(name));
+            Ok((
+                name.to_string(),
+                bytes.map_err(|error| ApiError::internal(isopod_base::chain(&error)))?,
+            ))
+        };
+        let names = if joiner.is_witness { WITNESS_FILES } else { SHARED_FILES };
+        let files = names.iter().map(read).collect::<Result<_>>()?;
+        let membership = match (&self.options.member, joiner.peer) {
+            (Some(member), Some(peer)) => Some(member.admit(&joiner, peer).await?.to_bytes()),
+            _ => None,
+        };
+        tracing::info!(server = joiner.name, "admitted a server");
+        let grant = ServerGrant { files, settings: self.options.settings.clone(), membership };
+        encode(&Proven { proof: Some(proof), content: grant })
+    }
+
+    fn check_settings(&self, joiner: &ServerRequest) -> Result<()> {
+        if self.options.member.is_some() != joiner.peer.is_some() {
+            return Err(conflict(match joiner.peer {
+                Some(_) => {
+                    "the cluster uses an external datastore; give the same --datastore-endpoint"
+                }
+                None => "the cluster uses its embedded store; leave out --datastore-endpoint",
+            }));
+        }
+        for (name, given) in &joiner.settings {
+            let Some(own) = self.options.settings.get(name) else { continue };
+            if BTreeSet::from_iter(own) != BTreeSet::from_iter(given) {
+                let (given, own) = (given.join(","), own.join(","));
+                return Err(conflict(format!(
+                    "--{name} is {given:?} here, but {own:?} in the cluster; leave it out"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    async fn move_member(&self, request: Proven<MoveRequest>) -> Result<Value> {
+        let member = self.options.member.as_ref();
+        member
+            .ok_or_else(|| conflict("this server has no embedded store"))?
+            .relocate(request)
+            .await?;
+        Ok(json!({}))
+    }
+
+    async fn create_token(&self, server: &Server, new: NewToken) -> Result<Value> {
+        let token = new.token.as_deref().map_or_else(|| Ok(Token::generate()), str::parse);
+        let token = token.map_err(ApiError::bad_request)?.pinned_to(self.ca.certificate(), "");
+        let tokens = self.tokens(server);
+        tokens.prune().await;
+        let entry = tokens.add(&token, &new).await?;
+        let mut entry =
+            entry.ok_or_else(|| conflict("this token is or was in use; choose another"))?;
+        entry["token"] = token.to_string().into();
+        Ok(entry)
+    }
+
+    async fn delete_token(&self, server: &Server, id: &str) -> Result<Value> {
+        server.storage().sync().await?;
+        match self.tokens(server).revoke_id(id).await? {
+            true => Ok(json!({"id": id})),
+            false => Err(ApiError::new(404, "NotFound", format!("no token has the ID {id:?}"))),
+        }
+    }
+}
+
+impl Routes for Enrollment {
+    fn checks_caller(&self, path: &str) -> bool {
+        path.starts_with("join/")
+    }
+
+    fn respond<'a>(
+        &'a self,
+        server: &'a Server,
+        request: &'a RouteRequest,
+    ) -> BoxFuture<'a, Option<RouteResult>> {
+        Box::pin(async move {
+            let answer = self.route(server, request).await.transpose()?;
+            Some(answer.and_then(|answer| {
+                let response = http::Response::builder().header("content-type", "application/json");
+                response.body(format!("{answer}\n").into()).map_err(ApiError::internal)
+            }))
+        })
+    }
+}
+
+/// Returns the URLs of the servers, once they differ from those in the query.
+async fn servers(server: &Server, request: &RouteRequest) -> Result<Value> {
+    if !request.user.groups.iter().any(|group| group == "system:authenticated") {
+        return Err(ApiError::new(401, "Unauthorized", "Unauthorized"));
+    }
+    let mut urls = server.server_urls();
+    let changed = urls.wait_for(|urls| crate::joiner::known_query(urls) != request.query);
+    tokio::select! {
+        _ = tokio::time::timeout(LONG_POLL, changed) => {}
+        () = server.stopped() => {}
+    }
+    Ok(json!({"servers": *urls.borrow()}))
+}
+
+pub(crate) fn conflict(message: impl Into<String>) -> ApiError {
+    ApiError::new(409, "Conflict", message)
+}
+
+fn decode<T: DeserializeOwned>(request: &RouteRequest) -> Result<T> {
+    serde_json::from_slice(&request.body).map_err(ApiError::bad_request)
+}
+
+fn encode(answer: &impl Serialize) -> Result<Value> {
+    serde_json::to_value(answer).map_err(ApiError::internal)
+}

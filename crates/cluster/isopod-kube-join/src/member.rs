@@ -1,0 +1,314 @@
+//! A server's member of the Raft group.
+//!
+//! A sole member opens no peer port. Others join as learners, and promote themselves once they have
+//! caught up, so a join that fails halfway never costs the quorum. Peers have a CA of their own.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use isopod_http::listener::Listener;
+use isopod_kube_apiserver::ApiError;
+use isopod_kube_storage::Embedded;
+use isopod_store::{Membership, Store, StoreConfig, StoreError};
+use isopod_store_peers::{PeerTls, Peers, TlsFiles};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::enrollment::conflict;
+use crate::protocol::{MoveRequest, Proven, ServerRequest};
+use crate::token::{self, Side};
+use crate::{CA, Cluster, JoinError, PEER_CA, PEER_CA_KEY, Result, read_file, sha256_hex};
+
+const STEP_INTERVAL: Duration = Duration::from_millis(50);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+const STEP_ASIDE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The settings of a [`Member`].
+pub struct MemberOptions {
+    /// The server's directory. It has the store in `store`, and the peer certificate in
+    /// `pki/peer/member.crt` and `.key`, which may be replaced at any time.
+    pub directory: PathBuf,
+    /// The server's name.
+    pub name: String,
+    /// The address at which other servers reach this one.
+    pub address: IpAddr,
+    /// The address of the peer port; port 0 picks a free one.
+    pub bind: SocketAddr,
+    /// The URL at which other servers reach this one's API.
+    pub api_url: String,
+    /// Whether it votes but holds no data.
+    pub is_witness: bool,
+}
+
+impl MemberOptions {
+    /// Returns whether the store exists.
+    pub fn has_store(&self) -> bool {
+        Embedded::config(&self.directory.join("store")).has_begun()
+    }
+
+    /// Opens the peer port.
+    pub fn listen(&self) -> Result<PeerPort> {
+        let listener = Listener::bind(self.bind, None)
+            .map_err(|source| JoinError::Listen { address: self.bind, source })?;
+        Ok(PeerPort { address: SocketAddr::new(self.address, listener.address().port()), listener })
+    }
+}
+
+/// An open peer port.
+pub struct PeerPort {
+    /// The address at which other servers reach it.
+    pub address: SocketAddr,
+    listener: Listener,
+}
+
+/// The embedded store, and its connections to the other servers.
+pub struct Member {
+    options: MemberOptions,
+    store: Store,
+    peers: Peers,
+    listening: Mutex<Option<SocketAddr>>,
+}
+
+impl Member {
+    /// Opens the store, or creates it: as the learner that a [`crate::ServerGrant`]'s membership
+    /// names, or else as a group of one.
+    pub fn open(options: MemberOptions, joins: Option<(PeerPort, &[u8])>) -> Result<Self> {
+        let file = |name: &str| options.directory.join(name);
+        let tls = PeerTls::by_files(TlsFiles {
+            certificate: file("pki/peer/member.crt"),
+            key: file("pki/peer/member.key"),
+            authorities: Some(file(PEER_CA)),
+            required: true,
+            revoked: None,
+        })?;
+        let peers = Peers::new(tokio::runtime::Handle::current(), tls);
+        let mut config = StoreConfig {
+            name: options.name.clone(),
+            client_urls: vec![options.api_url.clone()],
+            cluster_token: isopod_base::id::full(),
+            network: Arc::new(peers.clone()),
+            ..Embedded::config(&file("store"))
+        };
+        if let Some((port, membership)) = &joins {
+            let unreadable =
+                || JoinError::Refused("the server's member list is not readable".into());
+            config.joins = Some(Membership::from_bytes(membership).ok_or_else(unreadable)?);
+            config.peer_urls = peer_urls(port.address);
+        }
+        let store = Store::open(if options.is_witness { config.for_witness() } else { config })?;
+        let member = Self { options, store, peers, listening: Mutex::default() };
+        member.peers.serve(member.store.clone(), Vec::new());
+        if let Some((port, _)) = joins {
+            member.listen(Some(port))?;
+        }
+        Ok(member)
+    }
+
+    /// Returns the store.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Waits until the group has a leader, and knows this member as a voter with its present name
+    /// and addresses.
+    pub async fn settle(&self) -> Result<()> {
+        let mut reported = Instant::now();
+        loop {
+            let cause = match self.step().await {
+                Err(JoinError::Unavailable(cause)) => cause,
+                outcome => return outcome,
+            };
+            if let Some(failure) = self.store.status().failure {
+                return Err(self.explain(failure));
+            }
+            if reported.elapsed() > REPORT_INTERVAL {
+                tracing::warn!("waiting for the other servers: {cause}");
+                reported = Instant::now();
+            }
+            sleep(STEP_INTERVAL).await;
+        }
+    }
+
+    /// Pends until the member fails or is removed.
+    pub async fn failed(&self) -> JoinError {
+        self.explain(self.store.failed().await)
+    }
+
+    /// Hands over leadership, so that the others need no election, and closes the store.
+    pub async fn stop(&self) {
+        timeout(STEP_ASIDE_TIMEOUT, self.store.step_aside()).await.ok();
+        self.store.shutdown();
+        self.peers.close();
+    }
+
+    fn explain(&self, failure: StoreError) -> JoinError {
+        match failure {
+            StoreError::Removed => JoinError::Removed(self.options.directory.join("store")),
+            other => JoinError::Store(other),
+        }
+    }
+
+    async fn step(&self) -> Result<()> {
+        let waiting = |error: StoreError| JoinError::Unavailable(error.to_string());
+        // The members are known only as the log is replayed, so they are read after each wait.
+        let is_ready = matches!(timeout(STEP_INTERVAL, self.store.wait_ready()).await, Ok(Ok(())));
+        let (id, membership) = (self.store.member_id(), self.store.membership());
+        if membership.members.len() > 1 {
+            let address = self.listen(None)?;
+            if membership.members.get(&id).is_some_and(|own| own.peer_urls != peer_urls(address)) {
+                self.announce(address, &membership).await;
+                return Err(JoinError::Unavailable(format!(
+                    "this server moved to {address}, and a quorum of the others must record that"
+                )));
+            }
+        }
+        if !is_ready {
+            let urls = membership.members.values().flat_map(|member| member.peer_urls.clone());
+            return Err(JoinError::Unavailable(format!(
+                "no quorum; more than half of {} must run and reach each other",
+                urls.collect::<Vec<_>>().join(", ")
+            )));
+        }
+        self.store.publish().await.map_err(waiting)?;
+        if self.store.status().learner {
+            self.store.member_promote(id).await.map_err(waiting)?;
+            if self.store.members().len() == 2 {
+                tracing::warn!("two servers stop when either fails; join a third, or a witness");
+            }
+        }
+        Ok(())
+    }
+
+    /// Serves the peer port unless it is served, and returns its address.
+    fn listen(&self, port: Option<PeerPort>) -> Result<SocketAddr> {
+        let mut listening = self.listening.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(address) = *listening {
+            return Ok(address);
+        }
+        let port = port.map_or_else(|| self.options.listen(), Ok)?;
+        self.peers.serve(self.store.clone(), vec![(port.listener.into_socket(), true)]);
+        Ok(*listening.insert(port.address))
+    }
+
+    /// Reports a new address through the others' APIs, because the leader still calls the old one.
+    async fn announce(&self, peer: SocketAddr, membership: &Membership) {
+        let member = self.store.member_id();
+        let Ok((ca, proof)) = self.peer_proof() else { return };
+        let request = Proven { proof: Some(proof), content: MoveRequest { member, peer } };
+        let others = membership.members.values().filter(|other| other.id != member);
+        for url in others.flat_map(|other| &other.client_urls) {
+            let cluster = Cluster { url: url.clone(), ca: ca.clone() };
+            if let Ok(Ok::<Value, _>(_)) =
+                timeout(DIAL_TIMEOUT, cluster.post(None, "move", &request)).await
+            {
+                break;
+            }
+        }
+        sleep(5 * STEP_INTERVAL).await;
+    }
+
+    /// Returns the cluster's CA, and the proof of holding the peer CA's key.
+    fn peer_proof(&self) -> Result<(String, String)> {
+        let read = |name| read_file(&self.options.directory.join(name));
+        let ca = String::from_utf8_lossy(&read(CA)?).into_owned();
+        let proof = token::proof(&read(PEER_CA_KEY)?, Side::Joiner, &ca);
+        Ok((ca, proof))
+    }
+
+    /// Records another member's new address.
+    pub(crate) async fn relocate(
+        &self,
+        request: Proven<MoveRequest>,
+    ) -> std::result::Result<(), ApiError> {
+        // Comparing digests reveals nothing through timing.
+        let expected = sha256_hex(self.peer_proof().map_err(ApiError::internal)?.1);
+        if request.proof.map(sha256_hex) != Some(expected) {
+            return Err(ApiError::new(401, "Unauthorized", "Unauthorized"));
+        }
+        let MoveRequest { member, peer } = request.content;
+        self.store.member_update(member, peer_urls(peer)).await.map_err(unavailable)
+    }
+
+    /// Adds a server as a learner, and returns the members with it.
+    pub(crate) async fn admit(
+        &self,
+        joiner: &ServerRequest,
+        peer: SocketAddr,
+    ) -> std::result::Result<Arc<Membership>, ApiError> {
+        if self.options.address.is_loopback() != peer.ip().is_loopback() {
+            return Err(unavailable(format!(
+                "the server has the address {} and this machine {}, which cannot reach each other; \
+                 give both a default route, or set --node-ip",
+                self.options.address,
+                peer.ip()
+            )));
+        }
+        self.store.catch_up().await.map_err(unavailable)?;
+        let (urls, members) = (peer_urls(peer), self.store.members());
+        check_newcomer(joiner, &urls, &members)?;
+        if !is_open(peer).await {
+            return Err(unavailable(format!(
+                "the server cannot connect to {peer}; open that TCP port in the firewall"
+            )));
+        }
+        let own = self.listen(None).map_err(|error| unavailable(isopod_base::chain(&error)))?;
+        let id = self.store.member_id();
+        if members.iter().any(|member| member.id == id && member.peer_urls != peer_urls(own)) {
+            self.store.member_update(id, peer_urls(own)).await.map_err(unavailable)?;
+        }
+        // The group takes one learner at a time, so one that has given up must not stay.
+        if let Some(learner) = members.iter().find(|member| member.learner) {
+            let address =
+                learner.peer_urls.iter().find_map(|url| url.strip_prefix("https://")?.parse().ok());
+            if let Some(address) = address.filter(|address| *address != peer)
+                && is_open(address).await
+            {
+                return Err(unavailable(format!("the server at {address} is joining first")));
+            }
+            self.store.member_remove(learner.id).await.map_err(unavailable)?;
+        }
+        let salt = u64::from_le_bytes(isopod_base::id::random_bytes());
+        self.store.member_add(urls, true, salt).await.map_err(unavailable)?;
+        Ok(self.store.membership())
+    }
+}
+
+/// Refuses a server that would take a voter's place. One that lost its data has forgotten its
+/// votes, so it may only come back as a new member.
+fn check_newcomer(
+    joiner: &ServerRequest,
+    urls: &[String],
+    members: &[isopod_store::Member],
+) -> std::result::Result<(), ApiError> {
+    for member in members.iter().filter(|member| !member.learner) {
+        let cause = match () {
+            () if member.name == joiner.name => "has this name; set --node-name",
+            () if member.peer_urls == urls => "has this address; set --node-ip",
+            () if member.witness && joiner.is_witness => {
+                "is the one witness that a cluster may have; join without --witness"
+            }
+            () => continue,
+        };
+        let name = &member.name;
+        return Err(conflict(format!(
+            "the server {name:?} {cause}, or if it is gone or lost its data, run: isopod cluster remove {name}"
+        )));
+    }
+    Ok(())
+}
+
+async fn is_open(address: SocketAddr) -> bool {
+    matches!(timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
+}
+
+fn peer_urls(address: SocketAddr) -> Vec<String> {
+    vec![format!("https://{address}")]
+}
+
+fn unavailable(cause: impl ToString) -> ApiError {
+    ApiError::new(503, "ServiceUnavailable", cause.to_string())
+}

@@ -1,0 +1,164 @@
+//! The names of nodes, and their certificates.
+//!
+//! A name belongs to the machine that first sent its node password, until the Node is deleted.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use isopod_base::times::Timestamp;
+use isopod_certificates::{Authority, Profile, Purpose};
+use isopod_kube_apiserver::ApiError;
+use isopod_kube_storage::{Key, Storage, StorageError, Write};
+use serde_json::json;
+
+use crate::protocol::{NodeCertificates, NodeRequest};
+use crate::sha256_hex;
+use crate::token_records::WRITER;
+
+const COLLECTION: &str = "isopod-node-passwords";
+/// The time that a machine has to create its Node before another may take the name.
+const REGISTRATION_S: i64 = 30;
+const NETWORK_GROUP: &str = "system:isopod-network";
+
+/// The standing of a machine that asks for a name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Claimant {
+    /// It has only a token.
+    Newcomer,
+    /// It has the node's certificate or the server's token, so a Node without a password is its own.
+    Trusted,
+    /// It is this server.
+    Owner,
+}
+
+pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
+    let is_label = |label: &str| {
+        (1..64).contains(&label.len())
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+            && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    match name.len() <= 253 && name.split('.').all(is_label) {
+        true => Ok(()),
+        false => {
+            Err(ApiError::bad_request(format!("{name:?} is not a valid name; set --node-name")))
+        }
+    }
+}
+
+/// Gives a name to the machine with this password, or refuses it.
+pub(crate) async fn claim(
+    storage: &Storage,
+    name: &str,
+    password: &str,
+    claimant: Claimant,
+) -> Result<(), ApiError> {
+    let (key, digest) = (Key::new(COLLECTION, "", name), sha256_hex(password));
+    loop {
+        storage.sync().await?;
+        let stored = storage.get(&key);
+        let has_node = storage.get(&Key::new("nodes", "", name)).is_some();
+        match (&stored, claimant) {
+            (Some(stored), _) if stored.value()["digest"] == digest.as_str() => return Ok(()),
+            (_, Claimant::Owner) | (None, Claimant::Trusted) => {}
+            _ if has_node => {
+                let message = format!(
+                    "the node name {name:?} belongs to another machine (the node password differs); \
+                     set --node-name, or if that machine is gone, run: kubectl delete node {name}"
+                );
+                return Err(ApiError::new(409, "Conflict", message));
+            }
+            (Some(stored), _) if Timestamp::now().seconds() < stored.written_s + REGISTRATION_S => {
+                let message = format!("another machine is joining with the node name {name:?}");
+                return Err(ApiError::new(503, "ServiceUnavailable", message));
+            }
+            _ => {}
+        }
+        let write = Write::new(&key, stored.map_or(0, |stored| stored.revision), WRITER);
+        match storage.put(write, &json!({"metadata": {"name": name}, "digest": digest})).await {
+            Err(StorageError::Conflict) => {}
+            written => return Ok(written.map(drop)?),
+        }
+    }
+}
+
+/// Returns the names for a kubelet's certificate. It has the same CA as the API servers' and the
+/// metrics API's, so it must not have a name by which their clients know those. `peer` is the
+/// address that the request came from: a node may share a machine with a server.
+pub(crate) fn kubelet_names(
+    request: &NodeRequest,
+    peer: IpAddr,
+    reserved: &[String],
+) -> Result<Vec<String>, ApiError> {
+    let is_reserved = |name: &str| reserved.iter().any(|own| own.eq_ignore_ascii_case(name));
+    let mut names = Vec::new();
+    for address in request.addresses.iter().map(IpAddr::to_canonical) {
+        let is_own = address == peer || (address.is_loopback() && peer.is_loopback());
+        if !is_own && (address.is_loopback() || is_reserved(&address.to_string())) {
+            let cause = if address.is_loopback() { "a loopback address" } else { "a server's" };
+            return Err(ApiError::bad_request(format!(
+                "this node's address {address} is {cause}; set --node-ip, or add a default route"
+            )));
+        }
+        names.push(address.to_string());
+    }
+    let name = &request.name;
+    let is_service = name.split('.').any(|label| label == "svc");
+    if !is_reserved(name) && !is_service && name.parse::<IpAddr>().is_err() {
+        names.push(name.clone());
+    }
+    Ok(names)
+}
+
+/// Signs a node's three certificates.
+pub(crate) fn certify(
+    ca: &Authority,
+    request: &NodeRequest,
+    kubelet_names: Vec<String>,
+    lifetime: Duration,
+) -> Result<NodeCertificates, ApiError> {
+    let sign = |text: &str, name: String, group: Option<&str>, purpose, names| {
+        let organization = group.map(str::to_owned);
+        let profile = Profile { name, organization, purposes: vec![purpose], names, lifetime };
+        let signed = ca.certify(&profile, text, Timestamp::now());
+        signed.map_err(|error| ApiError::bad_request(isopod_base::chain(&error)))
+    };
+    let client = |text, name, group| sign(text, name, Some(group), Purpose::Client, Vec::new());
+    let NodeRequest { name, requests, .. } = request;
+    Ok(NodeCertificates {
+        node: client(&requests.node, format!("system:node:{name}"), "system:nodes")?,
+        network: client(&requests.network, format!("{NETWORK_GROUP}:{name}"), NETWORK_GROUP)?,
+        kubelet: sign(&requests.kubelet, name.clone(), None, Purpose::Server, kubelet_names)?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kubelet_never_gets_a_name_of_the_api() {
+        let reserved = ["kubernetes", "10.43.0.1", "192.0.2.1"].map(String::from);
+        let names = |name: &str, address: &str, peer: &str| {
+            let requests =
+                NodeCertificates { node: "".into(), network: "".into(), kubelet: "".into() };
+            let addresses = vec![address.parse().expect("an address")];
+            let request =
+                NodeRequest { name: name.into(), password: "".into(), addresses, requests };
+            let names = kubelet_names(&request, peer.parse().expect("an address"), &reserved);
+            names.map_or("refused".into(), |names| names.join(" "))
+        };
+        for (name, address, peer, expected) in [
+            ("a", "192.0.2.7", "192.0.2.9", "192.0.2.7 a"),
+            ("kubernetes", "192.0.2.7", "192.0.2.7", "192.0.2.7"),
+            ("hook.default.svc", "192.0.2.7", "192.0.2.7", "192.0.2.7"),
+            ("192.0.2.2", "192.0.2.7", "192.0.2.7", "192.0.2.7"),
+            ("a", "192.0.2.1", "192.0.2.1", "192.0.2.1 a"),
+            ("a", "192.0.2.1", "192.0.2.7", "refused"),
+            ("a", "::ffff:10.43.0.1", "192.0.2.7", "refused"),
+            ("a", "127.0.0.1", "192.0.2.7", "refused"),
+        ] {
+            assert_eq!(names(name, address, peer), expected, "{name} {address}");
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! The state of a cluster's servers and nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http::Method;
+use isopod_kube_client::{Client, Config, Error, Object, Query, Resource};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::routes::{MEMBERS, PREFIX};
+use crate::simulate::SIMULATED;
+
+const SERVER_LABEL: &str = "isopod.io/server";
+const URL_ANNOTATION: &str = "isopod.io/url";
+const VERSION_ANNOTATION: &str = "isopod.io/version";
+const ROLE_ANNOTATION: &str = "isopod.io/role";
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The part that a server plays in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Role {
+    /// The Raft leader.
+    Leader,
+    /// A voter with data.
+    Follower,
+    /// A member that does not vote yet.
+    Learner,
+    /// A voter without data.
+    Witness,
+    /// A server on an external datastore.
+    Server,
+}
+
+/// A server or witness.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Server {
+    /// Its node name.
+    pub name: String,
+    /// Its part in the store.
+    pub role: Role,
+    /// The URL of its API, or for a witness that of its Raft port.
+    pub address: String,
+    /// Its version of isopod; empty if unknown.
+    pub version: String,
+    /// Whether it is up.
+    pub healthy: bool,
+}
+
+/// A node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Node {
+    /// Its name.
+    pub name: String,
+    /// Whether it is Ready.
+    pub ready: bool,
+    /// Whether it is not cordoned.
+    pub schedulable: bool,
+    /// `server` or `agent`; empty if it did not join by a token.
+    pub role: String,
+    /// Its internal address.
+    pub address: String,
+    /// Its version of isopod, or else of its kubelet.
+    pub version: String,
+    /// Whether it is simulated.
+    pub simulated: bool,
+}
+
+/// The servers as one of them sees them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Members {
+    /// The servers, by name.
+    pub servers: Vec<Server>,
+    /// Whether the answering server can read the newest state.
+    pub has_quorum: bool,
+}
+
+impl Members {
+    /// Asks a server. It answers also without a quorum.
+    pub async fn fetch(client: &Client) -> Result<Self, Error> {
+        let members = client.send(Method::GET, &format!("{PREFIX}{MEMBERS}"), &Value::Null).await?;
+        Ok(serde_json::from_value(members)?)
+    }
+
+    /// Returns the faults of the control plane, as sentences without a final stop.
+    pub fn problems(&self) -> Vec<String> {
+        let down = self.servers.iter().filter(|server| !server.healthy);
+        let quorum = (!self.has_quorum).then(|| "the store has no quorum".to_owned());
+        quorum
+            .into_iter()
+            .chain(down.map(|server| format!("server {} is down", server.name)))
+            .collect()
+    }
+
+    /// Returns the number of members that vote.
+    pub fn voters(&self) -> usize {
+        let votes = |role| matches!(role, Role::Leader | Role::Follower | Role::Witness);
+        self.servers.iter().filter(|server| votes(server.role)).count()
+    }
+}
+
+impl Node {
+    /// Lists the nodes.
+    pub async fn list(client: &Client) -> Result<Vec<Self>, Error> {
+        Ok(client.list(&Resource::NODES, &Query::default()).await?.iter().map(Self::of).collect())
+    }
+
+    fn of(node: &Value) -> Self {
+        let addresses = node["status"]["addresses"].items();
+        let internal = addresses.iter().find(|address| address["type"] == "InternalIP");
+        let kubelet = node["status"]["nodeInfo"]["kubeletVersion"].text();
+        Self {
+            name: node.name().into(),
+            ready: node.is_condition_true("Ready"),
+            schedulable: node["spec"]["unschedulable"] != true,
+            role: node.annotation(ROLE_ANNOTATION).unwrap_or_default().into(),
+            address: internal.map_or("", |address| address["address"].text()).into(),
+            version: node.annotation(VERSION_ANNOTATION).unwrap_or(kubelet).into(),
+            simulated: node.label(SIMULATED).is_some(),
+        }
+    }
+}
+
+/// Combines the store's members with the servers' Leases, and probes the other servers.
+/// `access` holds the CA and a client certificate.
+pub(crate) async fn servers(
+    own_name: &str,
+    store: Option<&isopod_store::Store>,
+    leases: &[Value],
+    access: &Config,
+) -> Vec<Server> {
+    let mut servers = BTreeMap::new();
+    for lease in leases {
+        let Some(name) = server_name(lease) else { continue };
+        let text = |key| lease.annotation(key).unwrap_or_default().to_owned();
+        let (address, version) = (text(URL_ANNOTATION), text(VERSION_ANNOTATION));
+        let server =
+            Server { name: name.into(), role: Role::Server, address, version, healthy: false };
+        servers.insert(name.to_owned(), server);
+    }
+    if let Some(store) = store {
+        let (leader, announced) = (store.status().leader, std::mem::take(&mut servers));
+        for member in store.members() {
+            let name = member_name(&member);
+            let role = match &member {
+                member if member.witness => Role::Witness,
+                member if member.learner => Role::Learner,
+                member if member.id == leader => Role::Leader,
+                _ => Role::Follower,
+            };
+            let lease = announced.get(&name).filter(|lease| !lease.address.is_empty());
+            let urls = member.client_urls.iter().chain(&member.peer_urls);
+            let address = lease.map(|lease| &lease.address).into_iter().chain(urls).next();
+            let version =
+                announced.get(&name).map(|lease| lease.version.clone()).unwrap_or_default();
+            let address = address.cloned().unwrap_or_default();
+            servers.insert(name.clone(), Server { name, role, address, version, healthy: false });
+        }
+    }
+    let check = async |mut server: Server| {
+        server.healthy = server.name == own_name
+            || tokio::time::timeout(PROBE_TIMEOUT, is_up(&server, access)).await.unwrap_or(false);
+        server
+    };
+    join_all(servers.into_values().map(check)).await
+}
+
+/// Returns the name of the server that a Lease announces.
+pub(crate) fn server_name(lease: &Value) -> Option<&str> {
+    lease.label(SERVER_LABEL).and(lease.name().strip_prefix("isopod-server-"))
+}
+
+async fn is_up(server: &Server, access: &Config) -> bool {
+    if server.role == Role::Witness {
+        let address = server.address.split_once("://").map_or("", |(_, address)| address);
+        return tokio::net::TcpStream::connect(address).await.is_ok();
+    }
+    let config = Config { server: server.address.clone(), ..access.clone() };
+    let Ok(client) = Client::new(&config, "isopod-status") else { return false };
+    client.request(Method::GET, "/readyz", Default::default(), Default::default()).await.is_ok()
+}
+
+/// Returns a member's name, or its ID if it has never started.
+pub(crate) fn member_name(member: &isopod_store::Member) -> String {
+    if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
+}

@@ -1,0 +1,289 @@
+//! Carries out a plan: assigns each step, waits for its outcome and checks the machine's health.
+//!
+//! All progress is in the cluster's records, so another run can continue where this one stopped.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use isopod_base::chain;
+use isopod_base::files::FileError;
+use isopod_kube_client::Client;
+use tokio::time::{Instant, sleep};
+
+use super::api::{Api, patiently};
+use super::health::{self, Checks};
+use super::{
+    Action, Cluster, Phase, Plan, PlanOptions, PlannedStep, Step, Target, Upgrade, binary,
+};
+use crate::status::{Members, Node};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time that a step may take besides its trial: the download, and stopping a binary that hangs.
+const STEP_MARGIN: Duration = Duration::from_secs(60);
+
+/// A failure of an upgrade.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A request failed. The upgrade can be resumed.
+    #[error(transparent)]
+    Request(#[from] isopod_kube_client::Error),
+    /// The binary cannot be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The file is another program.
+    #[error("{} is not an isopod binary", .0.display())]
+    NotIsopod(PathBuf),
+    /// Another command has written the upgrade's record since this one read it.
+    #[error("another command has taken over the upgrade")]
+    Superseded,
+    /// A machine failed, and every machine runs its earlier release again.
+    #[error("the upgrade was rolled back: {0}")]
+    RolledBack(String),
+    /// A machine failed to return to its earlier release.
+    #[error(
+        "the rollback is unfinished: {0}; repeat it with --rollback, and leave a lost machine out with --skip"
+    )]
+    RollbackFailed(String),
+}
+
+/// The limits of each step.
+#[derive(Debug, Clone, Copy)]
+pub struct Timing {
+    /// The time for each of: a drain, the start of the new release, and the health checks.
+    pub timeout: Duration,
+    /// The time for which a machine must stay healthy before the next one begins.
+    pub settle: Duration,
+}
+
+/// The command's side of an upgrade.
+pub struct Driver<'a> {
+    client: &'a Client,
+    options: &'a PlanOptions,
+    /// Receives a line for each event.
+    say: &'a dyn Fn(&str),
+    /// The revision of the upgrade's record, which guards against a second command.
+    revision: i64,
+}
+
+impl<'a> Driver<'a> {
+    /// Creates a driver without contacting the cluster.
+    pub fn new(client: &'a Client, options: &'a PlanOptions, say: &'a dyn Fn(&str)) -> Self {
+        Self { client, options, say, revision: 0 }
+    }
+
+    /// Reads the facts for a plan.
+    pub async fn observe(&mut self) -> Result<Cluster, Error> {
+        let (members, nodes) = (Members::fetch(self.client).await?, Node::list(self.client).await?);
+        let overview = self.api().overview().await?;
+        self.revision = overview.revision;
+        let machines = overview.machines.into_iter().map(|it| (it.name.clone(), it)).collect();
+        Ok(Cluster { members, nodes, machines, upgrade: overview.upgrade })
+    }
+
+    /// Begins or resumes an upgrade with a plan for `cluster`, and rolls it back if a step fails.
+    /// `file` is the target's binary.
+    pub async fn upgrade(
+        &mut self,
+        cluster: &Cluster,
+        plan: &Plan,
+        (target, file): (&Target, &Path),
+        timing: Timing,
+    ) -> Result<(), Error> {
+        let resumed = cluster.upgrade.clone().filter(|upgrade| upgrade.phase.is_active());
+        let mut upgrade = resumed.unwrap_or_else(|| Upgrade {
+            id: isopod_base::id::full(),
+            target: target.clone(),
+            phase: Phase::Upgrading,
+            total: plan.steps.len(),
+            error: None,
+        });
+        self.record(&upgrade).await?;
+        if let Target::Binary(new) = target {
+            (self.say)("Uploading the binary");
+            binary::upload(self.api(), file, &new.digest).await?;
+        }
+        let Some(failure) = self.run_steps(&upgrade, plan, timing).await? else {
+            return self.end(upgrade, Phase::Complete).await;
+        };
+        (self.say)(&format!("{failure}; rolling back"));
+        (upgrade.phase, upgrade.error) = (Phase::RollingBack, Some(failure.clone()));
+        self.record(&upgrade).await?;
+        // The machines are those of the first plan, since the cluster may be unwell by now.
+        let machines = patiently(|| self.api().overview()).await?.machines;
+        let machines = machines.into_iter().map(|it| (it.name.clone(), it)).collect();
+        let cluster = Cluster { machines, upgrade: Some(upgrade.clone()), ..cluster.clone() };
+        self.roll_back(upgrade, &super::plan_rollback(&cluster, self.options), timing).await?;
+        Err(Error::RolledBack(failure))
+    }
+
+    /// Undoes an upgrade with a plan from [`super::plan_rollback`].
+    pub async fn roll_back(
+        &mut self,
+        mut upgrade: Upgrade,
+        plan: &Plan,
+        timing: Timing,
+    ) -> Result<(), Error> {
+        upgrade.phase = Phase::RollingBack;
+        self.record(&upgrade).await?;
+        match self.run_steps(&upgrade, plan, timing).await? {
+            Some(failure) => Err(Error::RollbackFailed(failure)),
+            None => self.end(upgrade, Phase::RolledBack).await,
+        }
+    }
+
+    fn api(&self) -> Api<'a> {
+        Api(self.client)
+    }
+
+    async fn record(&mut self, upgrade: &Upgrade) -> Result<(), Error> {
+        self.revision = match patiently(|| self.api().set_upgrade(upgrade, self.revision)).await {
+            Err(error) if error.is_conflict() => {
+                // An earlier attempt may have been written although its response was lost.
+                let overview = patiently(|| self.api().overview()).await?;
+                let is_ours = overview.upgrade.as_ref() == Some(upgrade);
+                is_ours.then_some(overview.revision).ok_or(Error::Superseded)?
+            }
+            written => written?,
+        };
+        Ok(())
+    }
+
+    async fn end(&mut self, upgrade: Upgrade, phase: Phase) -> Result<(), Error> {
+        patiently(|| self.api().delete_chunks()).await?;
+        self.record(&Upgrade { phase, ..upgrade }).await
+    }
+
+    /// Runs steps until one fails, and returns that failure.
+    async fn run_steps(
+        &self,
+        upgrade: &Upgrade,
+        plan: &Plan,
+        timing: Timing,
+    ) -> Result<Option<String>, Error> {
+        for (index, step) in plan.steps.iter().enumerate() {
+            let name = &step.machine;
+            (self.say)(&format!(
+                "[{}/{}] {name}: changing to {}",
+                index + 1,
+                plan.steps.len(),
+                step.action
+            ));
+            let result = self.run_step(upgrade, step, timing).await;
+            patiently(|| health::uncordon(self.client, name)).await?;
+            match result {
+                Ok(()) => {
+                    (self.say)(&format!("[{}/{}] {name}: healthy", index + 1, plan.steps.len()))
+                }
+                Err(Stop::Failed(cause)) => return Ok(Some(format!("{name}: {cause}"))),
+                Err(Stop::Error(error)) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    async fn run_step(
+        &self,
+        upgrade: &Upgrade,
+        planned: &PlannedStep,
+        timing: Timing,
+    ) -> Result<(), Stop> {
+        let (client, api, name) = (self.client, self.api(), planned.machine.as_str());
+        let Timing { timeout, settle } = timing;
+        let machine = patiently(|| api.machine(name)).await?;
+        let is_same = |step: &Step| step.upgrade == upgrade.id && step.action == planned.action;
+        let has_failed = |step: &Step| {
+            machine
+                .report
+                .outcome
+                .as_ref()
+                .is_some_and(|it| it.step == step.id && it.error.is_some())
+        };
+        let begun = machine.step.clone().filter(|step| is_same(step) && !has_failed(step));
+        // A rollback of a step that failed changes nothing, and needs no precautions.
+        let is_noop = match &planned.action {
+            Action::Install(new) => new.digest == machine.report.binary.digest,
+            Action::RollBackOs(version) => {
+                machine.report.os.as_ref().is_some_and(|os| os.version == *version)
+            }
+            Action::UpdateOs(_) => false,
+        };
+        if begun.is_none() && !is_noop {
+            if planned.is_server && planned.undo.is_some() {
+                until(timeout, Duration::ZERO, async || {
+                    health::control_plane_problem(client, name).await
+                })
+                .await?;
+            }
+            if !matches!(planned.action, Action::Install(_)) {
+                until(timeout, Duration::ZERO, async || health::drain(client, name).await).await?;
+            }
+        }
+        let mut checks = patiently(|| Checks::begin(client, name, planned.is_server)).await?;
+        let step = begun.unwrap_or_else(|| Step {
+            id: isopod_base::id::full(),
+            upgrade: upgrade.id.clone(),
+            action: planned.action.clone(),
+            undo: planned.undo.clone(),
+            timeout_s: timeout.as_secs(),
+            is_verified: false,
+        });
+        self.assign(name, &step).await?;
+
+        let mut error = None;
+        until(timeout + STEP_MARGIN, Duration::ZERO, async || {
+            let outcome = api.machine(name).await?.report.outcome.filter(|it| it.step == step.id);
+            let waiting =
+                outcome.is_none().then(|| "it did not report the end of its step".to_owned());
+            error = outcome.and_then(|outcome| outcome.error);
+            Ok(waiting)
+        })
+        .await?;
+        error.map_or(Ok(()), |cause| Err(Stop::Failed(cause)))?;
+        until(timeout, if is_noop { Duration::ZERO } else { settle }, async || {
+            checks.problem().await
+        })
+        .await?;
+        self.assign(name, &Step { is_verified: true, ..step }).await
+    }
+
+    async fn assign(&self, name: &str, step: &Step) -> Result<(), Stop> {
+        match patiently(|| self.api().set_step(name, step, self.revision)).await {
+            Err(error) if error.is_conflict() => Err(Stop::Error(Error::Superseded)),
+            assigned => Ok(assigned?),
+        }
+    }
+}
+
+/// The end of a step before its success.
+enum Stop {
+    /// The machine failed, which calls for a rollback.
+    Failed(String),
+    /// The command cannot go on.
+    Error(Error),
+}
+
+impl From<isopod_kube_client::Error> for Stop {
+    fn from(error: isopod_kube_client::Error) -> Self {
+        Self::Error(error.into())
+    }
+}
+
+/// Waits until a check has found no problem for `settle`. Fails with a problem found after `timeout`.
+async fn until(
+    timeout: Duration,
+    settle: Duration,
+    mut check: impl AsyncFnMut() -> Result<Option<String>, isopod_kube_client::Error>,
+) -> Result<(), Stop> {
+    let (deadline, mut healthy_since) = (Instant::now() + timeout, None);
+    loop {
+        match check().await.unwrap_or_else(|error| Some(chain(&error).to_string())) {
+            None if healthy_since.get_or_insert_with(Instant::now).elapsed() >= settle => {
+                return Ok(());
+            }
+            None => {}
+            Some(problem) if Instant::now() > deadline => return Err(Stop::Failed(problem)),
+            Some(_) => healthy_since = None,
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,259 @@
+//! A machine's side of an upgrade: it reports its binary, waits for a step and carries it out.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use isopod_base::files::FileError;
+use isopod_base::{Backoff, chain};
+use isopod_kube_client::Client;
+use isopod_store::Store;
+use rustix::process::Signal;
+use tokio::time::sleep;
+
+use super::api::Api;
+use super::trial::{self, Progress, State};
+use super::{Action, Binary, Outcome, Report, Step, binary, os};
+
+const OWN_BINARY: &str = "/proc/self/exe";
+/// The first report waits this long, so that hashing the binary does not slow the start.
+const START_DELAY: Duration = Duration::from_secs(2);
+/// A new binary must stay up for this long after it has reached the cluster.
+const TRIAL_TIME: Duration = Duration::from_secs(2);
+const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
+/// The copy of the binary from before the last upgrade, in the state's directory.
+const PREVIOUS: &str = "previous";
+
+/// The machine that a supervisor runs on.
+#[derive(Debug)]
+pub struct MachineOptions {
+    /// Its node name.
+    pub name: String,
+    /// The directory for the state of upgrades.
+    pub directory: PathBuf,
+    /// Whether its pods run on isopod's engine, which must then restart on a new binary.
+    pub has_engine: bool,
+    /// Its member of the store, which hands over its leadership before a restart.
+    pub store: Option<Store>,
+}
+
+/// Carries out the machine's steps for ever. A step may replace or end this process.
+pub async fn follow(client: Client, options: MachineOptions) {
+    // The path is read first, because the file may be replaced later.
+    let installed = installed_path();
+    let state = State::load(&options.directory);
+    if state.as_ref().is_none_or(|state| matches!(state.progress, Progress::Finished(_))) {
+        sleep(START_DELAY).await;
+    }
+    let identify = || binary::identify(Path::new(OWN_BINARY), env!("CARGO_PKG_VERSION"));
+    let binary = match tokio::task::spawn_blocking(identify).await {
+        Ok(Ok(binary)) => binary,
+        Ok(Err(error)) => {
+            return tracing::warn!("this machine takes no upgrades: {}", chain(&error));
+        }
+        Err(_) => return,
+    };
+    let report =
+        Report { binary, obstacle: obstacle(&installed), os: os::release().await, outcome: None };
+    let mut machine = Follower { api: Api(&client), options: &options, installed, report };
+    if let Some(state) = state {
+        let result = machine.resume(&state).await;
+        machine.finish(state.step, result).await;
+    }
+    let mut backoff = Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1, 0);
+    loop {
+        machine.report.obstacle = obstacle(&machine.installed);
+        match machine.api.poll(&options.name, &machine.report).await {
+            Ok(None) => backoff = Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1, 0),
+            Ok(Some(step)) => {
+                tracing::info!("upgrade: changing to {}", step.action);
+                let result = machine.carry_out(&step).await;
+                machine.finish(step, result).await;
+            }
+            Err(error) => {
+                tracing::debug!("cannot ask for an upgrade step: {error}");
+                sleep(backoff.next_wait()).await;
+            }
+        }
+    }
+}
+
+struct Follower<'a> {
+    api: Api<'a>,
+    options: &'a MachineOptions,
+    installed: PathBuf,
+    report: Report,
+}
+
+impl Follower<'_> {
+    /// Continues the step that an earlier process began.
+    async fn resume(&self, state: &State) -> Result<(), String> {
+        let runs_target = matches!(&state.step.action, Action::Install(it) if it.digest == self.report.binary.digest);
+        match &state.progress {
+            Progress::Finished(error) => error.clone().map_or(Ok(()), Err),
+            Progress::Trial if runs_target => self.pass_trial(&state.step).await,
+            Progress::Confirmed if runs_target => self.restart_engine().await,
+            Progress::Trial | Progress::Confirmed => {
+                fs::remove_file(trial::staged_path(&self.installed)).ok();
+                Err("the machine restarted during the trial of the new binary".into())
+            }
+            Progress::Rebooting { boot, .. } if *boot == os::boot_id() => {
+                self.carry_out(&state.step).await
+            }
+            Progress::Rebooting { version, .. } => os::await_verdict(version).await,
+        }
+    }
+
+    async fn finish(&mut self, step: Step, result: Result<(), String>) {
+        let error = result.err();
+        self.report.outcome = Some(Outcome { step: step.id.clone(), error: error.clone() });
+        if self.report.os.is_some() {
+            self.report.os = os::release().await.or(self.report.os.take());
+        }
+        if let Err(error) = self.save(&step, Progress::Finished(error)) {
+            tracing::warn!("upgrade: {error}");
+        }
+    }
+
+    async fn carry_out(&self, step: &Step) -> Result<(), String> {
+        let arguments = match (&step.action, &self.report.os) {
+            (Action::Install(new), _) if new.digest == self.report.binary.digest => return Ok(()),
+            (Action::Install(new), _) => return self.install(step, new).await,
+            (_, None) => return Err("the machine does not run the container host OS".into()),
+            (Action::RollBackOs(version), Some(os)) if os.version == *version => return Ok(()),
+            (Action::RollBackOs(_), Some(_)) => vec!["rollback"],
+            (Action::UpdateOs(image), Some(_)) => vec!["apply", "--", image],
+        };
+        let version = self.report.os.as_ref().map(|os| os.version.clone()).unwrap_or_default();
+        self.save(step, Progress::Rebooting { boot: os::boot_id(), version })?;
+        self.step_aside().await;
+        os::change(&arguments).await
+    }
+
+    /// Begins the trial of a binary. It returns only on failure.
+    async fn install(&self, step: &Step, new: &Binary) -> Result<(), String> {
+        let compressed = binary::download(self.api, &new.digest)
+            .await
+            .map_err(|error| chain(&error).to_string())?;
+        let staging = Staging {
+            installed: self.installed.clone(),
+            directory: self.options.directory.clone(),
+            own: self.report.binary.clone(),
+            new: new.clone(),
+        };
+        let staged = tokio::task::spawn_blocking(move || staging.write(&compressed)).await;
+        staged.map_err(|error| error.to_string())?.map_err(|error| chain(&error).to_string())?;
+        self.save(step, Progress::Trial)?;
+        self.step_aside().await;
+        Err(format!(
+            "cannot begin the trial: {}",
+            trial::begin(&self.options.directory, &self.installed)
+        ))
+    }
+
+    /// Proves that this new binary works, and exits so that the trial's supervisor installs it.
+    /// The children keep running, and the next process adopts them.
+    async fn pass_trial(&self, step: &Step) -> Result<(), String> {
+        // Otherwise this process would hold the ports against the one that follows a killed parent.
+        rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).ok();
+        for pause in [TRIAL_TIME, Duration::ZERO] {
+            while self.api.report(&self.options.name, &self.report).await.is_err() {
+                sleep(RETRY_PAUSES.0).await;
+            }
+            sleep(pause).await;
+        }
+        self.step_aside().await;
+        std::process::exit(i32::from(self.save(step, Progress::Confirmed).is_err()))
+    }
+
+    /// Restarts the engine on the installed binary. Its containers keep running.
+    async fn restart_engine(&self) -> Result<(), String> {
+        let commands: &[&[&str]] =
+            if self.options.has_engine { &[&["system", "shutdown"], &["version"]] } else { &[] };
+        for arguments in commands {
+            let mut command = tokio::process::Command::new(&self.installed);
+            // The node uses ISOPOD_HOST or the default socket, whatever Docker's settings select.
+            let host = std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
+            command
+                .arg0("isopod")
+                .args(["--host", host.as_deref().unwrap_or("unix:///run/isopod.sock")]);
+            let output = command
+                .args(*arguments)
+                .env_remove("NOTIFY_SOCKET")
+                .stdin(Stdio::null())
+                .output()
+                .await;
+            let output = output.map_err(|error| format!("cannot restart the engine: {error}"))?;
+            if !output.status.success() {
+                return Err(format!(
+                    "cannot restart the engine: {}",
+                    String::from_utf8_lossy(&output.stderr).trim()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn step_aside(&self) {
+        if let Some(store) = &self.options.store {
+            store.step_aside().await.ok();
+        }
+    }
+
+    fn save(&self, step: &Step, progress: Progress) -> Result<(), String> {
+        State::new(step.clone(), progress)
+            .save(&self.options.directory)
+            .map_err(|error| chain(&error).to_string())
+    }
+}
+
+/// The files of one change of binary.
+struct Staging {
+    installed: PathBuf,
+    directory: PathBuf,
+    own: Binary,
+    new: Binary,
+}
+
+impl Staging {
+    /// Puts the new binary beside the installed one, and keeps a copy of the running one. Without
+    /// a download, the new binary is the copy that the last upgrade kept.
+    fn write(&self, compressed: &[u8]) -> Result<(), FileError> {
+        let (staged, previous) =
+            (trial::staged_path(&self.installed), self.directory.join(PREVIOUS));
+        let open = |path: &Path| File::open(path).map_err(FileError::at("open", path));
+        let own = open(Path::new(OWN_BINARY))?;
+        let mode = own.metadata().map_err(FileError::at("read", &self.installed))?.permissions();
+        let mut content: Box<dyn Read> = match compressed {
+            [] => Box::new(open(&previous)?),
+            _ => {
+                Box::new(zstd::Decoder::new(compressed).map_err(FileError::at("unpack", &staged))?)
+            }
+        };
+        binary::write_verified(&mut content, &staged, &self.new.digest)?;
+        fs::set_permissions(&staged, mode).map_err(FileError::at("set the mode of", &staged))?;
+        // A rollback that fails must find its binary again.
+        if !compressed.is_empty() {
+            crate::snapshot::create_private_directory(&self.directory)?;
+            binary::write_verified(&mut &own, &previous, &self.own.digest)?;
+            isopod_base::files::sync_directory(&self.directory)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the path that this process was started from.
+fn installed_path() -> PathBuf {
+    let path = std::env::current_exe().unwrap_or_default();
+    // The kernel appends this to the name of a file that has been replaced.
+    path.to_str()
+        .and_then(|text| text.strip_suffix(" (deleted)"))
+        .map_or(path.clone(), PathBuf::from)
+}
+
+fn obstacle(installed: &Path) -> Option<String> {
+    let error = rustix::fs::access(installed.parent()?, rustix::fs::Access::WRITE_OK).err()?;
+    Some(format!("cannot replace {}: {}", installed.display(), std::io::Error::from(error)))
+}

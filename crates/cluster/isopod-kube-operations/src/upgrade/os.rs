@@ -1,0 +1,56 @@
+//! Steps on the container host OS, which `isopod host cluster-step` carries out.
+
+use std::io;
+use std::process::{Output, Stdio};
+use std::time::Duration;
+
+use super::OsRelease;
+
+const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns the running release, or `None` on another system.
+pub(super) async fn release() -> Option<OsRelease> {
+    serde_json::from_slice(&run(&["status"]).await.ok()?.stdout).ok()
+}
+
+/// Returns the ID that the kernel gives to the current boot.
+pub(super) fn boot_id() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+}
+
+/// Changes the release and reboots. It returns only if nothing had to change, or on failure.
+pub(super) async fn change(arguments: &[&str]) -> Result<(), String> {
+    let output = run(arguments).await.map_err(|error| error.to_string())?;
+    match output.status.code() {
+        Some(0) if output.stdout.ends_with(b"unchanged\n") => Ok(()),
+        // The shutdown may kill the command before it exits.
+        Some(0) | None => {
+            tokio::time::sleep(REBOOT_TIMEOUT).await;
+            Err("the host did not reboot".into())
+        }
+        Some(_) => {
+            let message = String::from_utf8_lossy(&output.stderr);
+            Err(message.trim().lines().last().unwrap_or("the update failed").to_owned())
+        }
+    }
+}
+
+/// Waits for the verdict on a release after a reboot. A host that rejects it reboots once more.
+pub(super) async fn await_verdict(earlier_version: &str) -> Result<(), String> {
+    loop {
+        match release().await {
+            Some(release) if release.version == earlier_version => {
+                return Err(format!("the host runs {earlier_version} again after its reboot"));
+            }
+            Some(release) if release.state == "good" => return Ok(()),
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+async fn run(arguments: &[&str]) -> io::Result<Output> {
+    let mut command = tokio::process::Command::new("/proc/self/exe");
+    command.arg0("isopod").args(["host", "cluster-step"]).args(arguments);
+    command.stdin(Stdio::null()).output().await
+}
