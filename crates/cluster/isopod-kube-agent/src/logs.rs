@@ -31,6 +31,8 @@ pub(crate) struct Selection {
     pub(crate) limit_bytes: Option<u64>,
     pub(crate) since: Option<Timestamp>,
     pub(crate) timestamps: bool,
+    /// `stdout` or `stderr`; `labeled` for both, each line after its stream's name; none for both.
+    pub(crate) stream: Option<String>,
 }
 
 /// Reads one log file and those that replace it.
@@ -103,10 +105,15 @@ impl Reader {
 
     fn decode_line(&mut self, output: &mut Vec<u8>) {
         let mut fields = self.line.splitn(4, |byte| *byte == b' ');
-        let (Some(time), Some(tag), Some(content)) = (fields.next(), fields.nth(1), fields.next())
+        let (Some(time), Some(stream), Some(tag), Some(content)) =
+            (fields.next(), fields.next(), fields.next(), fields.next())
         else {
             return;
         };
+        let only = self.selection.stream.as_deref();
+        if only.is_some_and(|only| only != "labeled" && only.as_bytes() != stream) {
+            return;
+        }
         if self.selection.timestamps || self.selection.since.is_some() {
             let time = Timestamp::parse(&String::from_utf8_lossy(time)).unwrap_or_default();
             if self.selection.since.is_some_and(|since| time < since) {
@@ -115,6 +122,9 @@ impl Reader {
             if self.selection.timestamps && !self.is_mid_line {
                 output.extend(time.rfc3339_nanos().bytes().chain(*b" "));
             }
+        }
+        if only == Some("labeled") && !self.is_mid_line {
+            output.extend(stream.iter().chain(b" "));
         }
         self.is_mid_line = tag.starts_with(b"P");
         output.extend(&content[..content.len() - usize::from(self.is_mid_line)]);

@@ -141,7 +141,7 @@ impl Container {
 
     /// Returns whether the restart policy starts it again after its exit.
     pub fn will_restart(&self, pod: &Pod, role: Role) -> bool {
-        match (role, pod.spec()["restartPolicy"].text()) {
+        match (role, pod.restart_policy()) {
             (Role::Ephemeral, _) => false,
             (Role::Sidecar, _) => true,
             _ if self.health.replace => true,

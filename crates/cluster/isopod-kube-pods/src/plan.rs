@@ -85,7 +85,7 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
     }
     if observed.ready_sandbox().is_none() {
         let has_run = observed.containers.iter().any(|run| run.state != State::Created);
-        if has_run && pod.spec()["restartPolicy"] == "Never" {
+        if has_run && pod.restart_policy() == "Never" {
             return vec![Step::Finish];
         }
         let attempt = observed.sandboxes.first().map_or(0, |sandbox| sandbox.attempt + 1);

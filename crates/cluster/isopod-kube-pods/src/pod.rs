@@ -91,6 +91,15 @@ impl Pod {
         self.is_static() || self.priority() >= CRITICAL_PRIORITY
     }
 
+    /// Returns the restart policy. A workload's template can only say `Always`, so an annotation
+    /// may override it: the pod then ends with its containers, and its controller replaces it.
+    pub fn restart_policy(&self) -> &str {
+        match self.metadata()["annotations"]["isopod.io/restart-policy"].text() {
+            "Never" => "Never",
+            _ => self.spec()["restartPolicy"].text(),
+        }
+    }
+
     /// Returns the scheduling priority.
     pub fn priority(&self) -> i64 {
         self.spec().number("priority").unwrap_or(0)

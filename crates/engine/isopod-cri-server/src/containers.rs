@@ -11,7 +11,7 @@ use isopod_engine::{
 };
 
 use crate::service::{Result, Service, idempotent, nanos, selects, status};
-use crate::{container_config, resources, sandboxes};
+use crate::{container_config, resources, sandboxes, swarm_task};
 
 /// The most output of each stream that `ExecSync` returns, so that both fit a message.
 const EXEC_OUTPUT_BYTES: usize = MAX_MESSAGE_BYTES / 2 - 1024;
@@ -59,7 +59,7 @@ impl Service {
         let _held = self.hold_ready(&sandbox.id).await?;
         let (config, directory) =
             (request.config.unwrap_or_default(), self.pods.directory(&sandbox.id));
-        let (create, mut member) = container_config::convert(config, &sandbox, &directory)?;
+        let (mut create, mut member) = container_config::convert(config, &sandbox, &directory)?;
         let image = self.find_image(&member.image).await?;
         let image = image
             .ok_or_else(|| Status::not_found(format!("image {:?} not found", member.image)))?;
@@ -67,6 +67,9 @@ impl Service {
             && let Some(tag) = image.repo_tags.first()
         {
             member.image.clone_from(tag);
+        }
+        if let Some(task) = swarm_task::Task::of(&self.engine, &sandbox.config)? {
+            task.apply(&sandbox, &mut create, &mut member)?;
         }
         member.image_ref = image.repo_digests.into_iter().next().unwrap_or(image.id);
         self.engine.create_pod_container(create, member).await.map_err(status)
@@ -119,6 +122,11 @@ impl Service {
         self,
         request: v1::ExecSyncRequest,
     ) -> Result<v1::ExecSyncResponse> {
+        if let Some(answer) =
+            swarm_task::probe(&self.container(&request.container_id)?, &request.cmd)
+        {
+            return Ok(answer);
+        }
         let exec = CreateExec {
             cmd: request.cmd,
             attach_stdout: true,

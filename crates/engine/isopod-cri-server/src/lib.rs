@@ -14,6 +14,7 @@ mod sessions;
 mod sharing;
 mod stats;
 mod streaming;
+mod swarm_task;
 
 use std::io;
 use std::os::fd::AsRawFd;

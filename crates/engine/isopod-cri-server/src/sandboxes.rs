@@ -9,7 +9,10 @@ use crate::service::{Result, Service, blocking};
 
 impl Service {
     pub(crate) async fn run_sandbox(self, request: v1::RunPodSandboxRequest) -> Result<String> {
-        let config = sandbox_config(request)?;
+        let mut config = sandbox_config(request)?;
+        if let Some(task) = crate::swarm_task::Task::of(&self.engine, &config)? {
+            task.apply_to_sandbox(&mut config)?;
+        }
         blocking(move || self.pods.run(config)).await
     }
 

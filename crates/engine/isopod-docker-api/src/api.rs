@@ -2,6 +2,7 @@
 
 use crate::buildkit::BuildKit;
 use crate::call::{Call, Reply};
+use crate::delegate::{Delegate, Delegation};
 use crate::error::{ApiError, ApiResult};
 use crate::extension::Extension;
 use crate::gate::{self, Gates, Pass};
@@ -18,14 +19,21 @@ use std::sync::Arc;
 pub(crate) struct Api {
     pub(crate) engine: Arc<Engine>,
     pub(crate) extensions: &'static [Extension],
+    pub(crate) delegation: Option<Arc<Delegation>>,
     pub(crate) doors: Doors,
     pub(crate) gates: Gates,
     pub(crate) buildkit: BuildKit,
 }
 
 impl Api {
-    pub(crate) fn new(engine: Arc<Engine>, extensions: &'static [Extension]) -> Self {
+    pub(crate) fn new(
+        engine: Arc<Engine>,
+        extensions: &'static [Extension],
+        delegate: Option<Delegate>,
+    ) -> Self {
+        let delegate = delegate.filter(|_| !engine.config().rootless);
         Self {
+            delegation: delegate.map(|delegate| Arc::new(Delegation::new(delegate))),
             engine,
             extensions,
             doors: Doors::default(),
@@ -72,12 +80,18 @@ impl Api {
 
     async fn dispatch(
         self: Arc<Self>,
-        request: http::Request<Incoming>,
+        mut request: http::Request<Incoming>,
         pass: Option<Arc<Pass>>,
     ) -> ApiResult<Reply> {
-        let (head, body) = request.into_parts();
-        let path = decode(head.uri.path(), false)?;
+        let path = decode(request.uri().path(), false)?;
         let (version, path) = version::split_path(&path)?;
+        if let Some(delegation) = self.delegation.as_ref().filter(|_| pass.is_none()) {
+            match delegation.offer(&self, path, request).await {
+                Ok(response) => return response.map(Reply::Http),
+                Err(unclaimed) => request = unclaimed,
+            }
+        }
+        let (head, body) = request.into_parts();
         let (handler, rule, name) = router::find(&head.method, path)
             .ok_or_else(|| ApiError::not_found("page not found"))?;
         tracing::debug!(method = %head.method, path, "request");

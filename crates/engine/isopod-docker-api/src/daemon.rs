@@ -12,9 +12,10 @@ mod networks;
 pub(crate) mod settings;
 mod tls;
 
+use crate::api::Api;
+use crate::delegate::Delegate;
 use crate::extension::{Extension, FrontEnd};
 use crate::listen::{ListenError, Listener, Owner};
-use crate::server::serve;
 use error::DaemonError;
 use flags::{Command, Given};
 use instance::{Instance, PidFile};
@@ -44,15 +45,22 @@ const LAST_WORK: Duration = Duration::from_secs(1);
 /// `args[0]` is the name of the part. Executes the program anew, then starts threads: to be called
 /// once, first thing in `main`.
 pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32 {
-    engine_main_with(args, extensions, &[])
+    engine_main_with(args, Additions { extensions, ..Additions::default() })
 }
 
-/// [`engine_main`] with further front ends.
-pub fn engine_main_with(
-    args: Vec<OsString>,
-    extensions: &'static [Extension],
-    front_ends: &[FrontEnd],
-) -> i32 {
+/// The services that the binary adds to the engine.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Additions {
+    /// Services that clients start by a request.
+    pub extensions: &'static [Extension],
+    /// Further front ends.
+    pub front_ends: &'static [FrontEnd],
+    /// A process that serves a part of the API.
+    pub delegate: Option<Delegate>,
+}
+
+/// [`engine_main`] with further services.
+pub fn engine_main_with(args: Vec<OsString>, additions: Additions) -> i32 {
     isopod_sys::allocator::limit_thread_caches(THREAD_CACHE_BYTES).ok();
     let (given, settings) = match flags::parse(args).and_then(|command| match command {
         Command::Print(text) => Ok(Err(text)),
@@ -84,7 +92,7 @@ pub fn engine_main_with(
     } else {
         log::to_stderr(settings.log_level, !settings.raw_logs)
     };
-    match run(settings, extensions, front_ends, Reload { given, log_level }) {
+    match run(settings, additions, Reload { given, log_level }) {
         Ok(()) => 0,
         Err(error) => fail(&error),
     }
@@ -119,12 +127,7 @@ impl Reload {
     }
 }
 
-fn run(
-    settings: Settings,
-    extensions: &'static [Extension],
-    front_ends: &[FrontEnd],
-    reload: Reload,
-) -> Result<(), DaemonError> {
+fn run(settings: Settings, additions: Additions, reload: Reload) -> Result<(), DaemonError> {
     // Memory that is freed goes back to the system, whichever thread had it. The engine asks for
     // little at a time, so that threads hardly ever wait for each other.
     isopod_sys::allocator::share_arenas(ARENAS).ok();
@@ -135,7 +138,7 @@ fn run(
         .enable_all()
         .build()
         .map_err(DaemonError::Runtime)?;
-    let result = runtime.block_on(daemon(settings, extensions, front_ends, reload));
+    let result = runtime.block_on(daemon(settings, additions, reload));
     // Blocking work that is still under way is cut short, which the engine must survive anyway.
     runtime.shutdown_timeout(LAST_WORK);
     result
@@ -143,8 +146,7 @@ fn run(
 
 async fn daemon(
     settings: Settings,
-    extensions: &'static [Extension],
-    front_ends: &[FrontEnd],
+    additions: Additions,
     reload: Reload,
 ) -> Result<(), DaemonError> {
     isopod_engine::check_data_root(&settings.engine.data_root).map_err(DaemonError::Open)?;
@@ -164,7 +166,7 @@ async fn daemon(
     );
     host::log_warnings();
     let engine = Engine::open(settings.engine).await.map_err(DaemonError::Open)?;
-    for start in front_ends {
+    for start in additions.front_ends {
         start(engine.clone()).await;
     }
     for name in &names {
@@ -172,7 +174,8 @@ async fn daemon(
     }
     tokio::spawn(reload_on(hung_up, engine.clone(), reload));
     notify::send("READY=1");
-    serve(engine.clone(), listeners, extensions, stop).await;
+    let api = Api::new(engine.clone(), additions.extensions, additions.delegate);
+    crate::server::run(api, listeners, stop).await;
     notify::send("STOPPING=1");
     if host::is_shutting_down(engine.config().rootless).await {
         tracing::info!("the host is shutting down: stopping containers");

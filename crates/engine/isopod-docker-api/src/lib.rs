@@ -24,6 +24,7 @@ mod call;
 mod connection;
 mod convert;
 mod daemon;
+mod delegate;
 mod detach;
 mod error;
 mod extension;
@@ -40,7 +41,8 @@ mod unsaid;
 mod upgrade;
 mod version;
 
-pub use daemon::{engine_main, engine_main_with};
+pub use daemon::{Additions, engine_main, engine_main_with};
+pub use delegate::{Claim, Delegate};
 pub use extension::{Extension, FrontEnd, Serving};
 pub use listen::{ListenError, Listener, Owner};
 pub use server::serve;

@@ -40,7 +40,14 @@ pub async fn serve(
     extensions: &'static [Extension],
     stop: impl Future<Output = ()> + Send,
 ) {
-    let api = Arc::new(Api::new(engine, extensions));
+    run(Api::new(engine, extensions, None), listeners, stop).await;
+}
+
+pub(crate) async fn run(api: Api, listeners: Vec<Listener>, stop: impl Future<Output = ()> + Send) {
+    let api = Arc::new(api);
+    if let Some(delegation) = &api.delegation {
+        delegation.resume(&api).await;
+    }
     for listener in listeners {
         api.doors.open(&api, listener, None);
     }

@@ -57,6 +57,8 @@ pub struct PodMember {
     pub ambient_capabilities: Vec<String>,
     /// The identity of its process, once it was started.
     pub user: Option<User>,
+    /// Whether it runs a swarm task. Docker's lists and events include such a container.
+    pub is_task: bool,
 }
 
 /// A pod's container and its state.
@@ -135,7 +137,10 @@ impl Engine {
 
     /// Finds a pod's container by its id or a unique prefix of it.
     pub fn pod_container(&self, id: &str) -> Result<PodContainer> {
-        self.containers.find(id)?.look(PodContainer::of).ok_or_else(|| Error::no_container(id))
+        let container = self.containers.find(id)?;
+        let mut found = container.look(PodContainer::of).ok_or_else(|| Error::no_container(id))?;
+        found.state.health = container.health_now();
+        Ok(found)
     }
 
     /// Subscribes to the changes of pods' containers.

@@ -139,7 +139,7 @@ impl Engine {
     /// The engine and its host.
     pub async fn info(&self) -> Result<Info> {
         let statuses: Vec<_> =
-            self.containers.outside_pods().iter().map(|container| container.status()).collect();
+            self.containers.listed().iter().map(|container| container.status()).collect();
         let count = |status: Status| statuses.iter().filter(|&&s| s == status).count();
         let images = self.images(ListImages::default()).await?.len();
         let uname = rustix::system::uname();

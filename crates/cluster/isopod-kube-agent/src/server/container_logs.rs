@@ -67,6 +67,7 @@ fn selection(parameters: &Parameters) -> Result<Selection, String> {
         limit_bytes: number("limitBytes")?,
         since: number("sinceSeconds")?.map(ago).or(time),
         timestamps: parameters.flag("timestamps"),
+        stream: parameters.all("stream").find(|name| *name != "All").map(str::to_lowercase),
     })
 }
 

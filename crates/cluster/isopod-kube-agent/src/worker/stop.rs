@@ -128,7 +128,7 @@ impl Worker {
     ) -> Result<(), String> {
         let name = &container.name;
         let (role, spec) = pod.container(name).ok_or("no such container")?;
-        let restarts = role == Role::Sidecar || pod.spec()["restartPolicy"] != "Never";
+        let restarts = role == Role::Sidecar || pod.restart_policy() != "Never";
         let mut grace_s = pod.grace_period_s();
         let (what, restarts) = match cause {
             StopCause::SpecChanged => ("definition changed", true),

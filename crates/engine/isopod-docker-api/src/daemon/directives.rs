@@ -75,7 +75,7 @@ use Directive as D;
 use Kind::{Document, List, Switch, Text};
 
 const NO_CONTAINERD: &str = "there is no containerd";
-const NO_SWARM: &str = "there is no swarm mode";
+const NO_SWARM: &str = "isopod's swarm mode does not use it";
 const OWN_INIT: &str = "--init uses a built-in init";
 const RULES: &str = "bridge networks need firewall rules: use default-network=none";
 const RUNTIME: &str = "the OCI runtime is built in; --runtime accepts isopod and runc as its names";

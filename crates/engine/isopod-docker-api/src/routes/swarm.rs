@@ -17,7 +17,11 @@ pub(crate) async fn not_member(_call: Call) -> ApiResult<Reply> {
     Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "This node is not part of a swarm"))
 }
 
-/// Becoming a member.
-pub(crate) async fn unsupported(_call: Call) -> ApiResult<Reply> {
-    Err(ApiError::not_implemented("swarm mode is not supported by isopod"))
+/// Refuses to become a member, where no delegate serves swarm mode.
+pub(crate) async fn unsupported(call: Call) -> ApiResult<Reply> {
+    Err(ApiError::not_implemented(if call.api.engine.config().rootless {
+        "swarm mode needs an engine that runs as root"
+    } else {
+        "swarm mode needs the cluster, which this build of isopod leaves out"
+    }))
 }

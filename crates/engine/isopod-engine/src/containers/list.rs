@@ -21,7 +21,7 @@ impl Engine {
         let all = options.all || options.limit.is_some() || by_state;
         let mut list: Vec<_> = self
             .containers
-            .outside_pods()
+            .listed()
             .iter()
             .map(|container| self.details(container))
             .filter(|details| {
@@ -149,8 +149,7 @@ impl Engine {
                     |(first, _, kind)| kind == wanted.2 && (wanted.0..=wanted.1).contains(&first),
                 )
             }
-            // There are no services whose tasks containers could be.
-            _ => value == "false",
+            _ => details.config.labels.contains_key("com.docker.swarm.task") == (value == "true"),
         })
     }
 

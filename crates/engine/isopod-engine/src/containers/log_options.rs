@@ -305,7 +305,13 @@ impl Engine {
     pub(crate) fn log_plan(&self, record: &Record) -> Result<Option<isopod_supervisor::LogConfig>> {
         if let Some(member) = &record.pod {
             let (path, format) = (member.log_path.clone(), LogFormat::Cri);
-            return Ok(Some(isopod_supervisor::LogConfig { path, format, ..Default::default() }));
+            let outlet = collectors::outlet(record, &Settings::read(&record.host.log)?)?;
+            return Ok(Some(isopod_supervisor::LogConfig {
+                path,
+                format,
+                outlet,
+                ..Default::default()
+            }));
         }
         let settings = Settings::read(&record.host.log)?;
         let outlet = collectors::outlet(record, &settings)?;

@@ -126,8 +126,7 @@ impl Reader {
         match self.format {
             LogFormat::Json => parse_record(&self.record),
             LogFormat::Local => parse_message(&self.record),
-            // The node agent reads the logs of pods.
-            LogFormat::Cri => None,
+            LogFormat::Cri => parse_cri(&self.record),
         }
     }
 
@@ -278,6 +277,21 @@ fn parse_record(line: &[u8]) -> Option<LogLine> {
         time: Timestamp::parse(&record.time).ok()?,
         data: Bytes::copy_from_slice(record.log.as_bytes()),
         attributes: record.attrs.into_iter().collect(),
+    })
+}
+
+/// Parses `TIME STREAM TAG CONTENT`, where the tag `P` marks a partial line.
+fn parse_cri(line: &[u8]) -> Option<LogLine> {
+    let mut fields = line.splitn(4, |byte| *byte == b' ');
+    let mut word = || std::str::from_utf8(fields.next()?).ok();
+    let (time, source, tag) = (word()?, word()?, word()?);
+    let content = fields.next()?;
+    let content = if tag == "P" { content.strip_suffix(b"\n")? } else { content };
+    Some(LogLine {
+        stream: stream(source),
+        time: Timestamp::parse(time).ok()?,
+        data: Bytes::copy_from_slice(content),
+        attributes: Vec::new(),
     })
 }
 

@@ -46,8 +46,13 @@ impl Engine {
         portion: Portion,
     ) -> Result<LogStream> {
         let record = container.record();
-        let path = self.log_path(&record);
-        let format = Settings::read(&record.host.log)?.format.unwrap_or_default();
+        let (path, format) = match &record.pod {
+            Some(member) => (member.log_path.clone(), LogFormat::Cri),
+            None => (
+                self.log_path(&record),
+                Settings::read(&record.host.log)?.format.unwrap_or_default(),
+            ),
+        };
         let (sender, lines) = mpsc::channel(256);
         let container = Arc::clone(container);
         tokio::spawn(async move {

@@ -303,6 +303,13 @@ impl Containers {
         all
     }
 
+    /// Returns the containers that Docker's clients see: those outside pods, and swarm tasks.
+    pub(crate) fn listed(&self) -> Vec<Arc<Container>> {
+        let mut all = self.all();
+        all.retain(|one| one.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task)));
+        all
+    }
+
     /// Takes a name for a container to come. On failure: who has it.
     pub(crate) fn reserve_name(&self, name: &str, id: &str) -> Result<()> {
         let mut index = self.write();
@@ -357,8 +364,12 @@ impl crate::Engine {
         more: &[(&str, String)],
     ) {
         let record = container.lock();
+        let action = action.into();
         if let Some(member) = &record.pod {
-            return self.emit_pod_event(&container.id, member, &action.into());
+            self.emit_pod_event(&container.id, member, &action);
+            if !member.is_task {
+                return;
+            }
         }
         let mut attributes = record.config.labels.clone();
         attributes.insert("name".into(), record.name.clone());
