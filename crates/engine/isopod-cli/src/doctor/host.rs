@@ -162,6 +162,9 @@ pub(super) fn apparmor(is_root: bool) -> Finding {
 pub(super) fn systemd(is_root: bool) -> Finding {
     const CHECK: &str = "systemd";
     let stay_down = "so containers stay down after a reboot";
+    if Path::new("/run/isopod/units/docker.service.json").exists() {
+        return Finding::ok(CHECK, "not needed: isopod's init starts the engine at boot");
+    }
     if !Path::new("/run/systemd/system").is_dir() {
         let advice = "have the init system run `isopod engine` at boot";
         return Finding::warning(
