@@ -37,8 +37,10 @@ pub fn parse_ignition(text: &[u8]) -> (Option<Document>, Report) {
     read(text, |report| decode_json(text, report))
 }
 
+/// Tells JSON from Butane, which may be a flow mapping with bare keys.
 pub(crate) fn is_json(text: &[u8]) -> bool {
-    text.trim_ascii_start().starts_with(b"{")
+    let inside = text.trim_ascii_start().strip_prefix(b"{").map(<[u8]>::trim_ascii_start);
+    inside.is_some_and(|inside| !inside.first().is_some_and(u8::is_ascii_alphabetic))
 }
 
 fn read(

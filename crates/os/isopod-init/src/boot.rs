@@ -102,6 +102,7 @@ fn prepare_kernel() -> Result<Loader> {
     for (kind, target) in [
         ("mqueue", "/dev/mqueue"),
         ("bpf", "/sys/fs/bpf"),
+        ("securityfs", "/sys/kernel/security"),
         ("efivarfs", "/sys/firmware/efi/efivars"),
     ] {
         mount(kind, target, kind, RESTRICTED).ok();

@@ -1,5 +1,6 @@
 //! `isopod host` and `isopod ignition`, run on roots, image files and servers of the tests' own.
 
+mod build;
 mod fleet;
 mod long;
 mod provisioning;

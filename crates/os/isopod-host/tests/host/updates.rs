@@ -72,8 +72,8 @@ fn boot(scratch: &Scratch) -> Result<String> {
     Ok(entry.version)
 }
 
-/// Runs the agent against an init without units, until it asks for a reboot.
-fn run_agent_until_reboot(scratch: &Scratch) -> Result<()> {
+/// Runs a command against an init without units, until it asks for a reboot.
+fn run_until_reboot(scratch: &Scratch, command: &str) -> Result<()> {
     let socket = scratch.path("root/run/isopod/init.sock");
     scratch.write("root/run/isopod/init.sock", "")?;
     std::fs::remove_file(&socket)?;
@@ -88,7 +88,7 @@ fn run_agent_until_reboot(scratch: &Scratch) -> Result<()> {
             }
         }
     });
-    scratch.run(&format!("host agent {HOST}"))?;
+    scratch.run(&format!("host {command} {HOST}"))?;
     init.join().expect("the init does not panic")?;
     Ok(std::fs::remove_file(socket)?)
 }
@@ -129,12 +129,12 @@ fn signed_updates_are_confirmed_or_rolled_back() -> Result<()> {
         "root/etc/isopod/host.yaml",
         format!("image: {image}\nhealthy_for: 0s\nhealth_timeout: 1s"),
     )?;
-    run_agent_until_reboot(&scratch)?;
+    run_until_reboot(&scratch, "agent")?;
     assert_eq!(boot(&scratch)?, "3");
 
     std::fs::create_dir(scratch.path("root/etc/isopod/health.d"))?;
     std::os::unix::fs::symlink("/bin/false", scratch.path("root/etc/isopod/health.d/check"))?;
-    run_agent_until_reboot(&scratch)?;
+    run_until_reboot(&scratch, "agent")?;
     assert_eq!(boot(&scratch)?, "2");
     let status = scratch.run("host status --root root")?;
     let words = status.split_whitespace().skip(5).collect::<Vec<_>>().join(" ");
@@ -143,6 +143,35 @@ fn signed_updates_are_confirmed_or_rolled_back() -> Result<()> {
     scratch.refuses("host rollback --root root", "known to be good")?;
     scratch.run(&format!("host publish --key good.key v1 {image}"))?;
     scratch.refuses(&update, "is not newer than 2")
+}
+
+#[test]
+fn a_cluster_step_updates_retries_and_rolls_back() -> Result<()> {
+    let scratch = installed()?;
+    let (_registry, address) = scratch.registry()?;
+    scratch.run("host keygen good")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    release(&scratch, 2)?;
+    scratch.run(&format!("host publish --key good.key v2 {address}/os:2"))?;
+    let apply = format!("cluster-step apply {address}/os:2");
+    let status = || {
+        let text = scratch.run(&format!("host cluster-step status {HOST}"))?;
+        let json: serde_json::Value = serde_json::from_str(&text)?;
+        let fields = ["version", "state", "image"].map(|key| json[key].as_str().unwrap_or("?"));
+        anyhow::Ok(fields.join(" "))
+    };
+    // The second round tries the release that the first has rolled back.
+    for _ in 0..2 {
+        assert_eq!(status()?, "1 good ");
+        run_until_reboot(&scratch, &apply)?;
+        boot(&scratch)?;
+        assert_eq!(status()?, format!("2 trial {address}/os:2"));
+        // No init listens now, so a request to reboot would fail.
+        scratch.run(&format!("host {apply} {HOST}"))?;
+        run_until_reboot(&scratch, "cluster-step rollback")?;
+        boot(&scratch)?;
+    }
+    scratch.refuses("host cluster-step apply", "apply IMAGE")
 }
 
 #[test]

@@ -66,6 +66,12 @@ fn butane_mistakes_have_their_line_and_cause() {
 }
 
 #[test]
+fn butane_may_be_a_flow_mapping() {
+    let (document, report) = parse(b" { variant: fcos, version: 1.5.0 }", &NoLocalFiles);
+    assert!(document.is_some(), "{:?}", report.entries);
+}
+
+#[test]
 fn validate_names_what_the_host_cannot_honour() -> Result<()> {
     let scratch = Scratch::new()?;
     scratch.write("example.bu", include_str!("../../../../../examples/os/host.bu"))?;

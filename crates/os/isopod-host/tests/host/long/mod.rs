@@ -1,0 +1,100 @@
+//! The host OS in emulated machines.
+
+mod installer;
+mod updates;
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use isopod_testkit::Limited;
+use isopod_vm::{
+    Accelerator, Architecture, Console, Disk, DiskFormat, Forward, Machine, Nic, Uefi,
+};
+
+use crate::{Scratch, free_address};
+
+const SYSTEM: &str = include_str!("../../../../../../examples/os/host.yml");
+
+struct Guest {
+    scratch: Scratch,
+    ssh_port: u16,
+}
+
+impl Guest {
+    /// Prepares a directory with the programs, a kernel package and the SSH key `login`.
+    fn new() -> Result<Self> {
+        let ssh_port = free_address()?.rsplit(':').next().context("no port")?.parse()?;
+        let guest = Self { scratch: Scratch::new()?, ssh_port };
+        // A release build in the guest shortens the tests a lot.
+        let release = std::env::var_os("ISOPOD_GUEST_BIN").map(Into::into);
+        std::os::unix::fs::symlink(isopod_testkit::isopod(), guest.scratch.path("isopod"))?;
+        for (program, name) in [
+            (release.unwrap_or_else(isopod_testkit::isopod), "guest"),
+            (isopod_testkit::init(), "isopod-init"),
+            (isopod_testkit::isobox(), "isobox"),
+        ] {
+            guest.prepare(&format!("strip -o {name} {}", program.display()))?;
+        }
+        guest.prepare(
+            "apt-get download $(apt-cache depends linux-image-cloud-amd64 | awk '/Depends/ {print $2}')
+            ssh-keygen -q -N '' -t ed25519 -f login",
+        )?;
+        Ok(guest)
+    }
+
+    /// Runs a script on the test's side, in which `build` builds a release.
+    fn prepare(&self, script: &str) -> Result<()> {
+        let mut shell = Command::new("sh");
+        let build = r#"build() { ./isopod host build --program guest "$@"; }"#;
+        shell.args(["-ec", &format!("{build}; {script}")]).current_dir(self.scratch.path(""));
+        shell.envs([
+            ("ISOPOD_INIT_BIN", "./isopod-init"),
+            ("ISOBOX_BIN", "./isobox"),
+            ("LINUXKIT_CACHE", "cache"),
+        ]);
+        let output = Limited::seconds(900).output(&mut shell)?;
+        ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+
+    fn machine(&self) -> Result<Machine> {
+        let mut machine = Machine::new(Architecture::HOST, Accelerator::Tcg);
+        machine.uefi = Some(Uefi::find(Architecture::HOST)?);
+        machine.disks.push(Disk::new(self.scratch.path("disk"), DiskFormat::Raw));
+        machine.nics.push(Nic::user(vec![Forward::tcp(self.ssh_port, 22)]));
+        machine.console = Console::File(self.scratch.path("console"));
+        Ok(machine)
+    }
+
+    fn console(&self) -> String {
+        let bytes = std::fs::read(self.scratch.path("console")).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    /// Returns a command's standard output and standard error.
+    fn ssh(&self, user: &str, command: &str) -> Result<String> {
+        let mut ssh = Command::new("ssh");
+        ssh.args(
+            "-F none -i login -o BatchMode=yes -o IdentitiesOnly=yes -o IdentityAgent=none"
+                .split(' '),
+        );
+        ssh.args("-o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=known".split(' '));
+        ssh.args("-o LogLevel=error -o ConnectTimeout=20 -o ServerAliveInterval=20".split(' '));
+        ssh.args(["-p", &self.ssh_port.to_string(), "-l", user, "127.0.0.1", command]);
+        let output = Limited::seconds(600).output(ssh.current_dir(self.scratch.path("")))?;
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        Ok(text.split_whitespace().collect::<Vec<_>>().join(" "))
+    }
+
+    /// Repeats a command as root until its output contains `expected`.
+    fn expect(&self, command: &str, expected: &str) -> Result<()> {
+        let mut last = String::new();
+        let outcome = Limited::seconds(900).until(expected, || {
+            std::thread::sleep(Duration::from_secs(3));
+            last = self.ssh("root", command).unwrap_or_default();
+            last.contains(expected)
+        });
+        outcome.with_context(|| format!("{command}: {last}\n{}", self.console()))
+    }
+}
