@@ -28,6 +28,18 @@ case ${0##*/} in
             sleep 0.2
         done
         ;;
+    # form_cluster 'SERVER AGENT...' [FLAG...]: starts hosts that exist, with flags for the server.
+    form_cluster)
+        server=${1%% *} agents=${1#* }
+        shift
+        hosts service "$server" isopod server --token secret "$@"
+        hosts kubeconfig "$server"
+        for agent in $agents; do
+            hosts service "$agent" isopod agent --server "https://$(hosts address "$server"):6443" --token secret
+        done
+        ;;
+    # inside POD COMMAND: runs a shell command in a pod.
+    inside) k exec "$1" -- sh -c "$2" ;;
     # import_image HOST [NAME]: gives a host the BusyBox image, as bb by default.
     import_image)
         tar -C "$HOSTS_DIR/rootfs" -c . | on "$1" isopod import --change 'ENV PATH=/bin' \
