@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::class::{Class, HostPort, Labels, PodSelector, Signature};
 use crate::constraints::Fit;
 use crate::resources::Resources;
+use crate::shares::Shares;
 
 /// The most sets of node rules whose results are remembered.
 const FIT_TABLES_MAX: usize = 256;
@@ -81,6 +82,7 @@ pub(crate) struct Cluster {
     pub(crate) namespaces: BTreeMap<String, Labels>,
     /// The size of each image on each node that has it.
     pub(crate) images: HashMap<String, BTreeMap<NodeId, i64>>,
+    pub(crate) shares: Shares,
     topologies: RefCell<HashMap<String, Rc<Topology>>>,
     fit_tables: RefCell<HashMap<String, Rc<FitTable>>>,
 }
@@ -109,7 +111,7 @@ impl Cluster {
             _ => json!({"metadata": {"name": name, "labels": node["metadata"]["labels"]},
                 "spec": {"taints": spec["taints"], "unschedulable": spec["unschedulable"]}}),
         };
-        let allocatable = Resources::from_list(&node["status"]["allocatable"]);
+        let allocatable = Resources::of_node(node);
         let own = &self.nodes[id];
         let is_changed = own.object != object || own.allocatable != allocatable;
         match (own.object.is_null(), object.is_null()) {
@@ -120,6 +122,7 @@ impl Cluster {
         if own.object != object {
             self.forget_node_tables();
         }
+        self.shares.resize(&self.nodes[id].allocatable, &allocatable);
         (self.nodes[id].object, self.nodes[id].allocatable) = (object, allocatable);
         self.set_images(id, node["status"]["images"].items());
         self.release_node(id);
@@ -273,6 +276,7 @@ impl Cluster {
         *self.priorities.entry(class.priority).or_default() += 1;
         let node = &mut self.nodes[id];
         node.requested.add(&class.requests, 1);
+        self.shares.charge(&key.namespace, &class.requests, 1);
         node.ports.extend(class.ports.iter().cloned());
         node.pods.insert(key.clone());
     }
@@ -289,6 +293,7 @@ impl Cluster {
         }
         let node = &mut self.nodes[id];
         node.requested.add(&class.requests, -1);
+        self.shares.charge(&key.namespace, &class.requests, -1);
         for port in &class.ports {
             if let Some(index) = node.ports.iter().position(|own| own == port) {
                 node.ports.swap_remove(index);

@@ -93,7 +93,10 @@ impl<'a> Cycle<'a> {
 
     fn lacks(&self, id: NodeId, index: usize) -> bool {
         let (node, amount) = (&self.cluster.nodes[id], self.class.requests.standard[index]);
-        amount > 0 && amount > node.allocatable.standard[index] - node.requested.standard[index]
+        let drawn = node.requested.reserved[index] + self.class.requests.reserved[index];
+        let withheld = (node.allocatable.reserved[index] - drawn).max(0);
+        let free = node.allocatable.standard[index] - node.requested.standard[index];
+        amount > 0 && amount > free - withheld
     }
 
     fn lacking_extended(&self, id: NodeId) -> impl Iterator<Item = &str> {

@@ -23,6 +23,7 @@ mod preempt;
 mod resources;
 mod schedule;
 mod score;
+mod shares;
 mod topology;
 mod volumes;
 
@@ -30,6 +31,8 @@ pub use constraints::{matches_node_affinity, pinned_node, tolerates, untolerated
 use isopod_kube_schema::Key;
 pub use planner::Planner;
 pub use pod::POD_GROUP_LABEL;
+pub use resources::{RESERVED_ANNOTATION, pod_requests};
+pub use shares::WEIGHT_ANNOTATION;
 pub use volumes::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE, VolumeWrite, capacity, claim_names,
     is_available_for, is_reserved_for, mismatch, storage_class,

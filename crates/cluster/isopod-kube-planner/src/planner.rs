@@ -10,7 +10,8 @@ use serde_json::Value;
 use crate::Decision;
 use crate::class::labels;
 use crate::cluster::Cluster;
-use crate::pod::{Pod, Rank, State};
+use crate::pod::{Pod, State};
+use crate::shares::Queue;
 use crate::volumes::{Progress, VolumeWrite, Volumes};
 
 const BACKOFF_MIN_MS: i64 = 100;
@@ -34,7 +35,7 @@ pub struct Planner {
     pub(crate) decisions: VecDeque<Decision>,
     /// The position in the list of nodes at which the next search starts.
     pub(crate) cursor: usize,
-    queue: BTreeSet<Rank>,
+    queue: Queue,
     timers: BTreeSet<(i64, Rc<Key>)>,
     parked: BTreeSet<Rc<Key>>,
     awaiting_volumes: BTreeSet<Rc<Key>>,
@@ -88,7 +89,7 @@ impl Planner {
     pub fn poll(&mut self, now: i64) -> Option<Decision> {
         self.wake(now);
         while self.decisions.is_empty() {
-            let (_, _, key) = self.queue.first()?.clone();
+            let key = self.queue.next(&self.cluster.shares)?;
             self.schedule(&key, now);
         }
         self.decisions.pop_front()
@@ -140,6 +141,9 @@ impl Planner {
             "Pod" => return self.set_pod(&key, &object),
             "Node" => return self.has_more_room |= self.cluster.set_node(&key.name, &object),
             _ => {}
+        }
+        if kind == "Namespace" {
+            self.cluster.shares.set_weight(&key.name, &object);
         }
         let object = Some(object).filter(|object| !object.is_null());
         self.has_new_volumes |= kind.starts_with("PersistentVolume") || kind == "StorageClass";
@@ -262,8 +266,7 @@ impl Planner {
             pod.state = state;
             let key = pod.key.clone();
             match state {
-                State::Queued => mark(
-                    &mut self.queue,
+                State::Queued => self.queue.mark(
                     (Reverse(self.cluster.class(pod.class).priority), pod.arrival, key),
                     is_entered,
                 ),
@@ -309,12 +312,16 @@ impl Planner {
                     || (has_new_neighbors && has_relations)
                     || (has_new_volumes && !pod.claims.is_empty())
             };
-            for key in self.parked.iter().filter(is_helped).cloned().collect::<Vec<_>>() {
+            let helped: Vec<_> = self.parked.iter().filter(is_helped).cloned().collect();
+            // Shares can order only the pods that are in the queue at the same time.
+            let together = helped.iter().map(|key| self.pods[key].retry_at).min();
+            let together = together.filter(|_| self.cluster.shares.is_enabled());
+            for key in helped {
                 // A pod that has preempted others must not wait while its room stands empty.
                 let time = if self.nominations.contains_key(&key) {
                     now
                 } else {
-                    self.pods[&key].retry_at
+                    together.unwrap_or(self.pods[&key].retry_at)
                 };
                 self.set_state(&key, State::BackingOff(time));
             }

@@ -8,6 +8,9 @@ use serde_json::Value;
 /// The resources that every node has, in the order of [`Resources::standard`].
 pub(crate) const STANDARD: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
 pub(crate) const PODS: usize = 3;
+/// The annotation with a ResourceList as JSON. On a Node, it is the amount that is reserved for
+/// frameworks of `isopod offers`. On a Pod, it is the part of the requests that draws on that.
+pub const RESERVED_ANNOTATION: &str = "scheduling.isopod.io/reserved";
 /// The CPU and memory that scores assume for a container without a request.
 const ASSUMED: [i64; 2] = [100, 200 << 20];
 /// A bound on each amount, which keeps the sums of a node from overflowing.
@@ -20,6 +23,15 @@ pub(crate) struct Resources {
     /// The CPU and memory for scores.
     pub(crate) assumed: [i64; 2],
     pub(crate) extended: BTreeMap<String, i64>,
+    /// The part of `standard` that [`RESERVED_ANNOTATION`] names.
+    pub(crate) reserved: [i64; 4],
+}
+
+/// Returns a pod's effective requests: CPU in millicores, and the rest in whole units.
+pub fn pod_requests(pod: &Value) -> BTreeMap<String, i64> {
+    let Resources { standard, mut extended, .. } = Resources::of_pod(pod);
+    extended.extend(STANDARD.map(String::from).into_iter().zip(standard));
+    extended
 }
 
 impl Resources {
@@ -27,6 +39,19 @@ impl Resources {
         let mut resources = Self::default();
         resources.override_with(list);
         resources
+    }
+
+    pub(crate) fn of_node(node: &Value) -> Self {
+        Self::from_list(&node["status"]["allocatable"]).with_reservation(node)
+    }
+
+    fn with_reservation(mut self, object: &Value) -> Self {
+        let list =
+            object.annotation(RESERVED_ANNOTATION).and_then(|it| serde_json::from_str(it).ok());
+        if let Some(Self { standard, .. }) = list.as_ref().map(Self::from_list) {
+            self.reserved = std::array::from_fn(|index| standard[index].min(self.standard[index]));
+        }
+        self
     }
 
     /// Returns the pod's effective requests, with init containers, sidecars and overhead.
@@ -48,7 +73,7 @@ impl Resources {
         total.override_with(&spec["resources"]["requests"]);
         total.add(&Self::from_list(&spec["overhead"]), 1);
         total.standard[PODS] = 1;
-        total
+        total.with_reservation(pod)
     }
 
     /// During a resize, a container holds the larger of its old and its new request.
@@ -92,8 +117,10 @@ impl Resources {
     }
 
     fn combine(&mut self, other: &Self, operation: impl Fn(i64, i64) -> i64) {
-        let own = self.standard.iter_mut().chain(&mut self.assumed);
-        for (own, other) in own.zip(other.standard.iter().chain(&other.assumed)) {
+        let own = self.standard.iter_mut().chain(&mut self.assumed).chain(&mut self.reserved);
+        for (own, other) in
+            own.zip(other.standard.iter().chain(&other.assumed).chain(&other.reserved))
+        {
             *own = operation(*own, *other);
         }
         for (name, amount) in &other.extended {
