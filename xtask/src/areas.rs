@@ -36,10 +36,15 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-etcd-client",
             "isopod-images",
             "isopod-mvcc",
+            "isopod-offers-server",
             "isopod-registry",
             "isopod-store",
             "isopod-store-peers",
         ],
+    ),
+    (
+        "offers",
+        &["isopod-client", "isopod-kube-client", "isopod-kube-planner", "isopod-kube-schema"],
     ),
     ("os", &["isopod-etcd-client", "isopod-images", "isopod-registry", "isopod-runtime"]),
     // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.

@@ -1,4 +1,4 @@
-//! The default roles and bindings, read from the tables in `defaults.txt` and `addons.txt`.
+//! The default roles and bindings, read from the tables in `defaults.txt`, `addons.txt` and `offers.txt`.
 //!
 //! ```text
 //! role [NAMESPACE/]NAME [into=ROLE] [aggregates]    a ClusterRole, or with a namespace a Role
@@ -19,7 +19,10 @@ const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
 /// Returns the roles and bindings that every cluster has. Aggregated roles have no rules yet.
 pub fn default_policy() -> Vec<Value> {
-    [include_str!("defaults.txt"), include_str!("addons.txt")].into_iter().flat_map(parse).collect()
+    [include_str!("defaults.txt"), include_str!("addons.txt"), include_str!("offers.txt")]
+        .into_iter()
+        .flat_map(parse)
+        .collect()
 }
 
 fn parse(table: &str) -> Vec<Value> {

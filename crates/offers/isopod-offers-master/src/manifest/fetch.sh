@@ -1,0 +1,17 @@
+set -eu
+PATH=/.isopod/bin:$PATH
+while [ $# -gt 0 ]; do
+  uri=$1 file=./$2 mode=$3
+  shift 3
+  mkdir -p "${file%/*}"
+  case $uri in
+    /*) cp "$uri" "$file" ;;
+    *) wget -q -T 60 -O "$file" "$uri" ;;
+  esac
+  case $mode:$file in
+    executable:*) chmod +x "$file" ;;
+    extract:*.tar | extract:*.tar.[gx]z | extract:*.tar.bz2 | extract:*.t[gx]z | extract:*.tbz2) tar -xof "$file" ;;
+    extract:*.gz) gzip -dc "$file" >"${file%.gz}" ;;
+    extract:*.zip) unzip -oq "$file" ;;
+  esac
+done

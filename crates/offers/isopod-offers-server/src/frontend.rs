@@ -1,0 +1,168 @@
+//! The master's routes: checks each call, and hands it to the driver or redirects it to the leader.
+
+use std::sync::{Arc, Mutex};
+
+use http::StatusCode;
+use isopod_kube_client::{Client, Key, Object, Resource};
+use isopod_offers_master::{Peer, Reply, operator_permissions, scheduler_permissions};
+use isopod_offers_wire::{Encoding, Message, VERSION};
+use serde_json::json;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::auth::Authenticator;
+use crate::driver::{Call, Handle, Input};
+use crate::web::{self, Exchange, Failure, Response};
+use crate::{lock, stream};
+
+/// The header in which a node names the source address of an executor's call.
+pub(crate) const PEER_HEADER: &str = "isopod-executor-address";
+
+pub(crate) fn lease() -> Key {
+    Key::new("kube-system", "isopod-offers")
+}
+
+pub(crate) struct Frontend {
+    client: Client,
+    url: String,
+    authenticator: Authenticator,
+    /// The driver's inbox. It is closed or absent while this process does not lead.
+    pub(crate) inbox: Mutex<Option<mpsc::UnboundedSender<Input>>>,
+}
+
+impl Frontend {
+    pub(crate) fn new(client: Client, url: String, is_local: bool) -> Self {
+        Self {
+            authenticator: Authenticator::new(client.clone(), is_local),
+            client,
+            url,
+            inbox: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn respond(self: Arc<Self>, exchange: Exchange) -> Response {
+        self.route(exchange).await.unwrap_or_else(Failure::response)
+    }
+
+    async fn route(&self, mut exchange: Exchange) -> Result<Response, Failure> {
+        let path = exchange.request.uri().path();
+        let path = path.strip_prefix("/master").unwrap_or(path).trim_end_matches('/').to_owned();
+        let is_scheduler = match path.as_str() {
+            "/version" => return Ok(web::json(&json!({"version": VERSION}))),
+            "/health" => return Ok(web::empty(StatusCode::OK)),
+            "/redirect" => return self.redirect("").await,
+            "/api/v1/scheduler" => true,
+            "/api/v1" | "/api/v1/operator" => false,
+            _ => {
+                return Err(Failure::new(
+                    StatusCode::NOT_FOUND,
+                    "the APIs are at /api/v1/scheduler and /api/v1",
+                ));
+            }
+        };
+        if self.inbox().is_err() {
+            return self.redirect(&path).await;
+        }
+        let user = self.authenticator.authenticate(&exchange).await?;
+        if is_scheduler {
+            let stream = exchange.header("mesos-stream-id").map(str::to_owned);
+            let (call, encoding) = exchange.call(Message::SchedulerCall).await?;
+            self.authenticator.authorize(&user, scheduler_permissions(&call)).await?;
+            let handle: Handle =
+                Box::new(move |master| master.scheduler_call(&user, stream.as_deref(), &call));
+            return self.submit(exchange, Message::SchedulerEvent, encoding, handle).await;
+        }
+        let (call, encoding) = exchange.call(Message::OperatorCall).await?;
+        self.authenticator.authorize(&user, operator_permissions(&call)).await?;
+        self.submit(
+            exchange,
+            Message::OperatorEvent,
+            encoding,
+            Box::new(move |master| master.operator_call(&call)),
+        )
+        .await
+    }
+
+    /// Answers a node that relays an executor's call. Failures are Kubernetes' Status objects.
+    pub(crate) async fn respond_to_node(self: Arc<Self>, exchange: Exchange) -> Response {
+        self.relay(exchange).await.unwrap_or_else(|Failure(code, message)| {
+            let mut response =
+                web::json(&json!({"kind": "Status", "code": code.as_u16(), "message": message}));
+            *response.status_mut() = code;
+            response
+        })
+    }
+
+    async fn relay(&self, mut exchange: Exchange) -> Result<Response, Failure> {
+        let user = exchange
+            .certified
+            .as_ref()
+            .filter(|user| user.groups.iter().any(|group| group == "system:nodes"));
+        let node = user.and_then(|user| user.name.strip_prefix("system:node:")).map(str::to_owned);
+        let address = exchange.header(PEER_HEADER).and_then(|address| address.parse().ok());
+        let peer = node.zip(address).map(|(node, address)| Peer { node, address });
+        let peer = peer.ok_or_else(|| {
+            Failure::new(StatusCode::FORBIDDEN, "this port serves only the cluster's nodes")
+        })?;
+        let (call, encoding) = exchange.call(Message::ExecutorCall).await?;
+        self.submit(
+            exchange,
+            Message::ExecutorEvent,
+            encoding,
+            Box::new(move |master| master.executor_call(&peer, &call)),
+        )
+        .await
+    }
+
+    fn inbox(&self) -> Result<mpsc::UnboundedSender<Input>, Failure> {
+        lock(&self.inbox).clone().filter(|inbox| !inbox.is_closed()).ok_or_else(no_leader)
+    }
+
+    async fn submit(
+        &self,
+        exchange: Exchange,
+        events: Message,
+        encoding: Encoding,
+        handle: Handle,
+    ) -> Result<Response, Failure> {
+        let (sink, body) = stream::channel(events, encoding, exchange.abort);
+        let (reply, replied) = oneshot::channel();
+        self.inbox()?.send(Input::Call(Call { handle, sink, reply })).map_err(|_| no_leader())?;
+        Ok(match replied.await.map_err(|_| no_leader())?? {
+            Reply::Accepted => web::empty(StatusCode::ACCEPTED),
+            Reply::Response(response) if response.is_null() => web::empty(StatusCode::OK),
+            Reply::Response(response) => web::whole(
+                StatusCode::OK,
+                encoding.media_type(),
+                encoding.encode(Message::OperatorResponse, &response),
+            ),
+            Reply::Stream(id) => {
+                let mut response = web::streamed(encoding, body);
+                web::set_header(&mut response, "mesos-stream-id", &id);
+                response
+            }
+        })
+    }
+
+    async fn redirect(&self, path: &str) -> Result<Response, Failure> {
+        let url = if self.inbox().is_ok() {
+            self.url.clone()
+        } else {
+            let lease =
+                self.client.get(&Resource::LEASES, &lease()).await.map_err(|_| no_leader())?;
+            let url = lease["spec"]["holderIdentity"]
+                .text()
+                .rsplit_once('@')
+                .map(|(_, url)| url.to_owned());
+            url.filter(|url| *url != self.url).ok_or_else(no_leader)?
+        };
+        let mut response =
+            Failure::new(StatusCode::TEMPORARY_REDIRECT, format!("the leading master is {url}"))
+                .response();
+        web::set_header(&mut response, "location", &format!("{url}{path}"));
+        Ok(response)
+    }
+}
+
+fn no_leader() -> Failure {
+    Failure::new(StatusCode::SERVICE_UNAVAILABLE, "no master leads at this address yet; try again")
+}

@@ -1,0 +1,154 @@
+//! Builds the image for tasks that name none, from the toolbox beside this binary.
+//!
+//! The applets are in `/usr/bin` and in `/.isopod/bin`, and `/bin` and `/lib` are links into `/usr`.
+//! The image therefore works by itself, and also with the host's `/usr` mounted over its own.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use http::Method;
+use isopod_base::Digest;
+use isopod_client::{Client, Payload, image_path, query};
+use tar::{Builder, EntryType, Header};
+
+const REPOSITORY: &str = "localhost/isopod/task";
+const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/.isopod/bin";
+const PASSWD: &str = "root:x:0:0:root:/mnt/mesos/sandbox:/bin/sh\nnobody:x:65534:65534:nobody:/mnt/mesos/sandbox:/bin/sh\n";
+const GROUP: &str = "root:x:0:\nnogroup:x:65534:\n";
+/// The host's public files that the programs in its `/usr` need.
+const HOST_FILES: [&str; 4] = [
+    "/etc/ld.so.cache",
+    "/etc/os-release",
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+];
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+pub(super) fn has_merged_usr() -> bool {
+    Path::new("/usr/bin/sh").exists()
+}
+
+/// Imports the image unless the engine has it, and returns its name.
+pub(super) async fn ensure(engine: &Client, known: Option<&str>) -> Result<String, Error> {
+    let exists = async |name: &str| {
+        engine
+            .call(Method::GET, &format!("/images/{}/json", image_path(name)), Payload::Empty)
+            .await
+            .is_ok()
+    };
+    if let Some(name) = known
+        && exists(name).await
+    {
+        return Ok(name.to_owned());
+    }
+    let (digest, archive) =
+        tokio::task::spawn_blocking(|| archive().map(|it| (Digest::sha256(&it), it))).await??;
+    let name = format!("{REPOSITORY}:{}", digest.short());
+    if !exists(&name).await {
+        let changes = format!("ENV PATH={SEARCH_PATH}");
+        let parameters = query(&[
+            ("fromSrc", "-"),
+            ("repo", REPOSITORY),
+            ("tag", digest.short()),
+            ("changes", &changes),
+        ]);
+        let output = engine
+            .bytes(
+                Method::POST,
+                &format!("/images/create{parameters}"),
+                Payload::Whole(Some(archive.into())),
+            )
+            .await?;
+        if !exists(&name).await {
+            return Err(String::from_utf8_lossy(&output).trim().into());
+        }
+    }
+    Ok(name)
+}
+
+fn toolbox() -> Option<PathBuf> {
+    let beside = std::env::current_exe().ok()?.with_file_name("isobox");
+    let on_path = std::env::var_os("PATH").unwrap_or_default();
+    let on_path = std::env::split_paths(&on_path).map(|directory| directory.join("isobox"));
+    [beside].into_iter().chain(on_path).find(|path| path.is_file())
+}
+
+fn archive() -> io::Result<Vec<u8>> {
+    let mut archive = Archive(Builder::new(Vec::new()));
+    for directory in [
+        ".isopod",
+        ".isopod/bin",
+        "etc",
+        "etc/alternatives",
+        "usr",
+        "usr/bin",
+        "usr/sbin",
+        "usr/lib",
+        "var",
+    ] {
+        archive.add(directory, EntryType::Directory, 0o755, b"")?;
+    }
+    for directory in ["tmp", "var/tmp"] {
+        archive.add(directory, EntryType::Directory, 0o1777, b"")?;
+    }
+    for name in ["bin", "sbin", "lib", "lib32", "lib64"] {
+        archive.link(name, format!("usr/{name}"))?;
+    }
+    archive.add("etc/passwd", EntryType::Regular, 0o644, PASSWD.as_bytes())?;
+    archive.add("etc/group", EntryType::Regular, 0o644, GROUP.as_bytes())?;
+    for path in HOST_FILES {
+        if let Ok(content) = std::fs::read(path) {
+            archive.add(&path[1..], EntryType::Regular, 0o644, &content)?;
+        }
+    }
+    // Debian reaches programs such as awk and java through these links.
+    let alternatives = std::fs::read_dir("/etc/alternatives").into_iter().flatten().flatten();
+    let mut links: Vec<_> = alternatives
+        .filter_map(|entry| Some((entry.file_name(), entry.path().read_link().ok()?)))
+        .collect();
+    links.sort();
+    for (name, target) in links {
+        archive.link(Path::new("etc/alternatives").join(name), target)?;
+    }
+    match toolbox() {
+        Some(toolbox) => archive.add_toolbox(&toolbox)?,
+        None => tracing::warn!(
+            "isobox is not beside isopod, so Mesos tasks without an image have only the host's tools"
+        ),
+    }
+    archive.0.into_inner()
+}
+
+struct Archive(Builder<Vec<u8>>);
+
+impl Archive {
+    fn add_toolbox(&mut self, toolbox: &Path) -> io::Result<()> {
+        self.add(".isopod/isobox", EntryType::Regular, 0o755, &std::fs::read(toolbox)?)?;
+        let applets = Command::new(toolbox).arg("--list").output()?.stdout;
+        for applet in String::from_utf8_lossy(&applets).lines() {
+            self.link(format!(".isopod/bin/{applet}"), "/.isopod/isobox")?;
+            self.link(format!("usr/bin/{applet}"), "/.isopod/isobox")?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, path: &str, kind: EntryType, mode: u32, content: &[u8]) -> io::Result<()> {
+        self.0.append_data(&mut header(kind, mode, content.len()), path, content)
+    }
+
+    fn link(&mut self, path: impl AsRef<Path>, target: impl AsRef<Path>) -> io::Result<()> {
+        self.0.append_link(&mut header(EntryType::Symlink, 0o777, 0), path, target)
+    }
+}
+
+fn header(kind: EntryType, mode: u32, size: usize) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(mode);
+    header.set_size(size as u64);
+    header.set_uid(0);
+    header.set_gid(0);
+    header
+}

@@ -1,0 +1,85 @@
+//! A node's part: the executor API and the task image. It sleeps until a master annotates the Node.
+
+mod image;
+mod relay;
+
+use std::convert::Infallible;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use isopod_http::listener::Listener;
+use isopod_kube_client::{Client, Informer, Key, Object, Patch, Query, Resource};
+use isopod_offers_master::{MASTER_ANNOTATION, RUNTIME_ANNOTATION, Runtime};
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use self::relay::Relay;
+use crate::web;
+
+const EXECUTOR_PORT: u16 = 5051;
+/// The interval at which a task image that was pruned is imported again.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The settings of a node.
+pub struct NodeOptions {
+    /// The node's name.
+    pub name: String,
+    /// Its IP address, which its pods can reach.
+    pub address: IpAddr,
+    /// Its kubeconfig, unless that is the default one. The master accepts the same certificate.
+    pub kubeconfig: Option<PathBuf>,
+    /// isopod's engine, unless another runtime runs the pods.
+    pub engine: Option<isopod_client::Client>,
+}
+
+/// Serves tasks and executors from the moment that the cluster has a Mesos master.
+pub async fn run_node(client: Client, options: NodeOptions) -> Infallible {
+    let key = Key::new("", &options.name);
+    let nodes = Informer::start(&client, &Resource::NODES, Query::named(&key));
+    let (changed, mut master) = watch::channel(None);
+    nodes.on_change(move |change| {
+        let url = change
+            .new
+            .as_ref()
+            .and_then(|node| node.annotation(MASTER_ANNOTATION))
+            .map(str::to_owned);
+        changed.send_if_modified(|old| std::mem::replace(old, url.clone()) != url);
+    });
+    master.wait_for(Option::is_some).await.ok();
+    let relay = Arc::new(Relay::new(options.kubeconfig, nodes.clone(), master.clone()));
+    let mut runtime = Runtime { has_merged_usr: image::has_merged_usr(), ..Runtime::default() };
+    let mut server = JoinSet::new();
+    let address = SocketAddr::new(options.address, EXECUTOR_PORT);
+    match Listener::bind(address, None) {
+        Ok(listener) => {
+            runtime.endpoint = Some(address.to_string());
+            server.spawn(web::serve(
+                listener,
+                Arc::new(move |exchange| Box::pin(relay.clone().respond(exchange))),
+            ));
+        }
+        Err(error) => tracing::warn!(%address, "cannot serve the Mesos executor API: {error}"),
+    }
+    loop {
+        if let Some(engine) = &options.engine {
+            match image::ensure(engine, runtime.image.as_deref()).await {
+                Ok(name) => runtime.image = Some(name),
+                Err(error) => tracing::warn!(
+                    "cannot import the image for Mesos tasks: {}",
+                    isopod_base::chain(error.as_ref())
+                ),
+            }
+        }
+        let (text, mut pause) = (json!(runtime).to_string(), CHECK_INTERVAL);
+        if nodes.get(&key).is_some_and(|node| node.annotation(RUNTIME_ANNOTATION) != Some(&text)) {
+            let patch = json!({"metadata": {"annotations": {RUNTIME_ANNOTATION: text}}});
+            if client.patch(&Resource::NODES.path(&key), Patch::Merge, &patch).await.is_err() {
+                pause = Duration::from_secs(1);
+            }
+        }
+        tokio::time::timeout(pause, master.changed()).await.ok();
+    }
+}

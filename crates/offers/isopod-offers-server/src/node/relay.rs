@@ -1,0 +1,248 @@
+//! Relays the executor API between this node's pods and the leading master.
+//!
+//! An executor does not notice a failover of the master: its stream stays open while the relay
+//! subscribes again for it, and its calls wait here in order.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use isopod_http::Cidr;
+use isopod_kube_client::{Body, Client, Config, Informer, Object};
+use isopod_offers_wire::{Encoding, Message, Records, VERSION};
+use serde_json::{Value, json};
+use tokio::sync::{Notify, Semaphore, watch};
+
+use crate::frontend::PEER_HEADER;
+use crate::lock;
+use crate::stream::{self, Sink};
+use crate::web::{self, Exchange, Failure, Response};
+
+const PATH: &str = "/api/v1/executor";
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_TIME: Duration = Duration::from_secs(900);
+/// The time after which a call that is still waiting is answered as accepted.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+const WAITING_BYTES_MAX: usize = 32 << 20;
+
+pub(super) struct Relay {
+    kubeconfig: Option<PathBuf>,
+    nodes: Informer,
+    /// The URL of the leading master.
+    master: watch::Receiver<Option<String>>,
+    client: Mutex<Option<Client>>,
+    executors: Mutex<HashMap<IpAddr, Weak<Executor>>>,
+}
+
+/// The state of the executor at one address, while it has a stream or waiting calls.
+struct Executor {
+    address: IpAddr,
+    /// Held while a call is forwarded. It is fair, which keeps the calls in order.
+    turn: tokio::sync::Mutex<()>,
+    waiting_bytes: Arc<Semaphore>,
+    /// Ends the current stream when the executor subscribes again.
+    superseded: Notify,
+    /// The tasks and updates that the executor has, and that the master has not acknowledged.
+    tasks: Mutex<Vec<Value>>,
+    updates: Mutex<Vec<Value>>,
+}
+
+impl Relay {
+    pub(super) fn new(
+        kubeconfig: Option<PathBuf>,
+        nodes: Informer,
+        master: watch::Receiver<Option<String>>,
+    ) -> Self {
+        Self { kubeconfig, nodes, master, client: Mutex::default(), executors: Mutex::default() }
+    }
+
+    pub(super) async fn respond(self: Arc<Self>, exchange: Exchange) -> Response {
+        self.route(exchange).await.unwrap_or_else(Failure::response)
+    }
+
+    async fn route(self: Arc<Self>, mut exchange: Exchange) -> Result<Response, Failure> {
+        if !self.is_own_pod(exchange.peer) {
+            return Err(Failure::new(
+                StatusCode::FORBIDDEN,
+                "this port serves only the executors of this node",
+            ));
+        }
+        match exchange.request.uri().path() {
+            PATH => {}
+            "/version" => return Ok(web::json(&json!({"version": VERSION}))),
+            _ => {
+                return Err(Failure::new(
+                    StatusCode::NOT_IMPLEMENTED,
+                    format!("a node serves only {PATH}"),
+                ));
+            }
+        }
+        let (call, encoding) = exchange.call(Message::ExecutorCall).await?;
+        let executor = self.executor(exchange.peer);
+        if call["type"] != "SUBSCRIBE" {
+            return self.forward_in_order(executor, call).await;
+        }
+        executor.superseded.notify_waiters();
+        *lock(&executor.tasks) = call["subscribe"]["unacknowledged_tasks"].items().to_vec();
+        *lock(&executor.updates) = call["subscribe"]["unacknowledged_updates"].items().to_vec();
+        let first = self.forward(&executor, &call).await?;
+        let (sink, events) = stream::channel(Message::ExecutorEvent, encoding, exchange.abort);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = sink.closed() => {}
+                () = executor.superseded.notified() => {}
+                () = self.follow(&executor, call, first, &sink) => {}
+            }
+        });
+        Ok(web::streamed(encoding, events))
+    }
+
+    /// The master checks the exact address. This keeps other hosts from reaching it at all.
+    fn is_own_pod(&self, address: IpAddr) -> bool {
+        self.nodes.list().iter().any(|node| {
+            let ranges = node["spec"]["podCIDRs"].items();
+            ranges.is_empty()
+                || ranges
+                    .iter()
+                    .any(|range| range.text().parse::<Cidr>().is_ok_and(|it| it.contains(address)))
+        })
+    }
+
+    fn executor(&self, address: IpAddr) -> Arc<Executor> {
+        let mut executors = lock(&self.executors);
+        executors.retain(|_, executor| executor.strong_count() > 0);
+        executors.get(&address).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let executor = Arc::new(Executor {
+                address,
+                turn: tokio::sync::Mutex::default(),
+                waiting_bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
+                superseded: Notify::new(),
+                tasks: Mutex::default(),
+                updates: Mutex::default(),
+            });
+            executors.insert(address, Arc::downgrade(&executor));
+            executor
+        })
+    }
+
+    async fn forward_in_order(
+        self: Arc<Self>,
+        executor: Arc<Executor>,
+        call: Value,
+    ) -> Result<Response, Failure> {
+        let room = executor
+            .waiting_bytes
+            .clone()
+            .try_acquire_many_owned(call.to_string().len() as u32 + 4096);
+        let room = room.map_err(|_| {
+            Failure::new(StatusCode::SERVICE_UNAVAILABLE, "too many calls wait for the master")
+        })?;
+        let forwarded = tokio::spawn(async move {
+            let (_turn, _room) = (executor.turn.lock().await, room);
+            lock(&executor.updates).extend(call.get("update").cloned());
+            let result = self.forward(&executor, &call).await.map(drop);
+            if result.is_err() {
+                lock(&executor.updates).retain(|update| *update != call["update"]);
+            }
+            result
+        });
+        match tokio::time::timeout(ANSWER_TIME, forwarded).await {
+            Ok(Ok(Err(failure))) => Err(failure),
+            _ => Ok(web::empty(StatusCode::ACCEPTED)),
+        }
+    }
+
+    /// Sends a call to the leading master, and repeats it until one has taken or refused it.
+    async fn forward(&self, executor: &Executor, call: &Value) -> Result<Body, Failure> {
+        let mut headers = HeaderMap::new();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(Encoding::Json.media_type()));
+        headers.insert(
+            PEER_HEADER,
+            executor.address.to_string().parse().expect("an address is ASCII"),
+        );
+        let (began, mut pause) = (Instant::now(), Duration::from_millis(10));
+        while began.elapsed() < RETRY_TIME {
+            if let Some(client) = self.client() {
+                match client
+                    .request(Method::POST, PATH, headers.clone(), call.to_string().into())
+                    .await
+                {
+                    Ok(response) => return Ok(response.into_body()),
+                    Err(error) => match StatusCode::from_u16(error.code() as u16) {
+                        Ok(code) if code.is_client_error() => {
+                            return Err(Failure(code, error.to_string()));
+                        }
+                        Ok(_) => {}
+                        Err(_) => {
+                            tracing::debug!("cannot relay an executor's call: {error}");
+                            // The node's certificate may have been renewed since.
+                            *lock(&self.client) = None;
+                        }
+                    },
+                }
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RETRY_PAUSE);
+        }
+        Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, "the node cannot reach a master"))
+    }
+
+    fn client(&self) -> Option<Client> {
+        let (server, mut client) = (self.master.borrow().clone()?, lock(&self.client));
+        if client.as_ref().is_none_or(|client| client.server() != server) {
+            let config = Config {
+                server,
+                tls_server_name: None,
+                ..Config::load(self.kubeconfig.as_deref(), None).ok()?
+            };
+            *client = Client::new(&config, "isopod-offers").ok();
+        }
+        client.clone()
+    }
+
+    /// Passes events on, and subscribes again whenever the master's stream ends.
+    async fn follow(&self, executor: &Executor, mut call: Value, mut body: Body, sink: &Sink) {
+        let (mut master, mut is_first) = (self.master.clone(), true);
+        loop {
+            master.mark_unchanged();
+            tokio::select! {
+                _ = executor.pass_on(&mut body, sink, &mut is_first) => {}
+                _ = master.changed() => {}
+            }
+            call["subscribe"] = json!({"unacknowledged_tasks": *lock(&executor.tasks), "unacknowledged_updates": *lock(&executor.updates)});
+            let Ok(next) = self.forward(executor, &call).await else { return };
+            body = next;
+        }
+    }
+}
+
+impl Executor {
+    /// Returns when the stream ends or breaks.
+    async fn pass_on(&self, body: &mut Body, sink: &Sink, is_first: &mut bool) -> Option<()> {
+        let mut records = Records::default();
+        loop {
+            records.push(&body.chunk().await.ok()??);
+            while let Some(record) = records.pop().ok()? {
+                let event: Value = serde_json::from_slice(record).ok()?;
+                self.note(&event);
+                if event["type"] != "SUBSCRIBED" || std::mem::take(is_first) {
+                    sink.send(&event);
+                }
+            }
+        }
+    }
+
+    fn note(&self, event: &Value) {
+        let mut tasks = lock(&self.tasks);
+        tasks.extend(event["launch"].get("task").cloned());
+        tasks.extend_from_slice(event["launch_group"]["task_group"]["tasks"].items());
+        if let Some(acknowledged) = event.get("acknowledged") {
+            tasks.retain(|task| task["task_id"] != acknowledged["task_id"]);
+            lock(&self.updates).retain(|update| update["status"]["uuid"] != acknowledged["uuid"]);
+        }
+    }
+}
