@@ -54,12 +54,28 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "cluster")]
     Part::new("kubectl", "Manage a Kubernetes cluster, as kubectl does", isopod_kubectl::main)
         .links(&["kubectl"]),
+    #[cfg(feature = "engine")]
+    Part::new("status", "Show every part that runs on this machine", isopod_status::main),
+    #[cfg(all(feature = "engine", not(feature = "cluster")))]
+    Part::new(
+        "explain",
+        "Say why a container or a compose service is unhealthy",
+        isopod_status::main,
+    ),
+    #[cfg(all(feature = "engine", feature = "cluster"))]
+    Part::internal("explain", isopod_status::main).when(isopod_status::names_containers),
     #[cfg(feature = "cluster")]
-    Part::new("explain", "Say why a Kubernetes object is unhealthy", isopod_kubectl::explain_main),
+    Part::new(
+        "explain",
+        "Say why a container, a compose service or a Kubernetes object is unhealthy",
+        isopod_kubectl::explain_main,
+    ),
     #[cfg(feature = "cluster")]
     Part::internal("kube-control", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
     Part::internal("kube-upgrade-trial", isopod_kube_cli::upgrade_trial_main),
+    #[cfg(feature = "cluster")]
+    Part::internal("swarm-member", isopod_swarm::main),
     #[cfg(feature = "cluster")]
     Part::internal("kube-network", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
@@ -68,6 +84,10 @@ pub(crate) const PARTS: &[Part] = &[
         "Operate a Kubernetes cluster: status, snapshots, upgrades",
         isopod_kube_cli::cluster_main,
     ),
+    #[cfg(feature = "offers")]
+    Part::new("offers", "Run and inspect Mesos tasks", isopod_offers_cli::main),
+    #[cfg(feature = "offers")]
+    Part::internal("kube-offers", isopod_kube_cli::command_main),
     #[cfg(feature = "os")]
     Part::new("host", "Provision, install and update the container host OS", isopod_host::main),
     #[cfg(feature = "os")]
@@ -115,10 +135,24 @@ fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
     let additions = Additions {
         extensions: EXTENSIONS,
         front_ends: &[isopod_cri_server::start],
-        delegate: None,
+        delegate: SWARM,
     };
     isopod_docker_api::engine_main_with(arguments, additions)
 }
+
+/// Swarm mode is a front end of the cluster, in a process of its own.
+#[cfg(all(feature = "engine", feature = "cluster"))]
+const SWARM: Option<isopod_docker_api::Delegate> = Some(isopod_docker_api::Delegate {
+    name: "swarm",
+    part: "swarm-member",
+    claim: |method, path| match method.as_str() {
+        method if isopod_swarm::is_lifecycle(method, path) => isopod_docker_api::Claim::Lifecycle,
+        method if isopod_swarm::is_served(method, path) => isopod_docker_api::Claim::WhileActive,
+        _ => isopod_docker_api::Claim::Never,
+    },
+});
+#[cfg(all(feature = "engine", not(feature = "cluster")))]
+const SWARM: Option<isopod_docker_api::Delegate> = None;
 
 /// Executes the toolbox, which is a small binary of its own, beside this one or on `PATH`.
 #[cfg(feature = "toolbox")]

@@ -48,10 +48,14 @@ pub(crate) static LOGS: Action = Action {
 
 pub(crate) static EXPLAIN: Action = Action {
     names: &["explain"],
-    usage: "KIND/NAME...",
-    summary: "Say why a Kubernetes object is pending, crashing, unreachable or stuck",
-    details: "The exit code is 0 whether or not a problem is found.",
-    examples: &[("explain deployment/web", "Find out why a rollout does not finish")],
+    usage: "[NAME...]\ncontainer/NAME...\ncompose/PROJECT[/SERVICE]...\nKIND/NAME...",
+    summary: "Say why a container, a compose service or a Kubernetes object is unhealthy",
+    details: "NAME is a container, a compose service or a project of the engine. Without one, all \
+        containers are examined. KIND/NAME is an object of the cluster. The exit code is 0 whether or not a problem is found.",
+    examples: &[
+        ("explain web", "Find out why a container or service does not stay up"),
+        ("explain deployment/web", "Find out why a rollout does not finish"),
+    ],
     flags: &[CONNECTION, &[text("output", 'o', "Format: json")]],
     operands: Operands::AtLeast(1),
     run: |(), flags| crate::run(flags, explain),

@@ -1,0 +1,162 @@
+//! The reports that come from the Engine API: the engine, containers, projects and swarm.
+
+use std::collections::BTreeMap;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Result, ensure};
+use isopod_client::{Client, Endpoint, PLAIN_PORT, nobody_listens};
+use isopod_command::Parsed;
+use isopod_engine_diagnosis::{PROJECT_LABEL, name_of};
+use serde_json::{Value, json};
+
+use crate::parts::{TIMEOUT, items, text};
+use crate::status::{Report, State, count};
+
+pub(crate) const CONTAINERS: &str = "/containers/json?all=1";
+
+fn endpoint(flags: &Parsed) -> Result<Endpoint> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let named = flags.get("host").map(str::to_owned);
+    Ok(match named.or_else(|| variable("ISOPOD_HOST")).or_else(|| variable("DOCKER_HOST")) {
+        Some(host) => Endpoint::parse(&host, PLAIN_PORT)?,
+        None => Endpoint::default_socket(),
+    })
+}
+
+/// Returns a client that does not start the engine.
+pub(crate) fn connect(flags: &Parsed) -> Result<Client> {
+    let endpoint = endpoint(flags)?;
+    ensure!(!is_stopped(&endpoint), "the engine is not running at {endpoint}");
+    Ok(Client::new(endpoint, false, None))
+}
+
+fn is_stopped(endpoint: &Endpoint) -> bool {
+    let Endpoint::Unix(socket) = endpoint else { return false };
+    // A connection to systemd's socket would start the service.
+    let is_active = |unit| {
+        let scope = if rustix::process::geteuid().is_root() { "--system" } else { "--user" };
+        let mut systemctl = Command::new("systemctl");
+        systemctl.args([scope, "--quiet", "is-active", unit]).stderr(Stdio::null());
+        systemctl.status().is_ok_and(|status| status.success())
+    };
+    let is_dormant = *endpoint == Endpoint::default_socket()
+        && Path::new("/run/systemd/system").exists()
+        && is_active("isopod.socket")
+        && !is_active("isopod.service");
+    is_dormant || UnixStream::connect(socket).is_err_and(|error| nobody_listens(&error))
+}
+
+pub(crate) async fn reports(flags: &Parsed) -> Vec<Report> {
+    let ask = async {
+        let endpoint = endpoint(flags)?;
+        if is_stopped(&endpoint) {
+            return Ok(vec![Report::stopped("engine"), Report::stopped("swarm")]);
+        }
+        let (place, client) = (endpoint.to_string(), Client::new(endpoint, false, None));
+        let (info, all): (Value, Vec<Value>) =
+            (client.get("/info").await?, client.get(CONTAINERS).await?);
+        let images = info["Images"].as_u64().unwrap_or(0) as usize;
+        let summary =
+            format!("{} at {place}, {}", text(&info["ServerVersion"]), count(images, "image"));
+        let details = json!({"version": info["ServerVersion"], "host": place, "images": images});
+        let mut reports = vec![Report::running("engine", summary, Vec::new(), details)];
+        reports.extend(containers(&all).into_iter().chain(projects(&all)));
+        reports.push(swarm(&client, &info["Swarm"]).await);
+        anyhow::Ok(reports)
+    };
+    let why = match tokio::time::timeout(TIMEOUT, ask).await {
+        Ok(Ok(reports)) => return reports,
+        Ok(Err(error)) => isopod_base::chain(error.as_ref()).to_string(),
+        Err(_) => format!("no answer within {} s", TIMEOUT.as_secs()),
+    };
+    vec![Report::new("engine", State::Unknown, why)]
+}
+
+/// Returns what is wrong with a container. One that has exited counts only beside running ones.
+fn trouble(container: &Value) -> Option<&'static str> {
+    match text(&container["State"]) {
+        "restarting" => Some("keeps restarting"),
+        "dead" => Some("is dead"),
+        _ => text(&container["Status"]).contains("(unhealthy)").then_some("is unhealthy"),
+    }
+}
+
+fn is_running(container: &Value) -> bool {
+    container["State"] == "running"
+}
+
+fn containers(all: &[Value]) -> Option<Report> {
+    let running = all.iter().filter(|it| is_running(it)).count();
+    let problem =
+        |it: &Value| Some(format!("{0} {1}: isopod explain {0}", name_of(it), trouble(it)?));
+    let problems = all.iter().filter_map(problem).collect();
+    let summary = format!("{running} of {} running", all.len());
+    let details = json!({"running": running, "total": all.len()});
+    (!all.is_empty()).then(|| Report::running("containers", summary, problems, details))
+}
+
+fn projects(all: &[Value]) -> Option<Report> {
+    let mut members = BTreeMap::<&str, Vec<&Value>>::new();
+    for container in all {
+        if let Some(project) = container["Labels"][PROJECT_LABEL].as_str() {
+            members.entry(project).or_default().push(container);
+        }
+    }
+    let has_failed = |it: &&Value| {
+        trouble(it).is_some() || !is_running(it) && !text(&it["Status"]).starts_with("Exited (0)")
+    };
+    let (mut problems, mut others, mut details) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, members) in &members {
+        let running = members.iter().filter(|it| is_running(it)).count();
+        let line = format!("{name}: {running} of {} running", members.len());
+        let is_degraded = running > 0 && members.iter().any(has_failed);
+        if is_degraded {
+            problems.push(format!("{line}: isopod explain compose/{name}"));
+        } else {
+            others.push(line);
+        }
+        details.push(json!({"name": name, "running": running, "total": members.len(), "degraded": is_degraded}));
+    }
+    let mut report =
+        Report::running("projects", count(members.len(), "project"), problems, details.into());
+    report.notes.extend(others);
+    (!members.is_empty()).then_some(report)
+}
+
+async fn swarm(client: &Client, info: &Value) -> Report {
+    match text(&info["LocalNodeState"]) {
+        "" | "inactive" => return Report::stopped("swarm"),
+        "active" => {}
+        state => {
+            return Report::new(
+                "swarm",
+                State::Degraded,
+                format!("{state} {}", text(&info["Error"])),
+            );
+        }
+    }
+    if info["ControlAvailable"] != true {
+        let summary = format!("worker at {}", text(&info["NodeAddr"]));
+        return Report::running("swarm", summary, Vec::new(), json!({"role": "worker"}));
+    }
+    let services: Value = client.get("/services?status=true").await.unwrap_or_default();
+    let shortfall = |service: &Value| {
+        let [running, desired] =
+            ["RunningTasks", "DesiredTasks"].map(|it| &service["ServiceStatus"][it]);
+        let name = text(&service["Spec"]["Name"]);
+        (running.as_u64() < desired.as_u64())
+            .then(|| format!("{name} has {running} of {desired} tasks: isopod service ps {name}"))
+    };
+    let (nodes, total) = (info["Nodes"].as_u64().unwrap_or(0) as usize, items(&services).len());
+    let summary = format!("manager, {}, {}", count(nodes, "node"), count(total, "service"));
+    let details =
+        json!({"role": "manager", "nodes": nodes, "managers": info["Managers"], "services": total});
+    Report::running(
+        "swarm",
+        summary,
+        items(&services).iter().filter_map(shortfall).collect(),
+        details,
+    )
+}

@@ -1,0 +1,67 @@
+//! The command lines of `isopod status`, and of `isopod explain` for containers.
+//!
+//! Neither starts anything. `status` asks the other parts through their own commands, so this crate
+//! depends on none of them.
+//!
+//! ```
+//! assert_eq!(isopod_status::main(vec!["status".into(), "--help".into()]), 0);
+//! ```
+
+mod engine;
+mod explain;
+mod parts;
+mod processes;
+mod status;
+
+use std::ffi::OsString;
+use std::io::Write;
+
+use anyhow::{Result, bail};
+use isopod_command::output::{is_broken_pipe, stderr};
+use isopod_command::{Command, Flag, Parsed, Program, Request, text};
+
+pub use explain::names_containers;
+
+type Action = Command<(), Result<()>>;
+
+const FLAGS: &[Flag] = &[
+    text("host", 'H', "Engine socket (default: $ISOPOD_HOST, $DOCKER_HOST, or the local engine's)"),
+    text("output", 'o', "Format: json"),
+];
+
+/// Runs the command that the first argument names: `status` or `explain`.
+pub fn main(arguments: Vec<OsString>) -> i32 {
+    let commands = [&status::COMMAND, &explain::COMMAND];
+    let program = Program {
+        commands: commands.iter().map(|command| command.spec()).collect(),
+        usage_code: 1,
+        ..Program::new("isopod", "From ISO to pod in one binary")
+    };
+    let result = match program.select(&words(&arguments)) {
+        Ok(Request::Command { index, flags }) => (commands[index].run)((), flags),
+        Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
+        Err(reply) => return reply.print(),
+    };
+    if let Err(error) = &result
+        && !is_broken_pipe(error.as_ref())
+    {
+        writeln!(stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
+    }
+    i32::from(result.is_err())
+}
+
+fn words(arguments: &[OsString]) -> Vec<String> {
+    arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect()
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+}
+
+fn wants_json(flags: &Parsed) -> Result<bool> {
+    match flags.get("output") {
+        None => Ok(false),
+        Some("json") => Ok(true),
+        Some(other) => bail!("invalid output {other:?}: expected json"),
+    }
+}
