@@ -87,7 +87,10 @@ fn host_ports(workload: &Workload) -> Vec<Value> {
 fn resources(container: &Container) -> Value {
     let (limits, reserved) = (container.limits, container.reservations);
     let list = |amounts: Resources, stated: Resources| {
-        let cpu = format!("{}m", amounts.nano_cpus.div_ceil(1_000_000));
+        let cpu = match amounts.nano_cpus.div_ceil(1_000_000) {
+            millis if millis % 1000 == 0 => (millis / 1000).to_string(),
+            millis => format!("{millis}m"),
+        };
         let memory = match amounts.memory_bytes {
             bytes if bytes > 0 && bytes % (1 << 20) == 0 => format!("{}Mi", bytes >> 20),
             bytes => bytes.to_string(),

@@ -17,5 +17,3 @@ pub const POPULATE: &str = "isopod.io/populate";
 
 /// The DNS zone of Docker-style names: `NAME.NETWORK.NAMESPACE.isopod.internal`.
 pub const ZONE: &str = "isopod.internal";
-/// The directory whose entries, as `hostPath` volumes, stand for the engine's named volumes.
-pub const NODE_VOLUMES: &str = "/var/lib/isopod/node-volumes";

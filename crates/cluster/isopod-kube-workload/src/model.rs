@@ -189,15 +189,6 @@ pub struct Mount {
 /// The content of a mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MountSource {
-    /// A named volume of each node's engine, as in swarm: tasks on different nodes see different data.
-    NodeVolume {
-        /// The volume's name.
-        name: String,
-        /// A directory in the volume, or empty.
-        subpath: String,
-        /// Whether an empty volume gets the image's files.
-        populate: bool,
-    },
     /// A PersistentVolumeClaim, which all tasks share. See [`crate::claim`].
     Claim {
         /// The claim's name.

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::extension::{FILE_OWNERS, NODE_VOLUMES, POPULATE};
+use crate::extension::{FILE_OWNERS, POPULATE};
 use crate::{File, Mount, MountSource, Pairs, Store, unless_default};
 
 /// The key of a Secret or ConfigMap that holds a single file.
@@ -100,8 +100,7 @@ impl Volumes {
         let mut owner = None;
         let mut is_populated = false;
         match source {
-            MountSource::NodeVolume { subpath, populate, .. }
-            | MountSource::Claim { subpath, populate, .. } => {
+            MountSource::Claim { subpath, populate, .. } => {
                 mount["subPath"] = unless_default(subpath.as_str());
                 is_populated = *populate && subpath.is_empty();
             }
@@ -131,7 +130,6 @@ impl Volumes {
 fn volume(source: &MountSource) -> Value {
     let host_path = |path: &str, create: bool| json!({"hostPath": {"path": path, "type": create.then_some("DirectoryOrCreate")}});
     match source {
-        MountSource::NodeVolume { name, .. } => host_path(&format!("{NODE_VOLUMES}/{name}"), true),
         MountSource::Claim { name, .. } => json!({"persistentVolumeClaim": {"claimName": name}}),
         MountSource::Anonymous { .. } => json!({"emptyDir": {}}),
         MountSource::Bind { path, create, .. } => host_path(path, *create),

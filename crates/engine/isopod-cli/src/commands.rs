@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use anyhow::Result;
+use isopod_cli_extension::Extension;
 pub(crate) use isopod_command::Operands;
 use isopod_command::{Completer, Group, Part, Program};
 
@@ -91,13 +92,15 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("up", "Build and start the compose project in the current directory"),
 ];
 
-/// Describes the whole command line. Its commands are in the order of [`all`].
-pub(crate) fn program(name: &str, parts: &'static [Part]) -> Program {
+/// Describes the whole command line. Its commands are those of [`all`], then the extension's.
+pub(crate) fn program(name: &str, parts: &'static [Part], extension: Extension) -> Program {
+    let mut groups = [GROUPS, extension.groups].concat();
+    groups.sort_by_key(|group| group.name);
     let program = Program {
         syntax: args::SYNTAX,
         global: crate::GLOBAL,
-        commands: all().map(Command::spec).collect(),
-        groups: GROUPS,
+        commands: all().map(Command::spec).chain(extension.all().map(|it| it.spec())).collect(),
+        groups: groups.leak(),
         sections: OVERVIEW,
         parts,
         examples: EXAMPLES,
@@ -172,7 +175,7 @@ mod tests {
 
     #[test]
     fn examples_parse() {
-        let program = program("isopod", &[]);
+        let program = program("isopod", &[], Extension::NONE);
         for (position, command) in all().enumerate() {
             for (line, _) in command.examples {
                 let (first, _) = line.split_once(" | ").unwrap_or((line, ""));

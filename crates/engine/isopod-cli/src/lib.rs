@@ -17,6 +17,7 @@ mod compose;
 mod container;
 mod doctor;
 mod engine;
+mod extension;
 mod image;
 mod network;
 mod output;
@@ -37,11 +38,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use anyhow::{Context, Result};
+use isopod_cli_extension::Extension;
 use isopod_command::{Part, Request};
 use isopod_template as template;
 
 use args::{Flag, Parsed, boolean, text};
-use commands::Command;
+use commands::Running;
 use output::{stderr, stdout};
 use session::{Exit, Session};
 
@@ -65,6 +67,15 @@ pub fn main(args: Vec<OsString>) -> i32 {
 
 /// Runs the command line of a binary that also holds `parts`, which help and completion list.
 pub fn main_with_parts(args: Vec<OsString>, parts: &'static [Part]) -> i32 {
+    main_with_extension(args, parts, Extension::NONE)
+}
+
+/// Runs the command line with parts, and with further commands that talk to the engine.
+pub fn main_with_extension(
+    args: Vec<OsString>,
+    parts: &'static [Part],
+    extension: Extension,
+) -> i32 {
     let program = program_name(args.first());
     let mut words = vec![];
     for word in args.into_iter().skip(1) {
@@ -76,7 +87,7 @@ pub fn main_with_parts(args: Vec<OsString>, parts: &'static [Part]) -> i32 {
             }
         }
     }
-    match dispatch(&program, parts, &words) {
+    match dispatch(&program, parts, extension, &words) {
         Ok(code) => code,
         Err(error) if output::is_broken_pipe(&error) => 128 + 13,
         Err(error) => {
@@ -102,8 +113,13 @@ fn program_name(argument: Option<&OsString>) -> String {
     .to_owned()
 }
 
-fn dispatch(name: &str, parts: &'static [Part], words: &[String]) -> Result<i32> {
-    let program = commands::program(name, parts);
+fn dispatch(
+    name: &str,
+    parts: &'static [Part],
+    extension: Extension,
+    words: &[String],
+) -> Result<i32> {
+    let program = commands::program(name, parts, extension);
     let global = match program.parse_global(words) {
         Ok(global) => global,
         Err(reply) => return Ok(reply.print()),
@@ -114,8 +130,12 @@ fn dispatch(name: &str, parts: &'static [Part], words: &[String]) -> Result<i32>
     }
     match program.select(&compose::rewrite(&global.operands)) {
         Ok(Request::Command { index, flags }) => {
-            let command = commands::all().nth(index).expect("the program lists these commands");
-            run(command, session(name, &global)?, flags)
+            let session = session(name, &global)?;
+            if let Some(command) = commands::all().nth(index) {
+                return run(|| (command.run)(session, flags));
+            }
+            let added = extension.all().nth(index - commands::all().count());
+            run(|| (added.expect("the program lists these commands").run)(session, flags))
         }
         Ok(Request::Part { part, arguments }) => Ok((part.main)(arguments)),
         Err(reply) => Ok(reply.print()),
@@ -135,13 +155,13 @@ fn session(program: &str, global: &Parsed) -> Result<Rc<Session>> {
     Ok(Rc::new(Session::new(program.to_owned(), client, config)))
 }
 
-fn run(command: &Command, session: Rc<Session>, parsed: Parsed) -> Result<i32> {
+fn run(start: impl FnOnce() -> Running) -> Result<i32> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("set up for talking to the engine")?;
     let local = tokio::task::LocalSet::new();
-    let result = local.block_on(&runtime, (command.run)(session, parsed));
+    let result = local.block_on(&runtime, start());
     // A thread that waits for input is not waited for.
     runtime.shutdown_background();
     result

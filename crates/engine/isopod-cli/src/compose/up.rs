@@ -71,7 +71,8 @@ pub(super) static UP: Command = Command {
     summary: "Create and start the services of a compose file",
     details: "Reads compose.yaml (or docker-compose.yml, or a lone Dockerfile) in DIR or here, builds \
               and pulls what is missing, and starts services in the order of their dependencies. \
-              Unchanged containers are left alone.",
+              Unchanged containers are left alone. With --cluster, the project runs on the cluster \
+              instead: see `up --cluster --help`.",
     examples: &[
         ("up -d", "Start the project in the current directory in the background"),
         ("up -d --wait shop", "Start the project in shop/ and wait until it is healthy"),

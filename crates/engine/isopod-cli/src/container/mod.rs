@@ -29,8 +29,8 @@ pub(crate) use list::{CONTAINER_COLUMNS, container_row};
 pub(crate) use local_tar::{Pieces, Unpack, receive};
 pub(crate) use ports::published;
 pub(crate) use prune::prune_containers;
-pub(crate) use values::{check, extra_host, ulimit};
-pub(crate) use volumes::bind_specs;
+pub(crate) use values::{check, environment, extra_host, ulimit};
+pub(crate) use volumes::{bind_specs, mount};
 
 /// All of them.
 pub(crate) const COMMANDS: &[&Command] = &[

@@ -140,7 +140,7 @@ pub(super) fn pairs(arguments: &[String]) -> BTreeMap<String, String> {
 
 /// Variables of files, then of flags; a bare name takes its value from our environment, and is
 /// left out if it has none there.
-pub(super) fn environment(files: &[String], arguments: &[String]) -> Result<Vec<String>> {
+pub(crate) fn environment(files: &[String], arguments: &[String]) -> Result<Vec<String>> {
     let mut variables = vec![];
     let mut add = |variable: &str| {
         if variable.contains('=') {

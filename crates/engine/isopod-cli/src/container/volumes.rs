@@ -81,7 +81,7 @@ pub(super) fn tmpfs(spec: &str) -> (String, String) {
 }
 
 /// One `--mount`.
-pub(super) fn mount(spec: &str) -> Result<Mount, String> {
+pub(crate) fn mount(spec: &str) -> Result<Mount, String> {
     let spec = spec.trim();
     if spec.is_empty() {
         return Err("value is empty".to_owned());

@@ -51,7 +51,7 @@ fn key(registry: &str) -> &str {
 }
 
 /// The `X-Registry-Auth` header for a registry (`{}` if nothing is known).
-pub(super) async fn auth_header(session: &Session, registry: &str) -> Result<String> {
+pub(crate) async fn auth_header(session: &Session, registry: &str) -> Result<String> {
     let credentials: Credentials = session.read_config()?;
     let key = key(registry);
     let mut auth = match credentials.helper(key) {
