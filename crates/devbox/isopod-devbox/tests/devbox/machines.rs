@@ -129,6 +129,28 @@ mod long {
         assert_eq!(project.ok(&["ssh", "-c", "cat dir/page"]), "page");
     }
 
+    /// Public boxes have a boot loader on their disk, which the firmware starts.
+    #[test]
+    fn a_libvirt_box_boots_by_bios() {
+        let settings = "c.vm.box = 'bios'; c.vm.box_url = '../bios.box'";
+        let Some(project) = with_tiny_box(&single(settings)) else { return };
+        project.shell(
+            r#"cd ..; mkdir root; tar -C root -xpf root.tar; ln -s sbin/init root/init
+             (cd root; find . | cpio --quiet -o -H newc) >initrd
+             printf 'default a\nlabel a\nkernel kernel\nappend initrd=initrd console=ttyS0 quiet\n' >syslinux.cfg
+             mkfs.vfat -C disk 65536; mcopy -i disk isopod/boxes/tiny/0/kernel initrd syslinux.cfg ::; syslinux disk
+             qemu-img convert -f raw -O qcow2 disk box.img
+             echo '{"provider": "libvirt", "format": "qcow2", "virtual_size": 1}' >metadata.json
+             tar -cf bios.box box.img metadata.json"#,
+        );
+        project.ok(&["up"]);
+        assert!(
+            project
+                .ok(&["ssh", "-c", "cat /proc/cmdline /vagrant/Vagrantfile"])
+                .contains("BOOT_IMAGE")
+        );
+    }
+
     #[test]
     fn a_hung_boot_shows_the_console_and_a_cause() {
         let Some(project) = with_tiny_box(&single("c.vm.boot_timeout = 60")) else { return };
