@@ -22,7 +22,7 @@ fn main() -> ExitCode {
 /// Everything that names no part is one of docker's commands.
 #[cfg(feature = "engine")]
 fn commands(arguments: Vec<OsString>) -> i32 {
-    isopod_cli::main_with_parts(arguments, PARTS)
+    isopod_cli::main_with_extension(arguments, PARTS, isopod_swarm_cli::EXTENSION)
 }
 
 #[cfg(not(feature = "engine"))]
