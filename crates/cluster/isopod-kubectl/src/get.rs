@@ -5,8 +5,9 @@ use isopod_command::output::{align_from, sanitize};
 use isopod_command::{Operands, boolean, text};
 use isopod_kube_client::{Event, Object, Query, Resource};
 use isopod_kube_schema::Quantity;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use crate::printer::{self, Printer};
 use crate::session::{CONNECTION, SELECTION, Session, Target};
 use crate::{Action, Failures, manifests, notice, say};
 
@@ -22,7 +23,13 @@ pub(crate) static GET: Action = Action {
         &[
             boolean("ignore-not-found", ' ', "Succeed if an object does not exist"),
             boolean("no-headers", ' ', "Leave out the table's header"),
-            text("output", 'o', "Format: wide, name, json or yaml"),
+            text(
+                "output",
+                'o',
+                "Format: wide, name, json, yaml, jsonpath=TEMPLATE, go-template=TEMPLATE or custom-columns=TITLE:PATH,...",
+            ),
+            text("raw", ' ', "Print the server's answer for this path"),
+            text("sort-by", ' ', "JSONPath by which to sort, such as .metadata.creationTimestamp"),
             boolean("show-labels", ' ', "Add a column with the labels"),
             boolean("watch", 'w', "Go on printing changes"),
         ],
@@ -45,25 +52,23 @@ pub(crate) static TOP: Action = Action {
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
 async fn get(session: Session) -> Result<()> {
-    let (targets, flags, mut failures) = (session.targets()?, &session.flags, Failures::default());
-    let format = flags.get("output").unwrap_or_default();
-    if !["", "wide", "name", "json", "yaml"].contains(&format) {
-        bail!(
-            "unable to match a printer suitable for the output format {format:?}, allowed formats are: json,name,wide,yaml"
-        );
+    if let Some(path) = session.flags.get("raw") {
+        return session.copy_to_stdout(path).await;
     }
+    let (targets, flags, mut failures) = (session.targets()?, &session.flags, Failures::default());
+    let printer = Printer::from_flags(flags)?;
     if flags.on("watch") {
         let [target] = &targets[..] else { bail!("you may only specify a single resource type") };
-        return watch(&session, target, format).await;
+        return watch(&session, target, printer).await;
     }
     let has_several_kinds = targets.iter().any(|target| target.resource != targets[0].resource);
     let (mut objects, mut tables) = (Vec::new(), Vec::new());
     for group in targets.chunk_by(|a, b| a.resource == b.resource) {
         let mut lines = Vec::new();
         for target in group {
-            let result = match format {
-                "" | "wide" => add_rows(&session, target, has_several_kinds, &mut lines).await,
-                _ => session.fetch(target).await.map(|found| objects.extend(found)),
+            let result = match printer {
+                None => add_rows(&session, target, has_several_kinds, &mut lines).await,
+                Some(_) => session.fetch(target).await.map(|found| objects.extend(found)),
             };
             failures.note(result.or_else(|error| {
                 if flags.on("ignore-not-found") && crate::is_not_found(&error) {
@@ -78,22 +83,16 @@ async fn get(session: Session) -> Result<()> {
         );
     }
     let is_single = matches!(&targets[..], [target] if !target.key.name.is_empty());
-    match format {
-        "" | "wide" if !tables.is_empty() => say(tables.join("\n\n"))?,
-        "" | "wide" if failures.is_empty() && !flags.on("ignore-not-found") => {
-            report_none(&session, targets.iter().any(|own| own.resource.namespaced))
+    match printer {
+        Some(printer) => {
+            printer::sort(flags, &mut objects, |(_, object)| object)?;
+            printer.print(objects, is_single)?;
         }
-        "json" | "yaml" if !is_single => {
-            let items: Value =
-                objects.into_iter().map(|(_, object)| without_managers(object)).collect();
-            say(encode(
-                &json!({"apiVersion": "v1", "kind": "List", "items": items, "metadata": {"resourceVersion": ""}}),
-                format,
-            )?)?;
+        None if !tables.is_empty() => say(tables.join("\n\n"))?,
+        None if failures.is_empty() && !flags.on("ignore-not-found") => {
+            report_none(&session, targets.iter().any(|own| own.resource.namespaced));
         }
-        _ => objects
-            .into_iter()
-            .try_for_each(|(target, object)| print_object(&target, object, format))?,
+        None => {}
     }
     failures.finish()
 }
@@ -107,7 +106,7 @@ pub(crate) fn report_none(session: &Session, is_namespaced: bool) {
     }
 }
 
-async fn watch(session: &Session, target: &Target, format: &str) -> Result<()> {
+async fn watch(session: &Session, target: &Target, mut printer: Option<Printer>) -> Result<()> {
     let query =
         if target.key.name.is_empty() { session.query() } else { Query::named(&target.key) };
     let (mut watch, mut lines) =
@@ -115,8 +114,11 @@ async fn watch(session: &Session, target: &Target, format: &str) -> Result<()> {
     while let Some(event) = watch.next().await? {
         let (Event::Applied(object) | Event::Deleted(object)) = event else { continue };
         let changed = Target { resource: target.resource.clone(), key: object.key() };
-        if !matches!(format, "" | "wide") {
-            print_object(&changed, object, format)?;
+        if let Some(printer) = &mut printer {
+            printer.print(vec![(changed, object)], true)?;
+            if let Printer::Columns(_, has_titles) = printer {
+                *has_titles = false;
+            }
             continue;
         }
         let printed = lines.len().max(usize::from(session.flags.on("no-headers")));
@@ -134,15 +136,6 @@ async fn watch(session: &Session, target: &Target, format: &str) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn without_managers(mut object: Value) -> Value {
-    object["metadata"].as_object_mut().map(|metadata| metadata.remove("managedFields"));
-    object
-}
-
-fn print_object(target: &Target, object: Value, format: &str) -> Result<()> {
-    if format == "name" { say(target) } else { say(encode(&without_managers(object), format)?) }
 }
 
 pub(crate) fn encode(value: &Value, format: &str) -> Result<String> {
@@ -166,7 +159,8 @@ async fn add_rows(
     lines: &mut Vec<String>,
 ) -> Result<()> {
     let path = if target.key.name.is_empty() {
-        session.query().path(&target.resource, &[])
+        let detail = if session.flags.given("sort-by") { "Object" } else { "Metadata" };
+        session.query().path(&target.resource, &[("includeObject", detail)])
     } else {
         target.path()
     };
@@ -194,7 +188,9 @@ async fn add_rows(
             "LABELS".into(),
         ));
     }
-    for row in table["rows"].items() {
+    let mut rows = Vec::from_iter(table["rows"].items());
+    printer::sort(flags, &mut rows, |row| &row["object"])?;
+    for row in rows {
         let cell = |(own, column): (&Value, &Value)| match own {
             Value::String(name) if shows_kind && column["format"] == "name" => {
                 format!("{}/{name}", target.kind())

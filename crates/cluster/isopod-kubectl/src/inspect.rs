@@ -1,29 +1,15 @@
-//! `describe`, `logs` and `isopod explain`.
-
-use std::io::Write;
+//! `logs` and `isopod explain`.
 
 use anyhow::{Context, Result};
-use http::Method;
-use isopod_base::times::Timestamp;
 use isopod_base::units::parse_duration;
-use isopod_command::output::{print_json, sanitize, stdout};
+use isopod_command::output::{print_json, sanitize};
 use isopod_command::{Operands, boolean, text};
 use isopod_kube_client::{LabelSelector, Object, Query, Resource};
 use isopod_kube_diagnosis::{KINDS, Snapshot};
 use serde_json::Value;
 
-use crate::session::{CONNECTION, SELECTION, Session};
-use crate::{Action, Failures, get, manifests, say};
-
-pub(crate) static DESCRIBE: Action = Action {
-    names: &["describe"],
-    usage: "TYPE [NAME...]\nTYPE/NAME...",
-    summary: "Show objects with their Events",
-    flags: &[CONNECTION, SELECTION, manifests::FILES],
-    operands: Operands::AtLeast(0),
-    run: |(), flags| crate::run(flags, describe),
-    ..Action::DEFAULT
-};
+use crate::session::{CONNECTION, Session};
+use crate::{Action, Failures, say};
 
 pub(crate) static LOGS: Action = Action {
     names: &["logs"],
@@ -61,65 +47,6 @@ pub(crate) static EXPLAIN: Action = Action {
     run: |(), flags| crate::run(flags, explain),
     ..Action::DEFAULT
 };
-
-async fn describe(session: Session) -> Result<()> {
-    let objects = session.objects().await?;
-    if objects.is_empty() {
-        get::report_none(&session, true);
-    }
-    for (index, (target, mut object)) in objects.into_iter().enumerate() {
-        let query = Query {
-            namespace: object.namespace().into(),
-            ..Query::with_fields(format!("involvedObject.uid={}", object.uid()))
-        };
-        let mut events = session.client.list(&Resource::EVENTS, &query).await.unwrap_or_default();
-        events.sort_by_key(Object::revision);
-        object["metadata"].as_object_mut().map(|own| own.remove("managedFields"));
-        // The annotation repeats the manifest, and so a Secret's values.
-        object["metadata"]
-            .get_mut("annotations")
-            .and_then(Value::as_object_mut)
-            .map(|own| own.remove("kubectl.kubernetes.io/last-applied-configuration"));
-        if target.resource == Resource::SECRETS {
-            for value in
-                object["data"].as_object_mut().into_iter().flat_map(|data| data.values_mut())
-            {
-                *value =
-                    format!("{} bytes", value.text().trim_end_matches('=').len() * 3 / 4).into();
-            }
-        }
-        let row = |event: &Value| {
-            let age = isopod_kube_kinds::age(
-                event
-                    .get("lastTimestamp")
-                    .filter(|own| own.is_string())
-                    .unwrap_or(&event["eventTime"]),
-                Timestamp::now().seconds(),
-            );
-            let message = event["message"].text().replace(['\n', '\t'], " ");
-            format!(
-                "  {}\t{}\t{age}\t{}\t{}",
-                event["type"].text(),
-                event["reason"].text(),
-                event["reportingComponent"].text(),
-                sanitize(&message)
-            )
-        };
-        let rows: Vec<String> = ["  Type\tReason\tAge\tFrom\tMessage".into()]
-            .into_iter()
-            .chain(events.iter().map(row))
-            .collect();
-        let events =
-            if events.is_empty() { "  <none>".into() } else { format!("\n{}", get::table(&rows)) };
-        say(format!(
-            "{}Name:  {}\n{}\nEvents:{events}",
-            if index > 0 { "\n\n" } else { "" },
-            object.name(),
-            get::encode(&object, "yaml")?
-        ))?;
-    }
-    Ok(())
-}
 
 pub(crate) fn default_container(pod: &Value) -> &str {
     pod.annotation("kubectl.kubernetes.io/default-container")
@@ -190,16 +117,7 @@ async fn logs(session: Session) -> Result<()> {
             Resource::PODS.path(&pod.key()),
             isopod_http::encode(container)
         );
-        let mut body = session
-            .client
-            .request(Method::GET, &path, Default::default(), bytes::Bytes::new())
-            .await?
-            .into_body();
-        while let Some(chunk) = body.chunk().await? {
-            stdout().write_all(&chunk)?;
-            stdout().flush()?;
-        }
-        Ok(())
+        session.copy_to_stdout(&path).await
     };
     let mut failures = Failures::default();
     for batch in pods.chunks(if flags.on("follow") { pods.len().max(1) } else { 1 }) {

@@ -6,12 +6,21 @@
 
 mod apply;
 mod change;
+mod create;
+mod describe;
+mod edit;
+mod generators;
 mod get;
 mod inspect;
+mod json_path;
 mod manifests;
+mod modify;
+mod printer;
 mod rollout;
+mod server;
 mod session;
 mod streams;
+mod wait;
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -19,16 +28,23 @@ use std::io::Write;
 
 use anyhow::{Result, anyhow};
 use isopod_command::output::{is_broken_pipe, stderr, stdout};
-use isopod_command::{Command, Parsed, Program, Request};
+use isopod_command::{Command, Group, Parsed, Program, Request};
 use isopod_kube_client::Error;
 use session::Session;
 
 type Action = Command<(), Result<()>>;
 
+const GROUPS: &[Group] = &[
+    Group { name: "auth", summary: "Check permissions" },
+    Group { name: "set", summary: "Change the images of workloads" },
+];
+
 static COMMANDS: &[&Action] = &[
     &get::GET,
-    &inspect::DESCRIBE,
+    &describe::DESCRIBE,
     &apply::APPLY,
+    &edit::EDIT,
+    &wait::WAIT,
     &change::DELETE,
     &inspect::LOGS,
     &streams::EXEC,
@@ -52,10 +68,14 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         verb +=
             if ["-n", "--namespace", "--context", "--kubeconfig"].contains(&flag) { 2 } else { 1 };
     }
-    if let Some(leading) = words.get_mut(..=verb) {
-        leading.rotate_right(1);
+    let commands = [COMMANDS, create::COMMANDS, modify::COMMANDS, server::COMMANDS].concat();
+    let pair = words.get(verb..verb + 2).map(|pair| pair.join(" ".as_ref())).unwrap_or_default();
+    let is_pair = commands.iter().any(|command| command.names.iter().any(|name| pair == **name));
+    let length = if is_pair { 2 } else { 1 };
+    if let Some(leading) = words.get_mut(..verb + length) {
+        leading.rotate_right(length);
     }
-    dispatch("isopod kubectl", COMMANDS, words)
+    dispatch("isopod kubectl", &commands, words)
 }
 
 /// Runs `isopod explain`.
@@ -70,6 +90,7 @@ pub fn explain_main(arguments: Vec<OsString>) -> i32 {
 fn dispatch(name: &str, commands: &[&Action], words: Vec<OsString>) -> i32 {
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),
+        groups: GROUPS,
         usage_code: 1,
         ..Program::new(name, "Manage a Kubernetes cluster")
     };
@@ -94,6 +115,11 @@ fn run(flags: Parsed, command: impl AsyncFnOnce(Session) -> Result<()>) -> Resul
 #[derive(Debug, thiserror::Error)]
 #[error("command terminated with exit code {0}")]
 struct Exit(i32);
+
+/// The answer `no`, which has been printed and only sets the exit code.
+#[derive(Debug, thiserror::Error)]
+#[error("not allowed")]
+struct Denied;
 
 /// The errors of a command that goes on after one.
 #[derive(Default)]
@@ -125,7 +151,7 @@ fn report(error: &anyhow::Error) {
             notice(format!("Error from server ({}): {refusal}", refusal.reason()))
         }
         _ if error.is::<Exit>() => notice(error),
-        _ if is_broken_pipe(error.as_ref()) => {}
+        _ if error.is::<Denied>() || is_broken_pipe(error.as_ref()) => {}
         _ => notice(format!("error: {}", isopod_base::chain(error.as_ref()))),
     }
 }

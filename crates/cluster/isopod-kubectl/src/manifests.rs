@@ -29,6 +29,15 @@ impl Session {
     }
 }
 
+/// Parses one JSON or YAML document. An empty text is null.
+pub(crate) fn parse_one(text: &str) -> Result<Value> {
+    match &isopod_yaml::parse_with(text, &isopod_yaml::Options::kubernetes())?[..] {
+        [] => Ok(Value::Null),
+        [document] => Ok(document.to_json()?),
+        _ => bail!("expected one document"),
+    }
+}
+
 fn read(path: &Path, is_recursive: bool, objects: &mut Vec<Value>) -> Result<()> {
     let place = || format!("cannot read {}", path.display());
     if path.is_dir() {

@@ -1,9 +1,13 @@
 //! The connection of one command, and the objects that its operands name.
 
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use bytes::Bytes;
+use http::{HeaderMap, Method};
+use isopod_command::output::stdout;
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_kube_client::{Client, Config, Discovery, Event, Key, Object, Query, Resource};
 use serde_json::Value;
@@ -161,6 +165,16 @@ impl Session {
             objects.extend(self.fetch(&target).await?);
         }
         Ok(objects)
+    }
+
+    /// Prints the server's answer for a path as it arrives.
+    pub(crate) async fn copy_to_stdout(&self, path: &str) -> Result<()> {
+        let request = self.client.request(Method::GET, path, HeaderMap::new(), Bytes::new());
+        let mut body = request.await?.into_body();
+        while let Some(chunk) = body.chunk().await? {
+            stdout().write_all(&chunk)?;
+        }
+        Ok(())
     }
 
     /// Refuses a change of a whole collection unless the user asked for that.

@@ -1,0 +1,86 @@
+//! `edit`: changes an object in the user's editor.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use isopod_command::Operands;
+use isopod_kube_client::{Object, Patch};
+use serde_json::Value;
+
+use crate::session::{CONNECTION, SELECTION, Session, Target};
+use crate::{Action, get, manifests, notice, say};
+
+pub(crate) static EDIT: Action = Action {
+    names: &["edit"],
+    usage: "TYPE NAME...\nTYPE/NAME...",
+    summary: "Change objects in an editor",
+    details: "The editor is $KUBE_EDITOR, $EDITOR or vi. If the change is refused, the edited file is kept.",
+    flags: &[CONNECTION, SELECTION, manifests::FILES],
+    operands: Operands::AtLeast(0),
+    run: |(), flags| crate::run(flags, edit),
+    ..Action::DEFAULT
+};
+
+async fn edit(session: Session) -> Result<()> {
+    for (target, mut object) in session.objects().await? {
+        object["metadata"].as_object_mut().map(|metadata| metadata.remove("managedFields"));
+        let file = tempfile::Builder::new().prefix("kubectl-edit-").suffix(".yaml").tempfile()?;
+        std::fs::write(file.path(), get::encode(&object, "yaml")? + "\n")?;
+        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let editor = variable("KUBE_EDITOR").or_else(|| variable("EDITOR")).unwrap_or("vi".into());
+        let status = Command::new("sh")
+            .args(["-c", &format!("{editor} \"$1\""), "sh"])
+            .arg(file.path())
+            .status()?;
+        ensure!(status.success(), "there was a problem with the editor {editor:?}");
+        if let Err(error) = submit(&session, &target, &object, file.path()).await {
+            notice(format!("A copy of your changes has been stored to {:?}", file.keep()?.1));
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+async fn submit(session: &Session, target: &Target, original: &Value, file: &Path) -> Result<()> {
+    let edited = manifests::parse_one(&std::fs::read_to_string(file)?)
+        .context("the edited file is invalid")?;
+    if edited.is_null() || edited == *original {
+        notice("Edit cancelled, no changes made.");
+        return Ok(());
+    }
+    let is_same = edited.key() == original.key()
+        && ["apiVersion", "kind"].iter().all(|it| edited[it] == original[it]);
+    ensure!(is_same, "at least one of apiVersion, kind and name was changed");
+    // A controller's writes meanwhile are kept, but a change to a field that was edited is a conflict.
+    let (patch, live) =
+        (difference(original, &edited), session.client.get(&target.resource, &target.key).await?);
+    ensure!(
+        !overlaps(&patch, &difference(original, &live)),
+        "{target} was changed in the same fields meanwhile"
+    );
+    let mut patch = patch;
+    patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
+    let path = target.path() + "?fieldManager=kubectl-edit&fieldValidation=Strict";
+    session.client.patch(&path, Patch::Merge, &patch).await?;
+    say(format!("{target} edited"))
+}
+
+/// Returns the merge patch that turns one value into another.
+fn difference(before: &Value, after: &Value) -> Value {
+    let (Some(old), Some(new)) = (before.as_object(), after.as_object()) else {
+        return after.clone();
+    };
+    let changed = old.keys().chain(new.keys()).filter(|name| before[name] != after[name]);
+    changed.map(|name| (name.clone(), difference(&before[name], &after[name]))).collect()
+}
+
+/// Returns whether two merge patches give one field different values.
+fn overlaps(first: &Value, second: &Value) -> bool {
+    match (first.as_object(), second.as_object()) {
+        (Some(own), Some(other)) => {
+            own.iter().any(|(name, it)| other.get(name).is_some_and(|that| overlaps(it, that)))
+        }
+        _ => first != second,
+    }
+}

@@ -1,0 +1,276 @@
+//! kubectl's JSONPath: expressions such as `.items[*].metadata.name`, and templates of them.
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+/// The deepest nesting of ranges and filters.
+const DEPTH_MAX: usize = 16;
+
+#[derive(Debug)]
+enum Step {
+    Field(String),
+    Wildcard,
+    /// `..`: a value and all below it.
+    Descend,
+    Index(isize),
+    Slice(Option<isize>, Option<isize>, usize),
+    Union(Vec<Step>),
+    /// A path, and optionally an operator with the text that the path is compared with.
+    Filter(Path, Option<(&'static str, String)>),
+}
+
+/// One expression.
+#[derive(Debug)]
+pub(crate) struct Path(Vec<Step>);
+
+impl Path {
+    /// Parses an expression, with or without its braces and its first dot.
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        let inner = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
+        Self::parse_at(inner, 0).with_context(|| format!("error parsing jsonpath {text}"))
+    }
+
+    fn parse_at(text: &str, depth: usize) -> Result<Self> {
+        ensure!(depth < DEPTH_MAX, "it is nested too deeply");
+        let (mut steps, mut rest) = (Vec::new(), text.trim().trim_start_matches(['$', '@']));
+        while !rest.is_empty() {
+            if let Some(inner) = rest.strip_prefix('[') {
+                let end = find_unquoted(inner, ']').context("unterminated array")?;
+                steps.push(subscript(inner[..end].trim(), depth)?);
+                rest = &inner[end + 1..];
+                continue;
+            }
+            steps.extend(rest.starts_with("..").then_some(Step::Descend));
+            rest = rest.trim_start_matches('.');
+            let mut ends = rest.match_indices(['.', '[']).map(|(at, _)| at);
+            let end = ends.find(|at| !rest[..*at].ends_with('\\')).unwrap_or(rest.len());
+            match &rest[..end] {
+                "" => {}
+                "*" => steps.push(Step::Wildcard),
+                name => steps.push(Step::Field(name.replace('\\', ""))),
+            }
+            rest = &rest[end..];
+        }
+        Ok(Self(steps))
+    }
+
+    /// Returns the values that the path selects. A missing field selects nothing.
+    pub(crate) fn select<'a>(&self, root: &'a Value) -> Vec<&'a Value> {
+        self.0.iter().fold(vec![root], |values, step| {
+            values.into_iter().flat_map(|value| step.apply(value)).collect()
+        })
+    }
+}
+
+/// Finds a character outside quotes and nested brackets.
+fn find_unquoted(text: &str, wanted: char) -> Option<usize> {
+    let (mut quote, mut depth, mut is_escaped) = (None, 0_usize, false);
+    for (at, character) in text.char_indices() {
+        match (quote, character) {
+            _ if std::mem::take(&mut is_escaped) => {}
+            (_, '\\') => is_escaped = true,
+            (Some(open), _) => quote = Some(open).filter(|_| character != open),
+            (None, _) if character == wanted && depth == 0 => return Some(at),
+            (None, '"' | '\'') => quote = Some(character),
+            (None, '[') => depth += 1,
+            (None, ']') => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    None
+}
+
+fn unquote(text: &str) -> Option<&str> {
+    ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
+}
+
+fn subscript(text: &str, depth: usize) -> Result<Step> {
+    if let Some(filter) = text.strip_prefix("?(") {
+        let filter = filter.strip_suffix(')').context("unterminated filter")?;
+        let start =
+            ['=', '!', '<', '>'].into_iter().filter_map(|it| find_unquoted(filter, it)).min();
+        let (path, rest) = filter.split_at(start.unwrap_or(filter.len()));
+        let comparison = ["==", "!=", "<=", ">=", "<", ">"].into_iter().find_map(|operator| {
+            let literal = rest.strip_prefix(operator)?.trim();
+            Some((operator, unquote(literal).unwrap_or(literal).to_owned()))
+        });
+        ensure!(rest.is_empty() || comparison.is_some(), "unrecognized filter operator in {rest}");
+        return Ok(Step::Filter(Path::parse_at(path, depth + 1)?, comparison));
+    }
+    if find_unquoted(text, ',').is_some() {
+        ensure!(depth < DEPTH_MAX, "it is nested too deeply");
+        return text
+            .split(',')
+            .map(|it| subscript(it.trim(), depth + 1))
+            .collect::<Result<_>>()
+            .map(Step::Union);
+    }
+    if let Some(name) = unquote(text) {
+        return Ok(Step::Field(name.replace('\\', "")));
+    }
+    let number = |part: &str| (!part.is_empty()).then(|| part.parse::<isize>()).transpose();
+    let parts = text.split(':').map(number).collect::<Result<Vec<_>, _>>();
+    Ok(match parts.as_deref() {
+        _ if text == "*" => Step::Wildcard,
+        Ok(&[Some(index)]) => Step::Index(index),
+        Ok(&[start, end] | &[start, end, None]) => Step::Slice(start, end, 1),
+        Ok(&[start, end, Some(stride @ 1..)]) => Step::Slice(start, end, stride.unsigned_abs()),
+        _ => bail!("invalid array index {text}"),
+    })
+}
+
+fn children(value: &Value) -> impl Iterator<Item = &Value> {
+    let members = value.as_object().into_iter().flat_map(|members| members.values());
+    value.as_array().into_iter().flatten().chain(members)
+}
+
+impl Step {
+    fn apply<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
+        let items = value.as_array().map_or(&[][..], Vec::as_slice);
+        let position = |index: isize| match index {
+            0.. => Some(index.unsigned_abs()),
+            _ => items.len().checked_sub(index.unsigned_abs()),
+        };
+        match self {
+            Self::Field(name) => value.get(name).into_iter().collect(),
+            Self::Wildcard => children(value).collect(),
+            Self::Descend => {
+                [value].into_iter().chain(children(value).flat_map(|it| self.apply(it))).collect()
+            }
+            Self::Index(index) => {
+                position(*index).and_then(|at| items.get(at)).into_iter().collect()
+            }
+            Self::Slice(start, end, stride) => {
+                let end = end.map_or(items.len(), |end| position(end).unwrap_or(0));
+                items
+                    .iter()
+                    .take(end)
+                    .skip(start.and_then(position).unwrap_or(0))
+                    .step_by(*stride)
+                    .collect()
+            }
+            Self::Union(steps) => steps.iter().flat_map(|step| step.apply(value)).collect(),
+            Self::Filter(path, comparison) => {
+                let passes = |found: &&Value| {
+                    comparison
+                        .as_ref()
+                        .is_none_or(|(operator, text)| compare(found, operator, text))
+                };
+                items.iter().filter(|item| path.select(item).iter().any(passes)).collect()
+            }
+        }
+    }
+}
+
+fn compare(value: &Value, operator: &str, literal: &str) -> bool {
+    let order = match (value.as_f64(), literal.parse::<f64>()) {
+        (Some(left), Ok(right)) => left.total_cmp(&right),
+        _ => display(value).as_str().cmp(literal),
+    };
+    match operator {
+        "==" => order.is_eq(),
+        "!=" => order.is_ne(),
+        "<" => order.is_lt(),
+        "<=" => order.is_le(),
+        ">" => order.is_gt(),
+        _ => order.is_ge(),
+    }
+}
+
+/// Returns a string as it is, and other values as JSON.
+pub(crate) fn display(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+#[derive(Debug)]
+enum Piece {
+    Text(String),
+    Values(Path),
+    Range(Path, Template),
+}
+
+/// Text with expressions in braces, and `{range PATH}...{end}`.
+#[derive(Debug)]
+pub(crate) struct Template(Vec<Piece>);
+
+impl Template {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        Self::parse_at(&mut &*text, 0).with_context(|| format!("error parsing jsonpath {text}"))
+    }
+
+    fn parse_at(rest: &mut &str, depth: usize) -> Result<Self> {
+        let mut pieces = Vec::new();
+        while let Some((text, after)) = rest.split_once('{') {
+            let end = find_unquoted(after, '}').context("unclosed action")?;
+            let action = after[..end].trim();
+            *rest = &after[end + 1..];
+            pieces.push(Piece::Text(text.to_owned()));
+            if action == "end" {
+                ensure!(depth > 0, "not in range, nothing to end");
+                return Ok(Self(pieces));
+            }
+            pieces.push(match (action.strip_prefix("range "), unquote(action)) {
+                (Some(path), _) => {
+                    Piece::Range(Path::parse_at(path, depth)?, Self::parse_at(rest, depth + 1)?)
+                }
+                (_, Some(quoted)) => Piece::Text(
+                    serde_json::from_str(&format!("\"{quoted}\""))
+                        .unwrap_or_else(|_| quoted.to_owned()),
+                ),
+                _ => Piece::Values(Path::parse_at(action, 0)?),
+            });
+        }
+        pieces.push(Piece::Text(std::mem::take(rest).to_owned()));
+        Ok(Self(pieces))
+    }
+
+    pub(crate) fn render(&self, value: &Value) -> String {
+        let piece = |piece: &Piece| match piece {
+            Piece::Text(text) => text.clone(),
+            Piece::Values(path) => {
+                Vec::from_iter(path.select(value).into_iter().map(display)).join(" ")
+            }
+            Piece::Range(path, body) => {
+                path.select(value).into_iter().map(|it| body.render(it)).collect()
+            }
+        };
+        self.0.iter().map(piece).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn templates_select_and_print() {
+        let value = json!({"a.b/c": "dotted", "items": [
+            {"name": "x", "size": 9, "tags": {"k": "]"}}, {"name": "y", "size": 10}, {"name": "z", "size": 11}]});
+        for (template, expected) in [
+            ("{.items[*].name}", "x y z"),
+            ("<{.items[-1].name}{.missing}>", "<z>"),
+            ("{.items[1:].size} {.items[::2].name} {.items[0,2].size}", "10 11 x z 9 11"),
+            (r"{.a\.b/c} {['a\.b/c']}", "dotted dotted"),
+            (
+                "{.items[?(@.size>9)].name} {.items[?(@.tags.k==\"]\")].name} {.items[?(@.tags)].size}",
+                "y z x 9",
+            ),
+            ("{..k} {.items[0].tags}", "] {\"k\":\"]\"}"),
+            (r#"{range .items[:2]}{.name}{"\t}"}{end}."#, "x\t}y\t}."),
+            ("{.items[", "unclosed action"),
+            ("{.items[a]}", "invalid array index a"),
+            ("{.items[::0]}", "invalid array index ::0"),
+            ("{end}", "not in range, nothing to end"),
+            (&"{range .a}".repeat(99), "it is nested too deeply"),
+        ] {
+            let found = Template::parse(template).map(|it| it.render(&value));
+            assert_eq!(
+                found.unwrap_or_else(|error| error.root_cause().to_string()),
+                expected,
+                "{template}"
+            );
+        }
+    }
+}
