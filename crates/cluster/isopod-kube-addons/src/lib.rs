@@ -84,6 +84,19 @@ pub struct ServerOptions {
     pub manifests_client: Client,
 }
 
+/// Removes the rules and routes of add-ons that no longer run, for a node that leaves its cluster.
+pub fn reset_host(service_range: Subnet, dns: IpAddr) -> Result<()> {
+    use isopod_kube_network::{overlay, policy, services};
+
+    for name in [services::TABLE, policy::TABLE, overlay::TABLE] {
+        table::Table::new(name).delete()?;
+    }
+    host::Route::Services(service_range).remove();
+    host::Route::Local(dns).remove();
+    isopod_kube_overlay::disconnect()?;
+    host::exempt_services(false)
+}
+
 /// Runs the add-ons. `client` is that of the node's part. An add-on that fails is logged and does
 /// not stop the others, so this returns only after a panic.
 pub async fn run(client: Client, options: Options) -> Result<()> {

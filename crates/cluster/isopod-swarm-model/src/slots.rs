@@ -1,0 +1,265 @@
+//! Plans which pods may start, and which tasks enter or leave the history.
+//!
+//! Kubernetes' controllers create and delete the pods. Each new pod waits behind a scheduling gate
+//! until it has a slot, the slot's last task has ended, and the restart policy allows another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use isopod_base::times::Timestamp;
+use isopod_kube_schema::Object;
+use serde_json::{Value, json};
+
+use crate::service::duration;
+use crate::task::is_gated;
+use crate::{Mode, Observed, Task, derive_id, labels};
+
+/// A change to carry out.
+#[derive(Debug, Clone)]
+pub enum Step {
+    /// Stores a task in the history.
+    Archive(Box<Task>),
+    /// Removes the task with this ID from the history.
+    Forget(String),
+    /// Applies a strategic merge patch to a pod.
+    PatchPod(String, Value),
+    /// Deletes a pod.
+    DeletePod(String),
+}
+
+/// The steps for one service.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The steps, in order.
+    pub steps: Vec<Step>,
+    /// The time after which a restart delay ends.
+    pub wake: Option<Duration>,
+}
+
+/// Returns the step that lets a pod go once its task is in the history, or its service is gone.
+pub fn release(pod: &Value) -> Option<Step> {
+    let patch = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [labels::FINALIZER]}});
+    pod.has_finalizer(labels::FINALIZER).then(|| Step::PatchPod(pod.name().to_owned(), patch))
+}
+
+/// Plans a service's next steps. `history_limit` is the number of tasks to keep for each slot.
+pub fn plan(observed: &Observed<'_>, history_limit: usize, now: Timestamp) -> Plan {
+    let mut plan = Plan::default();
+    let ended = observed.live.iter().filter(|task| task.ended.is_some());
+    plan.steps.extend(ended.map(|task| Step::Archive(Box::new(task.clone()))));
+    if !plan.steps.is_empty() {
+        return plan;
+    }
+    let mut planner = Planner::new(observed, now);
+    let is_settled = planner.admit(&mut plan);
+    let forgotten = planner.expired(history_limit, is_settled);
+    for &pod in observed.pods.iter().filter(|pod| observed.is_archived(pod)) {
+        // A pod that has ended stays for its log, as long as its task is in the history.
+        let has_ended = ["Succeeded", "Failed"].contains(&pod["status"]["phase"].text());
+        let is_kept = |task: &Task| task.pod == pod.name() && !forgotten.contains(&task.id);
+        if !(pod.is_terminating() || has_ended && observed.history.iter().any(is_kept)) {
+            plan.steps.push(Step::DeletePod(pod.name().to_owned()));
+        }
+        plan.steps.extend(release(pod));
+    }
+    plan.steps.extend(forgotten.into_iter().map(Step::Forget));
+    plan
+}
+
+struct Planner<'a> {
+    observed: &'a Observed<'a>,
+    now: Timestamp,
+    revision: String,
+    starts_first: bool,
+    /// The pods in each slot whose tasks have not ended.
+    occupants: BTreeMap<String, Vec<&'a Value>>,
+    /// The history of each slot, the oldest task first.
+    history: BTreeMap<&'a str, Vec<&'a Task>>,
+}
+
+/// The restart policy's decision on a slot's next task.
+enum Restart {
+    Never,
+    /// At this time, with these restarts counted.
+    At(Timestamp, Vec<Timestamp>),
+}
+
+impl<'a> Planner<'a> {
+    fn new(observed: &'a Observed<'a>, now: Timestamp) -> Self {
+        let (mut occupants, mut history) =
+            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for &pod in observed.pods.iter().filter(|pod| !observed.is_archived(pod)) {
+            if let Some(slot) = observed.slot_of(pod) {
+                occupants.entry(slot.to_owned()).or_default().push(pod);
+            }
+        }
+        for task in &observed.history {
+            history.entry(task.slot.as_str()).or_default().push(task);
+        }
+        history.values_mut().for_each(|tasks| tasks.sort_by_key(|task| task.created));
+        let starts_first = observed.service.update_policy()["Order"] == "start-first";
+        Self {
+            observed,
+            now,
+            revision: observed.service.revision(),
+            starts_first,
+            occupants,
+            history,
+        }
+    }
+
+    fn is_current(&self, pod: &Value) -> bool {
+        pod.label(labels::REVISION) == Some(&self.revision)
+    }
+
+    fn last_task(&self, slot: &str) -> Option<&'a Task> {
+        self.history.get(slot)?.last().copied()
+    }
+
+    /// Returns the pods that keep a slot: all but those that are stopping.
+    fn holders(&self, slot: &str) -> impl Iterator<Item = &'a Value> {
+        self.occupants.get(slot).into_iter().flatten().copied().filter(|pod| !pod.is_terminating())
+    }
+
+    fn is_held(&self, slot: &str) -> bool {
+        self.holders(slot).next().is_some()
+    }
+
+    fn held_count(&self) -> usize {
+        self.occupants.keys().filter(|slot| self.is_held(slot)).count()
+    }
+
+    /// Plans the gated pods. Returns whether each of them has a slot.
+    fn admit(&mut self, plan: &mut Plan) -> bool {
+        let is_job = self.observed.service.mode().is_job();
+        let mut gated = self.observed.pods.clone();
+        gated.retain(|pod| {
+            is_gated(pod) && !pod.is_terminating() && (!is_job || self.is_current(pod))
+        });
+        gated.sort_by_key(|pod| !self.is_current(pod));
+        let mut is_settled = true;
+        for pod in gated {
+            let mut patch = json!({});
+            let slot = if let Some(slot) = self.observed.slot_of(pod) {
+                slot.to_owned()
+            } else if let Some(slot) = self.choose_slot(pod) {
+                patch["metadata"]["labels"][labels::SLOT] = slot.as_str().into();
+                // A ReplicaSet then removes the highest slots first.
+                let cost = "controller.kubernetes.io/pod-deletion-cost";
+                patch["metadata"]["annotations"][cost] = (-number(&slot)).to_string().into();
+                self.occupants.entry(slot.clone()).or_default().push(pod);
+                slot
+            } else {
+                is_settled = false;
+                continue;
+            };
+            if let Some(wait) = self.start(pod, &slot, &mut patch) {
+                plan.wake = Some(plan.wake.map_or(wait, |earlier| earlier.min(wait)));
+            }
+            if patch != json!({}) {
+                patch["metadata"]["resourceVersion"] = pod["metadata"]["resourceVersion"].clone();
+                plan.steps.push(Step::PatchPod(pod.name().to_owned(), patch));
+            }
+        }
+        is_settled
+    }
+
+    fn choose_slot(&self, pod: &Value) -> Option<String> {
+        let mode = self.observed.service.mode();
+        if !mode.is_job() && self.held_count() >= self.observed.desired_count() {
+            // In a start-first update, the new pod joins the old one that will be removed next.
+            let is_older =
+                |other: &Value| other.label("pod-template-hash") != pod.label("pod-template-hash");
+            let slots = self.occupants.keys().filter(|slot| self.is_held(slot));
+            let outdated = slots.filter(|slot| self.holders(slot).all(is_older));
+            let is_update = self.starts_first && self.is_current(pod);
+            return outdated.max_by_key(|slot| number(slot)).filter(|_| is_update).cloned();
+        }
+        let is_vacant = |slot: &String| {
+            let is_done =
+                |task: &Task| task.revision == self.revision && task.state() == "complete";
+            let is_taken = self.holders(slot).any(|other| !mode.is_job() || self.is_current(other));
+            !(is_taken || mode.is_job() && self.last_task(slot).is_some_and(is_done))
+        };
+        // A slot that has just lost its task comes before one that was never used.
+        let known =
+            self.occupants.keys().cloned().chain(self.history.keys().map(|it| (*it).to_owned()));
+        let mut known = Vec::from_iter(known.filter(|_| !mode.is_job()));
+        known.sort_by_key(|slot| number(slot));
+        let first = u32::from(!mode.is_job());
+        known.into_iter().chain((first..).map(|slot| slot.to_string())).find(is_vacant)
+    }
+
+    /// Makes a pod a task and opens its gate, as far as both are due. Returns the time to wait.
+    fn start(&self, pod: &Value, slot: &str, patch: &mut Value) -> Option<Duration> {
+        let is_global = self.observed.service.mode().is_global();
+        let Restart::At(due, restarts) = self.restart(pod, slot) else { return None };
+        if is_global && self.observed.is_lost(slot) {
+            return None;
+        }
+        if pod.label(labels::TASK).is_none() {
+            let metadata = &mut patch["metadata"];
+            metadata["labels"][labels::TASK] = derive_id(pod.uid().as_bytes()).into();
+            metadata["annotations"][labels::CREATED] = self.now.rfc3339_nanos().into();
+            metadata["annotations"][labels::RESTARTS] = json!(restarts).to_string().into();
+        }
+        let is_in_the_way = |other: &&Value| other.uid() != pod.uid() && !is_gated(other);
+        if !self.starts_first && self.occupants.get(slot)?.iter().any(is_in_the_way) {
+            return None;
+        }
+        if due > self.now {
+            return Some(self.now.elapsed_at(due));
+        }
+        patch["metadata"]["finalizers"] = json!([labels::FINALIZER]);
+        patch["spec"]["schedulingGates"] = json!([{"name": labels::GATE, "$patch": "delete"}]);
+        None
+    }
+
+    fn restart(&self, pod: &Value, slot: &str) -> Restart {
+        let is_same = |task: &&Task| pod.label(labels::REVISION) == Some(&task.revision);
+        let last = self.last_task(slot).filter(is_same).filter(|task| task.is_over());
+        let Some((last, ended)) = last.and_then(|task| Some((task, task.ended?))) else {
+            return Restart::At(self.now, Vec::new());
+        };
+        let policy = self.observed.service.restart_policy();
+        let (window, limit) =
+            (duration(&policy["Window"]), policy["MaxAttempts"].as_u64().unwrap_or(0));
+        let mut restarts = last.restarts.clone();
+        restarts.retain(|time| window.is_zero() || time.elapsed_at(ended) < window);
+        let is_due = match policy["Condition"].text() {
+            "none" => false,
+            "on-failure" => last.state() != "complete",
+            _ => true,
+        };
+        if !is_due || limit > 0 && restarts.len() as u64 >= limit {
+            return Restart::Never;
+        }
+        restarts.extend((limit > 0).then_some(ended));
+        let delay = duration(&policy["Delay"]).as_nanos().cast_signed();
+        Restart::At(Timestamp::from_nanos(ended.nanos() + delay), restarts)
+    }
+
+    /// Returns the IDs of the tasks beyond the limit, and of those whose slot no longer exists.
+    fn expired(&self, limit: usize, is_settled: bool) -> BTreeSet<String> {
+        let is_full = is_settled && self.held_count() >= self.observed.desired_count();
+        let mut expired = BTreeSet::new();
+        for (&slot, tasks) in &self.history {
+            let is_gone = match self.observed.service.mode() {
+                Mode::Replicated(_) => is_full && !self.is_held(slot),
+                Mode::Global | Mode::GlobalJob => {
+                    self.observed.nodes.iter().all(|it| it.name() != slot)
+                }
+                Mode::ReplicatedJob { .. } => false,
+            };
+            let live = self.observed.live.iter().filter(|task| task.slot == slot).count();
+            // The restart policy needs the last task.
+            let kept = if is_gone { 0 } else { limit.saturating_sub(live).max(1) };
+            expired.extend(tasks.iter().rev().skip(kept).map(|task| task.id.clone()));
+        }
+        expired
+    }
+}
+
+fn number(slot: &str) -> i64 {
+    slot.parse().unwrap_or(0)
+}

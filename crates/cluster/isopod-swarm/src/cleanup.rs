@@ -1,0 +1,85 @@
+//! Removes a membership from the machine: its processes, tasks, rules and files.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use isopod_cri::v1;
+use isopod_swarm_model::{Error, Result};
+use rustix::mount::{UnmountFlags, unmount};
+
+use crate::member::Paths;
+use crate::{autolock, process};
+
+pub(crate) const SERVICE_RANGE: &str = "10.43.0.0/16";
+const CLUSTER_DNS: [u8; 4] = [10, 43, 0, 10];
+/// The node's directories, if the cluster's data directory is the default one.
+const NODE_DIRECTORIES: [&str; 2] = ["/var/lib/kubelet/pods", "/var/log/pods"];
+
+/// Returns the IDs of the engine's pod sandboxes.
+pub(crate) async fn sandboxes(paths: &Paths) -> Result<Vec<String>> {
+    let listed = cri(paths).list_pod_sandbox(v1::ListPodSandboxRequest::default()).await;
+    let listed = listed.map_err(|status| Error::internal("list the engine's pods", &status))?;
+    Ok(listed.into_inner().items.into_iter().map(|sandbox| sandbox.id).collect())
+}
+
+/// Erases everything but volumes. The membership goes last, so an interrupted call can be repeated.
+pub(crate) async fn erase(paths: &Paths) -> Result<()> {
+    process::stop_all(paths, rustix::process::Signal::KILL).await;
+    let remove = async |pod_sandbox_id| {
+        cri(paths).remove_pod_sandbox(v1::RemovePodSandboxRequest { pod_sandbox_id }).await
+    };
+    for outcome in
+        futures_util::future::join_all(sandboxes(paths).await?.into_iter().map(remove)).await
+    {
+        outcome.map_err(|status| Error::internal("remove a task", &status))?;
+    }
+    let range = SERVICE_RANGE.parse().expect("the constant is a subnet");
+    if let Err(error) = isopod_kube_addons::reset_host(range, CLUSTER_DNS.into()) {
+        tracing::warn!("cannot remove the cluster's rules: {}", isopod_base::chain(&*error));
+    }
+    autolock::forget_keys(paths);
+    let entries = std::fs::read_dir(paths.cluster()).into_iter().flatten().flatten();
+    let mut doomed =
+        Vec::from_iter(entries.filter(|it| it.file_name() != "storage").map(|it| it.path()));
+    if paths.cluster() == isopod_kube_client::default_data_directory() {
+        doomed.extend(NODE_DIRECTORIES.map(PathBuf::from));
+    }
+    for path in doomed.into_iter().chain([paths.state()]) {
+        remove_tree(&path)
+            .map_err(|error| Error::internal(format!("remove {}", path.display()), &error))?;
+    }
+    std::fs::remove_dir(paths.cluster()).ok();
+    Ok(())
+}
+
+/// Removes a file or a directory. It unmounts first, so that no volume loses its content.
+pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
+    match std::fs::symlink_metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Ok(metadata) if metadata.is_dir() => {}
+        _ => return std::fs::remove_file(path),
+    }
+    let real = path.canonicalize()?;
+    let mounted = || {
+        let table = std::fs::read("/proc/self/mounts")?;
+        let table = String::from_utf8_lossy(&table);
+        let points = table.lines().filter_map(|line| line.split(' ').nth(1)).map(unescape);
+        io::Result::Ok(Vec::from_iter(points.filter(|point| point.starts_with(&real))))
+    };
+    for point in mounted()?.iter().rev() {
+        unmount(point, UnmountFlags::DETACH).ok();
+    }
+    if let Some(point) = mounted()?.first() {
+        return Err(io::Error::other(format!("{} is still mounted", point.display())));
+    }
+    std::fs::remove_dir_all(path)
+}
+
+fn unescape(field: &str) -> PathBuf {
+    let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+    escapes.iter().fold(field.to_owned(), |text, (from, to)| text.replace(from, to)).into()
+}
+
+fn cri(paths: &Paths) -> isopod_cri::RuntimeClient {
+    isopod_cri::Client::new(paths.exec_root.join("cri.sock")).runtime()
+}

@@ -1,0 +1,231 @@
+//! The leader's loop: it applies each service's objects, and carries out the plans of
+//! `isopod-swarm-model`. It keeps no state of its own, so any manager can take over at any time.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use isopod_base::times::Timestamp;
+use isopod_kube_client::{Informer, Key, Leadership, Object, Patch, Query, Resource, WorkQueue};
+use isopod_swarm_model::labels::{self, NAMESPACE};
+use isopod_swarm_model::slots::{self, Step};
+use isopod_swarm_model::{
+    Error, Kind, Node, Observed, Record, Result, Service, cluster, rollout, translate,
+};
+use serde_json::Value;
+use tokio::task::JoinSet;
+
+use crate::daemon::Session;
+use crate::store::{self, Store, adopt, failure, of_kind};
+use crate::{lock, roles};
+
+const WORKERS: usize = 4;
+/// The interval at which objects are applied again, in case somebody has changed them.
+const RESYNC: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Work {
+    Nodes,
+    /// A service, by its ID.
+    Service(String),
+}
+
+struct Reconciler {
+    store: Store,
+    queue: WorkQueue<Work>,
+    swarm: Informer,
+    services: Informer,
+    networks: Informer,
+    node_records: Informer,
+    nodes: Informer,
+    /// The objects that were last applied for each service, and when.
+    applied: Mutex<HashMap<String, (Vec<Value>, Instant)>>,
+}
+
+/// Returns the key of the leader's Lease.
+pub(crate) fn lease() -> Key {
+    Key::new(NAMESPACE, "swarm-leader")
+}
+
+/// Reconciles whenever this manager holds the Lease.
+pub(crate) async fn run(session: Arc<Session>) {
+    let store = session.store().await;
+    loop {
+        let leadership =
+            Leadership::acquire(&store.client, &lease(), &session.member.node_name).await;
+        tokio::select! {
+            () = leadership.hold() => tracing::warn!("this manager is no longer the leader"),
+            () = lead(store.clone()) => {}
+        }
+    }
+}
+
+async fn lead(store: Store) {
+    let records = |kind| Informer::start(&store.client, &store::resource(kind), of_kind(kind));
+    let pods =
+        Informer::start(&store.client, &Resource::PODS, store::labelled(store::of_service(None)));
+    let this = Arc::new(Reconciler {
+        queue: WorkQueue::new(),
+        swarm: records(Kind::Cluster),
+        services: records(Kind::Service),
+        networks: records(Kind::Network),
+        node_records: records(Kind::Node),
+        nodes: Informer::start(&store.client, &Resource::NODES, Query::default()),
+        applied: Mutex::default(),
+        store,
+    });
+    this.services.add_index("id", |object| Vec::from_iter(service_id(object)));
+    for informer in [&this.swarm, &this.services, &this.networks, &this.node_records, &this.nodes] {
+        informer.synced().await;
+    }
+    let enqueue = |informer: &Informer, work: fn(&isopod_kube_client::Change) -> Option<Work>| {
+        let queue = this.queue.clone();
+        informer.on_change(move |change| work(change).into_iter().for_each(|work| queue.add(work)));
+    };
+    enqueue(&pods, |change| {
+        Some(Work::Service(change.object().label(labels::SERVICE)?.to_owned()))
+    });
+    enqueue(&this.services, |change| service_id(change.object()).map(Work::Service));
+    enqueue(&this.node_records, |_| Some(Work::Nodes));
+    enqueue(&this.nodes, |change| {
+        let essence = |node: &Arc<Value>| {
+            let ready = node.condition("Ready").map(|ready| ready["status"].clone());
+            (node["metadata"]["labels"].clone(), node["spec"].clone(), ready)
+        };
+        (change.old.as_ref().map(essence) != change.new.as_ref().map(essence))
+            .then_some(Work::Nodes)
+    });
+    let workers = JoinSet::from_iter((0..WORKERS).map(|_| Arc::clone(&this).work()));
+    workers.join_all().await;
+}
+
+fn service_id(object: &Value) -> Option<String> {
+    Some(Record::decode(Kind::Service, object.clone()).ok()?.id().to_owned())
+}
+
+fn decode_all(kind: Kind, objects: &[Arc<Value>]) -> Result<Vec<Record>> {
+    objects.iter().map(|object| Record::decode(kind, Value::clone(object))).collect()
+}
+
+impl Reconciler {
+    async fn work(self: Arc<Self>) {
+        loop {
+            let work = self.queue.next().await;
+            let outcome = match &work {
+                Work::Nodes => self.reconcile_nodes().await,
+                Work::Service(id) => self.reconcile_service(id).await,
+            };
+            match outcome {
+                Ok(wake) => {
+                    self.queue.done(&work);
+                    wake.into_iter().for_each(|delay| self.queue.add_after(work.clone(), delay));
+                }
+                Err(error) => {
+                    if error.status != 404 && error != Error::out_of_sequence() {
+                        tracing::warn!("cannot reconcile {work:?}: {error}");
+                    }
+                    self.queue.failed(&work);
+                }
+            }
+        }
+    }
+
+    fn members(&self) -> Result<Vec<Node>> {
+        let objects = self.nodes.list().iter().map(|node| Value::clone(node)).collect();
+        Ok(Node::all(objects, &decode_all(Kind::Node, &self.node_records.list())?))
+    }
+
+    async fn reconcile_nodes(&self) -> Result<Option<Duration>> {
+        let ids = self.services.list().into_iter().filter_map(|object| service_id(&object));
+        ids.for_each(|id| self.queue.add(Work::Service(id)));
+        let members = self.members()?;
+        for node in &members {
+            if let Some(patch) = node.patch() {
+                let path = Resource::NODES.path(&node.object.key());
+                self.store.client.patch(&path, Patch::Merge, &patch).await.map_err(failure)?;
+            }
+        }
+        // A demoted manager that is down, or already runs its agent, cannot remove itself.
+        let is_demoted = |node: &&Node| !node.is_manager() && node.record.version() > 1;
+        for node in members.iter().filter(is_demoted) {
+            if node.is_down() || node.object.annotation("isopod.io/role") == Some("agent") {
+                roles::remove_server(&self.store, node.name()).await?;
+            }
+        }
+        Ok(Some(RESYNC))
+    }
+
+    async fn reconcile_service(&self, id: &str) -> Result<Option<Duration>> {
+        let service = decode_all(Kind::Service, &self.services.indexed("id", id))?.pop();
+        // Slots must never be given out twice, so pods and history are not read from a cache.
+        let (pods, history) = self.store.tasks(Some(id)).await?;
+        let Some(service) = service else {
+            lock(&self.applied).remove(id);
+            for step in pods.iter().filter_map(slots::release) {
+                self.carry_out(step, None).await?;
+            }
+            return Ok(None);
+        };
+        let (nodes, now) = (self.members()?, Timestamp::now());
+        let observed = Observed::new(&service, &nodes, &pods, &history, now);
+        let rollout = rollout::advance(&observed, now);
+        if let Some(record) = &rollout.record {
+            self.services.observe(self.store.put(record).await?.object);
+            return Ok(Some(Duration::ZERO));
+        }
+        let swarm = decode_all(Kind::Cluster, &self.swarm.list())?.pop();
+        let limit = swarm.map_or(usize::MAX, |swarm| cluster::history_limit(swarm.spec()));
+        let plan = slots::plan(&observed, limit, now);
+        let is_archiving = matches!(plan.steps.first(), Some(Step::Archive(_)));
+        let applied = self.apply(&service, &nodes, rollout.tolerated).await;
+        for step in plan.steps {
+            self.carry_out(step, Some(&service)).await?;
+        }
+        applied?;
+        Ok([rollout.wake, plan.wake, is_archiving.then_some(Duration::ZERO)]
+            .into_iter()
+            .flatten()
+            .min())
+    }
+
+    async fn apply(&self, service: &Record, nodes: &[Node], tolerated: usize) -> Result<()> {
+        let networks = decode_all(Kind::Network, &self.networks.list())?;
+        let mut objects = translate(Service(service), &networks, nodes, tolerated)?;
+        objects.iter_mut().for_each(|object| adopt(service, object));
+        let earlier =
+            lock(&self.applied).remove(service.id()).filter(|(_, at)| at.elapsed() < RESYNC);
+        let (earlier, since) = earlier.unwrap_or((Vec::new(), Instant::now()));
+        if objects != earlier {
+            for object in objects.iter().filter(|object| !earlier.contains(object)) {
+                self.store.apply(object).await?;
+            }
+            self.store.prune(service.id(), &objects).await?;
+        }
+        lock(&self.applied).insert(service.id().to_owned(), (objects, since));
+        Ok(())
+    }
+
+    async fn carry_out(&self, step: Step, service: Option<&Record>) -> Result<()> {
+        match (step, service) {
+            (Step::Archive(task), Some(service)) => {
+                let mut record = task.record(service);
+                adopt(service, &mut record.object);
+                self.store.put(&record).await.map(drop)
+            }
+            (Step::Archive(_), None) => Ok(()),
+            (Step::Forget(id), _) => {
+                self.store.delete(&Resource::CONFIG_MAPS, &Kind::Task.object_name(&id)).await
+            }
+            (Step::DeletePod(name), _) => self.store.delete(&Resource::PODS, &name).await,
+            (Step::PatchPod(name, patch), _) => {
+                let path = Resource::PODS.path(&Key::new(NAMESPACE, &name));
+                self.store
+                    .client
+                    .patch(&path, Patch::Strategic, &patch)
+                    .await
+                    .map(drop)
+                    .map_err(failure)
+            }
+        }
+    }
+}
