@@ -65,22 +65,30 @@ pub(crate) fn check_flags(flags: &Parsed) -> Result<()> {
 
 fn start(client: Client, flags: &Parsed) -> Result<impl Future<Output = Outcome> + use<>> {
     let (options, own_engine) = (options(flags)?, !flags.given("container-runtime-endpoint"));
+    let engine = own_engine.then(engine_client).transpose()?;
+    #[cfg(feature = "offers")]
+    let executors = crate::offers::process::node(
+        client.clone(),
+        flags,
+        own_engine.then(engine_client).transpose()?,
+    )?;
     Ok(async move {
-        if own_engine {
-            start_engine().await?;
+        // The first call starts the engine. From then on, its watchdog or systemd restarts it.
+        if let Some(engine) = engine {
+            engine.call(Method::GET, "/_ping", Payload::Empty).await?;
         }
+        #[cfg(feature = "offers")]
+        tokio::spawn(executors);
         let Err(error) = isopod_kube_agent::run(client, options).await;
         Err(error.into())
     })
 }
 
-/// Starts isopod's engine unless it runs. From then on, its watchdog or systemd restarts it.
-async fn start_engine() -> Result<(), ClientError> {
+/// Returns a client of isopod's engine, which starts the engine unless it runs.
+fn engine_client() -> Result<isopod_client::Client, ClientError> {
     let host = std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
     let endpoint = host.map(|host| Endpoint::parse(&host, PLAIN_PORT)).transpose()?;
-    let engine =
-        isopod_client::Client::new(endpoint.unwrap_or_else(Endpoint::default_socket), true, None);
-    engine.call(Method::GET, "/_ping", Payload::Empty).await
+    Ok(isopod_client::Client::new(endpoint.unwrap_or_else(Endpoint::default_socket), true, None))
 }
 
 fn options(flags: &Parsed) -> Result<Options> {

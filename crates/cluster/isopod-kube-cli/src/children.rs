@@ -10,7 +10,7 @@ use isopod_command::{Flag, Parsed};
 use crate::kubeconfig::Access;
 use crate::pki::{MASTERS, Pki};
 use crate::supervisor::Child;
-use crate::{agent, component, control, network, process};
+use crate::{agent, component, control, network, offers, process};
 
 /// Cluster DNS is at this offset in each Service range.
 const DNS_OFFSET: u128 = 10;
@@ -41,6 +41,7 @@ impl Parent<'_> {
                 "kube-network",
                 (has_node || has_controllers).then(|| self.network(&processes, has_node)),
             ),
+            ("kube-offers", offers::listen_address(flags)?.map(|listen| self.offers(listen.ip()))),
         ];
         let child = |(name, arguments): (&'static str, Option<Result<_>>)| {
             Ok(processes.child(name, arguments.transpose()?))
@@ -86,6 +87,33 @@ impl Parent<'_> {
             flag("manifests-kubeconfig", processes.kubeconfig("manifests")),
             flag("metrics-cert-file", self.pki.path("metrics-server.crt")),
             flag("metrics-key-file", self.pki.path("metrics-server.key")),
+        ]);
+        Ok(arguments)
+    }
+
+    fn offers(&self, listen: IpAddr) -> Result<Vec<OsString>> {
+        let (flags, name) = (self.flags, component::node_name(self.flags)?);
+        let bind = process::bind_address(flags, "offers-relay-port", 5052)?.ip();
+        let mut addresses = Vec::from_iter(Some(bind).filter(|ip| !ip.is_unspecified()));
+        addresses.extend(process::addresses(flags, "advertise-address")?);
+        addresses.extend(component::node_ips(flags)?);
+        let names = addresses.iter().chain([&listen]).map(IpAddr::to_string);
+        let names = names.chain([name.clone(), "localhost".into(), "127.0.0.1".into()]);
+        self.pki.issue_server(
+            "offers",
+            "offers",
+            names.chain(process::split(flags, "tls-san")).collect(),
+        )?;
+        let mut arguments = self.access("offers", "system:offers:master", "system:offers")?;
+        arguments.extend(given(flags, &[offers::FLAGS]));
+        let place = isopod_base::Digest::sha256(self.data.as_os_str().as_encoded_bytes());
+        arguments.extend([
+            flag("identity", format!("{name}_{}", place.short())),
+            flag("advertise-address", addresses[0].to_string()),
+            flag("bind-address", bind.to_string()),
+            flag("tls-cert-file", self.pki.path("offers.crt")),
+            flag("tls-private-key-file", self.pki.path("offers.key")),
+            flag("client-ca-file", self.pki.path("ca.crt")),
         ]);
         Ok(arguments)
     }

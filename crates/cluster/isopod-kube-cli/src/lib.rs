@@ -27,6 +27,7 @@ mod kubeconfig;
 mod machine;
 mod membership;
 mod network;
+mod offers;
 mod operations;
 mod pki;
 mod process;
@@ -76,7 +77,19 @@ pub fn command_main(arguments: Vec<OsString>) -> i32 {
             Err(error) => report(&error, USAGE_CODE),
         };
     }
-    run("isopod", &[&name], &[&control::COMMAND, &network::COMMAND, &up::UP, &up::DOWN], arguments)
+    run(
+        "isopod",
+        &[&name],
+        &[
+            &control::COMMAND,
+            &network::COMMAND,
+            #[cfg(feature = "offers")]
+            &offers::process::COMMAND,
+            &up::UP,
+            &up::DOWN,
+        ],
+        arguments,
+    )
 }
 
 /// Runs `isopod cluster`.

@@ -28,6 +28,7 @@ pub(crate) const FLAGS: &[&[Flag]] = &[
     control::FLAGS,
     agent::FLAGS,
     network::FLAGS,
+    crate::offers::FLAGS,
     service::FLAGS,
 ];
 
@@ -192,6 +193,7 @@ async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Ar
 
 fn config(flags: &Parsed, bind: SocketAddr) -> Result<Config> {
     process::cluster_cidrs(flags)?;
+    crate::offers::listen_address(flags)?;
     let mut given = [addresses(flags, "advertise-address")?, addresses(flags, "node-ip")?].concat();
     given.extend(Some(bind.ip()).filter(|ip| !ip.is_unspecified()));
     given.extend(component::node_ips(flags)?);

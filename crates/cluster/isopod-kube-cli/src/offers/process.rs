@@ -55,7 +55,7 @@ pub(crate) fn node(
     client: Client,
     flags: &Parsed,
     engine: Option<isopod_client::Client>,
-) -> Result<impl Future + use<>> {
+) -> Result<impl Future<Output = std::convert::Infallible> + use<>> {
     let (name, address) = (component::node_name(flags)?, component::node_ips(flags)?[0]);
     Ok(isopod_offers_server::run_node(
         client,
