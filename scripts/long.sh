@@ -23,6 +23,8 @@ build
 export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
 step "The release build passes the end-to-end tests" cargo xtask test e2e
 step "The release build passes the toolbox's tests" cargo xtask test toolbox
+step "Three hosts form a cluster, lose a machine, and update their OS under traffic" scripts/demo os-update
+step "The guestbook's compose file runs on the engine and on a cluster" scripts/demo compose-cluster
 
 # Minutes for each fuzz target.
 minutes=${FUZZ_MINUTES:-10}

@@ -3,6 +3,7 @@
 say "Setting up"
 need curl qemu-system-x86
 build
+. scripts/os-fixture.sh
 
 example=$PWD/examples/os/web.yml
 work=$target/demo-os
@@ -16,9 +17,8 @@ while curl -s -o /dev/null "http://127.0.0.1:$port/"; do port=$((port + 1)); don
 isopod() { "$isopod" "$@"; }
 
 say "1. A kernel image, from Debian's cloud kernel"
-kernel=$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/.*Depends: \(linux-image-.*\)/\1/p')
-ls "$kernel"_*.deb >/dev/null 2>&1 || show apt-get download "$kernel"
-show isopod assemble kernel "$kernel"_*.deb
+download_kernel
+show isopod assemble kernel "$kernel_package"
 
 say "2. The appliance"
 show cat "$example"
