@@ -40,7 +40,6 @@ pub(crate) struct Machine<'a> {
 impl Machine<'_> {
     /// Runs until something fails that the supervisor cannot go on without.
     pub(crate) async fn run(&self) -> Error {
-        tracing::debug!(data = %self.data.display(), role = %self.role, "supervising");
         tokio::select! {
             error = follow_address(self.flags, &self.addresses) => error,
             Err(error) = self.follow_upgrades() => error,

@@ -191,6 +191,7 @@ impl Member {
         }
         let port = port.map_or_else(|| self.options.listen(), Ok)?;
         self.peers.serve(self.store.clone(), vec![(port.listener.into_socket(), true)]);
+        tracing::info!(address = %port.address, "listening for other servers");
         Ok(*listening.insert(port.address))
     }
 

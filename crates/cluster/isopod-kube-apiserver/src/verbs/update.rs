@@ -31,7 +31,11 @@ impl Server {
             if !matches!(change, Change::Apply { .. }) {
                 call.field_manager().update(&old, &mut new);
             }
-            self.mutate(call, Operation::Update, &mut new, Some(&old)).await?;
+            if let Err(refusal) = self.mutate(call, Operation::Update, &mut new, Some(&old)).await {
+                // A stale object seems to undo newer changes; its sender should read it again.
+                check_preconditions(call, &new, &old, false)?;
+                return Err(refusal);
+            }
             call.check_identity(&mut new)?;
             let needs_version = matches!(change, Change::Replace(_))
                 && !call.served.builtin.is_some_and(|resource| resource.unconditional_update);

@@ -21,7 +21,7 @@ pub(crate) struct Received {
 pub(crate) struct Mock {
     pub(crate) url: String,
     pub(crate) port: u16,
-    /// Its certificate in PEM, for 127.0.0.1 and the Service `hook` in `default`.
+    /// Its certificate in PEM, for 127.0.0.1, an API server, and the Service `hook` in `default`.
     pub(crate) certificate: String,
 }
 
@@ -29,8 +29,9 @@ impl Mock {
     pub(crate) fn start(
         answer: impl Fn(Received) -> Value + Send + Sync + 'static,
     ) -> Result<Self> {
-        let identity =
-            rcgen::generate_simple_self_signed(["127.0.0.1".into(), "hook.default.svc".into()])?;
+        let identity = rcgen::generate_simple_self_signed(
+            ["127.0.0.1", "hook.default.svc", "kubernetes"].map(String::from),
+        )?;
         let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
         let builder = rustls::ServerConfig::builder_with_provider(isopod_tls::provider())
             .with_safe_default_protocol_versions()?;
