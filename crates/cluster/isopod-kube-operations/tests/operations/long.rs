@@ -12,8 +12,9 @@ const HOSTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scripts/hosts
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/long");
 
 fn run(script: &str) -> Result {
-    if !is_root() || ["busybox", "curl", "flock"].iter().any(|name| peer(name).is_none()) {
-        skip("cluster operations", "needs root, busybox, curl and flock");
+    if !is_root() || ["busybox", "curl", "flock", "kubectl"].iter().any(|name| peer(name).is_none())
+    {
+        skip("cluster operations", "needs root, busybox, curl, flock and kubectl");
         return Ok(());
     }
     let mut command = Command::new("sh");

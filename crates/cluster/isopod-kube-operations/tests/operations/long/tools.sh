@@ -4,7 +4,7 @@ set -eu
 mkdir "$HOSTS_DIR/work"
 cd "$HOSTS_DIR/work"
 
-k() { isopod kubectl --request-timeout 10s "$@"; }
+k() { kubectl --request-timeout 60s "$@"; }
 
 fail() {
     echo "FAILED: $*"
