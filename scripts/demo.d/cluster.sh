@@ -3,40 +3,13 @@
 # shellcheck disable=SC1091,SC2016,SC2154 # scripts/demo sets $target and $isopod.
 
 work=$target/demo-cluster
-rootfs=$work/guestbook-base.tar
-
-# make_base: Debian with the application's packages. The demo's namespace has no route to a mirror.
-make_base() {
-    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | head -n 1)
-    release=$(. /etc/os-release && printf '%s' "$VERSION_CODENAME")
-    as_root rm -rf "$work/rootfs" &&
-        as_root debootstrap --variant=minbase "$release" "$work/rootfs" "$mirror" &&
-        as_root chroot "$work/rootfs" sh -ec '
-            printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d
-            chmod +x /usr/sbin/policy-rc.d
-            mkdir /etc/postgresql-common
-            echo "create_main_cluster = false" >/etc/postgresql-common/createcluster.conf
-            export DEBIAN_FRONTEND=noninteractive
-            apt-get update
-            apt-get install -y --no-install-recommends postgresql redis-server python3-psycopg2 python3-redis' &&
-        as_root tar -C "$work/rootfs" --exclude=./var/cache/apt/archives --exclude=./var/lib/apt/lists \
-            -cf "$rootfs.new" . &&
-        as_root rm -rf "$work/rootfs" &&
-        as_root mv "$rootfs.new" "$rootfs"
-}
+. scripts/guestbook-base.sh
 
 if [ -z "${ISOPOD_DEMO_INSIDE:-}" ]; then
     say "Setting up"
     need curl debootstrap e2fsprogs iproute2 util-linux
     build
-    mkdir -p "$work"
-    if [ ! -f "$rootfs" ]; then
-        note "making a base image takes about two minutes; the result is kept in $rootfs"
-        make_base >"$work/base.log" 2>&1 || {
-            tail -n 20 "$work/base.log" >&2
-            fail "cannot make the base image (whole output: $work/base.log)"
-        }
-    fi
+    need_base
     # The rest runs in namespaces of its own, so the host's ports, rules and mounts stay untouched.
     status=0
     as_root env ISOPOD_DEMO_INSIDE=1 ISOPOD_BIN="$isopod" CARGO_TARGET_DIR="$target" \
