@@ -26,6 +26,8 @@ pub const ITERATION: &str = "swarm.isopod.io/job-iteration";
 pub const CREATED: &str = "swarm.isopod.io/created";
 /// Annotation of a pod: the times of the restarts in its slot that count towards `MaxAttempts`.
 pub const RESTARTS: &str = "swarm.isopod.io/restarts";
+/// Label of the pod of an attached container. As an annotation: its name, networks and ports.
+pub const ATTACHMENT: &str = "swarm.isopod.io/attachment";
 /// The scheduling gate that holds a pod until its slot is free and its restart policy allows it.
 pub const GATE: &str = "swarm.isopod.io/slot";
 /// The finalizer that keeps a pod until its task is in the history.

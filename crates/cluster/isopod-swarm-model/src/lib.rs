@@ -12,6 +12,7 @@
 //! # Ok::<(), isopod_swarm_model::Error>(())
 //! ```
 
+pub mod attachment;
 pub mod cluster;
 mod engine_settings;
 mod error;

@@ -244,7 +244,7 @@ fn status(pod: &Value) -> Value {
         _ if container["ready"] == true => ("running", "started", None),
         "Running" if pod.is_terminating() => ("running", "started", None),
         "Running" => ("starting", "starting", None),
-        _ => ("preparing", "preparing", None),
+        _ => ("preparing", "preparing", waiting["message"].as_str().map(str::to_owned)),
     };
     let mut status = json!({"State": state, "Message": message, "Err": error, "PortStatus": {}});
     if let Some((_, id)) = container["containerID"].text().split_once("://") {

@@ -170,7 +170,7 @@ fn annotations(service: Service<'_>) -> workload::Pairs {
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-fn strings(list: &Value) -> Vec<String> {
+pub(crate) fn strings(list: &Value) -> Vec<String> {
     list.items().iter().map(|item| item.text().to_owned()).collect()
 }
 
@@ -219,7 +219,7 @@ fn container(service: Service<'_>) -> Result<workload::Container> {
     })
 }
 
-fn address(text: &str) -> Result<IpAddr> {
+pub(crate) fn address(text: &str) -> Result<IpAddr> {
     text.parse().map_err(|_| Error::invalid(format_args!("{text:?} is not an IP address")))
 }
 
@@ -262,15 +262,19 @@ fn port(port: &Value) -> workload::Port {
     workload::Port {
         target: number("TargetPort"),
         published: number("PublishedPort"),
-        protocol: match port["Protocol"].text() {
-            "udp" => workload::Protocol::Udp,
-            "sctp" => workload::Protocol::Sctp,
-            _ => workload::Protocol::Tcp,
-        },
+        protocol: protocol(port["Protocol"].text()),
         mode: if port["PublishMode"] == "host" {
             PublishMode::Host(None)
         } else {
             PublishMode::Ingress
         },
+    }
+}
+
+pub(crate) fn protocol(name: &str) -> workload::Protocol {
+    match name {
+        "udp" => workload::Protocol::Udp,
+        "sctp" => workload::Protocol::Sctp,
+        _ => workload::Protocol::Tcp,
     }
 }

@@ -12,8 +12,6 @@ use crate::{autolock, process};
 
 pub(crate) const SERVICE_RANGE: &str = "10.43.0.0/16";
 const CLUSTER_DNS: [u8; 4] = [10, 43, 0, 10];
-/// The node's directories, if the cluster's data directory is the default one.
-const NODE_DIRECTORIES: [&str; 2] = ["/var/lib/kubelet/pods", "/var/log/pods"];
 
 /// Returns the IDs of the engine's pod sandboxes.
 pub(crate) async fn sandboxes(paths: &Paths) -> Result<Vec<String>> {
@@ -39,12 +37,8 @@ pub(crate) async fn erase(paths: &Paths) -> Result<()> {
     }
     autolock::forget_keys(paths);
     let entries = std::fs::read_dir(paths.cluster()).into_iter().flatten().flatten();
-    let mut doomed =
-        Vec::from_iter(entries.filter(|it| it.file_name() != "storage").map(|it| it.path()));
-    if paths.cluster() == isopod_kube_client::default_data_directory() {
-        doomed.extend(NODE_DIRECTORIES.map(PathBuf::from));
-    }
-    for path in doomed.into_iter().chain([paths.state()]) {
+    let doomed = entries.filter(|entry| entry.file_name() != "storage").map(|entry| entry.path());
+    for path in doomed.chain([paths.state()]) {
         remove_tree(&path)
             .map_err(|error| Error::internal(format!("remove {}", path.display()), &error))?;
     }

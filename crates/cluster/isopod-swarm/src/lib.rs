@@ -11,6 +11,7 @@
 //! ```
 
 mod addresses;
+mod attachments;
 mod autolock;
 mod cleanup;
 mod daemon;

@@ -131,6 +131,14 @@ impl Member {
             ("node-name", self.node_name.clone()),
             ("node-ip", self.data_path.to_string()),
         ];
+        // Leaving the swarm then erases nothing outside the cluster's directory.
+        for (name, directory) in [("root-dir", "agent/kubelet"), ("pod-logs-dir", "agent/log/pods")]
+        {
+            flags.push((
+                "kubelet-arg",
+                format!("{name}={}", paths.cluster().join(directory).display()),
+            ));
+        }
         flags.extend(self.labels.iter().map(|label| ("node-label", label.clone())));
         flags
             .extend(self.invitation.iter().map(|it| ("server", format!("https://{}", it.manager))));

@@ -30,8 +30,8 @@ const VXLAN_PORT: u16 = 8472;
 pub(crate) async fn init(call: &Call) -> Result<Response> {
     let (daemon, mut request) = (&call.daemon, call.decode("InitRequest")?);
     let _transition = daemon.transition.lock().await;
-    if request["ForceNewCluster"] == true && !matches!(daemon.state(), State::Inactive) {
-        return Err(Error::unsupported("ForceNewCluster", "see \"isopod cluster recover\""));
+    if let (true, State::Active(session)) = (request["ForceNewCluster"] == true, daemon.state()) {
+        return recover(daemon, &session.member).await;
     }
     let mut member = prepare(daemon, &request, None).await?;
     member.pod_range = pod_range(&request["DefaultAddrPool"])?;
@@ -54,6 +54,37 @@ pub(crate) async fn init(call: &Call) -> Result<Response> {
     let populate = async |store: &Store| populate(store, swarm).await;
     enter(daemon, member, &request, populate).await?;
     ok(id)
+}
+
+/// Makes this manager the only one, with the swarm as it last saw it.
+async fn recover(daemon: &Arc<Daemon>, member: &Member) -> Result<Response> {
+    if !member.is_manager {
+        return daemon.manager().await.and_then(|_| empty(503));
+    }
+    daemon.deactivate().await;
+    process::stop_all(&daemon.paths, rustix::process::Signal::TERM).await;
+    let mut command = tokio::process::Command::new("/proc/self/exe");
+    command.arg0("isopod").args(["cluster", "recover", "--yes", "--data-dir"]);
+    let output = command.arg(daemon.paths.cluster()).output().await;
+    daemon.activate(member.clone());
+    let output = output.map_err(|error| Error::internal("recover the swarm", &error))?;
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    if !output.status.success() && !complaint.contains("needs no recovery") {
+        return Err(Error::new(
+            500,
+            format_args!("cannot recover the swarm: {}", complaint.trim()),
+        ));
+    }
+    let store = daemon.manager().await?;
+    for mut node in store.nodes().await? {
+        if node.is_manager() && node.id() != member.node_id {
+            let mut spec = node.record.spec().clone();
+            spec["Role"] = "worker".into();
+            node.record.revise(spec, Timestamp::now());
+            store.put(&node.record).await?;
+        }
+    }
+    ok(member.node_id.as_str())
 }
 
 /// `POST /swarm/join`

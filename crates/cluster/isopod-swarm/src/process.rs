@@ -46,12 +46,21 @@ impl Process {
         Ok(process)
     }
 
-    /// Returns the process in a pid file, if it is one of this cluster's.
-    fn find(paths: &Paths, pid_file: &Path) -> Option<Self> {
-        let pid = fs::read_to_string(pid_file).ok()?.trim().parse().ok()?;
-        let process = Self::open(Pid::from_raw(pid)?).ok()?;
+    /// Returns the member's server or agent, if it runs.
+    fn find(paths: &Paths) -> Option<Self> {
+        let flag = format!("--data-dir={}", paths.cluster().display());
+        Self::with_argument(fs::read_to_string(pid_path(paths)).ok()?.trim(), &flag)
+    }
+
+    /// Returns a process of isopod, if one of its arguments begins with a text.
+    fn with_argument(pid: &str, text: &str) -> Option<Self> {
+        let process = Self::open(Pid::from_raw(pid.parse().ok()?)?).ok()?;
         let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
-        line.contains(&format!("={}", paths.cluster().display())).then_some(process)
+        let is_root = fs::metadata(format!("/proc/{pid}")).ok()?.uid() == 0;
+        let namespace = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/mnt")).ok();
+        // In another mount namespace, such as a container's, the same path is another cluster's.
+        let is_ours = is_root && namespace(pid) == namespace("self");
+        (is_ours && line.split('\0').any(|word| word.starts_with(text))).then_some(process)
     }
 
     #[allow(deprecated, reason = "an OwnedFd cannot change, and the replacement is unsafe")]
@@ -82,7 +91,7 @@ impl Process {
 /// Adopts or starts the member's process, and starts it again whenever it ends.
 pub(crate) async fn keep_running(paths: Paths, member: Member) {
     let mut backoff = Backoff::new(RESTART_MIN, RESTART_MAX, 0);
-    let mut running = Process::find(&paths, &pid_path(&paths));
+    let mut running = Process::find(&paths);
     if let Some(outdated) = running.take_if(|process| process.is_outdated()) {
         outdated.stop(Signal::TERM).await;
     }
@@ -106,13 +115,14 @@ pub(crate) async fn keep_running(paths: Paths, member: Member) {
 
 /// Stops the member's process with a signal, and then the children that it left behind.
 pub(crate) async fn stop_all(paths: &Paths, signal: Signal) {
-    let directories = ["server", "agent"].map(|name| fs::read_dir(paths.cluster().join(name)));
-    let files = directories.into_iter().flatten().flatten().flatten().map(|entry| entry.path());
-    let children =
-        Vec::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == "pid")));
-    for pid_file in [pid_path(paths)].into_iter().chain(children) {
-        if let Some(process) = Process::find(paths, &pid_file) {
-            process.stop(signal).await;
+    if let Some(process) = Process::find(paths) {
+        process.stop(signal).await;
+    }
+    // A child that has just started may not have written its pid file yet.
+    let flag = format!("--pid-file={}/", paths.cluster().display());
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        if let Some(child) = Process::with_argument(&entry.file_name().to_string_lossy(), &flag) {
+            child.stop(signal).await;
         }
     }
 }

@@ -10,14 +10,14 @@ use isopod_kube_client::{Informer, Key, Leadership, Object, Patch, Query, Resour
 use isopod_swarm_model::labels::{self, NAMESPACE};
 use isopod_swarm_model::slots::{self, Step};
 use isopod_swarm_model::{
-    Error, Kind, Node, Observed, Record, Result, Service, cluster, rollout, translate,
+    Error, Kind, Node, Observed, Record, Result, Service, attachment, cluster, rollout, translate,
 };
 use serde_json::Value;
 use tokio::task::JoinSet;
 
 use crate::daemon::Session;
 use crate::store::{self, Store, adopt, failure, of_kind};
-use crate::{lock, roles};
+use crate::{attachments, lock, roles};
 
 const WORKERS: usize = 4;
 /// The interval at which objects are applied again, in case somebody has changed them.
@@ -26,6 +26,8 @@ const RESYNC: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Work {
     Nodes,
+    /// The networks that workers may read, and the names of attached containers.
+    Attachments,
     /// A service, by its ID.
     Service(String),
 }
@@ -38,7 +40,8 @@ struct Reconciler {
     networks: Informer,
     node_records: Informer,
     nodes: Informer,
-    /// The objects that were last applied for each service, and when.
+    attached: Informer,
+    /// The objects that were last applied for each service, and when. Attachments have the key "".
     applied: Mutex<HashMap<String, (Vec<Value>, Instant)>>,
 }
 
@@ -71,6 +74,11 @@ async fn lead(store: Store) {
         networks: records(Kind::Network),
         node_records: records(Kind::Node),
         nodes: Informer::start(&store.client, &Resource::NODES, Query::default()),
+        attached: Informer::start(
+            &store.client,
+            &Resource::PODS,
+            store::labelled(labels::ATTACHMENT.into()),
+        ),
         applied: Mutex::default(),
         store,
     });
@@ -86,6 +94,8 @@ async fn lead(store: Store) {
         Some(Work::Service(change.object().label(labels::SERVICE)?.to_owned()))
     });
     enqueue(&this.services, |change| service_id(change.object()).map(Work::Service));
+    enqueue(&this.networks, |_| Some(Work::Attachments));
+    enqueue(&this.attached, |change| change.old.is_none().then_some(Work::Attachments));
     enqueue(&this.node_records, |_| Some(Work::Nodes));
     enqueue(&this.nodes, |change| {
         let essence = |node: &Arc<Value>| {
@@ -113,6 +123,7 @@ impl Reconciler {
             let work = self.queue.next().await;
             let outcome = match &work {
                 Work::Nodes => self.reconcile_nodes().await,
+                Work::Attachments => self.reconcile_attachments().await,
                 Work::Service(id) => self.reconcile_service(id).await,
             };
             match outcome {
@@ -155,6 +166,29 @@ impl Reconciler {
         Ok(Some(RESYNC))
     }
 
+    async fn reconcile_attachments(&self) -> Result<Option<Duration>> {
+        let networks = decode_all(Kind::Network, &self.networks.list())?;
+        let mut objects = attachments::directory(&networks).to_vec();
+        for pod in self.attached.list() {
+            for mut object in attachment::objects(&pod, &networks) {
+                object["metadata"]["ownerReferences"] = [pod.as_controller()].into();
+                objects.push(object);
+            }
+        }
+        let (earlier, since) = self.take_applied("");
+        for object in objects.iter().filter(|object| !earlier.contains(object)) {
+            self.store.apply(object).await?;
+        }
+        lock(&self.applied).insert(String::new(), (objects, since));
+        Ok(Some(RESYNC))
+    }
+
+    /// Returns the objects that need not be applied again, and the time at which all last were.
+    fn take_applied(&self, key: &str) -> (Vec<Value>, Instant) {
+        let earlier = lock(&self.applied).remove(key).filter(|(_, at)| at.elapsed() < RESYNC);
+        earlier.unwrap_or((Vec::new(), Instant::now()))
+    }
+
     async fn reconcile_service(&self, id: &str) -> Result<Option<Duration>> {
         let service = decode_all(Kind::Service, &self.services.indexed("id", id))?.pop();
         // Slots must never be given out twice, so pods and history are not read from a cache.
@@ -192,9 +226,7 @@ impl Reconciler {
         let networks = decode_all(Kind::Network, &self.networks.list())?;
         let mut objects = translate(Service(service), &networks, nodes, tolerated)?;
         objects.iter_mut().for_each(|object| adopt(service, object));
-        let earlier =
-            lock(&self.applied).remove(service.id()).filter(|(_, at)| at.elapsed() < RESYNC);
-        let (earlier, since) = earlier.unwrap_or((Vec::new(), Instant::now()));
+        let (earlier, since) = self.take_applied(service.id());
         if objects != earlier {
             for object in objects.iter().filter(|object| !earlier.contains(object)) {
                 self.store.apply(object).await?;

@@ -69,7 +69,7 @@ impl Service {
             member.image.clone_from(tag);
         }
         if let Some(task) = swarm_task::Task::of(&self.engine, &sandbox.config)? {
-            task.apply(&sandbox, &mut create, &mut member)?;
+            task.apply(&self.engine, &sandbox, &mut create, &mut member).await?;
         }
         member.image_ref = image.repo_digests.into_iter().next().unwrap_or(image.id);
         self.engine.create_pod_container(create, member).await.map_err(status)

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::Arc;
 
 use isopod_cri::{Status, v1};
 use isopod_engine::{
     CreateContainer, Engine, HealthStatus, Healthcheck, LogConfig, Mount, PodContainer, PodMember,
-    Ulimit,
+    RemoveContainer, Ulimit,
 };
 use isopod_pods::{Sandbox, SandboxConfig};
 use isopod_template::{Mode, Template};
@@ -31,6 +32,8 @@ const PROBE_COMMAND: &str = "isopod-task-health";
 struct Settings {
     /// The service's `ID`, `Name` and `Labels`, for templates.
     service: Value,
+    /// The name by which a plain container joins this one's network, if this is not a task.
+    attachment: String,
     labels: BTreeMap<String, String>,
     /// A template.
     hostname: String,
@@ -98,12 +101,27 @@ impl Task {
     }
 
     /// Adds the task's settings to its container.
-    pub(crate) fn apply(
+    pub(crate) async fn apply(
         mut self,
+        engine: &Arc<Engine>,
         sandbox: &Sandbox,
         create: &mut CreateContainer,
         member: &mut PodMember,
     ) -> Result<()> {
+        if !self.settings.hostname.is_empty() {
+            add_host(create, sandbox);
+        }
+        create.host.init = self.settings.init;
+        if !self.settings.attachment.is_empty() {
+            // After a reboot the earlier container still has the name.
+            let force = RemoveContainer { force: true, volumes: true };
+            if engine.pod_container(&self.settings.attachment).is_ok() {
+                engine.remove_container(&self.settings.attachment, force).await.ok();
+            }
+            create.name = Some(self.settings.attachment);
+            create.config.stop_signal = "SIGTERM".to_owned();
+            return Ok(());
+        }
         for variable in &mut create.config.env {
             *variable = self.expand(variable)?;
         }
@@ -114,9 +132,6 @@ impl Task {
             }
             create.host.mounts.retain(|earlier| earlier.target != mount.target);
             create.host.mounts.push(mount);
-        }
-        if !self.settings.hostname.is_empty() {
-            add_host(create, sandbox);
         }
         let labels = self.labels();
         let name = &labels["com.docker.swarm.task.name"];
@@ -131,7 +146,6 @@ impl Task {
         create.config.labels.extend(labels);
         create.config.user = settings.user;
         create.config.stop_signal = settings.stop_signal;
-        create.host.init = settings.init;
         create.config.healthcheck = settings.healthcheck;
         create.host.group_add.extend(settings.groups);
         create.host.resources.ulimits = settings.ulimits;

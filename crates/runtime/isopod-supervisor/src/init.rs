@@ -7,6 +7,9 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+/// The name that stands for no program. The init then only keeps its namespaces, until SIGTERM.
+const PAUSE: &str = "isopod-pause";
+
 /// Runs `[--env NAME=VALUE]… [--] PROGRAM [ARGUMENT…]` and returns its exit code; 127 when the
 /// program does not exist, 126 when it cannot be run.
 pub(crate) fn run(mut args: &[OsString]) -> i32 {
@@ -24,13 +27,19 @@ pub(crate) fn run(mut args: &[OsString]) -> i32 {
     let Some((program, rest)) = args.split_first() else {
         return complain("no command specified", &io::ErrorKind::InvalidInput.into(), 127);
     };
-    match run_program(program, rest, &env) {
+    match if program == PAUSE { pause() } else { run_program(program, rest, &env) } {
         Ok(code) => code,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             complain(&program.to_string_lossy(), &error, 127)
         }
         Err(error) => complain(&program.to_string_lossy(), &error, 126),
     }
+}
+
+fn pause() -> io::Result<i32> {
+    hold_signals()?;
+    while !wait_for_signal().is_ok_and(|number| number == Signal::TERM.as_raw()) {}
+    Ok(0)
 }
 
 fn run_program(program: &OsString, args: &[OsString], env: &[(&str, &str)]) -> io::Result<i32> {

@@ -11,7 +11,7 @@ mod tasks;
 use isopod_swarm_model::{Kind, Result};
 
 use crate::http::{Call, Response};
-use crate::{autolock, engine, events, membership};
+use crate::{attachments, autolock, engine, events, membership};
 
 /// Returns whether a request may begin or end the engine's membership. `path` has no version.
 pub fn is_lifecycle(method: &str, path: &str) -> bool {
@@ -72,6 +72,8 @@ pub(crate) async fn dispatch(call: &Call) -> Result<Response> {
         ("POST", ["networks", "prune"]) if is_manager => networks::prune(call).await,
         ("GET", ["networks", name]) if is_manager => networks::inspect(call, name).await,
         ("DELETE", ["networks", name]) if is_manager => networks::remove(call, name).await,
+        ("POST", ["networks", name, "connect"]) => attachments::connect(call, name).await,
+        ("POST", ["containers", "create"]) => attachments::create_container(call).await,
         _ => engine::forward(call).await,
     }
 }

@@ -1,13 +1,18 @@
 //! Overlay networks, beside the engine's local ones.
 
+use std::time::{Duration, Instant};
+
 use isopod_base::times::Timestamp;
-use isopod_kube_client::Object;
-use isopod_swarm_model::{Error, Kind, Record, Result, Service, network, select};
+use isopod_kube_client::{Object, Resource};
+use isopod_kube_workload::network_label;
+use isopod_swarm_model::{Error, Kind, Record, Result, Service, labels, network, select};
 use serde_json::{Value, json};
 
 use crate::engine;
 use crate::http::{Call, Response, empty, ok, respond};
-use crate::store::Store;
+use crate::store::{self, Store};
+
+const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn describe(store: &Store, networks: &[Record]) -> Result<Vec<Value>> {
     let swarm = store.cluster().await?;
@@ -20,6 +25,12 @@ fn user<'a>(network: &Record, services: &'a [Record]) -> Option<&'a Record> {
         true => Service(service).ports().iter().any(|port| port["PublishMode"] == "ingress"),
         false => Service(service).attachments().iter().any(|it| it["Target"] == network.id()),
     })
+}
+
+async fn has_containers(store: &Store, network: &Record) -> Result<bool> {
+    let query =
+        store::labelled(format!("{},{}", labels::ATTACHMENT, network_label(network.name())));
+    Ok(store.objects(&Resource::PODS, &query).await?.iter().any(|pod| !pod.is_terminating()))
 }
 
 /// `GET /networks`. Without a quorum, it lists the local ones.
@@ -102,6 +113,15 @@ pub(super) async fn remove(call: &Call, name: &str) -> Result<Response> {
             "network {network} is in use by service {service}"
         )));
     }
+    // The pod of a container that was just removed takes a moment to go.
+    let began = Instant::now();
+    while has_containers(&store, &network).await? {
+        if began.elapsed() > DETACH_TIMEOUT {
+            let id = network.id();
+            return Err(Error::precondition(format_args!("network {id} is in use by a container")));
+        }
+        tokio::time::sleep(DETACH_TIMEOUT / 50).await;
+    }
     store.remove(&network).await?;
     empty(204)
 }
@@ -118,7 +138,11 @@ pub(super) async fn prune(call: &Call) -> Result<Response> {
     let services = store.list(Kind::Service).await?;
     for network in store.list(Kind::Network).await? {
         let is_chosen = is_plain && filters.has_labels("label", &network.spec()["Labels"]);
-        if is_chosen && network.spec()["Ingress"] != true && user(&network, &services).is_none() {
+        if is_chosen
+            && network.spec()["Ingress"] != true
+            && user(&network, &services).is_none()
+            && !has_containers(&store, &network).await?
+        {
             store.remove(&network).await?;
             deleted.push(network.name().into());
         }

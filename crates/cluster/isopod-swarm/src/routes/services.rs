@@ -167,12 +167,18 @@ async fn save(call: &Call, store: &Store, mut service: Record) -> Result<()> {
     if let Some(workload) = objects.iter().find(|object| object["spec"]["template"].is_object()) {
         store.validate(workload).await?;
     }
-    let stored = store.put(&service).await?;
-    if let Some(mut secret) = credentials {
-        adopt(&stored, &mut secret);
-        store.apply(&secret).await?;
+    let Some(mut secret) = credentials else { return store.put(&service).await.map(drop) };
+    // The first pull needs the credentials, so they come first. A new record cannot own them yet.
+    store.apply(&secret).await?;
+    match store.put(&service).await {
+        Ok(stored) => service = stored,
+        Err(error) if service.object.uid().is_empty() => {
+            return store.delete(&Resource::SECRETS, secret.name()).await.and(Err(error));
+        }
+        Err(error) => return Err(error),
     }
-    Ok(())
+    adopt(&service, &mut secret);
+    store.apply(&secret).await.map(drop)
 }
 
 /// Returns the image pull Secret for a request's `X-Registry-Auth`, if that has a password.

@@ -80,7 +80,10 @@ impl Engine {
     /// Names by their ids the containers whose namespaces are joined, since they may be renamed.
     fn pin_joined(&self, host: &mut crate::HostConfig) {
         let pin = |name: &mut String| {
-            if let Ok(other) = self.containers.find(name) {
+            // A pod's container is replaced under its name.
+            if let Ok(other) = self.containers.find(name)
+                && other.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task))
+            {
                 name.clone_from(&other.id);
             }
         };

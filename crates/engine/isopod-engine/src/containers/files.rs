@@ -53,7 +53,11 @@ impl Engine {
     pub(crate) fn write_files(&self, record: &Record) -> Result<()> {
         match &record.host.network_mode {
             NetworkMode::Container(other) => {
-                self.share_files(&self.containers.find(other)?.id, &record.id)
+                let owner = self.containers.find(other)?.record();
+                match owner.pod {
+                    Some(_) => self.copy_pod_files(&owner, &record.id),
+                    None => self.share_files(&owner.id, &record.id),
+                }
             }
             _ => self.write_changes(record, None),
         }
@@ -92,6 +96,16 @@ impl Engine {
             let _ = std::fs::remove_file(&to);
             std::fs::hard_link(&from, to)
                 .map_err(Error::io(format_args!("share {}", from.display())))?;
+        }
+        Ok(())
+    }
+
+    /// Gives a container the files of a pod's container, which has them as mounts.
+    fn copy_pod_files(&self, owner: &Record, id: &str) -> Result<()> {
+        for name in NAMES {
+            let mount = owner.host.mounts.iter().find(|it| it.target == format!("/etc/{name}"));
+            let content = mount.and_then(|mount| std::fs::read(&mount.source).ok());
+            write(&self.data_dir(id).join(name), &content.unwrap_or_default())?;
         }
         Ok(())
     }

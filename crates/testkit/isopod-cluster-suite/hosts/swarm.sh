@@ -1,0 +1,30 @@
+#!/bin/sh
+# The functions of swarm.txt. `swarm.sh load` sends requests until the file `stop` exists.
+
+# boot HOST...: starts engines with the image bb, and installs the command `d`.
+boot() {
+    # shellcheck disable=SC2016
+    printf '#!/bin/sh\nhost=$1\nshift\nexec on "$host" docker -H unix:///run/isopod.sock "$@"\n' >"$HOSTS_DIR/bin/d"
+    chmod +x "$HOSTS_DIR/bin/d"
+    hosts create "$@"
+    for host; do
+        hosts service "$host" isopod engine
+        patiently d "$host" version
+        import_image "$host"
+    done
+}
+
+# settled STATE: waits until the updates of both services have a state.
+settled() {
+    patiently "[ \$(d a service inspect -f '{{.UpdateStatus.State}}' shop_web shop_api | grep -cx $1) = 2 ]"
+}
+
+if [ "${1:-}" = load ]; then
+    until [ -e stop ]; do
+        for host in 1 2 3; do
+            curl -fsSm 10 "192.0.2.$host:8080/cgi-bin/page" >>answers 2>&1
+        done
+        sleep 0.05
+    done
+    touch stopped
+fi
