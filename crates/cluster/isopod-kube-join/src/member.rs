@@ -1,7 +1,8 @@
 //! A server's member of the Raft group.
 //!
-//! A sole member opens no peer port. Others join as learners, and promote themselves once they have
-//! caught up, so a join that fails halfway never costs the quorum. Peers have a CA of their own.
+//! A member that has always been alone opens no peer port. Others join as learners, and promote
+//! themselves once they have caught up, so a join that fails halfway never costs the quorum. Peers
+//! have a CA of their own.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -113,12 +114,33 @@ impl Member {
         &self.store
     }
 
-    /// Waits until the group has a leader, and knows this member as a voter with its present name
-    /// and addresses.
+    /// Waits until the group has a leader, and knows this member's present name and addresses.
     pub async fn settle(&self) -> Result<()> {
+        self.retry(async || self.introduce().await).await
+    }
+
+    /// Makes a learner a voter. Call it once nothing else can keep the server from starting.
+    pub async fn promote(&self) -> Result<()> {
+        if !self.store.status().learner {
+            return Ok(());
+        }
+        let promote = async || match self.store.member_promote(self.store.member_id()).await {
+            Ok(()) => Ok(()),
+            // An earlier attempt took effect, although its answer was lost.
+            Err(_) if !self.store.status().learner => Ok(()),
+            Err(error) => Err(JoinError::Unavailable(error.to_string())),
+        };
+        self.retry(promote).await?;
+        if self.store.members().len() == 2 {
+            tracing::warn!("two servers stop when either fails; join a third, or a witness");
+        }
+        Ok(())
+    }
+
+    async fn retry(&self, step: impl AsyncFn() -> Result<()>) -> Result<()> {
         let mut reported = Instant::now();
         loop {
-            let cause = match self.step().await {
+            let cause = match step().await {
                 Err(JoinError::Unavailable(cause)) => cause,
                 outcome => return outcome,
             };
@@ -152,8 +174,7 @@ impl Member {
         }
     }
 
-    async fn step(&self) -> Result<()> {
-        let waiting = |error: StoreError| JoinError::Unavailable(error.to_string());
+    async fn introduce(&self) -> Result<()> {
         // The members are known only as the log is replayed, so they are read after each wait.
         let is_ready = matches!(timeout(STEP_INTERVAL, self.store.wait_ready()).await, Ok(Ok(())));
         let (id, membership) = (self.store.member_id(), self.store.membership());
@@ -166,6 +187,10 @@ impl Member {
                 )));
             }
         }
+        if !membership.removed.is_empty() {
+            // Members that return after a recovery must learn of it before they form a quorum.
+            self.listen(None)?;
+        }
         if !is_ready {
             let urls = membership.members.values().flat_map(|member| member.peer_urls.clone());
             return Err(JoinError::Unavailable(format!(
@@ -173,14 +198,7 @@ impl Member {
                 urls.collect::<Vec<_>>().join(", ")
             )));
         }
-        self.store.publish().await.map_err(waiting)?;
-        if self.store.status().learner {
-            self.store.member_promote(id).await.map_err(waiting)?;
-            if self.store.members().len() == 2 {
-                tracing::warn!("two servers stop when either fails; join a third, or a witness");
-            }
-        }
-        Ok(())
+        self.store.publish().await.map_err(|error| JoinError::Unavailable(error.to_string()))
     }
 
     /// Serves the peer port unless it is served, and returns its address.

@@ -19,7 +19,8 @@ fn run(script: &str) -> Result {
     }
     let mut command = Command::new("sh");
     command.args([HOSTS, "isolate", "sh", &format!("{SCRIPTS}/{script}")]);
-    let output = Limited::seconds(7200).output(command.env("ISOPOD_BIN", isopod()))?;
+    command.env("ISOPOD_BIN", isopod()).env("HOSTS_TMPFS", "1");
+    let output = Limited::seconds(7200).output(&mut command)?;
     let printed = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
     Ok(())

@@ -94,7 +94,7 @@ for next in $(seq "$rounds"); do
     pick single-0 single-1 && pod=$picked
     pick kill kill kill-two kill-all power power partition partition split kill-agent power-agent partition-agent
     fault=$picked
-    echo "round $round: $fault (server $server, leader $leader, agent $agent) for $pause s"
+    echo "$(date +%T) round $round: $fault (server $server, leader $leader, agent $agent) for $pause s"
     case $fault in
     kill) kill_isopod "$server" ;;
     kill-two) for host in a b c; do [ $host = "$server" ] || kill_isopod $host; done ;;

@@ -8,6 +8,7 @@ k() { kubectl --request-timeout 60s "$@"; }
 
 fail() {
     echo "FAILED: $*"
+    [ ! -e log ] || cat log
     while read -r name; do
         echo "--- $name"
         hosts log "$name" | tail -n 25
