@@ -1,6 +1,7 @@
 //! The clients of the user's engine and cluster, and plain requests through them.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
@@ -11,6 +12,9 @@ use tokio::sync::Mutex;
 
 use crate::options::Options;
 use crate::reply::Failure;
+
+/// Keeps a page full of failing requests from running the credential plugin for each one.
+const RELOAD_PAUSE: Duration = Duration::from_secs(10);
 
 /// The engine. The dashboard never starts one: its polling would undo every shutdown.
 pub(crate) struct Engine(pub(crate) isopod_client::Client);
@@ -35,7 +39,22 @@ impl Engine {
 pub(crate) struct Cluster {
     kubeconfig: Option<PathBuf>,
     context: Option<String>,
-    connection: Mutex<Option<(isopod_kube_client::Client, String)>>,
+    latest: Mutex<Option<Attempt>>,
+}
+
+/// A client, and the namespace of its context.
+type Connection = (isopod_kube_client::Client, String);
+
+/// One reading of the kubeconfig.
+struct Attempt {
+    result: Result<Connection, Failure>,
+    time: Instant,
+}
+
+impl Attempt {
+    fn is_recent(&self) -> bool {
+        self.time.elapsed() < RELOAD_PAUSE
+    }
 }
 
 impl Cluster {
@@ -43,7 +62,7 @@ impl Cluster {
         Self {
             kubeconfig: options.kubeconfig.clone(),
             context: options.context.clone(),
-            connection: Mutex::default(),
+            latest: Mutex::default(),
         }
     }
 
@@ -71,20 +90,28 @@ impl Cluster {
         Ok(result?)
     }
 
-    async fn connect(&self) -> Result<(isopod_kube_client::Client, String), Failure> {
-        let mut connection = self.connection.lock().await;
-        match &*connection {
-            Some(existing) => Ok(existing.clone()),
-            None => Ok(connection.insert(self.load().await?).clone()),
+    async fn connect(&self) -> Result<Connection, Failure> {
+        let mut latest = self.latest.lock().await;
+        match &*latest {
+            Some(attempt) if attempt.result.is_ok() || attempt.is_recent() => {
+                attempt.result.clone()
+            }
+            _ => {
+                let result = self.load().await;
+                latest.insert(Attempt { result, time: Instant::now() }).result.clone()
+            }
         }
     }
 
     /// Takes new credentials, but never another server: `kubectl config use-context` must not
     /// redirect the actions of an open page.
     async fn reload(&self, server: &str) {
-        let mut connection = self.connection.lock().await;
-        if let Some(new) = self.load().await.ok().filter(|(new, _)| new.server() == server) {
-            *connection = Some(new);
+        let mut latest = self.latest.lock().await;
+        let Some(attempt) = latest.as_mut().filter(|attempt| !attempt.is_recent()) else { return };
+        let result = self.load().await;
+        attempt.time = Instant::now();
+        if result.as_ref().is_ok_and(|(client, _)| client.server() == server) {
+            attempt.result = result;
         }
     }
 
@@ -102,7 +129,7 @@ impl Cluster {
         Err(Failure::new(StatusCode::CONFLICT, message))
     }
 
-    async fn load(&self) -> Result<(isopod_kube_client::Client, String), Failure> {
+    async fn load(&self) -> Result<Connection, Failure> {
         let (path, context) = (self.kubeconfig.clone(), self.context.clone());
         // A credential plugin may run for a long time.
         let loading = tokio::task::spawn_blocking(move || {

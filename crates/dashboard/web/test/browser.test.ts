@@ -1,0 +1,19 @@
+// The browser tests. They share one browser, one signed-in page and the fixture, and run in order.
+
+import { after, before, describe } from "node:test";
+import { accessTests } from "./access";
+import { clusterTests } from "./cluster";
+import { engineTests } from "./engine";
+import { interfaceTests } from "./interface";
+import { systemTests } from "./system";
+import { signIn, stop } from "./user";
+
+describe("the dashboard", () => {
+  before(signIn);
+  after(stop);
+  describe("access", accessTests);
+  describe("interface", interfaceTests);
+  describe("engine", engineTests);
+  describe("system", systemTests);
+  describe("cluster", clusterTests);
+});

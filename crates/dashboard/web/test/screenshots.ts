@@ -33,7 +33,9 @@ async function show(page: Page, route: string): Promise<void> {
   // Some parts begin to load only when others have.
   for (let round = 0; round < 2; round++) {
     await page.waitForTimeout(600);
-    await page.waitForFunction(() => !/(Loading|cause|measurement)…/.test(document.body.textContent));
+    await page.waitForFunction(
+      () => !/(Loading|cause|measurement)…/.test(document.body.textContent),
+    );
   }
   if (await page.locator(".chart").count()) await page.waitForTimeout(12_000);
 }
@@ -56,7 +58,7 @@ try {
       }
     }
   } else {
-    await page.setViewportSize({ width: 1180, height: 660 });
+    await page.setViewportSize({ width: 1200, height: 630 });
     await show(page, "overview");
     await page.screenshot({ path: README_SCREENSHOT });
   }

@@ -13,6 +13,7 @@ const MIN_SPAN_SECONDS = 30;
 
 interface Metric {
   title: string;
+  unit?: string;
   color: string;
   /** The least value at the top of the axis, so that noise near zero stays flat. */
   floor: number;
@@ -24,6 +25,7 @@ interface Metric {
 
 const CPU: Metric = {
   title: "CPU",
+  unit: "% of one core",
   color: "accent",
   floor: 0.01,
   read: (sample) => sample.cores,
@@ -49,7 +51,14 @@ export function UsageCharts({ source }: { source: Source<Sample[]> }) {
         <Card
           key={metric.title}
           title={metric.title}
-          aside={latest && <output class="reading">{metric.format(metric.read(latest))}</output>}
+          aside={
+            latest && (
+              <>
+                <span class="muted">{metric.unit}</span>
+                <output class="reading">{metric.format(metric.read(latest))}</output>
+              </>
+            )
+          }
         >
           <div class="chart">
             {latest ? <Chart metric={metric} samples={data} /> : <p class="muted">{placeholder}</p>}

@@ -2,6 +2,7 @@
 
 import { type ComponentChildren, Fragment } from "preact";
 import { useEffect } from "preact/hooks";
+import { count } from "../format";
 import { href } from "../router";
 
 interface PageProps {
@@ -96,18 +97,31 @@ export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
 
 export function Labels({ labels }: { labels: Record<string, string> | null | undefined }) {
   const pairs = Object.entries(labels ?? {});
+  const generated = pairs.filter(([name]) => name.startsWith("com.docker.compose."));
   return (
     <Card title="Labels">
       {pairs.length === 0 && <p class="note">None.</p>}
-      <ul class="labels">
-        {pairs.map(([name, value]) => (
-          <li key={name}>
-            <span class="muted">{name}=</span>
-            {value}
-          </li>
-        ))}
-      </ul>
+      <LabelList pairs={pairs.filter((pair) => !generated.includes(pair))} />
+      {generated.length > 0 && (
+        <details>
+          <summary class="note">{count(generated.length, "label")} from Compose</summary>
+          <LabelList pairs={generated} />
+        </details>
+      )}
     </Card>
+  );
+}
+
+function LabelList({ pairs }: { pairs: [string, string][] }) {
+  return (
+    <ul class="labels">
+      {pairs.map(([name, value]) => (
+        <li key={name}>
+          <span class="muted">{name}=</span>
+          {value}
+        </li>
+      ))}
+    </ul>
   );
 }
 

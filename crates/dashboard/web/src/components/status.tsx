@@ -12,6 +12,8 @@ interface Finding {
   object: string;
   problem: string;
   advice: string;
+  /** The last lines of a container's log. */
+  log?: string[];
 }
 
 interface StatusProps {
@@ -51,12 +53,13 @@ export function Explanation({ of }: { of: Reference }) {
   if (data.length === 0) return <p class="finding muted">isopod explain finds no problem.</p>;
   return (
     <>
-      {data.map(({ object, problem, advice }) => (
+      {data.map(({ object, problem, advice, log }) => (
         <div key={object + problem} class="finding">
           <p>
             {object !== invocation.operands[0] && <strong>{object}: </strong>}
             <WithCode text={problem} />
           </p>
+          {log?.length ? <pre class="value">{log.join("\n")}</pre> : null}
           <p class="muted">
             <WithCode text={advice} />
           </p>

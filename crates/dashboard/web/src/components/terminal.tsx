@@ -26,7 +26,9 @@ export function Terminal({ shell, children }: TerminalProps) {
     <section class="card console" aria-label="Terminal">
       <div class="toolbar">
         {children}
-        <output class="muted">{ending ?? "Shift+Tab leaves the terminal."}</output>
+        <output class="muted">
+          {ending ?? "The shell ends when you leave this tab. Shift+Tab moves the focus out."}
+        </output>
         {ending && (
           <button type="button" class="toolbar-end" onClick={() => setAttempt(attempt + 1)}>
             New shell
@@ -58,6 +60,9 @@ function attach(element: HTMLElement, shell: Shell, onEnd: (reason: string) => v
   observer.observe(element);
 
   const controller = new AbortController();
+  // A shell outlives its connection, so it is ended with Ctrl-C and Ctrl-D.
+  const hangUp = () => terminal.input("\x03\x04");
+  addEventListener("pagehide", hangUp);
   const end = (reason: string) => {
     if (controller.signal.aborted) return;
     terminal.options.disableStdin = true;
@@ -76,6 +81,8 @@ function attach(element: HTMLElement, shell: Shell, onEnd: (reason: string) => v
     (error: Error) => end(error.message),
   );
   return () => {
+    hangUp();
+    removeEventListener("pagehide", hangUp);
     controller.abort();
     observer.disconnect();
     terminal.dispose();

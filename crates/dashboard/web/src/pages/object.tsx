@@ -16,6 +16,7 @@ import { type Health, severity } from "../health";
 import { objectHref } from "../router";
 
 const MAX_EVENTS = 20;
+const CONTROLLER_FIELDS = /^status\b|deployment\.kubernetes\.io\/revision$/;
 
 /** Returns the columns that most lists of objects have. */
 export function objectColumns<T extends KubeObject>(health: (object: T) => Health) {
@@ -143,7 +144,7 @@ async function loadHistory(of: Reference, signal: AbortSignal): Promise<Revision
   );
   for (const revision of revisions) {
     const isEdit = ({ field }: { field: string }) =>
-      revision.action === "updated" && !/^status\b/.test(field);
+      revision.action === "updated" && !CONTROLLER_FIELDS.test(field);
     revision.changes = revision.changes.filter(isEdit);
   }
   return revisions
@@ -151,7 +152,7 @@ async function loadHistory(of: Reference, signal: AbortSignal): Promise<Revision
     .reverse();
 }
 
-/** Lists the recent changes to an object, except those to its status. */
+/** Lists the recent changes to an object, except the bookkeeping of its controller. */
 export function History({ of }: { of: Reference }) {
   const live = useLive(
     poll(`history/${JSON.stringify(of)}`, 3000, (signal) => loadHistory(of, signal)),

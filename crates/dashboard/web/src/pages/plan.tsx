@@ -1,5 +1,6 @@
 // A saved infra plan as a graph of resources.
 
+import { useMemo } from "preact/hooks";
 import { poll, useLive } from "../api/live";
 import { session } from "../api/session";
 import { Changes } from "../components/changes";
@@ -69,8 +70,8 @@ export function PlanPage() {
 }
 
 function PlanGraph({ plan, matches }: { plan: Plan; matches(...texts: string[]): boolean }) {
+  const columns = useMemo(() => assignColumns(plan.edges), [plan]);
   if (plan.resources.size === 0) return <Empty icon="plan" title="The plan has no resources" />;
-  const columns = assignColumns(plan.edges);
   const boxes = [...plan.resources].map(([address, instances]) =>
     resourceBox(address, instances, columns.get(address) ?? 0),
   );

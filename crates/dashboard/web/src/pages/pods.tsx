@@ -31,7 +31,7 @@ const COLUMNS: Column<Pod>[] = [
   shared.namespace,
   shared.status,
   { title: "Node", width: "12%", value: ({ spec }) => spec.nodeName ?? "" },
-  { title: "Restarts", width: "90px", kind: "number", value: podRestarts },
+  { title: "Restarts", width: "100px", kind: "number", value: podRestarts },
   shared.created,
   {
     title: "Actions",

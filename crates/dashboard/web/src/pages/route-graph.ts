@@ -80,8 +80,13 @@ export function clusterRoutes({ ingresses, services, slices, pods }: ClusterObje
       routes.set(target, route);
     }
   }
+  return [...routes.values()];
+}
+
+/** Puts the routes that are reachable from outside first. */
+export function entriesFirst(routes: Route[]): Route[] {
   const hasEntry = ({ hops }: Route) => Number(hops.some(({ column }) => column === 0));
-  return [...routes.values()].sort((a, b) => hasEntry(b) - hasEntry(a));
+  return [...routes].sort((a, b) => hasEntry(b) - hasEntry(a));
 }
 
 /** Returns each address of an Ingress with the name of its Service. */
@@ -122,11 +127,14 @@ function serviceRoute(service: Service, backends: Backend[]): Route {
   const object = referenceTo(service);
   const id = idOf(object);
   const targets = backends.map((backend) => backendHop(id, backend));
-  const { type, externalName, ports = [] } = service.spec;
+  const { type, externalName, selector, ports = [] } = service.spec;
+  // Without a selector no pod is missing: the node itself serves the cluster's DNS, for one.
+  const expectsEndpoints = targets.length > 0 || (selector !== undefined && !externalName);
   const isServed = targets.some(({ tone }) => tone !== "bad");
-  const address = externalName ?? `${type} ${ports.map(({ port }) => `:${port}`).join(" ")}`;
-  const detail = `${object.namespace} · ${targets.length || externalName ? address : "no endpoints"}`;
-  const tone = externalName ? "idle" : isServed ? "good" : "bad";
+  const address =
+    externalName ?? `${type} ${[...new Set(ports.map(({ port }) => `:${port}`))].join(" ")}`;
+  const detail = `${object.namespace} · ${expectsEndpoints && targets.length === 0 ? "no endpoints" : address}`;
+  const tone = !expectsEndpoints ? "idle" : isServed ? "good" : "bad";
   return {
     hops: [{ id, column: 1, title: object.name, detail, tone, object }, ...targets],
     edges: targets.map((target) => [id, target.id]),

@@ -10,7 +10,7 @@ import { Empty, Loaded, NO_CLUSTER } from "../components/states";
 import { WhyButton } from "../components/status";
 import { NameLink, useFilter } from "../components/table";
 import { objectHref } from "../router";
-import { clusterRoutes, engineRoutes, type Hop, type Route } from "./route-graph";
+import { clusterRoutes, engineRoutes, entriesFirst, type Hop, type Route } from "./route-graph";
 
 function useClusterRoutes(): Live<Route[]> {
   const ingresses = useLive(watch<Ingress>("Ingress"));
@@ -46,7 +46,7 @@ export function RoutesPage() {
   const live: Live<Route[]> =
     cluster.data || (cluster.error && engine.data)
       ? {
-          data: [...(cluster.data ?? []), ...engineRoutes(engine.data ?? [])],
+          data: entriesFirst([...(cluster.data ?? []), ...engineRoutes(engine.data ?? [])]),
           error: cluster.data && cluster.error,
         }
       : cluster;

@@ -124,7 +124,10 @@ export function StorePage() {
       <Loaded live={live} offline={NO_STORE}>
         {(all) => (
           <>
-            <Members title="Members" rows={all.map((member) => memberRow(member, statuses))} />
+            <Members
+              title="Members of the standalone store"
+              rows={all.map((member) => memberRow(member, statuses))}
+            />
             <Keys />
           </>
         )}

@@ -1,0 +1,66 @@
+//! The command's errors, and the page's type check, lints and browser tests.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use isopod_testkit::{Limited, is_root, isopod, peer, skip};
+
+const WEB: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../web");
+
+/// Runs a script of the page's package.json.
+fn npm_run(test: &str, script: &str, variables: &[(&str, &str)]) -> Result<()> {
+    if !Path::new(WEB).join("node_modules/playwright-core").exists() {
+        skip(test, "needs scripts/build-dashboard --dev");
+        return Ok(());
+    }
+    let mut npm = Command::new("npm");
+    npm.args(["run", "--silent", script]).current_dir(WEB).env("ISOPOD_BIN", isopod());
+    npm.envs(variables.iter().copied());
+    let output = Limited::seconds(1500).output(&mut npm)?;
+    let log = [output.stdout, output.stderr].concat();
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&log));
+    Ok(())
+}
+
+#[test]
+fn the_page_passes_the_type_checker_and_the_linter() -> Result<()> {
+    npm_run("the page's checks", "check", &[])
+}
+
+fn browser_tests(variables: &[(&str, &str)]) -> Result<()> {
+    if !is_root() || peer("chromium").is_none() || peer("busybox").is_none() {
+        skip("browser tests", "needs root, chromium and busybox-static");
+        return Ok(());
+    }
+    npm_run("browser tests", "test", variables)
+}
+
+#[test]
+fn the_page_works_in_a_browser() -> Result<()> {
+    browser_tests(&[])
+}
+
+mod long {
+    #[test]
+    fn a_browser_follows_5000_real_pods() -> anyhow::Result<()> {
+        super::browser_tests(&[("DASHBOARD_LONG", "1"), ("DASHBOARD_TEST", "real pods")])
+    }
+}
+
+#[test]
+fn a_failed_start_says_what_to_do() -> Result<()> {
+    for (flag, advice) in [
+        ("--assets=/nonexistent", "scripts/build-dashboard"),
+        ("--host=tcp://127.0.0.1:1", "pass --host unix:///PATH"),
+        ("--kubeconfig=/nonexistent", "cannot read /nonexistent"),
+        ("--port=70000", "--port"),
+    ] {
+        let mut command = Command::new(isopod());
+        command.args(["dashboard", flag]).env_remove("ISOPOD_HOST").env_remove("DOCKER_HOST");
+        let output = Limited::seconds(60).output(&mut command)?;
+        let message = String::from_utf8_lossy(&output.stderr);
+        ensure!(!output.status.success() && message.contains(advice), "{flag}: {message}");
+    }
+    Ok(())
+}

@@ -1,0 +1,126 @@
+// The pages of containers, images and volumes.
+
+import assert from "node:assert/strict";
+import { isopod, visit } from "./harness";
+import {
+  agree,
+  card,
+  confirm,
+  dialog,
+  eventually,
+  exerciseTerminal,
+  follow,
+  page,
+  press,
+  row,
+  scenario,
+  see,
+  seeCharts,
+} from "./user";
+
+function inspect(name: string, field: string): Promise<string> {
+  return isopod("inspect", "-f", `{{.State.${field}}}`, name);
+}
+
+export function engineTests(): void {
+  scenario(
+    "containers are grouped by project, and one that fails is explained",
+    "containers",
+    async () => {
+      await see("127.0.0.1:8080 → 80", card("shop"));
+      await see("scratchpad", card("Other containers"));
+      await see("Exited (1)", row("shop-mailer-1"));
+      await press("Why? Explain container shop-mailer-1");
+      await see("SMTP_HOST is not set", dialog());
+    },
+  );
+
+  scenario(
+    "a container has graphs, a growing log and a terminal",
+    "containers/shop-web-1",
+    async () => {
+      await seeCharts();
+      await follow("Logs");
+      const last = page.getByRole("log").locator("div").last();
+      const order = Number(
+        (await last.textContent())?.match(/^[\d:]+ GET \/orders\/(\d+) 200$/)?.[1],
+      );
+      await see(`/orders/${order + 1}`);
+      await page.getByRole("searchbox").fill(`/orders/${order}`);
+      await eventually(() => page.getByRole("log").locator("div").count(), 1);
+      await exerciseTerminal();
+    },
+  );
+
+  scenario("leaving a terminal ends its shell", "containers/shop-db-1/terminal", async () => {
+    const processCount = async () => (await isopod("top", "shop-db-1")).split("\n").length - 1;
+    await see("#", page.locator(".xterm-rows"));
+    assert.equal(await processCount(), 3);
+    await visit(page, "containers");
+    await eventually(processCount, 2);
+  });
+
+  scenario("a container is stopped, started, restarted and deleted", "containers", async () => {
+    await confirm("Stop container scratchpad");
+    assert.equal(await inspect("scratchpad", "Status"), "exited");
+    await press("Start container scratchpad");
+    await see("Running", row("scratchpad"));
+    const started = await inspect("scratchpad", "StartedAt");
+    await confirm("Restart container scratchpad");
+    assert.notEqual(await inspect("scratchpad", "StartedAt"), started);
+    await confirm("Delete container scratchpad");
+    await row("scratchpad").waitFor({ state: "detached" });
+    await assert.rejects(inspect("scratchpad", "Status"));
+  });
+
+  scenario("an image appears and is deleted", "images", async () => {
+    await see(/^[\d.]+ MiB$/, row("shop/web:1.4"));
+    await isopod("tag", "shop/web:1.4", "shop/spare:1");
+    await confirm("Delete image shop/spare:1");
+    await row("shop/spare:1").waitFor({ state: "detached" });
+    assert.doesNotMatch(await isopod("images"), /spare/);
+  });
+
+  scenario("routes lead to workloads and containers", "routes", async () => {
+    await see("Deployment · 2 of 2 ready");
+    const edges = await page
+      .locator(".graph path")
+      .evaluateAll((paths) => paths.map(({ dataset }) => `${dataset.from} ${dataset.to}`));
+    assert.ok(edges.includes("Ingress/default/shop/shop.example/cart Service/default/storefront"));
+    assert.ok(edges.includes("Service/default/catalog StatefulSet/default/catalog"));
+    await press("Why? Explain service search");
+    await see("Insufficient cpu", dialog());
+    await press("Close");
+    await page.getByRole("searchbox").fill("127.0.0.1:8080");
+    await eventually(() => page.locator(".box").count(), 2);
+    await follow("shop-web-1");
+    await page.getByRole("heading", { name: "shop-web-1" }).waitFor();
+  });
+
+  scenario(
+    "a project is stopped, started and deleted, and then its volume",
+    "volumes",
+    async () => {
+      await see("2.9 MiB", row("shop_data"));
+      await see(/Volumes\s*2.9 MiB/, card("Disk use"));
+      await agree("Delete volume shop_data");
+      await see("in use", dialog());
+      await press("Close");
+
+      const running = () => isopod("ps", "--quiet", "--filter", "name=shop-(web|db)");
+      await visit(page, "containers");
+      await confirm("Stop project shop");
+      assert.equal(await running(), "");
+      await page.getByRole("button", { name: "Stop project shop" }).waitFor({ state: "detached" });
+      await press("Start project shop");
+      await eventually(async () => (await running()).split("\n").length, 2);
+      await confirm("Delete project shop");
+      await card("shop").waitFor({ state: "detached" });
+
+      await visit(page, "volumes");
+      await confirm("Delete volume shop_data");
+      await see("No volumes");
+      assert.equal(await isopod("volume", "ls", "--quiet"), "");
+    },
+  );
+}

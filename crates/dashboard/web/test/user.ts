@@ -1,0 +1,135 @@
+// The signed-in page that the tests share, and the things that a user does on it.
+
+import assert from "node:assert/strict";
+import { it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Browser, Locator, Page, Request } from "playwright-core";
+import {
+  type Dashboard,
+  launchBrowser,
+  openPage,
+  PATIENCE_MS,
+  PLAN_FILE,
+  startDashboard,
+  visit,
+} from "./harness";
+
+export let browser: Browser;
+export let dashboard: Dashboard;
+export let page: Page;
+export let firstLink: string;
+
+/** Uncaught errors, violations of the content security policy, and requests to other origins. */
+const faults: string[] = [];
+let writeCount = 0;
+
+export async function signIn(): Promise<void> {
+  dashboard = startDashboard("--plan", PLAN_FILE);
+  browser = await launchBrowser();
+  firstLink = await dashboard.nextLink();
+  page = await openPage(browser, firstLink);
+  page.on("pageerror", (error) => faults.push(`${error.stack}`));
+  page.on("console", (message) => {
+    if (/Content Security Policy|Trusted/.test(message.text())) faults.push(message.text());
+  });
+  page.on("request", (request) => {
+    if (new URL(request.url()).origin !== new URL(firstLink).origin) faults.push(request.url());
+    if (isWrite(request)) writeCount++;
+  });
+}
+
+export async function stop(): Promise<void> {
+  dashboard.stop();
+  await browser.close();
+}
+
+function isWrite(request: Request): boolean {
+  if (!request.url().endsWith("/api/command")) return request.method() !== "GET";
+  return /undo|del/.test(request.postDataJSON().command);
+}
+
+/** Declares a test that starts on a page. `DASHBOARD_TEST` selects tests by a part of their name. */
+export function scenario(name: string, route: string, body: () => Promise<void>): void {
+  if (!name.includes(process.env.DASHBOARD_TEST ?? "")) return;
+  it(name, async () => {
+    await page.keyboard.press("Escape");
+    await visit(page, route);
+    await body().catch(async (error) => {
+      throw new Error(
+        `${error.stack}\nThe page shows:\n${await page.locator("body").ariaSnapshot()}`,
+      );
+    });
+    assert.deepEqual(faults.splice(0), []);
+  });
+}
+
+/** Waits until an element within `scope` has the text. */
+export function see(text: string | RegExp, scope: Locator = page.locator("main")): Promise<void> {
+  return scope.getByText(text).first().waitFor();
+}
+
+export function row(name: string): Locator {
+  return page.locator("tbody tr").filter({ has: page.getByText(name, { exact: true }) });
+}
+
+export function card(title: string): Locator {
+  return page.getByRole("region", { name: title, exact: true });
+}
+
+export function dialog(): Locator {
+  return page.getByRole("dialog");
+}
+
+export function press(name: string | RegExp): Promise<void> {
+  return page.getByRole("button", { name, exact: true }).first().click();
+}
+
+export function follow(name: string): Promise<void> {
+  return page.locator("main").getByRole("link", { name, exact: true }).click();
+}
+
+/** Presses an action's button, checks that nothing is written before the answer, and agrees. */
+export async function agree(name: string | RegExp, amount?: number): Promise<void> {
+  const before = writeCount;
+  await press(name);
+  if (amount !== undefined) await dialog().getByRole("spinbutton").fill(`${amount}`);
+  const button = dialog().locator("button[type=submit]");
+  await button.hover();
+  assert.equal(writeCount, before, `${name} acted before it asked`);
+  await button.click();
+}
+
+/** Agrees to an action, and waits for its success. */
+export async function confirm(name: string | RegExp, amount?: number): Promise<void> {
+  await agree(name, amount);
+  await dialog().getByRole("button", { name: "Working…" }).waitFor({ state: "detached" });
+  assert.deepEqual(await dialog().allTextContents(), []);
+}
+
+export async function eventually(read: () => Promise<unknown>, expected: unknown): Promise<void> {
+  const deadline = Date.now() + PATIENCE_MS;
+  while (Date.now() < deadline && (await read()) !== expected) await sleep(200);
+  assert.equal(await read(), expected);
+}
+
+/** Opens the Terminal tab, and checks input, output, the window's size and the shell's end. */
+export async function exerciseTerminal(): Promise<void> {
+  await follow("Terminal");
+  const screen = page.locator(".xterm-rows");
+  await see("#", screen);
+  await page.keyboard.type("echo $((6 * 7))-$(stty size | cut -d' ' -f1)\n");
+  await see(`42-${await screen.locator("> div").count()}`, screen);
+  await page.keyboard.type("exit\n");
+  await see("The shell has ended.");
+  await press("New shell");
+  await screen.getByText("42-").waitFor({ state: "detached" });
+  await see("#", screen);
+  await page.keyboard.press("Shift+Tab");
+  assert.equal(await page.locator(".xterm :focus").count(), 0);
+}
+
+export async function seeCharts(): Promise<void> {
+  await see(/^[\d.]+%$/, card("CPU"));
+  await see(/^[\d.]+ [KMG]iB$/, card("Memory"));
+  await card("Memory").locator("canvas").waitFor();
+}
