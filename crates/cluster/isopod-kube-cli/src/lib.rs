@@ -31,6 +31,7 @@ mod offers;
 mod operations;
 mod pki;
 mod process;
+mod raft_timing;
 mod server;
 mod supervisor;
 mod tokens;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::files;
-use isopod_command::{Flag, Parsed, boolean, text, typed};
+use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::Server;
 use isopod_kube_join::{
     CA, Cluster, Enrollment, Joiner, Member, MemberOptions, Role, SHARED_FILES, ServerGrant,
@@ -25,6 +25,7 @@ pub(crate) const FLAGS: &[Flag] = &[
     text("agent-token", ' ', "Token that joins only agents (default: random)"),
     text("agent-token-file", ' ', "File that holds that token"),
     boolean("cluster-init", ' ', "Accepted for k3s's sake: every server can be joined"),
+    list("etcd-arg", ' ', "Raft's election-timeout or heartbeat-interval, as NAME=MILLISECONDS"),
     typed("peer-port", ' ', "uint16", "Port for Raft between servers").default("2380"),
     text("server", 's', "URL of a server to join ($ISOPOD_URL, $K3S_URL)"),
     boolean("witness", ' ', "Only vote, as the third member beside two servers"),
@@ -82,6 +83,7 @@ impl Membership<'_> {
             bind: process::bind_address(self.flags, "peer-port", 2380)?,
             api_url: format!("https://{}", SocketAddr::new(self.address, self.api_port)),
             is_witness: self.flags.on("witness"),
+            timing: crate::raft_timing::parse(self.flags.list("etcd-arg"))?,
         };
         let mut joins = None;
         match join::server_url(self.flags)? {
@@ -200,6 +202,7 @@ impl Membership<'_> {
     pub(crate) async fn run_witness(&self) -> Result<()> {
         let addresses = component::node_ips(self.flags)?;
         let member = self.open_member().await?;
+        member.promote().await?;
         let renew = async || -> Result<()> {
             loop {
                 machine::sleep_until(machine::renewal_time_s(self.issue_peer_certificate()?)).await;

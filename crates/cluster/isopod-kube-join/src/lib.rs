@@ -20,7 +20,7 @@ mod token_records;
 
 pub use enrollment::{Enrollment, EnrollmentOptions};
 pub use joiner::{Cluster, Joiner, wait_for_servers};
-pub use member::{Member, MemberOptions, PeerPort};
+pub use member::{Member, MemberOptions, PeerPort, RaftTiming};
 pub use protocol::{
     NewToken, NodeCertificates, NodeGrant, NodeRequest, Role, ServerGrant, ServerRequest, Settings,
 };

@@ -43,6 +43,17 @@ pub struct MemberOptions {
     pub api_url: String,
     /// Whether it votes but holds no data.
     pub is_witness: bool,
+    /// Changes to Raft's timers.
+    pub timing: RaftTiming,
+}
+
+/// Raft's timers, for slow machines or links. `None` keeps the default.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RaftTiming {
+    /// The time between the leader's heartbeats.
+    pub heartbeat: Option<Duration>,
+    /// The time without a heartbeat after which an election may start.
+    pub election: Option<Duration>,
 }
 
 impl MemberOptions {
@@ -94,6 +105,8 @@ impl Member {
             network: Arc::new(peers.clone()),
             ..Embedded::config(&file("store"))
         };
+        config.heartbeat = options.timing.heartbeat.unwrap_or(config.heartbeat);
+        config.election = options.timing.election.unwrap_or(config.election);
         if let Some((port, membership)) = &joins {
             let unreadable =
                 || JoinError::Refused("the server's member list is not readable".into());

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_vagrantfile::{Settings, texts};
+use isopod_vm::{Accelerator, Architecture};
 use serde_json::{Value, json};
 
 use crate::guest::Guest;
@@ -32,6 +33,10 @@ pub(crate) fn settings_file(machine: &Machine<'_>, options: &Settings) -> Result
         settings["cluster-init"] = true.into();
     } else {
         settings["server"] = format!("https://{first}:{API_PORT}").into();
+    }
+    if is_server(options) && Accelerator::detect(Architecture::HOST) == Accelerator::Tcg {
+        // An emulated machine stalls for seconds, which the default timers take for a failure.
+        settings["etcd-arg"] = json!(["election-timeout=5000", "heartbeat-interval=500"]);
     }
     for (name, value) in options.get("config").as_object().into_iter().flatten() {
         settings[name] = texts(value).into();
@@ -114,7 +119,7 @@ fn wait_for(
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    guest.run("isopod-init status; tail -n 20 /var/log/isopod-*.log", true)?;
+    guest.run("isopod-init status; tail -n 20 /var/log/isopod-*.log", true).ok();
     bail!("{problem} after {limit_s} s")
 }
 
