@@ -87,6 +87,14 @@ pub fn explain_main(arguments: Vec<OsString>) -> i32 {
     )
 }
 
+/// Renders a template of `-o jsonpath`.
+///
+/// # Errors
+/// The template has a syntax error.
+pub fn render_json_path(template: &str, object: &serde_json::Value) -> Result<String> {
+    Ok(json_path::Template::parse(template)?.render(object))
+}
+
 fn dispatch(name: &str, commands: &[&Action], words: Vec<OsString>) -> i32 {
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),

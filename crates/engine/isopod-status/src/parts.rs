@@ -20,7 +20,7 @@ type Probe = fn(&[Process]) -> Option<Report>;
 pub(crate) const PROBES: [Probe; 7] = [
     |all| Some(store(all)),
     |all| Some(cluster(all)),
-    |all| Some(daemon("offers", &["offers master", "offers agent"], all)),
+    |all| Some(offers(all)),
     |all| Some(daemon("registry", &["registry"], all)).filter(|it| it.state != State::Stopped),
     |all| Some(daemon("dashboard", &["dashboard"], all)).filter(|it| it.state != State::Stopped),
     |_| host(),
@@ -113,14 +113,18 @@ pub(crate) fn has_kubeconfig() -> bool {
         || std::env::home_dir().is_some_and(|home| home.join(".kube/config").exists())
 }
 
+/// Returns the flag that names a running server's own kubeconfig.
+fn kubeconfig_flag(server: &Process) -> String {
+    let own = server.flag("--data-dir").map(|directory| Path::new(directory).join("kubeconfig"));
+    let path = server.flag("--write-kubeconfig").map(PathBuf::from).or(own);
+    format!("--kubeconfig={}", path.unwrap_or_else(default_kubeconfig).display())
+}
+
 fn cluster(all: &[Process]) -> Report {
     let Some(server) = all.iter().find(|it| it.runs("server")) else {
         return daemon("cluster", &["agent"], all);
     };
-    let kubeconfig =
-        server.flag("--data-dir").map(|directory| Path::new(directory).join("kubeconfig"));
-    let kubeconfig = server.flag("--write-kubeconfig").map(PathBuf::from).or(kubeconfig);
-    let flag = format!("--kubeconfig={}", kubeconfig.unwrap_or_else(default_kubeconfig).display());
+    let flag = kubeconfig_flag(server);
     let mut status = match ask_json(&["cluster", "status", "-o", "json", &flag]) {
         Ok(status) => status,
         Err(error) => {
@@ -161,6 +165,27 @@ fn cluster(all: &[Process]) -> Report {
     );
     status["pods"] = json!({"ready": ready, "total": pods});
     Report::running("cluster", summary, problems, status)
+}
+
+fn offers(all: &[Process]) -> Report {
+    let mut report = daemon("offers", &["kube-offers"], all);
+    let Some(server) =
+        all.iter().find(|it| it.runs("server")).filter(|_| report.state == State::Running)
+    else {
+        return report;
+    };
+    let flag = kubeconfig_flag(server);
+    let counts = ["frameworks", "tasks"]
+        .map(|list| ask_json(&["offers", list, "-o", "json", &flag]).map(|it| items(&it).len()));
+    match counts {
+        [Ok(frameworks), Ok(tasks)] => {
+            report.summary =
+                format!("{}, {}", count(frameworks, "framework"), count(tasks, "task"));
+            report.details = json!({"frameworks": frameworks, "tasks": tasks});
+        }
+        [Err(error), _] | [_, Err(error)] => report.notes.push(error.to_string()),
+    }
+    report
 }
 
 fn host() -> Option<Report> {

@@ -143,7 +143,7 @@ pub(crate) async fn inspect(
             }
             Ok(document) => documents.push(document),
             Err(error) if is_service && error.is_not_found() => {
-                problems.push(format!("no such service: {name}"))
+                problems.push(format!("Error: no such service: {name}"))
             }
             Err(error) => problems.push(isopod_base::chain(&error).to_string()),
         }

@@ -54,7 +54,12 @@ fn start(log: &Path) -> Result<std::process::Child> {
         rustix::process::geteuid().is_root(),
         "no cluster runs here, and a node needs root: use sudo, or set KUBECONFIG"
     );
-    pki::create_private_directory(&default_data_directory())?;
+    let data = default_data_directory();
+    anyhow::ensure!(
+        !data.join("agent/cred").exists() || data.join(kubeconfig::FILE_NAME).exists(),
+        "this machine has joined a cluster as an agent: pass a server's kubeconfig with --kubeconfig"
+    );
+    pki::create_private_directory(&data)?;
     let file = std::fs::File::options().create(true).append(true).open(log);
     let file = file.with_context(|| format!("cannot open {}", log.display()))?;
     let mut command = Command::new(std::env::current_exe()?);

@@ -212,6 +212,8 @@ impl Stack<'_> {
             .collect();
         spec["Hosts"] = service.words("extra_hosts").iter().filter_map(host).collect();
         spec["Ulimits"] = limits.iter().map(limit).collect();
+        // docker sends this too, and a difference would replace the tasks.
+        spec["Privileges"] = json!({});
         spec["StopGracePeriod"] = nanoseconds(service, "stop_grace_period")?;
         spec["Healthcheck"] = health_check(service)?;
         spec["Mounts"] = service.items("volumes").iter().map(|it| self.mount(it)).collect();

@@ -1,0 +1,124 @@
+//! Services of compose files, with a piece of their objects, a warning or an error.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Result;
+use isopod_compose::{LoadOptions, Source, load};
+use isopod_kube_compose::{Target, convert};
+
+struct Text(String);
+
+impl Source for Text {
+    fn read(&self, _: &Path) -> std::io::Result<String> {
+        Ok(self.0.clone())
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        path.ends_with("compose.yaml")
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn variables(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
+}
+
+/// Returns the objects and warnings of a service with these fields as one text, or the error.
+fn outcome(fields: &str, local_node: Option<&str>) -> Result<String> {
+    let directory = tempfile::tempdir()?;
+    let root = directory.path();
+    for name in ["conf", "linked"] {
+        std::fs::create_dir(root.join(name))?;
+    }
+    std::fs::write(root.join("conf/a"), "text")?;
+    std::fs::write(root.join("large"), vec![0; 2 << 20])?;
+    std::os::unix::fs::symlink("../conf/a", root.join("linked/link"))?;
+    let text = format!(
+        "services: {{web: {{image: bb, {fields}}}}}
+volumes: {{data: {{}}, old: {{external: true}}, nas: {{driver_opts: {{type: nfs}}}}}}
+secrets: {{kept: {{external: true}}, unset: {{environment: NONE}}}}"
+    );
+    let (files, name) = (vec![root.join("compose.yaml")], Some("shop".into()));
+    let (project, _) = load(
+        &Text(text),
+        &LoadOptions { directory: root.into(), files, name, ..LoadOptions::default() },
+    )?;
+    let mut target = Target::new("shop");
+    target.local_node = local_node.map(str::to_owned);
+    Ok(match convert(&project, &target) {
+        Err(error) => error.to_string(),
+        Ok(all) => {
+            let objects =
+                all.claims.values().chain(&all.services[0].objects).map(ToString::to_string);
+            let lines = objects.chain(all.warnings.iter().map(ToString::to_string));
+            format!("{}\n{:?}", Vec::from_iter(lines).join("\n"), all.external)
+        }
+    })
+}
+
+#[test]
+fn fields_are_converted_named_or_refused() -> Result<()> {
+    for (fields, expected) in [
+        ("restart: 'no'", r#""kind":"Job""#),
+        ("restart: 'no', ports: [80]", "services.web.restart does not carry over"),
+        ("restart: on-failure, ports: [80]", r#""kind":"Deployment""#),
+        ("deploy: {mode: global}", r#""kind":"DaemonSet""#),
+        ("deploy: {replicas: 4, update_config: {parallelism: 2}}", r#""maxUnavailable":2"#),
+        (
+            "deploy: {update_config: {failure_action: rollback}}",
+            "deploy.update_config.failure_action does not carry over",
+        ),
+        (
+            "deploy: {placement: {constraints: [node.size==1]}}",
+            "cannot run on a cluster: nodes have no attribute",
+        ),
+        ("entrypoint: [], command: [a, b]", r#""command":["a","b"]"#),
+        ("cpuset: '0'", "compose.yaml:1: services.web.cpuset does not carry over"),
+        ("runtime: runsc", "services.web.runtime: cannot run on a cluster"),
+        ("pid: 'container:x'", "services.web.pid: cannot run on a cluster"),
+        ("network_mode: none", r#""policyTypes":["Ingress","Egress"]"#),
+        ("ports: ['127.0.0.1:81:80']", r#""hostIP":"127.0.0.1""#),
+        ("ports: ['81:80/udp']", r#""port":81,"protocol":"UDP","targetPort":80"#),
+        ("volumes: ['data:/d']", r#""storage":"10Gi""#),
+        (
+            "volumes: ['old:/d'], secrets: [kept]",
+            r#"[("PersistentVolumeClaim", "old"), ("Secret", "kept")]"#,
+        ),
+        ("volumes: ['nas:/d']", "create a claim for the nfs volume nas"),
+        ("volumes: ['./conf:/c:ro']", r#""data":{"file-0":"dGV4dA=="}"#),
+        ("volumes: ['./conf:/c']", "becomes a read-only copy"),
+        ("volumes: ['./missing:/c']", "has no files, and becomes the volume"),
+        ("volumes: ['./large:/c:ro']", "it has more than 1 MiB"),
+        ("volumes: ['./linked:/c:ro']", "link is a symbolic link"),
+        ("volumes: ['/etc/passwd:/c:ro']", r#""hostPath":{"path":"/etc/passwd"}"#),
+        ("secrets: [unset]", r#"the variable "NONE" is not set"#),
+    ] {
+        let found = outcome(fields, None)?;
+        assert!(found.contains(expected), "{fields}: no {expected} in\n{found}");
+    }
+    Ok(())
+}
+
+#[test]
+fn only_what_needs_this_machine_is_bound_to_it() -> Result<()> {
+    for (fields, is_bound) in [
+        ("volumes: ['./conf:/c:ro']", false),
+        ("volumes: ['/etc/passwd:/c']", false),
+        ("ports: ['81:80']", false),
+        ("volumes: ['./conf:/c']", true),
+        ("volumes: ['./large:/c:ro']", true),
+        ("volumes: ['/srv/media:/c']", true),
+        ("ports: ['127.0.0.1:81:80']", true),
+    ] {
+        assert_eq!(
+            outcome(fields, Some("here"))?.contains(r#""values":["here"]"#),
+            is_bound,
+            "{fields}"
+        );
+    }
+    Ok(())
+}
