@@ -251,3 +251,27 @@ fn one_volume_serves_one_claim_and_is_released_with_it() {
         assert_eq!(world.server.objects[&volume]["status"]["phase"], "Released");
     });
 }
+
+#[test]
+fn nodes_keep_their_pods_while_most_are_down() {
+    simulate(|world| {
+        let ready = |value| json!({"status": {"conditions": [{"type": "Ready", "status": value}]}});
+        let key = |name| isopod_kube_reconcile::Key::new("Node", "", name);
+        let evicting = |server: &Server| {
+            let nodes = server.list("Node").into_iter();
+            let taints = nodes.flat_map(|node| node["spec"]["taints"].items());
+            taints.filter(|taint| taint["effect"] == "NoExecute").count()
+        };
+        world.create(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "d"}}));
+        world.patch(&key("a"), ready("True"));
+        world.settle(5);
+        for name in ["b", "c", "d"] {
+            world.patch(&key(name), ready("Unknown"));
+        }
+        world.settle(60);
+        assert_eq!(evicting(&world.server), 0);
+        world.patch(&key("b"), ready("True"));
+        world.settle(60);
+        assert_eq!(evicting(&world.server), 2);
+    });
+}

@@ -21,13 +21,13 @@ api() {
     curl -fsS --connect-timeout 1 --max-time 5 --cacert ca --cert cert --key key "$url" "$@"
 }
 
-# write NUMBER: creates a ConfigMap, and records it if that is acknowledged.
+# write NUMBER [COUNT]: creates ConfigMaps, and records the names in the responses. Fails if there is none.
 write() {
     read -r current <round
-    name=w$1-$(date +%s%N)
-    api "$1" configmaps -o /dev/null -H 'Content-Type: application/json' \
-        -d "{\"metadata\": {\"name\": \"$name\", \"labels\": {\"round\": \"$current\"}}}" &&
-        echo "$name" >>"acknowledged.$current"
+    api "$1" "configmaps?n=[1-${2:-1}]" --fail-early --rate 20/s -H 'Content-Type: application/json' \
+        -d "{\"metadata\": {\"generateName\": \"w$1-$current-\", \"labels\": {\"round\": \"$current\"}}}" |
+        awk -F '"' '{ for (i = 1; i + 2 < NF; i++) if ($i == "name") { print $(i + 2); fflush(); found = 1 } }
+            END { exit !found }' >>"acknowledged.$current"
 }
 
 # check_writes NUMBER SELECTOR FILE...: fails unless the server holds the writes in the files.
@@ -79,8 +79,7 @@ set_round 0
 converge 1 2 3
 for number in 1 2 3; do
     while [ ! -e stop ]; do
-        write $number 2>/dev/null || :
-        sleep 0.05
+        write $number 40 2>/dev/null || sleep 0.2
     done &
 done
 

@@ -19,7 +19,7 @@ fail() {
 
 # patiently COMMAND...: repeats a command until it succeeds.
 patiently() {
-    deadline=$(($(date +%s) + 180))
+    deadline=$(($(date +%s) + 600))
     until "$@" >output 2>&1; do
         [ "$(date +%s)" -lt "$deadline" ] || fail "$*: $(cat output)"
         sleep 0.2

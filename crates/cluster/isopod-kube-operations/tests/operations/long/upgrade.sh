@@ -70,11 +70,15 @@ for number in 1 2 3 4; do
     patiently curl -fsS -m 2 "192.0.2.$number:30080/?[1-20]"
     patiently busybox nc -w 1 "192.0.2.$number" 30007 </dev/null
     while [ ! -e stop ]; do
-        curl -fsS -m 20 "192.0.2.$number:30080" >>answers 2>&1 || :
-        sleep 0.1
+        curl -fsS -m 20 --rate 3/s -H 'Connection: close' "192.0.2.$number:30080/?[1-15]" >>answers 2>&1 || :
     done &
     {
-        while [ ! -e stop ]; do date +%s%N | tee -a "sent.$number" && sleep 0.1; done
+        line=0
+        while [ ! -e stop ]; do
+            echo $((line += 1))
+            echo $line >>"sent.$number"
+            sleep 0.5
+        done
         sleep 3
     } | busybox nc "192.0.2.$number" 30007 >"received.$number" &
 done
@@ -111,7 +115,7 @@ k run canary --image bb --image-pull-policy Never --overrides "$(cat <<END
 END
 )" >/dev/null
 patiently has_lines 5 '1/1 +Running' k get pods
-isopod cluster upgrade --binary newer --settle 5s --timeout 45s >log 2>&1 &
+isopod cluster upgrade --binary newer --settle 5s --timeout 75s >log 2>&1 &
 upgrade=$!
 for step in 2 3 4; do patiently grep "^\[$step/4\]" log; done
 sleep 2
