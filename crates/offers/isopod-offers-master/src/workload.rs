@@ -3,7 +3,7 @@
 //! A task runs at most once because its pod's name is stored before the pod is created, and a
 //! finalizer keeps the pod until its result is stored. Creating it again is therefore harmless.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_kube_schema::{Key, Object};
 use serde::{Deserialize, Serialize};
@@ -144,6 +144,8 @@ impl Master {
                 self.remove_workload(&name);
             }
         }
+        let mut stored: BTreeMap<String, usize> = BTreeMap::new();
+        self.tasks.values().for_each(|task| *stored.entry(task.workload.clone()).or_default() += 1);
         for key in self.tasks.keys().cloned().collect::<Vec<_>>() {
             let task = &self.tasks[&key];
             if !self.frameworks.contains_key(&key.framework) {
@@ -161,7 +163,8 @@ impl Master {
             let workload = &self.workloads[&name];
             let containers =
                 workload.manifest.as_ref().map(|it| it.pod["spec"]["containers"].items().len());
-            if containers.is_some_and(|containers| containers > workload.tasks.len())
+            if containers
+                .is_some_and(|containers| containers > stored.get(&name).copied().unwrap_or(0))
                 && !workload.has_subscribed
             {
                 self.finish_workload(&name, &interrupted);
