@@ -19,9 +19,9 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     if context.options.node_name.is_none() {
         return Ok(());
     }
-    let (backend, mut guard) = (context.options.backend, PlannedTable::new(TABLE));
+    let (backend, mut table) = (context.options.backend, PlannedTable::new(TABLE));
     if backend == Backend::None {
-        return disconnect(&mut guard);
+        return disconnect(&mut table);
     }
     let (nodes, queue) = (context.informers.get(&Resource::NODES), started_queue());
     let on_node = queue.clone();
@@ -36,7 +36,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         let peers = own.as_ref().map(peers).unwrap_or_default();
         let Some(own) = own.filter(|_| !peers.is_empty()) else {
             watches = None;
-            settle(&queue, &(), "remove the routes to other nodes", disconnect(&mut guard));
+            settle(&queue, &(), "remove the routes to other nodes", disconnect(&mut table));
             continue;
         };
         watches.get_or_insert_with(|| {
@@ -49,8 +49,8 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
             ]
         });
         let result;
-        (result, guard) =
-            spawn_blocking(move || (connect(backend, &own, &peers, &mut guard), guard)).await?;
+        (result, table) =
+            spawn_blocking(move || (connect(backend, &own, &peers, &mut table), table)).await?;
         if let Err(error) = &result {
             // `kubectl describe` expects a node's name as the UID.
             let name = context.node_name();
@@ -66,15 +66,15 @@ fn connect(
     backend: Backend,
     own: &Member,
     peers: &[Member],
-    guard: &mut PlannedTable,
+    table: &mut PlannedTable,
 ) -> Result<()> {
-    // The guard comes first, so that the port is never open to strangers.
+    // The table comes first, so that the port is never open to strangers.
     if backend == Backend::Vxlan {
-        guard.apply(overlay::guard(peers))?;
+        table.apply(overlay::plan(own, peers))?;
     }
     let unreachable: BTreeMap<_, _> = isopod_kube_overlay::connect(backend, own, peers)?;
     if backend != Backend::Vxlan {
-        guard.delete()?;
+        table.delete()?;
     }
     match unreachable.first_key_value() {
         None => Ok(()),
@@ -88,7 +88,7 @@ fn connect(
     }
 }
 
-fn disconnect(guard: &mut PlannedTable) -> Result<()> {
+fn disconnect(table: &mut PlannedTable) -> Result<()> {
     isopod_kube_overlay::disconnect()?;
-    guard.delete()
+    table.delete()
 }

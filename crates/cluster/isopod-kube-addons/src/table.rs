@@ -172,7 +172,9 @@ fn drain(socket: BorrowedFd<'_>, is_relevant: fn(u16, &[u8]) -> bool) -> bool {
     loop {
         match recv(socket, &mut buffer, RecvFlags::DONTWAIT) {
             Ok((length, _)) => {
-                changed |= Reader::new(&buffer[..length]).any(|m| is_relevant(m.kind, m.body));
+                let mut messages = Reader::new(&buffer[..length]);
+                changed =
+                    changed || messages.any(|message| is_relevant(message.kind, message.body));
             }
             Err(Errno::NOBUFS) => changed = true,
             Err(_) => return changed,

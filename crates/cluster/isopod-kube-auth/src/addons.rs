@@ -15,12 +15,16 @@ impl User {
     }
 }
 
-/// Returns whether an action reads, by name, a TLS Secret of an Ingress that the nodes serve.
-pub fn reads_ingress_secret(cluster: &dyn Cluster, action: &Attributes<'_>) -> bool {
+/// Returns whether a node's action reads, by name, a TLS Secret of an Ingress that the nodes serve.
+pub fn reads_ingress_secret(cluster: &dyn Cluster, node: &str, action: &Attributes<'_>) -> bool {
     let Attributes { namespace, name, .. } = *action;
     let is_read = (action.group, action.resource, action.subresource) == ("", "secrets", "")
         && matches!(action.verb, "get" | "list" | "watch");
     if !is_read || namespace.is_empty() || name.is_empty() {
+        return false;
+    }
+    // A machine that was removed from the cluster keeps its certificate for a while.
+    if cluster.get("Node", "", node).is_none() {
         return false;
     }
     // The class is gone once the add-on is turned off.

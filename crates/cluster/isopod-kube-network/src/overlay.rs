@@ -1,4 +1,4 @@
-//! The other nodes that pod traffic is routed to, and the table that keeps strangers out of VXLAN.
+//! The other nodes that pod traffic is routed to, and the nftables table of the VXLAN tunnel.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,9 +15,13 @@ use crate::{Element, Plan, Shared, UDP, addresses_of, parse_all};
 pub const TABLE: &str = "isopod-kube-overlay";
 /// The UDP port of VXLAN: Linux's default, which flannel uses too.
 pub const VXLAN_PORT: u16 = 8472;
+/// The name of the VXLAN device.
+pub const DEVICE: &str = "isopod-vxlan";
 
 const POD_BRIDGE: &str = "cni0";
-const PRIORITY: i32 = -20;
+const FILTER_PRIORITY: i32 = -20;
+/// After the rules of Services, at 90.
+const SNAT_PRIORITY: i32 = 95;
 
 /// A node of the pod network.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,13 +86,19 @@ pub fn peers(own: &Member, nodes: &[Shared], cluster_cidrs: &[Subnet]) -> Vec<Me
 
 /// Plans the table. VXLAN has no authentication, and the packets inside it may name any source. So
 /// only nodes may send it, and not their pods, whose traffic leaves with the node's address.
-pub fn guard(peers: &[Member]) -> Plan {
+pub fn plan(own: &Member, peers: &[Member]) -> Plan {
     let mut plan = Plan::default();
     let (layout, vxlan) = (&mut plan.layout, || Rule::new().protocol(UDP).port(VXLAN_PORT));
     let from_pod = || vxlan().interface(Source, POD_BRIDGE);
-    layout.hook("input", "filter", Hook::Input, PRIORITY);
-    layout.hook("forward", "filter", Hook::Forward, PRIORITY);
+    layout.hook("input", "filter", Hook::Input, FILTER_PRIORITY);
+    layout.hook("forward", "filter", Hook::Forward, FILTER_PRIORITY);
     layout.add_rule("input", from_pod().drop());
+    // The reply to any other source would bypass the tunnel, and fail a reverse path check.
+    layout.hook("postrouting", "nat", Hook::Postrouting, SNAT_PRIORITY);
+    for &pods in &own.pod_cidrs {
+        let tunnelled = Rule::new().interface(Destination, DEVICE).family(pods.is_v6());
+        layout.add_rule("postrouting", tunnelled.outside_subnet(Source, pods).masquerade());
+    }
     for v6 in [false, true] {
         let set = format!("nodes{}", suffix(v6));
         let (source, destination) =

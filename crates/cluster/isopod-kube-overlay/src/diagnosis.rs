@@ -1,6 +1,6 @@
 //! Turns the results of probes into causes and advice.
 
-use isopod_kube_network::overlay::VXLAN_PORT;
+use isopod_kube_network::overlay::{DEVICE, VXLAN_PORT};
 use serde::Serialize;
 
 use crate::probe::{Path, PodPath, Port};
@@ -78,8 +78,7 @@ fn pod_problem(pair: &str, pods: &PodPath, is_reachable: bool, all: &[PodPath]) 
         (
             format!("VXLAN passes ICMP but not TCP between {pair}"),
             format!(
-                "allow the pod range in both firewalls. If it is, try `ethtool -K {} tx-checksum-ip-generic off`",
-                crate::DEVICE
+                "allow the pod range in both firewalls. If it is, try `ethtool -K {DEVICE} tx-checksum-ip-generic off`"
             ),
         )
     } else {

@@ -25,7 +25,7 @@ use std::io;
 use std::net::IpAddr;
 
 pub use links::{interface_addresses, is_relevant_event, subscribe};
-pub use routing::{DEVICE, connect, disconnect};
+pub use routing::{connect, disconnect};
 
 const ETHERNET_MTU: u32 = 1500;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use isopod_kube_network::overlay::VXLAN_PORT;
+use isopod_kube_network::overlay::{DEVICE, VXLAN_PORT};
 use isopod_netfilter::{octets, parse_address};
 use isopod_netlink::{ACK, Attributes, CREATE, DUMP, EXCLUSIVE, Socket, Writer, number, text};
 
@@ -82,7 +82,10 @@ pub fn is_relevant_event(kind: u16, body: &[u8]) -> bool {
         }
         RTM_NEWADDR | RTM_DELADDR => body.get(3) == Some(&RT_SCOPE_UNIVERSE),
         RTM_DELROUTE => body.get(5) == Some(&RTPROT_ISOPOD),
-        RTM_DELNEIGH => crate::routes::is_permanent(body),
+        RTM_DELNEIGH => {
+            let device = Links::open().and_then(|links| links.named(DEVICE)).ok().flatten();
+            device.is_some_and(|device| body.get(4..).and_then(number) == Some(device.index))
+        }
         _ => false,
     }
 }

@@ -109,7 +109,7 @@ fn read_route(body: &[u8]) -> Option<Entry> {
     })
 }
 
-pub(crate) fn is_permanent(neighbour: &[u8]) -> bool {
+fn is_permanent(neighbour: &[u8]) -> bool {
     let state = neighbour.get(8..10).and_then(|bytes| bytes.try_into().ok());
     state.is_some_and(|bytes| u16::from_ne_bytes(bytes) & NUD_PERMANENT != 0)
 }

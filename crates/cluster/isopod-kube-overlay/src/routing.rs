@@ -8,15 +8,12 @@ use std::io;
 use std::net::IpAddr;
 
 use isopod_base::Digest;
-use isopod_kube_network::overlay::Member;
+use isopod_kube_network::overlay::{DEVICE, Member};
 use isopod_netfilter::Subnet;
 
 use crate::Backend;
 use crate::links::{Links, Mac};
 use crate::routes::Entry;
-
-/// The name of the VXLAN device.
-pub const DEVICE: &str = "isopod-vxlan";
 
 /// Routes the pod ranges of `peers` to them, and removes the routes to other nodes. Entries that
 /// are right stay untouched. Returns the peers that cannot be reached, each with the reason.
@@ -104,10 +101,8 @@ fn ensure_device(links: &Links, own: &Member) -> io::Result<u32> {
                 links.named(DEVICE)?.ok_or(io::ErrorKind::NotFound)?
             }
         };
-    // A node's own programs may send through the tunnel from an address that is routed outside it.
-    set_sysctl("ipv4", "rp_filter", "2")?;
     if own.pod_cidrs.iter().any(Subnet::is_v6) {
-        set_sysctl("ipv6", "disable_ipv6", "0")?;
+        enable_ipv6()?;
     }
     let mtu = Backend::Vxlan.pod_mtu(source)?;
     if !link.is_up || link.mtu != mtu {
@@ -125,12 +120,12 @@ fn remove_device(links: &Links) -> io::Result<()> {
     links.named(DEVICE)?.map_or(Ok(()), |link| links.delete(link.index))
 }
 
-fn set_sysctl(family: &str, name: &str, value: &str) -> io::Result<()> {
-    let path = format!("/proc/sys/net/{family}/conf/{DEVICE}/{name}");
-    if std::fs::read_to_string(&path).is_ok_and(|current| current.trim() == value) {
+fn enable_ipv6() -> io::Result<()> {
+    let path = format!("/proc/sys/net/ipv6/conf/{DEVICE}/disable_ipv6");
+    if std::fs::read_to_string(&path).is_ok_and(|current| current.trim() == "0") {
         return Ok(());
     }
-    std::fs::write(&path, value).map_err(|error| io::Error::other(format!("write {path}: {error}")))
+    std::fs::write(&path, "0").map_err(|error| io::Error::other(format!("write {path}: {error}")))
 }
 
 fn explain(error: io::Error) -> io::Error {

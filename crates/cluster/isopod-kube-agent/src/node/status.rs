@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use isopod_cri::v1;
-use isopod_kube_client::{Error, Object, Resource};
+use isopod_kube_client::{Error, Object, Patch, Resource};
 use isopod_kube_pods::Fields;
 use isopod_kube_pods::resources::Amounts;
 use isopod_kube_schema::Quantity;
@@ -57,7 +57,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     /// Updates the status if necessary, and returns whether the node is ready.
-    pub(super) async fn report(&mut self, agent: &Agent, mut node: Value) -> Result<bool, Error> {
+    pub(super) async fn report(&mut self, agent: &Agent, node: Value) -> Result<bool, Error> {
         let mut problem = match self.check_runtime(agent, &node).await {
             Ok(problem) => problem,
             Err(_)
@@ -98,8 +98,12 @@ impl Reporter {
                 condition["lastHeartbeatTime"] = isopod_kube_client::now().into();
             }
             status["images"] = images(agent).await;
-            node["status"] = status;
-            agent.nodes.observe(agent.client.update_status(&Resource::NODES, &node).await?);
+            // An update from a stale Node would be refused for its labels, and not as a conflict.
+            let version = &node["metadata"]["resourceVersion"];
+            let patch = json!([{"op": "add", "path": "/metadata/resourceVersion", "value": version},
+                {"op": "add", "path": "/status", "value": status}]);
+            let path = Resource::NODES.path(&node.key()) + "/status";
+            agent.nodes.observe(agent.client.patch(&path, Patch::Json, &patch).await?);
             self.written_at = Some(Instant::now());
         }
         for (_, _, (reason, _)) in changed {

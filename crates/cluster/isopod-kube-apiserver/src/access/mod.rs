@@ -95,8 +95,8 @@ impl Server {
         if let Some(node) = user.node().filter(|_| !allowed && self.access.authorizes_nodes) {
             decision = NodeAuthorizer::new(self, node).authorize(action);
         }
-        if user.addons_node().is_some() {
-            decision.allowed |= isopod_kube_auth::reads_ingress_secret(self, action);
+        if let Some(node) = user.addons_node() {
+            decision.allowed |= isopod_kube_auth::reads_ingress_secret(self, node, action);
         }
         if decision.allowed || !self.access.uses_rbac {
             return decision;
