@@ -126,9 +126,21 @@ pub(crate) async fn submit(
         false => None,
     };
     let path = current.map_or("/services/create".to_owned(), |it| api::update_path("services", it));
-    let answer = api::post(session, &path, spec, auth).await?;
+    let answer = api::post(session, &path, &without_nulls(spec), auth).await?;
     answer["Warnings"].items().iter().for_each(|warning| notice(warning.text()));
     Ok(current.unwrap_or(&answer)["ID"].text().to_owned())
+}
+
+/// Leaves out the fields that are null, as docker does.
+fn without_nulls(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(without_nulls).collect(),
+        Value::Object(fields) => {
+            let set = fields.iter().filter(|(_, field)| !field.is_null());
+            set.map(|(name, field)| (name.clone(), without_nulls(field))).collect()
+        }
+        scalar => scalar.clone(),
+    }
 }
 
 async fn create(session: Session, flags: Parsed) -> Result<i32> {
