@@ -7,7 +7,6 @@ import { Icon } from "./icon";
 /** Equal to the height of a row in table.css. */
 const ROW_PX = 44;
 const OVERSCAN_ROWS = 10;
-const collator = new Intl.Collator("en", { numeric: true });
 
 export interface Column<T> {
   title: string;
@@ -101,12 +100,16 @@ function Cell<T>({ column: { kind, render, value }, row }: { column: Column<T>; 
 
 function sortRows<T>(rows: T[], value: Column<T>["value"], direction: number): T[] {
   if (!value) return rows;
-  const compare = (a: string | number, b: string | number) =>
-    typeof a === "number" && typeof b === "number" ? a - b : collator.compare(`${a}`, `${b}`);
   return rows
-    .map((row) => ({ row, key: value(row) }))
-    .sort((a, b) => direction * compare(a.key, b.key))
+    .map((row) => ({ row, key: sortKey(value(row)) }))
+    .sort((a, b) => (a.key < b.key ? -direction : a.key > b.key ? direction : 0))
     .map(({ row }) => row);
+}
+
+/** Orders `web-2` before `web-10`. A collator is too slow for thousands of rows per keystroke. */
+function sortKey(value: string | number): string | number {
+  if (typeof value === "number") return value;
+  return value.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(12, "0"));
 }
 
 /** Moves between rows with the arrow keys. */
