@@ -103,7 +103,7 @@ settings="--disable-agent --kube-controller-manager-arg node-monitor-grace-perio
     for host in agent-1 agent-2; do start "$host" agent $join --token "$token"; done
 }
 hosts kubeconfig server-1
-wait_for "all machines" count_status 5 'Up +(leader|follower)| Ready'
+wait_for "all machines" count_status 5 'Up +(leader|follower)| Ready  '
 # By now it lists all three servers.
 hosts kubeconfig server-1
 show isopod cluster status

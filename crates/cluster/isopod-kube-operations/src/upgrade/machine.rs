@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use isopod_base::files::FileError;
 use isopod_base::{Backoff, chain};
+use isopod_client::{Endpoint, PLAIN_PORT, Payload};
 use isopod_kube_client::Client;
 use isopod_store::Store;
 use rustix::process::Signal;
@@ -170,30 +171,26 @@ impl Follower<'_> {
 
     /// Restarts the engine on the installed binary. Its containers keep running.
     async fn restart_engine(&self) -> Result<(), String> {
-        let commands: &[&[&str]] =
-            if self.options.has_engine { &[&["system", "shutdown"], &["version"]] } else { &[] };
-        for arguments in commands {
-            let mut command = tokio::process::Command::new(&self.installed);
-            // The node uses ISOPOD_HOST or the default socket, whatever Docker's settings select.
-            let host = std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
-            command
-                .arg0("isopod")
-                .args(["--host", host.as_deref().unwrap_or("unix:///run/isopod.sock")]);
-            let output = command
-                .args(*arguments)
-                .env_remove("NOTIFY_SOCKET")
-                .stdin(Stdio::null())
-                .output()
-                .await;
-            let output = output.map_err(|error| format!("cannot restart the engine: {error}"))?;
-            if !output.status.success() {
-                return Err(format!(
-                    "cannot restart the engine: {}",
-                    String::from_utf8_lossy(&output.stderr).trim()
-                ));
-            }
+        if !self.options.has_engine {
+            return Ok(());
         }
-        Ok(())
+        let failed = |cause: &dyn std::fmt::Display| format!("cannot restart the engine: {cause}");
+        // The node uses this engine, whatever Docker's settings select.
+        let endpoint = match std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty()) {
+            Some(host) => Endpoint::parse(&host, PLAIN_PORT).map_err(|error| failed(&error))?,
+            None => Endpoint::default_socket(),
+        };
+        let mut command = tokio::process::Command::new(OWN_BINARY);
+        command.arg0("isopod").args(["--host", &endpoint.to_string(), "system", "shutdown"]);
+        let stopped =
+            command.stdin(Stdio::null()).output().await.map_err(|error| failed(&error))?;
+        let engine = isopod_client::Client::new(endpoint, true, None);
+        let started = engine.call(http::Method::GET, "/_ping", Payload::Empty).await;
+        started.map_err(|error| failed(&chain(&error)))?;
+        match stopped.status.success() {
+            true => Ok(()),
+            false => Err(failed(&String::from_utf8_lossy(&stopped.stderr).trim())),
+        }
     }
 
     async fn step_aside(&self) {

@@ -68,7 +68,7 @@ serve a server --disable-agent
 for host in b c; do serve $host server --disable-agent --server https://192.0.2.1:6443; done
 for host in m n; do serve $host agent --server https://192.0.2.1:6443; done
 hosts kubeconfig a
-patiently has_lines 5 'Up +(leader|follower)| Ready' isopod cluster status
+patiently has_lines 5 'Up +(leader|follower)| Ready  ' isopod cluster status
 hosts kubeconfig a
 for pair in ca=certificate-authority cert=client-certificate key=client-key; do
     k config view --raw -o "jsonpath={..${pair#*=}-data}" | base64 -d >"${pair%=*}"

@@ -32,7 +32,7 @@ for host in $machines; do
     hosts service "$host" sh -c 'echo $$ >/run/pid; exec "$@"' sh "$PWD/bin.$host/isopod" "$@" --token secret
 done
 hosts kubeconfig a
-patiently has_lines 7 'Up +(leader|follower)| Ready' isopod cluster status
+patiently has_lines 7 'Up +(leader|follower)| Ready  ' isopod cluster status
 hosts kubeconfig a
 # shellcheck disable=SC2086
 import_image $machines
