@@ -72,9 +72,8 @@ impl Search<'_> {
         let has_reservation =
             self.reserved.iter().any(|(_, (role, _))| index == ROOT || is_related(role));
         let only_guarantees = !has_reservation && self.usable(allowed.min(spendable)).is_none();
-        let mut turns =
-            node.queue.iter().take_while(|rank| !(only_guarantees && rank.is_guarantee_met));
-        turns.find_map(|rank| self.visit(rank.node, allowed, spendable))
+        let queue = if only_guarantees { &node.guaranteed_queue } else { &node.queue };
+        queue.iter().find_map(|rank| self.visit(rank.node, allowed, spendable))
     }
 
     /// Returns an amount unless it is too small, or a quota has cut off all its CPUs or memory.

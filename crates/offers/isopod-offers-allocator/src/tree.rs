@@ -9,7 +9,6 @@ pub(crate) const ROOT: usize = 0;
 /// A node's place among its siblings. The lowest goes first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
-    pub(crate) is_guarantee_met: bool,
     /// The bits of the weighted dominant share, which order as the non-negative number does.
     share: u64,
     offers: u64,
@@ -24,6 +23,8 @@ pub(crate) struct Node<'a> {
     parent: usize,
     /// The children that lead to an active client.
     pub(crate) queue: BTreeSet<Rank>,
+    /// Those of them whose guarantees are not met.
+    pub(crate) guaranteed_queue: BTreeSet<Rank>,
     rank: Rank,
     weight: f64,
     allocated: Quantities,
@@ -49,6 +50,11 @@ impl Node<'_> {
 
     pub(crate) fn room_below_limit(&self) -> Quantities {
         self.limit - self.consumed
+    }
+
+    fn enqueue(&mut self, child: Rank, shortfall: Quantities) {
+        self.queue.insert(child);
+        self.guaranteed_queue.extend((!shortfall.is_zero()).then_some(child));
     }
 }
 
@@ -86,7 +92,9 @@ impl<'a> Tree<'a> {
             parent.consumed += node.consumed;
             parent.offers += node.offers;
             parent.children_shortfall += node.shortfall();
-            parent.queue.extend((node.client.is_some() || !node.queue.is_empty()).then_some(rank));
+            if node.client.is_some() || !node.queue.is_empty() {
+                parent.enqueue(rank, node.shortfall());
+            }
         }
         tree
     }
@@ -107,7 +115,8 @@ impl<'a> Tree<'a> {
             }
             let rank = self.rerank(index);
             self.nodes[parent].queue.remove(&old_rank);
-            self.nodes[parent].queue.insert(rank);
+            self.nodes[parent].guaranteed_queue.remove(&old_rank);
+            self.nodes[parent].enqueue(rank, shortfall - relief);
             index = parent;
         }
     }
@@ -115,7 +124,6 @@ impl<'a> Tree<'a> {
     fn rerank(&mut self, index: usize) -> Rank {
         let node = &mut self.nodes[index];
         node.rank = Rank {
-            is_guarantee_met: node.shortfall().is_zero(),
             share: (node.allocated.dominant_share(self.total) / node.weight).to_bits(),
             offers: node.offers,
             node: index,

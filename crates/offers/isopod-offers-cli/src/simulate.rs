@@ -66,12 +66,16 @@ fn simulate(flags: &Parsed) -> Result<i32> {
         &json!({"type": "UPDATE_QUOTA", "update_quota": {"quota_configs": quotas(flags)?}}),
     )?;
     master.poll();
+    // The master pauses between rounds, for longer in a larger cluster.
+    master.advance(10_000);
+    master.poll();
     let mut offered = BTreeMap::new();
     for index in 0..frameworks as usize {
         let role = weights
             .get(index % weights.len().max(1))
             .map_or_else(|| format!("role-{index}"), |(role, _)| (*role).into());
-        let info = json!({"user": "root", "name": format!("framework-{index}"), "role": role});
+        let info = json!({"user": "root", "name": format!("framework-{index}"), "roles": [role],
+            "capabilities": [{"type": "MULTI_ROLE"}]});
         master.scheduler_call(
             &User::default(),
             None,
@@ -79,25 +83,24 @@ fn simulate(flags: &Parsed) -> Result<i32> {
         )?;
         offered.insert(role, Quantities::ZERO);
     }
-    // The master pauses between rounds, for longer in a larger cluster.
-    master.advance(10_000);
     let began = Instant::now();
     let effects = master.poll().effects;
     let round_ms = began.elapsed().as_secs_f64() * 1e3;
-    let events = effects
-        .iter()
-        .filter_map(|effect| if let Effect::Send(_, event) = effect { Some(event) } else { None });
-    let offers: Vec<_> = events.flat_map(|event| event["offers"]["offers"].items()).collect();
-    for offer in &offers {
-        *offered.entry(offer["allocation_info"]["role"].text().to_owned()).or_default() +=
-            lists::sum(&offer["resources"]);
+    let mut offers = 0;
+    for effect in effects {
+        let Effect::SendJson(_, event) = effect else { continue };
+        for offer in serde_json::from_str::<Value>(&event)?["offers"]["offers"].items() {
+            *offered.entry(offer["allocation_info"]["role"].text().to_owned()).or_default() +=
+                lists::sum(&offer["resources"]);
+            offers += 1;
+        }
     }
     let total = Quantities::new((nodes * cpus) as f64, (nodes * cpus * 4096) as f64);
     let row = |(name, amounts): (String, Quantities)| json!({"name": name, "share": amounts.dominant_share(total), "offered": lists::amounts(amounts)});
     let rows: Vec<_> = offered.into_iter().map(row).collect();
     if flags.get("output") == Some("json") {
         print_json(
-            &json!({"nodes": nodes, "frameworks": frameworks, "offers": offers.len(), "round_ms": round_ms, "roles": rows}),
+            &json!({"nodes": nodes, "frameworks": frameworks, "offers": offers, "round_ms": round_ms, "roles": rows}),
         )?;
         return Ok(0);
     }
@@ -106,7 +109,7 @@ fn simulate(flags: &Parsed) -> Result<i32> {
     if rows.len() > ROLES_SHOWN {
         text += &format!("and {} more roles\n", rows.len() - ROLES_SHOWN);
     }
-    writeln!(stdout(), "{text}\nOne round made {} offers in {round_ms:.1} ms.", offers.len())?;
+    writeln!(stdout(), "{text}\nOne round made {offers} offers in {round_ms:.1} ms.")?;
     Ok(0)
 }
 

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::maintenance::{Drain, InverseOffer};
 use crate::message::{envelope, id};
 use crate::operations::Operation;
+use crate::outline::{Address, Attribute, Single, Url};
 use crate::ports::Ports;
 use crate::records::RecordId;
 use crate::resources::{Amount, Pool, Resources, capacity, resource_list};
@@ -86,10 +87,10 @@ impl Agent {
     }
 
     /// Returns the node's labels as Attribute messages.
-    pub(crate) fn attributes(&self) -> Value {
+    pub(crate) fn attributes(&self) -> Vec<Attribute<'_>> {
         let labels = self.node["metadata"]["labels"].as_object().into_iter().flatten();
         labels
-            .map(|(name, text)| json!({"name": name, "type": "TEXT", "text": {"value": text}}))
+            .map(|(name, value)| Attribute { name, r#type: "TEXT", text: Single { value } })
             .collect()
     }
 
@@ -101,9 +102,11 @@ impl Agent {
     }
 
     /// Returns the Url message, if the node has an address.
-    pub(crate) fn url(&self, name: &str) -> Option<Value> {
-        let address = json!({"hostname": name, "ip": self.address()?, "port": EXECUTOR_PORT});
-        Some(json!({"scheme": "http", "address": address}))
+    pub(crate) fn url<'a>(&'a self, hostname: &'a str) -> Option<Url<'a>> {
+        Some(Url {
+            scheme: "http",
+            address: Address { hostname, ip: self.address()?, port: EXECUTOR_PORT },
+        })
     }
 
     /// Returns its capacity, divided into the unreserved pool and the reservations.

@@ -140,11 +140,11 @@ impl Master {
             self.cluster.task_pods.remove(&key);
             return;
         }
-        // Without a workload, only the phase and the metadata are read again.
+        // Without a workload, only these fields are read again.
         let object = if has_workload {
             object
         } else {
-            json!({"metadata": object["metadata"], "spec": {"nodeName": bound}, "status": {"phase": object["status"]["phase"]}})
+            json!({"metadata": object["metadata"], "spec": {"nodeName": bound, "volumes": object["spec"]["volumes"]}, "status": {"phase": object["status"]["phase"]}})
         };
         self.cluster
             .task_pods
@@ -258,7 +258,13 @@ impl Master {
         for (index, (changed_at, key, pod)) in orphans.into_iter().enumerate() {
             self.release_pod(&key);
             let is_expired = index >= RETAINED_MAX || self.now >= changed_at + RETENTION_MS;
-            if is_expired && has_ended(&pod) && !pod.is_terminating() {
+            // Even a finished pod keeps its claims from being deleted.
+            let agent = self.agents.get(pod["spec"]["nodeName"].text());
+            let blocks_claim = pod["spec"]["volumes"].items().iter().any(|volume| {
+                let claim = volume["persistentVolumeClaim"]["claimName"].text();
+                agent.is_some_and(|agent| agent.record.obsolete_claims.contains_key(claim))
+            });
+            if (is_expired || blocks_claim) && has_ended(&pod) && !pod.is_terminating() {
                 self.request(Request::DeletePod(key, json!({"preconditions": {"uid": pod.uid()}})));
             }
         }

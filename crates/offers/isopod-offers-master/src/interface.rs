@@ -105,6 +105,8 @@ pub struct Batch {
 pub enum Effect {
     /// Send an event on the stream with this ID.
     Send(String, Value),
+    /// The same for an event that is already encoded as JSON.
+    SendJson(String, String),
     /// End the stream with this ID.
     Close(String),
     /// Make a request of the Kubernetes API. The master repeats those that have no result.

@@ -31,6 +31,7 @@ mod message;
 mod offers;
 mod operations;
 mod operator_api;
+mod outline;
 mod permissions;
 mod pod_status;
 mod policy;

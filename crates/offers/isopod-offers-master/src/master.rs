@@ -48,6 +48,7 @@ pub struct Master {
     pub(crate) tasks: BTreeMap<TaskKey, Task>,
     pub(crate) completed_tasks: VecDeque<Value>,
     pub(crate) offers: BTreeMap<String, Offer>,
+    pub(crate) offer_count: u64,
     pub(crate) subscribers: HashMap<String, Subscriber>,
     pub(crate) operator_streams: BTreeSet<String>,
     /// The work that the next poll has to do.

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use isopod_offers_allocator::{self as allocator, Client, Grant, Quantities, Role, Round};
 use serde_json::{Value, json};
 
-use crate::Master;
 use crate::framework::Membership;
 use crate::message::{envelope, id};
+use crate::outline::{self, Allocation, Single};
 use crate::resources::Resources;
+use crate::{Effect, Master};
 
 /// The time after which an unanswered offer is rescinded, if another framework wants offers.
 const OFFER_TIMEOUT_MS: i64 = 60_000;
@@ -37,20 +38,32 @@ pub(crate) type ClientKey<'a> = (&'a str, &'a str);
 impl Master {
     /// Runs an allocation round, and sends each framework its offers in one event.
     pub(crate) fn allocate(&mut self) {
-        let mut events: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+        let mut made: BTreeMap<String, Vec<(String, Offer)>> = BTreeMap::new();
         for offer in self.plan_offers() {
-            let (key, framework) = (self.uuid(), offer.framework.clone());
+            self.offer_count += 1;
+            let key = format!("{}-O{}", self.id, self.offer_count);
             let agent = self.agent(&offer.agent);
             agent.free.subtract(&offer.resources);
             agent.offers.push(key.clone());
-            self.framework(&framework).offers.insert(key.clone());
-            self.framework(&framework).roles.entry(offer.role.clone()).or_default().offer_count +=
-                1;
-            self.offers.insert(key.clone(), offer);
-            events.entry(framework).or_default().push(self.offer_message(&key));
+            made.entry(offer.framework.clone()).or_default().push((key, offer));
         }
-        for (framework, offers) in events {
-            self.notify(&framework, envelope("OFFERS", json!({"offers": offers})));
+        for (framework, offers) in made {
+            let outlines: Vec<_> =
+                offers.iter().map(|(key, offer)| self.outline(key, offer)).collect();
+            let list = serde_json::to_string(&outlines).expect("keys are strings");
+            let event = format!(r#"{{"type":"OFFERS","offers":{{"offers":{list}}}}}"#);
+            let framework = self.framework(&framework);
+            for (key, offer) in &offers {
+                framework.offers.insert(key.clone());
+                framework
+                    .roles
+                    .get_mut(&offer.role)
+                    .into_iter()
+                    .for_each(|role| role.offer_count += 1);
+            }
+            let effect = framework.stream.clone().map(|stream| Effect::SendJson(stream, event));
+            self.effects.extend(effect);
+            self.offers.extend(offers);
         }
     }
 
@@ -162,18 +175,26 @@ impl Master {
     }
 
     pub(crate) fn offer_message(&self, key: &str) -> Value {
-        let offer = &self.offers[key];
+        json!(self.outline(key, &self.offers[key]))
+    }
+
+    fn outline<'a>(&'a self, key: &'a str, offer: &'a Offer) -> outline::Offer<'a> {
         let (agent, framework) = (&self.agents[&offer.agent], &self.frameworks[&offer.framework]);
         let executors = self.running_executors(&offer.framework, &offer.agent);
-        let executors: Value =
-            executors.map(|(_, it)| it.executor["executor_id"].clone()).collect();
-        json!({
-            "id": id(key), "framework_id": id(&offer.framework), "agent_id": id(&offer.agent),
-            "hostname": offer.agent, "url": agent.url(&offer.agent), "attributes": agent.attributes(),
-            "resources": offer.resources.messages(framework.is_refined(), Some(&offer.role)),
-            "executor_ids": executors, "allocation_info": {"role": offer.role},
-            "unavailability": self.unavailability(&offer.agent),
-        })
+        // An older framework compares resources whole, and would not find its own in the offer.
+        let role = framework.has_capability("MULTI_ROLE").then_some(offer.role.as_str());
+        outline::Offer {
+            id: Single { value: key },
+            framework_id: Single { value: &offer.framework },
+            agent_id: Single { value: &offer.agent },
+            hostname: &offer.agent,
+            resources: offer.resources.outlines(framework.is_refined(), role),
+            attributes: agent.attributes(),
+            executor_ids: executors.map(|(_, it)| &it.executor["executor_id"]).collect(),
+            url: agent.url(&offer.agent),
+            allocation_info: role.map(|role| Allocation { role }),
+            unavailability: self.unavailability(&offer.agent),
+        }
     }
 
     /// Removes an offer. Its resources are free again at the next poll.

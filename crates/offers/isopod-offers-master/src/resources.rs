@@ -1,7 +1,6 @@
 //! Mesos' resources: scalars and ports, each unreserved, reserved or part of a persistent volume.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 
 use isopod_kube_schema::{Object, Quantity};
 use isopod_offers_allocator::Quantities;
@@ -9,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::message::{Fields, check_id, check_role};
+use crate::outline::{Allocation, Range, Ranges, Resource, Single};
 use crate::ports::Ports;
 
 const SCALAR_MAX: f64 = 1e12;
@@ -36,10 +36,10 @@ pub(crate) struct Amount {
     pub(crate) ports: Ports,
 }
 
-/// Amounts by pool. No amount is empty. The stored form is a list of Resource messages.
+/// Amounts in the order of their pools. No amount is empty. The stored form is a list of Resource messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Value", try_from = "Value")]
-pub(crate) struct Resources(BTreeMap<Pool, Amount>);
+pub(crate) struct Resources(Vec<(Pool, Amount)>);
 
 impl Resources {
     pub(crate) fn new(pool: Pool, amount: Amount) -> Self {
@@ -63,13 +63,19 @@ impl Resources {
 
     /// Returns Resource messages. `is_refined` selects the `reservations` format.
     pub(crate) fn messages(&self, is_refined: bool, allocated_to: Option<&str>) -> Vec<Value> {
+        self.outlines(is_refined, allocated_to).iter().map(|message| json!(message)).collect()
+    }
+
+    pub(crate) fn outlines<'a>(
+        &'a self,
+        is_refined: bool,
+        allocated_to: Option<&'a str>,
+    ) -> Vec<Resource<'a>> {
         let mut messages = Vec::new();
         for (pool, amount) in &self.0 {
-            for mut message in amount.messages() {
+            for mut message in amount.outlines() {
                 pool.describe(&mut message, is_refined);
-                if let Some(role) = allocated_to {
-                    message["allocation_info"] = json!({"role": role});
-                }
+                message.allocation_info = allocated_to.map(|role| Allocation { role });
                 messages.push(message);
             }
         }
@@ -77,7 +83,15 @@ impl Resources {
     }
 
     pub(crate) fn pools(&self) -> impl Iterator<Item = (&Pool, &Amount)> {
-        self.0.iter()
+        self.0.iter().map(|(pool, amount)| (pool, amount))
+    }
+
+    fn position(&self, pool: &Pool) -> Result<usize, usize> {
+        self.0.binary_search_by(|(own, _)| own.cmp(pool))
+    }
+
+    fn get(&self, pool: &Pool) -> Option<&Amount> {
+        self.position(pool).ok().map(|index| &self.0[index].1)
     }
 
     pub(crate) fn reservations(&self) -> impl Iterator<Item = (&str, &Pool, &Amount)> {
@@ -94,7 +108,11 @@ impl Resources {
 
     pub(crate) fn add(&mut self, other: &Self) {
         for (pool, amount) in &other.0 {
-            let own = self.0.entry(pool.clone()).or_default();
+            let index = self.position(pool).unwrap_or_else(|index| {
+                self.0.insert(index, (pool.clone(), Amount::default()));
+                index
+            });
+            let own = &mut self.0[index].1;
             own.scalars += amount.scalars;
             own.ports = own.ports.union(&amount.ports);
         }
@@ -102,12 +120,12 @@ impl Resources {
 
     /// Removes as much of `other` as is there.
     pub(crate) fn subtract(&mut self, other: &Self) {
-        self.0.retain(|pool, own| other.0.get(pool).is_none_or(|amount| own.subtract(amount)));
+        self.0.retain_mut(|(pool, own)| other.get(pool).is_none_or(|amount| own.subtract(amount)));
     }
 
     /// Removes an amount that belongs to no pool: from the unreserved one first, and never from a volume.
     pub(crate) fn subtract_anywhere(&mut self, mut amount: Amount) {
-        self.0.retain(|pool, own| {
+        self.0.retain_mut(|(pool, own)| {
             if pool.volume.is_some() {
                 return true;
             }
@@ -120,7 +138,7 @@ impl Resources {
 
     /// Returns whether all of `other` is there. A volume cannot be split.
     pub(crate) fn contains(&self, other: &Self) -> bool {
-        other.0.iter().all(|(pool, amount)| match self.0.get(pool) {
+        other.0.iter().all(|(pool, amount)| match self.get(pool) {
             Some(own) if pool.volume.is_some() => own == amount,
             Some(own) => !amount.clone().subtract(own),
             None => false,
@@ -150,11 +168,11 @@ impl Resources {
     }
 
     pub(crate) fn ports(&self) -> Ports {
-        self.0.values().fold(Ports::default(), |all, amount| all.union(&amount.ports))
+        self.pools().fold(Ports::default(), |all, (_, amount)| all.union(&amount.ports))
     }
 
     pub(crate) fn unreserved_part(&self) -> Amount {
-        self.0.get(&Pool::default()).cloned().unwrap_or_default()
+        self.get(&Pool::default()).cloned().unwrap_or_default()
     }
 }
 
@@ -200,17 +218,22 @@ impl Amount {
         *self != Self::default()
     }
 
-    fn messages(&self) -> Vec<Value> {
-        let scalars = Quantities::NAMES.iter().zip(self.scalars.0).filter(|(_, own)| *own > 0);
-        let scalar = |(name, own): (&&str, u64)| json!({"name": name, "type": "SCALAR", "scalar": {"value": own as f64 / 1e3}});
-        let mut messages: Vec<_> = scalars.map(scalar).collect();
-        if !self.ports.is_empty() {
-            let ranges = self.ports.ranges().iter();
-            let ranges: Value =
-                ranges.map(|(begin, end)| json!({"begin": begin, "end": end})).collect();
-            messages.push(json!({"name": "ports", "type": "RANGES", "ranges": {"range": ranges}}));
-        }
-        messages
+    fn outlines<'a>(&self) -> impl Iterator<Item = Resource<'a>> {
+        let scalars = Quantities::NAMES.into_iter().zip(self.scalars.0).filter(|(_, own)| *own > 0);
+        let scalars = scalars.map(|(name, own)| {
+            let scalar = Some(Single { value: own as f64 / 1e3 });
+            Resource { name, r#type: "SCALAR", scalar, ..Resource::default() }
+        });
+        scalars.chain((!self.ports.is_empty()).then(|| {
+            let range =
+                self.ports.ranges().iter().map(|&(begin, end)| Range { begin, end }).collect();
+            Resource {
+                name: "ports",
+                r#type: "RANGES",
+                ranges: Some(Ranges { range }),
+                ..Resource::default()
+            }
+        }))
     }
 }
 
@@ -219,24 +242,26 @@ impl Pool {
         Self { volume: None, ..self.clone() }
     }
 
-    fn describe(&self, message: &mut Value, is_refined: bool) {
-        if !is_refined {
-            message["role"] = self.role.as_deref().unwrap_or("*").into();
-        }
+    fn describe<'a>(&'a self, message: &mut Resource<'a>, is_refined: bool) {
+        message.role = (!is_refined).then(|| self.role.as_deref().unwrap_or("*"));
+        message.disk = self.volume.as_ref().map(|Volume(disk)| disk);
         let Some(role) = &self.role else { return };
-        let mut reservation = json!({"principal": self.principal});
+        let mut reservation = json!({});
+        if let Some(principal) = &self.principal {
+            reservation["principal"] = principal.as_str().into();
+        }
         if !self.labels.is_empty() {
-            let labels = self.labels.iter().map(|(key, value)| json!({"key": key, "value": value}));
+            let labels = self.labels.iter().map(|(key, value)| match value {
+                Some(value) => json!({"key": key, "value": value}),
+                None => json!({"key": key}),
+            });
             reservation["labels"] = json!({"labels": labels.collect::<Value>()});
         }
         if is_refined {
             (reservation["type"], reservation["role"]) = ("DYNAMIC".into(), role.as_str().into());
-            message["reservations"] = vec![reservation].into();
+            message.reservations = Some([reservation]);
         } else {
-            message["reservation"] = reservation;
-        }
-        if let Some(Volume(disk)) = &self.volume {
-            message["disk"] = disk.clone();
+            message.reservation = Some(reservation);
         }
     }
 }

@@ -169,8 +169,14 @@ impl Driver {
         for effect in effects {
             match effect {
                 Effect::Send(id, event) => {
-                    let Some(stream) = self.streams.get(&id) else { continue };
-                    stream.sink.send(&event);
+                    self.streams.get(&id).into_iter().for_each(|stream| stream.sink.send(&event));
+                    written.insert(id);
+                }
+                Effect::SendJson(id, event) => {
+                    self.streams
+                        .get(&id)
+                        .into_iter()
+                        .for_each(|stream| stream.sink.send_json(&event));
                     written.insert(id);
                 }
                 Effect::Close(id) => {

@@ -42,10 +42,22 @@ pub(crate) fn channel(message: Message, encoding: Encoding, abort: Arc<Notify>) 
 
 impl Sink {
     pub(crate) fn send(&self, event: &Value) {
+        self.queue(&self.encoding.encode(self.message, event));
+    }
+
+    /// Sends an event that the master has encoded as JSON.
+    pub(crate) fn send_json(&self, event: &str) {
+        match self.encoding {
+            Encoding::Json => self.queue(event.as_bytes()),
+            Encoding::Protobuf => self.send(&serde_json::from_str(event).unwrap_or_default()),
+        }
+    }
+
+    fn queue(&self, record: &[u8]) {
         if self.queued_bytes.load(Ordering::Relaxed) > QUEUED_BYTES_MAX {
             return self.abort.notify_one();
         }
-        let record = frame(&self.encoding.encode(self.message, event));
+        let record = frame(record);
         self.queued_bytes.fetch_add(record.len(), Ordering::Relaxed);
         self.records.send(record.into()).ok();
     }
