@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::{kubeconfig, pki};
 
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns whether the command is for this machine's own server.
 pub(super) fn is_local(flags: &Parsed) -> bool {
@@ -38,7 +38,7 @@ pub(super) async fn connect(flags: &Parsed, may_start: bool) -> Result<(Client, 
     if first.is_ok() || !may_start || !is_local(flags) || flags.given("context") {
         return first;
     }
-    let log = default_data_directory().join("server.log");
+    let log = log_path();
     let (mut server, began) = (start(&log)?, Instant::now());
     while server.try_wait()?.is_none() && began.elapsed() < START_TIMEOUT {
         if let Ok(connected) = attempt().await {
@@ -47,6 +47,11 @@ pub(super) async fn connect(flags: &Parsed, may_start: bool) -> Result<(Client, 
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     bail!("the local cluster did not start; see {}", log.display())
+}
+
+/// Returns the log of a server that `up` has started.
+pub(super) fn log_path() -> PathBuf {
+    default_data_directory().join("server.log")
 }
 
 fn start(log: &Path) -> Result<std::process::Child> {

@@ -7,7 +7,7 @@ mod rollout;
 use std::io::Write;
 use std::net::UdpSocket;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use isopod_command::output::{sanitize, stderr, stdout};
@@ -110,8 +110,8 @@ pub(super) async fn up(flags: &Parsed) -> Result<()> {
         target.local_node = Some(String::new());
         convert(&project, &target)?;
     }
-    let (client, _) = server::connect(flags, true).await?;
-    let nodes = nodes(&client, server::is_local(flags)).await;
+    let client = connect(flags).await?;
+    let nodes = nodes(&client).await;
     target.local_node = local_node(&nodes);
     convert(&project, &target)?;
     images::prepare(flags, &project, &nodes, &mut target).await?;
@@ -140,16 +140,24 @@ fn scale(project: &mut Project, entry: &str) -> Result<()> {
     Ok(())
 }
 
-/// Lists the nodes. A server that has just started gets a moment to register its own.
-async fn nodes(client: &Client, waits: bool) -> Vec<Value> {
-    for _ in 0..if waits { 600 } else { 0 } {
-        match client.list(&Resource::NODES, &Query::default()).await {
-            Ok(nodes) if nodes.is_empty() => tokio::time::sleep(Duration::from_millis(50)).await,
-            _ => break,
-        }
-    }
-    // A user who may not list nodes is treated as a remote one.
+/// Lists the nodes. A user who may not is treated as a remote one.
+async fn nodes(client: &Client) -> Vec<Value> {
     client.list(&Resource::NODES, &Query::default()).await.unwrap_or_default()
+}
+
+/// Connects. If that starts the local server, waits until its node has described itself.
+async fn connect(flags: &Parsed) -> Result<Client> {
+    if let Ok((client, _)) = server::connect(flags, false).await {
+        return Ok(client);
+    }
+    let ((client, _), began) = (server::connect(flags, true).await?, Instant::now());
+    while local_node(&nodes(&client).await).is_none() {
+        if began.elapsed() > server::START_TIMEOUT {
+            bail!("the local cluster has no node; see {}", server::log_path().display());
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(client)
 }
 
 /// Returns the host name label of the node that this machine is.
@@ -174,7 +182,7 @@ fn namespace_object(target: &Target, project: &Project) -> Value {
 
 /// Prints the manifests. They are those for a remote cluster unless this machine is a node.
 async fn dry_run(flags: &Parsed, project: &Project, mut target: Target) -> Result<()> {
-    let look = async { Some(nodes(&server::connect(flags, false).await.ok()?.0, false).await) };
+    let look = async { Some(nodes(&server::connect(flags, false).await.ok()?.0).await) };
     let nodes = tokio::time::timeout(DRY_RUN_PATIENCE, look).await.ok().flatten();
     target.local_node = local_node(&nodes.unwrap_or_default());
     images::read_configs(project, &mut target).await;
