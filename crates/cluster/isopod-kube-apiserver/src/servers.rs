@@ -71,15 +71,21 @@ impl Server {
         let (mut seen, mut renewed) = (Observations::new(), Instant::now());
         while self.pause(POLL_INTERVAL).await {
             let leases = self.server_leases();
-            // A sole server has nobody to prove its life to, and so stays idle.
-            let is_due = has_other_holder(&leases, name) && renewed.elapsed() >= RENEW_INTERVAL;
+            let is_due = match leases.iter().find(|lease| lease.name() == lease_name(name)) {
+                // This server is probably being removed, and must not undo that.
+                None => renewed.elapsed() >= LEASE_DURATION,
+                Some(own) if holder(own) != name => true,
+                // A sole server has nobody to prove its life to, and so stays idle.
+                Some(_) => has_other_holder(&leases, name) && renewed.elapsed() >= RENEW_INTERVAL,
+            };
             let mut result = Ok(());
-            if is_due || leases.iter().all(|lease| holder(lease) != name) {
+            if is_due {
                 result = self.renew_lease(name).await;
                 renewed = Instant::now();
             }
             match result.and(self.expire_leases(name, &mut seen).await) {
                 Ok(()) => self.publish_servers().await,
+                Err(_) if *self.stopping.borrow() => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot update the list of servers");
                     // The others could not renew either.
@@ -100,7 +106,7 @@ impl Server {
         let now = format_micro_time(now.seconds(), now.nanos().rem_euclid(1_000_000_000) as u32);
         let address = SocketAddr::new(self.config.advertise_address, self.config.port);
         let mut lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-            "metadata": {"name": format!("isopod-server-{name}"), "namespace": NAMESPACE,
+            "metadata": {"name": lease_name(name), "namespace": NAMESPACE,
                 // A label's value is shorter than a host name may be.
                 "labels": {NAME_LABEL: format!("{name:.63}").trim_end_matches(['.', '-'])},
                 "annotations": {URL_ANNOTATION: format!("https://{address}"),
@@ -169,6 +175,10 @@ impl Server {
             }
         }
     }
+}
+
+fn lease_name(server: &str) -> String {
+    format!("isopod-server-{server}")
 }
 
 fn holder(lease: &Object) -> &str {

@@ -26,6 +26,7 @@ use crate::supervisor::{self, Supervisor};
 use crate::{agent, component, join, pki, process};
 
 const CREDENTIALS: &str = "agent/credentials.json";
+const PID_FILE: &str = "agent/supervisor.pid";
 const RENEWAL_RETRY_S: i64 = 2;
 
 #[derive(Serialize, Deserialize)]
@@ -49,11 +50,26 @@ pub(crate) fn is_selected(flags: &Parsed) -> bool {
         && (has_token || has_joined() || flags.given("server") && !has_kubeconfig)
 }
 
+/// Keeps a server from starting in an agent's data directory, unless the agent has stopped and the
+/// server takes its place in a cluster.
+pub(crate) fn check_absent(data: &Path, is_joining: bool) -> Result<()> {
+    if !data.join(CREDENTIALS).exists() || data.join("server").join(isopod_kube_join::CA).exists() {
+        return Ok(());
+    }
+    ensure!(
+        is_joining,
+        "{} is the data directory of an agent; to make it a server of its cluster, give --server and \
+         --token, or else use another --data-dir",
+        data.display()
+    );
+    supervisor::lock_pid_file(&data.join(PID_FILE)).map(drop).context("stop the agent first")
+}
+
 pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     let data = process::data_directory(flags)?;
     ensure!(children::has_node(flags) || flags.on("disable-agent"), "a node needs root: use sudo");
     ensure!(
-        !data.join("server").exists(),
+        !data.join("server").join(isopod_kube_join::CA).exists(),
         "{} is the data directory of a server; use another --data-dir, or delete it to leave that cluster",
         data.display()
     );
@@ -71,7 +87,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     for directory in ["agent", "agent/cred", "agent/pki"] {
         pki::create_private_directory(&data.join(directory))?;
     }
-    let _lock = supervisor::lock_pid_file(&data.join("agent/supervisor.pid"))?;
+    let _lock = supervisor::lock_pid_file(&data.join(PID_FILE))?;
     let password = join::node_password(&data)?;
     let node = Node { data: &data, name, url, token, password, addresses };
 

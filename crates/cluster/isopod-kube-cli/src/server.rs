@@ -17,7 +17,9 @@ use crate::operations::service;
 use crate::pki::{self, Pki};
 use crate::process::{self, addresses, split};
 use crate::supervisor::Supervisor;
-use crate::{Action, agent, children, component, control, host, join, kubeconfig, network};
+use crate::{
+    Action, agent, children, component, control, host, join, joined_agent, kubeconfig, network,
+};
 
 pub(crate) const FLAGS: &[&[Flag]] = &[
     OWN_FLAGS,
@@ -98,6 +100,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     // Mistakes are reported before anything is joined or written.
     let (address, mode) = (config(flags, bind)?.advertise_address, kubeconfig_mode(flags)?);
     pki::lifetime(flags)?;
+    network::backend(flags)?;
     let (data, addresses) = (process::data_directory(flags)?, component::node_ips(flags)?);
     let directory = data.join("server");
     ensure!(
@@ -105,6 +108,7 @@ async fn start(flags: &Parsed) -> Result<()> {
         "{} is a data directory of k3s, which isopod cannot read; use another --data-dir",
         data.display()
     );
+    joined_agent::check_absent(&data, flags.given("server"))?;
     pki::create_private_directory(&directory)?;
     let mut membership = Membership { flags, data: &data, address, api_port: 0 };
     if flags.on("witness") && !flags.given("datastore-endpoint") {
@@ -134,6 +138,9 @@ async fn start(flags: &Parsed) -> Result<()> {
     credentials.accept_joins(&server, member.clone()).await?;
     let store = member.as_deref().map(Member::store);
     service::serve(&server, store, flags, &data)?;
+    if let Some(member) = &member {
+        member.promote().await?;
+    }
 
     if !children::has_node(flags) && !flags.on("disable-agent") {
         tracing::warn!("a node needs root, so this server runs no pods");

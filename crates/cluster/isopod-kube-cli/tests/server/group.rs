@@ -120,6 +120,15 @@ fn two_servers_and_a_witness_survive_the_loss_of_one() -> Result<()> {
 }
 
 #[test]
+fn a_server_that_fails_to_start_costs_no_quorum_and_blocks_no_other() -> Result<()> {
+    let a = first_server(&[])?;
+    let mistaken = ["--token=t", "--server", &a.url, "--kube-apiserver-arg=oidc-client-id=x"];
+    Machine::server("b")?.is_refused(&mistaken, "must be given together")?;
+    write(&a.admin()?, CONFIG_MAPS, &json!({"metadata": {"name": "after"}}))?;
+    join("b", &a.url)?.admin()?.get(&format!("{CONFIG_MAPS}/after")).map(drop)
+}
+
+#[test]
 fn a_server_with_a_cluster_of_its_own_does_not_pretend_to_join() -> Result<()> {
     let (a, mut b) = (first_server(&[])?, first_server(&[])?);
     let refused = b.restart(&["--token=t", "--server", &a.url]);

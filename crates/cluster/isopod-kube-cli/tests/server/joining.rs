@@ -131,6 +131,12 @@ fn a_node_keeps_its_name_and_reads_only_its_own_secrets() -> Result<()> {
 
     // Once it has joined, it needs neither flags nor the token, and belongs to this cluster alone.
     first.start(first.command(&[]), "renewed the node's certificates")?;
+    let data = first.path("").display().to_string();
+    let in_its_directory = |flags: &[&str], expected| {
+        Machine::server("a")?.is_refused(&[flags, &["--data-dir", &data]].concat(), expected)
+    };
+    in_its_directory(&[], "is the data directory of an agent")?;
+    in_its_directory(&["--server", url, "--token", "t"], "stop the agent first")?;
     first.stop();
     let other = Cluster::start(&["--token", "t"])?;
     first.is_refused(

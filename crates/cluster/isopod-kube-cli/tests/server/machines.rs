@@ -48,8 +48,9 @@ impl Machine {
 
     pub(crate) fn command(&self, flags: &[&str]) -> Command {
         let mut command = Command::new(isopod());
-        command.env_clear().args(&self.arguments).args(flags);
+        command.env_clear().args(&self.arguments);
         command.arg("--data-dir").arg(self.path("")).arg("--config").arg(self.path("config.yaml"));
+        command.args(flags);
         command
     }
 
