@@ -40,7 +40,7 @@ export function interfaceTests(): void {
     const problem = (name: string) => card("Needs attention").locator("li", { hasText: name });
     await see("Insufficient cpu", problem("deployment in default"));
     await see("SMTP_HOST is not set", problem("shop-mailer-1"));
-    assert.equal(await card("Needs attention").locator("li").count(), 2);
+    await eventually(() => card("Needs attention").locator("li").count(), 2);
   });
 
   scenario("the theme follows the system until it is chosen", "overview", async () => {
