@@ -9,7 +9,7 @@ use isopod_command::{Dialect, Operands, Parsed, Syntax};
 use isopod_engine_diagnosis::{Finding, Subject, explain};
 use serde_json::Value;
 
-use crate::{Action, FLAGS, block_on, engine, wants_json};
+use crate::{Action, FLAGS, block_on, engine, missing, wants_json};
 
 pub(crate) static COMMAND: Action = Action {
     names: &["explain"],
@@ -38,7 +38,9 @@ pub fn names_containers(words: &[OsString]) -> bool {
         {
             let list =
                 async { Ok(engine::connect(&flags)?.get::<Vec<Value>>(engine::CONTAINERS).await?) };
-            block_on(list).is_ok_and(|all| !subject.select(&all).is_empty())
+            block_on(list).is_ok_and(|all| {
+                !subject.select(&all).is_empty() || missing::find(&subject, &all).is_some()
+            })
         }
         _ => true,
     }
@@ -53,7 +55,13 @@ async fn run(flags: &Parsed) -> Result<()> {
     }
     let mut all = Vec::new();
     for (name, subject) in subjects {
-        let findings = explain(&client, &subject).await?;
+        let mut findings = explain(&client, &subject).await?;
+        if findings.is_none()
+            && let Some((project, service)) =
+                missing::find(&subject, &client.get::<Vec<Value>>(engine::CONTAINERS).await?)
+        {
+            findings = Some(missing::explain(&client, &project, service).await?);
+        }
         let findings =
             findings.with_context(|| format!("no container, service or project matches {name}"))?;
         if is_json {

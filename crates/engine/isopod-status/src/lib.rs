@@ -9,6 +9,7 @@
 
 mod engine;
 mod explain;
+mod missing;
 mod parts;
 mod processes;
 mod status;

@@ -1,0 +1,62 @@
+//! Compose services without a container. `up` creates one only when its dependencies are ready.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use isopod_client::Client;
+use isopod_compose::{Project, labels, ordered};
+use isopod_compose_executor::{ProjectLookup, find_project};
+use isopod_engine_diagnosis::{Finding, Subject};
+use serde_json::Value;
+
+/// Returns the project and the name of the service that a subject means, from the files that the
+/// labels of the containers name.
+pub(crate) fn find<'a>(subject: &'a Subject, all: &[Value]) -> Option<(Project, &'a str)> {
+    let (wanted, service) = match subject {
+        Subject::Compose(project, Some(service)) => (Some(project.as_str()), service),
+        Subject::Name(service) => (None, service),
+        _ => return None,
+    };
+    let projects = BTreeMap::from_iter(all.iter().filter_map(|container| {
+        let label = |key: &str| container["Labels"][key].as_str();
+        Some((label(labels::PROJECT)?, label(labels::CONFIG_FILES)?))
+    }));
+    let load = |(name, files): (&str, &str)| {
+        let files = Vec::from_iter(files.split(',').map(str::to_owned));
+        // Standard input and pipes cannot be read again.
+        files.iter().all(|file| std::path::Path::new(file).is_file()).then_some(())?;
+        let mut lookup =
+            ProjectLookup { files, name: Some(name.to_owned()), ..ProjectLookup::default() };
+        lookup.skip.env_files = true;
+        Some(find_project(&lookup).ok()?.project).filter(|it| it.services.contains_key(service))
+    };
+    let mut candidates =
+        projects.into_iter().filter(|(name, _)| wanted.is_none_or(|it| it == *name));
+    Some((candidates.find_map(load)?, service))
+}
+
+/// Explains such a service by the problems of those that it depends on.
+pub(crate) async fn explain(
+    client: &Client,
+    project: &Project,
+    service: &str,
+) -> Result<Vec<Finding>> {
+    let (mut findings, mut failed) = (Vec::new(), Vec::new());
+    for other in ordered(project, &[service.to_owned()], false) {
+        let subject = Subject::Compose(project.name.clone(), Some(other.name.clone()));
+        let own = isopod_engine_diagnosis::explain(client, &subject).await?.unwrap_or_default();
+        failed.extend((!own.is_empty()).then_some(other.name.as_str()));
+        let new = Vec::from_iter(own.into_iter().filter(|it| !findings.contains(it)));
+        findings.extend(new);
+    }
+    let (problem, advice) = match failed.join(" and ") {
+        names if names.is_empty() => ("it has no container".to_owned(), "Run `isopod up`."),
+        names => (
+            format!("it has no container, because it waits for {names}"),
+            "Fix that first, then run `isopod up` again.",
+        ),
+    };
+    let object = format!("compose/{}/{service}", project.name);
+    findings.insert(0, Finding { object, problem, advice: advice.to_owned(), log: Vec::new() });
+    Ok(findings)
+}
