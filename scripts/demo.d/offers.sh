@@ -66,7 +66,7 @@ show kubectl rollout status deployment/web --timeout 120s
 
 say "3. One framework takes all that is left"
 show isopod offers weight gold=2 silver=1
-job='sleep $((4 + TASK_INDEX % 5))'
+job='sleep $((10 + TASK_INDEX % 7))'
 background isopod offers run --name silver --role silver -n 10000 --cpus "$cpus" --mem 16 --quiet "$job"
 silver=$!
 is_full() { [ "$(share silver | cut -d. -f1)" -ge 70 ]; }
@@ -77,15 +77,19 @@ say "4. A second one arrives, with twice the weight"
 background isopod offers run --name gold --role gold -n 10000 --cpus "$cpus" --mem 16 --quiet "$job"
 gold=$!
 printf '\n  seconds    gold  silver\n'
-for second in $(seq 0 20); do
+began=$(date +%s)
+: >/run/shares
+# Gold should hold 8 of the 12 slots, and silver 4.
+has_converged() { tail -n 5 /run/shares | awk '{ gold += $2; silver += $3 } END { exit !(NR == 5 && gold > 1.8 * silver && gold < 2.3 * silver) }'; }
+until has_converged; do
+    second=$(($(date +%s) - began))
+    [ "$second" -lt 120 ] || fail "the shares did not converge"
     isopod offers roles | awk -v second="$second" '{ share[$1] = $3 + 0 }
         function bar(letter, percent,    text) { while (length(text) < percent / 2) text = text letter; return text }
-        END { printf "  %7d %6.1f%% %6.1f%%  %s%s\n", second, share["gold"], share["silver"], bar("G", share["gold"]), bar("s", share["silver"]) }'
+        END { printf "  %7d %6.1f%% %6.1f%%  %s%s\n", second, share["gold"], share["silver"], bar("G", share["gold"]), bar("s", share["silver"]) }' |
+        tee -a /run/shares
     sleep 1
-done | tee /run/shares
-ratio=$(tail -n 8 /run/shares | awk '{ gold += $2; silver += $3 } END { printf "%.2f", gold / silver }')
-note "over the last 8 samples, gold had $ratio times the share of silver"
-awk -v ratio="$ratio" 'BEGIN { exit !(ratio > 1.6 && ratio < 2.5) }' || fail "the shares did not converge"
+done
 show isopod offers frameworks
 show kubectl get pods
 

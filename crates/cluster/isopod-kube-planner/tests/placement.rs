@@ -1,6 +1,6 @@
 //! The planner's decisions in a cluster of three nodes in two zones.
 
-use isopod_kube_planner::{Action, Planner, VolumeWrite};
+use isopod_kube_planner::{Action, Planner, RESERVED_ANNOTATION, VolumeWrite, WEIGHT_ANNOTATION};
 use isopod_kube_schema::Key;
 use serde_json::{Value, json};
 
@@ -139,4 +139,48 @@ fn a_pod_is_bound_after_its_volume_is_provisioned() {
     assert!(outcomes(&mut planner, 0).is_empty());
     planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": "v"}}));
     assert_eq!(outcomes(&mut planner, 0), ["a"]);
+}
+
+#[test]
+fn reserved_room_is_kept_for_the_pods_that_draw_on_it() {
+    let mut planner = Planner::new("default-scheduler");
+    let reserved = |amount: &str| json!({RESERVED_ANNOTATION: json!({"cpu": amount}).to_string()});
+    planner
+        .observe(json!({"kind": "Node", "metadata": {"name": "a", "annotations": reserved("3")},
+        "status": {"allocatable": {"cpu": "5", "pods": "9"}}}));
+    for (name, requested, drawn, fits) in [
+        ("plain", "1", "0", true),
+        ("large", "2", "0", false),
+        ("owner", "2", "2", true),
+        ("last", "1", "0", true),
+        ("extra", "1", "0", false),
+        ("forger", "2", "9", false),
+    ] {
+        let mut object = pod(name, &json!({"containers": cpu(requested)}));
+        object["metadata"]["annotations"] = reserved(drawn);
+        planner.observe(object);
+        assert_eq!(outcomes(&mut planner, 0) == ["a"], fits, "{name}");
+    }
+}
+
+#[test]
+fn namespace_weights_divide_the_room_between_pending_pods() {
+    for (annotations, expected) in [(json!({}), [8, 0]), (json!({WEIGHT_ANNOTATION: "3"}), [2, 6])]
+    {
+        let mut planner = cluster();
+        planner.observe(
+            json!({"kind": "Namespace", "metadata": {"name": "late", "annotations": annotations}}),
+        );
+        for index in 0..20 {
+            let mut object = pod(&index.to_string(), &json!({"containers": cpu("500m")}));
+            object["metadata"]["namespace"] = if index < 10 { "early" } else { "late" }.into();
+            planner.observe(object);
+        }
+        let mut bound = [0, 0];
+        for decision in std::iter::from_fn(|| planner.poll(0)) {
+            bound[usize::from(decision.pod.namespace == "late")] +=
+                i32::from(matches!(decision.action, Action::Bind { .. }));
+        }
+        assert_eq!(bound, expected);
+    }
 }

@@ -1,0 +1,504 @@
+//! Single calls, and the rules that depend on time. Every message passes through the wire formats.
+
+use isopod_kube_schema::{Key, Object};
+use isopod_offers_master::{Effect, LOCAL_USER, Master, Peer, RecordError, Refusal, Reply, User};
+use isopod_offers_wire::Message;
+use serde_json::{Value, json};
+
+use crate::api::{Api, set_state, through_wire};
+
+/// A master with two nodes and one framework. Requests succeed at once.
+struct Fixture {
+    api: Api,
+    master: Master,
+    now: i64,
+    cursor: usize,
+    stream: String,
+    events: Vec<Value>,
+    /// The streams that are not those of schedulers.
+    other_streams: Vec<(String, Message)>,
+}
+
+fn merged(mut base: Value, more: &Value) -> Value {
+    base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    base
+}
+
+fn scalar(name: &str, value: f64) -> Value {
+    json!({"name": name, "type": "SCALAR", "scalar": {"value": value}})
+}
+
+fn task(more: &Value) -> Value {
+    let resources = [scalar("cpus", 1.0), scalar("mem", 64.0)];
+    merged(
+        json!({"name": "t", "task_id": {"value": "t"}, "agent_id": {"value": "n0"}, "resources": resources, "command": {"value": "true"}}),
+        more,
+    )
+}
+
+impl Fixture {
+    fn new(info: &Value) -> Self {
+        let api = Api::new(2);
+        let mut fixture = Self {
+            master: api.start_master(0),
+            api,
+            now: 0,
+            cursor: 0,
+            stream: String::new(),
+            events: Vec::new(),
+            other_streams: Vec::new(),
+        };
+        fixture.subscribe("f", info, &json!({}));
+        fixture
+    }
+
+    fn subscribe(&mut self, id: &str, info: &Value, more: &Value) {
+        let info = merged(json!({"id": {"value": id}, "user": "root", "name": id}), info);
+        let call = json!({"type": "SUBSCRIBE", "subscribe": merged(json!({"framework_info": info}), more)});
+        let user = User { name: LOCAL_USER.into(), groups: Vec::new() };
+        let Ok(Reply::Stream(stream)) =
+            self.master.scheduler_call(&user, None, &through_wire(Message::SchedulerCall, &call))
+        else {
+            panic!()
+        };
+        if id == "f" {
+            self.stream = stream;
+        }
+        self.pass(10);
+    }
+
+    fn call(&mut self, kind: &str, body: Value) {
+        let call = through_wire(
+            Message::SchedulerCall,
+            &json!({"type": kind, "framework_id": {"value": "f"}, kind.to_lowercase(): body}),
+        );
+        self.master
+            .scheduler_call(
+                &User { name: LOCAL_USER.into(), groups: Vec::new() },
+                Some(&self.stream),
+                &call,
+            )
+            .unwrap();
+        self.pass(10);
+    }
+
+    fn operate(&mut self, kind: &str, body: Value) -> Result<Value, Refusal> {
+        let reply = self.master.operator_call(&through_wire(
+            Message::OperatorCall,
+            &json!({"type": kind, kind.to_lowercase(): body}),
+        ))?;
+        let response = match reply {
+            Reply::Response(response) if !response.is_null() => {
+                through_wire(Message::OperatorResponse, &response)
+            }
+            Reply::Stream(stream) => {
+                self.other_streams.push((stream, Message::OperatorEvent));
+                Value::Null
+            }
+            _ => Value::Null,
+        };
+        self.pass(10);
+        Ok(response[kind.to_lowercase()].clone())
+    }
+
+    /// Lets time pass, and runs until nothing changes.
+    fn pass(&mut self, duration_ms: i64) {
+        self.now += duration_ms;
+        self.master.advance(self.now);
+        loop {
+            self.api.log[self.cursor..]
+                .iter()
+                .for_each(|(key, pod)| self.master.observe("Pod", key.clone(), pod.clone()));
+            self.cursor = self.api.log.len();
+            let batch = self.master.poll();
+            self.api.records.extend(batch.puts);
+            self.api.records.retain(|name, _| !batch.deletes.contains(name));
+            for effect in batch.effects {
+                match effect {
+                    Effect::Send(stream, event) => {
+                        let other = self.other_streams.iter().find(|(own, _)| *own == stream);
+                        self.events.push(through_wire(
+                            other.map_or(Message::SchedulerEvent, |(_, message)| *message),
+                            &event,
+                        ));
+                    }
+                    Effect::Request(request) => self
+                        .api
+                        .carry_out(request)
+                        .into_iter()
+                        .for_each(|(key, it)| self.master.created(&key, it)),
+                    Effect::SendJson(_, event) => {
+                        assert!(!event.contains("null"), "{event}");
+                        self.events.push(through_wire(
+                            Message::SchedulerEvent,
+                            &serde_json::from_str(&event).unwrap(),
+                        ));
+                    }
+                    Effect::Close(_) => {}
+                }
+            }
+            if self.cursor == self.api.log.len() {
+                return;
+            }
+        }
+    }
+
+    /// Removes the events of one type, and returns their bodies.
+    fn take(&mut self, kind: &str) -> Vec<Value> {
+        self.events
+            .extract_if(.., |event| event["type"] == kind)
+            .map(|event| event[kind.to_lowercase()].clone())
+            .collect()
+    }
+
+    fn offers(&mut self) -> Vec<Value> {
+        self.take("OFFERS").iter().flat_map(|body| body["offers"].items().to_vec()).collect()
+    }
+
+    fn states(&mut self) -> Vec<String> {
+        self.take("UPDATE")
+            .iter()
+            .map(|update| update["status"]["state"].text().to_owned())
+            .collect()
+    }
+
+    fn launch(&mut self, task: &Value) {
+        let offer = self.offers().swap_remove(0);
+        self.call("ACCEPT", json!({"offer_ids": [offer["id"]], "operations": [{"type": "LAUNCH", "launch": {"task_infos": [task]}}]}));
+    }
+
+    /// Binds and starts the only pod.
+    fn start_pod(&mut self) {
+        let key = self.api.pods.keys().next().unwrap().clone();
+        self.api.edit(&key, |pod| {
+            pod["spec"]["nodeName"] = "n0".into();
+            set_state(pod, None);
+        });
+        self.pass(10);
+    }
+
+    /// Acknowledges updates until there are no more, and returns their states.
+    fn acknowledge_all(&mut self) -> Vec<String> {
+        let mut states = Vec::new();
+        while let Some(update) = self.take("UPDATE").pop() {
+            states.push(update["status"]["state"].text().to_owned());
+            if !update["status"]["uuid"].is_null() {
+                self.call("ACKNOWLEDGE", update["status"].clone());
+            }
+        }
+        states
+    }
+}
+
+#[test]
+fn a_declined_offer_returns_after_its_filter_or_a_revive() {
+    let mut fixture = Fixture::new(&json!({}));
+    let offers = fixture.offers();
+    fixture.call("DECLINE", json!({"offer_ids": [offers[0]["id"]]}));
+    fixture.call(
+        "DECLINE",
+        json!({"offer_ids": [offers[1]["id"]], "filters": {"refuse_seconds": 1e300}}),
+    );
+    fixture.pass(4900);
+    assert_eq!(fixture.offers().len(), 0);
+    fixture.pass(400);
+    let again = fixture.offers();
+    assert_eq!(again.iter().map(|offer| offer["hostname"].text()).collect::<Vec<_>>(), ["n0"]);
+    fixture.call("SUPPRESS", Value::Null);
+    fixture.call("DECLINE", json!({"offer_ids": [again[0]["id"]]}));
+    fixture.pass(60_000);
+    assert_eq!(fixture.offers().len(), 0);
+    fixture.call("REVIVE", Value::Null);
+    assert_eq!(fixture.offers().len(), 2);
+}
+
+#[test]
+fn only_a_framework_with_several_roles_sees_allocations() {
+    let several = json!({"roles": ["a"], "capabilities": [{"type": "MULTI_ROLE"}]});
+    for (info, expected) in [(json!({"role": "a"}), Value::Null), (several, json!({"role": "a"}))] {
+        let offer = Fixture::new(&info).offers().remove(0);
+        assert_eq!(
+            [&offer["allocation_info"], &offer["resources"][0]["allocation_info"]],
+            [&expected; 2]
+        );
+    }
+}
+
+#[test]
+fn an_unanswered_offer_goes_to_another_framework_after_a_minute() {
+    let mut fixture = Fixture::new(&json!({}));
+    fixture.pass(100_000);
+    assert_eq!((fixture.offers().len(), fixture.take("RESCIND").len()), (2, 0));
+    let constraint = json!({"selector": {"attribute_name": "rack"}, "predicate": {"text_not_matches": {"regex": "r[0x]"}}});
+    fixture.subscribe("g", &json!({}), &json!({"offer_constraints": {"role_constraints": {"*": {"groups": [{"attribute_constraints": [constraint]}]}}}}));
+    fixture.pass(1000);
+    let offers = fixture.offers();
+    assert_eq!((fixture.take("RESCIND").len(), offers.len()), (2, 1));
+    assert_eq!(
+        (offers[0]["framework_id"]["value"].text(), offers[0]["hostname"].text()),
+        ("g", "n1")
+    );
+}
+
+#[test]
+fn an_invalid_task_is_refused_by_its_field() {
+    let container = |more| json!({"container": merged(json!({"type": "MESOS"}), &more)});
+    let docker =
+        |more| container(json!({"type": "DOCKER", "docker": merged(json!({"image": "i"}), &more)}));
+    let command = |more| json!({"command": merged(json!({"value": "true"}), &more)});
+    let volume = |more| {
+        container(json!({"volumes": [merged(json!({"container_path": "v", "mode": "RW"}), &more)]}))
+    };
+    for (more, expected) in [
+        (json!({"task_id": {"value": "a/b"}}), "task_id:"),
+        (json!({"agent_id": {"value": "n1"}}), "agent_id:"),
+        (json!({"resources": []}), "resources:"),
+        (
+            json!({"resources": [scalar("cpus", 8.001)]}),
+            "resources: the task needs cpus:8.001, and the offer has cpus:8; mem:8192",
+        ),
+        (json!({"resources": [scalar("cpus", -1.0)]}), "resources[0].scalar.value:"),
+        (json!({"resources": [scalar("tapes", 1.0)]}), "resources[0].name:"),
+        (
+            json!({"resources": [merged(scalar("cpus", 1.0), &json!({"role": "db"}))]}),
+            "resources: the task needs cpus(db):1",
+        ),
+        (json!({"command": null}), "command.value:"),
+        (json!({"executor": {"executor_id": {"value": "e"}}}), "command:"),
+        (json!({"check": {"type": "TCP"}}), "check:"),
+        (json!({"health_check": {"type": "TCP"}}), "health_check:"),
+        (json!({"limits": {"mem": {"value": 1}}}), "limits.mem:"),
+        (json!({"data": "AAAA".repeat(200_000)}), "task:"),
+        (command(json!({"uris": [{"value": "hdfs://x/y"}]})), "command.uris[0].value:"),
+        (
+            command(json!({"uris": [{"value": "/x", "output_file": "../y"}]})),
+            "command.uris[0].output_file:",
+        ),
+        (
+            command(
+                json!({"environment": {"variables": [{"name": "A", "type": "SECRET", "secret": {"reference": {"name": "s"}}}]}}),
+            ),
+            "command.environment:",
+        ),
+        (docker(json!({"privileged": true})), "container.docker.privileged:"),
+        (
+            docker(json!({"parameters": [{"key": "pid", "value": "host"}]})),
+            "container.docker.parameters:",
+        ),
+        (
+            docker(json!({"port_mappings": [{"host_port": 22, "container_port": 22}]})),
+            "container: the host_port 22",
+        ),
+        (
+            container(
+                json!({"linux_info": {"effective_capabilities": {"capabilities": ["SYS_ADMIN"]}}}),
+            ),
+            "container.linux_info.effective",
+        ),
+        (volume(json!({"host_path": "/"})), "container.volumes[0].host_path:"),
+        (volume(json!({"host_path": "../.."})), "container.volumes[0].source:"),
+    ] {
+        let mut fixture = Fixture::new(&json!({}));
+        fixture.launch(&task(&more));
+        let status = fixture.take("UPDATE").pop().expect(expected)["status"].take();
+        assert!(
+            status["state"] == "TASK_ERROR" && status["message"].text().starts_with(expected),
+            "{status}"
+        );
+        assert!(fixture.api.pods.is_empty());
+    }
+}
+
+#[test]
+fn an_update_repeats_until_it_is_acknowledged_and_holds_back_the_next() {
+    let mut fixture = Fixture::new(&json!({}));
+    fixture.launch(&task(&json!({})));
+    fixture.start_pod();
+    fixture.call(
+        "ACKNOWLEDGE",
+        json!({"agent_id": {"value": "n0"}, "task_id": {"value": "t"}, "uuid": "AAAA"}),
+    );
+    assert_eq!(fixture.states(), ["TASK_STARTING"]);
+    fixture.pass(11_000);
+    assert_eq!(fixture.acknowledge_all(), ["TASK_STARTING", "TASK_RUNNING"]);
+    fixture.pass(700_000);
+    assert!(fixture.states().is_empty());
+}
+
+#[test]
+fn a_silent_node_loses_its_tasks_unless_the_framework_knows_partitions() {
+    for (capabilities, silent, back) in [
+        (json!([]), "TASK_LOST", &[][..]),
+        (json!([{"type": "PARTITION_AWARE"}]), "TASK_UNREACHABLE", &["TASK_RUNNING"]),
+    ] {
+        let mut fixture = Fixture::new(&json!({"capabilities": capabilities}));
+        fixture.launch(&task(&json!({})));
+        fixture.start_pod();
+        fixture.acknowledge_all();
+        let mut node = fixture.api.nodes[0].clone();
+        node["status"]["conditions"][0]["status"] = "Unknown".into();
+        fixture.master.observe("Node", Key::new("", "n0"), node);
+        fixture.pass(59_000);
+        assert!(fixture.states().is_empty());
+        fixture.pass(2000);
+        assert_eq!(fixture.acknowledge_all(), [silent]);
+        assert_eq!(fixture.api.pods.values().all(Object::is_terminating), back.is_empty());
+        fixture.master.observe("Node", Key::new("", "n0"), fixture.api.nodes[0].clone());
+        fixture.pass(2000);
+        assert_eq!(fixture.acknowledge_all(), back);
+    }
+}
+
+#[test]
+fn an_executor_is_known_by_its_address_and_gets_a_task_once() {
+    let mut fixture = Fixture::new(&json!({}));
+    let info = task(
+        &json!({"command": null, "executor": {"executor_id": {"value": "e"}, "command": {"value": "run"}}}),
+    );
+    fixture.launch(&info);
+    fixture.start_pod();
+    let call = |fixture: &mut Fixture, node: &str, address: &str, kind: &str, body: Value| {
+        let call = json!({"type": kind, "framework_id": {"value": "f"}, "executor_id": {"value": "e"}, kind.to_lowercase(): body});
+        let peer = Peer { node: node.into(), address: address.parse().unwrap() };
+        let reply =
+            fixture.master.executor_call(&peer, &through_wire(Message::ExecutorCall, &call));
+        if let Ok(Reply::Stream(stream)) = &reply {
+            fixture.other_streams.push((stream.clone(), Message::ExecutorEvent));
+        }
+        fixture.pass(10);
+        reply.map(|_| fixture.take("LAUNCH").len())
+    };
+    for (node, address) in [("n1", "10.42.0.2"), ("n0", "10.42.0.3")] {
+        assert!(matches!(
+            call(&mut fixture, node, address, "SUBSCRIBE", json!({})),
+            Err(Refusal::Forbidden(_))
+        ));
+    }
+    assert_eq!(call(&mut fixture, "n0", "10.42.0.2", "SUBSCRIBE", json!({})), Ok(1));
+    fixture.master = fixture.api.start_master(fixture.now);
+    assert_eq!(
+        call(&mut fixture, "n0", "10.42.0.2", "SUBSCRIBE", json!({"unacknowledged_tasks": [info]})),
+        Ok(0)
+    );
+    let update = json!({"status": {"task_id": {"value": "t"}, "state": "TASK_RUNNING", "uuid": "AAAAAAAAAAAAAAAAAAAAAA=="}});
+    for _ in 0..2 {
+        assert_eq!(call(&mut fixture, "n0", "10.42.0.2", "UPDATE", update.clone()), Ok(0));
+    }
+    assert_eq!(call(&mut fixture, "n0", "10.42.0.2", "SUBSCRIBE", json!({})), Ok(0));
+    fixture.subscribe("f", &json!({}), &json!({}));
+    assert_eq!(
+        (fixture.take("ACKNOWLEDGED").len(), fixture.acknowledge_all()),
+        (2, vec!["TASK_RUNNING".to_owned()])
+    );
+}
+
+#[test]
+fn maintenance_asks_first_and_then_takes_the_machine() {
+    let mut fixture = Fixture::new(&json!({}));
+    fixture.launch(&task(&json!({})));
+    fixture.start_pod();
+    let machines = json!({"machines": [{"hostname": "N0"}]});
+    assert!(matches!(
+        fixture.operate("START_MAINTENANCE", machines.clone()),
+        Err(Refusal::Invalid(_))
+    ));
+    let window = json!({"machine_ids": machines["machines"], "unavailability": {"start": {"nanoseconds": 7}}});
+    fixture
+        .operate("UPDATE_MAINTENANCE_SCHEDULE", json!({"schedule": {"windows": [window]}}))
+        .unwrap();
+    assert_eq!(fixture.offers()[0]["unavailability"], window["unavailability"]);
+    let inverse = fixture.take("INVERSE_OFFERS").remove(0)["inverse_offers"][0].take();
+    fixture.call("DECLINE_INVERSE_OFFERS", json!({"inverse_offer_ids": [inverse["id"]]}));
+    let status = fixture.operate("GET_MAINTENANCE_STATUS", Value::Null).unwrap();
+    assert_eq!(status["status"]["draining_machines"][0]["statuses"][0]["status"], "DECLINE");
+    fixture.operate("START_MAINTENANCE", machines.clone()).unwrap();
+    assert!(fixture.api.pods.values().all(Object::is_terminating) && fixture.offers().is_empty());
+    fixture.operate("STOP_MAINTENANCE", machines).unwrap();
+    assert!(fixture.offers()[0]["unavailability"].is_null());
+}
+
+#[test]
+fn the_operators_settings_survive_a_restart_and_every_answer_is_a_valid_message() {
+    let mut fixture = Fixture::new(&json!({"role": "db"}));
+    fixture.operate("SUBSCRIBE", Value::Null).unwrap();
+    fixture.launch(&task(&json!({})));
+    fixture.start_pod();
+    let on_agent =
+        |field: &str, resource: &Value| json!({"agent_id": {"value": "n0"}, field: resource});
+    let disk = |size| {
+        merged(scalar("disk", size), &json!({"role": "db", "reservation": {"principal": "p"}}))
+    };
+    let volume = |size| {
+        merged(
+            disk(size),
+            &json!({"disk": {"persistence": {"id": "v"}, "volume": {"container_path": "v", "mode": "RW"}}}),
+        )
+    };
+    let quota =
+        |cpus| json!({"quota_configs": [{"role": "db", "guarantees": {"cpus": {"value": cpus}}}]});
+    for (kind, body, succeeds) in [
+        ("RESERVE_RESOURCES", on_agent("resources", &disk(1e9)), false),
+        ("RESERVE_RESOURCES", on_agent("resources", &disk(30.0)), true),
+        ("CREATE_VOLUMES", on_agent("volumes", &volume(10.0)), true),
+        ("CREATE_VOLUMES", on_agent("volumes", &volume(10.0)), false),
+        ("UNRESERVE_RESOURCES", on_agent("resources", &disk(30.0)), false),
+        (
+            "GROW_VOLUME",
+            merged(on_agent("volume", &volume(10.0)), &json!({"addition": disk(5.0)})),
+            true,
+        ),
+        (
+            "SHRINK_VOLUME",
+            merged(on_agent("volume", &volume(15.0)), &json!({"subtract": {"value": 3}})),
+            true,
+        ),
+        ("DESTROY_VOLUMES", on_agent("volumes", &volume(11.0)), false),
+        ("UPDATE_QUOTA", quota(17), false),
+        ("UPDATE_QUOTA", quota(4), true),
+        ("UPDATE_WEIGHTS", json!({"weight_infos": [{"role": "db", "weight": 0}]}), false),
+        ("UPDATE_WEIGHTS", json!({"weight_infos": [{"role": "db", "weight": 2}]}), true),
+        ("DRAIN_AGENT", json!({"agent_id": {"value": "n1"}}), true),
+    ] {
+        assert_eq!(fixture.operate(kind, body.clone()).is_ok(), succeeds, "{kind} {body}");
+    }
+    let queries =
+        "HEALTH FLAGS VERSION METRICS LOGGING_LEVEL STATE OPERATIONS MASTER MAINTENANCE_SCHEDULE";
+    queries.split(' ').for_each(|name| {
+        assert!(fixture.operate(&format!("GET_{name}"), Value::Null).unwrap().is_object())
+    });
+    assert_eq!((fixture.take("TASK_ADDED").len(), fixture.take("TASK_UPDATED").len()), (1, 2));
+    let settings = |fixture: &mut Fixture| {
+        let agents = fixture.operate("GET_AGENTS", Value::Null).unwrap();
+        let answers = ["GET_QUOTA", "GET_WEIGHTS", "GET_ROLES", "GET_TASKS"]
+            .map(|kind| fixture.operate(kind, Value::Null));
+        (
+            answers,
+            agents["agents"][0]["total_resources"].clone(),
+            agents["agents"][1]["drain_info"].clone(),
+        )
+    };
+    let before = settings(&mut fixture);
+    assert_eq!(
+        (before.1.items().last().unwrap()["scalar"]["value"].as_f64(), before.2["state"].text()),
+        (Some(12.0), "DRAINED")
+    );
+    fixture.master = fixture.api.start_master(fixture.now);
+    assert_eq!(settings(&mut fixture), before);
+}
+
+#[test]
+fn version_one_is_read_and_a_newer_record_is_refused() {
+    let mut fixture = Fixture::new(&json!({}));
+    fixture
+        .master
+        .restore(br#"{"version":1,"id":"policy","state":{"weights":{"web":2.0}}}"#)
+        .unwrap();
+    assert_eq!(
+        fixture.operate("GET_WEIGHTS", Value::Null).unwrap()["weight_infos"][0]["role"],
+        "web"
+    );
+    assert!(matches!(
+        fixture.master.restore(br#"{"version":2,"id":"newer","state":1}"#),
+        Err(RecordError::Version(2))
+    ));
+}
