@@ -34,7 +34,7 @@ summarize() {
 }
 
 is_ready='.status.conditions[]? | select(.type == "Ready" and .status == "True")'
-node_is_ready() { api a "/api/v1/nodes/$1" | jq -e "$is_ready"; }
+node_is_ready() { api a "/api/v1/nodes/$1" | jq "$is_ready" | grep -q .; }
 
 # shellcheck disable=SC2086
 hosts create $SERVERS
@@ -47,7 +47,7 @@ for host in $SERVERS; do wait_for node_is_ready "$host"; done
 # Each agent is a new host, so the time includes the first start of its engine.
 for round in $(seq $ROUNDS); do
     hosts create "agent$round"
-    api a "/api/v1/nodes?watch=true&timeoutSeconds=14&fieldSelector=metadata.name=agent$round" --no-buffer |
+    api a "/api/v1/nodes?watch=true&timeoutSeconds=60&fieldSelector=metadata.name=agent$round" --no-buffer --max-time 65 |
         jq --unbuffered ".object | $is_ready | now * 1000 | floor" >"ready$round" &
     sleep 0.5
     began=$(now_ms)
