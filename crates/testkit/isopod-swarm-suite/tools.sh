@@ -7,7 +7,7 @@ case ${0##*/} in
         deadline=$(($(date +%s) + 50))
         until output=$(sh -c "$*" 2>&1); do
             [ "$(date +%s)" -lt "$deadline" ] || { echo "not within 50 s: $*: $output" >&2; exit 1; }
-            sleep 0.3
+            sleep 0.5
         done
         ;;
     # api METHOD PATH [BODY]: prints the answer's body and then its status.
@@ -41,9 +41,7 @@ case ${0##*/} in
         ;;
     # py CODE: runs Python with docker-py.
     py)
-        python=python3
-        python3 -c 'import docker' 2>/dev/null || python=/usr/bin/python3
-        exec "$python" -c "
+        exec "$HOSTS_DIR/bin/python" -c "
 import os, time, docker
 from docker.types import *
 N, IMG = os.environ['N'], os.environ['IMG']
@@ -61,7 +59,7 @@ $1"
         ;;
     start_engine)
         if [ "$ISOPOD_SWARM_ENGINE" = dockerd ]; then
-            set -- env DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 dockerd --iptables=false --storage-driver vfs
+            set -- env DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 dockerd --iptables=false
         else
             set -- isopod engine
         fi

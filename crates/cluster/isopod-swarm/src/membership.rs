@@ -98,7 +98,12 @@ pub(crate) async fn join(call: &Call) -> Result<Response> {
     let mut member = prepare(daemon, &request, Some(manager)).await?;
     member.is_manager = is_manager;
     member.invitation = Some(Invitation { manager: manager.to_string(), token });
-    enter(daemon, member, &request, async |_| Ok(())).await?;
+    // The cluster's own advice names commands that make no token for a swarm.
+    let explain = |error: Error| match error.message.contains("isopod cluster token create") {
+        true => Error::invalid("A valid join token is necessary to join this swarm"),
+        false => error,
+    };
+    enter(daemon, member, &request, async |_| Ok(())).await.map_err(explain)?;
     empty(200)
 }
 

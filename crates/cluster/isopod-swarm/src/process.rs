@@ -3,14 +3,16 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use isopod_base::Backoff;
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, pidfd_open, pidfd_send_signal, waitid,
+};
 use tokio::io::unix::AsyncFd;
 
 use crate::member::{Member, Paths};
@@ -115,14 +117,19 @@ pub(crate) async fn keep_running(paths: Paths, member: Member) {
 
 /// Stops the member's process with a signal, and then the children that it left behind.
 pub(crate) async fn stop_all(paths: &Paths, signal: Signal) {
+    // The children would otherwise pass to the engine, which reaps only its own.
+    rustix::process::set_child_subreaper(Some(rustix::process::getpid())).ok();
     if let Some(process) = Process::find(paths) {
         process.stop(signal).await;
     }
+    rustix::process::set_child_subreaper(None).ok();
     // A child that has just started may not have written its pid file yet.
     let flag = format!("--pid-file={}/", paths.cluster().display());
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         if let Some(child) = Process::with_argument(&entry.file_name().to_string_lossy(), &flag) {
             child.stop(signal).await;
+            let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
+            waitid(WaitId::PidFd(child.pidfd.as_fd()), options).ok();
         }
     }
 }

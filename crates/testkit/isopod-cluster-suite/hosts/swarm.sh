@@ -14,9 +14,9 @@ boot() {
     done
 }
 
-# settled STATE: waits until the updates of both services have a state.
+# settled SERVICE STATE: waits until an update has a state.
 settled() {
-    patiently "[ \$(d a service inspect -f '{{.UpdateStatus.State}}' shop_web shop_api | grep -cx $1) = 2 ]"
+    patiently "d a service inspect -f '{{.UpdateStatus.State}}' $1 | grep -x $2"
 }
 
 if [ "${1:-}" = load ]; then

@@ -5,7 +5,7 @@
 //! and `$IMG` a BusyBox image. A case that `needs` `alone` runs after the others, by itself.
 //!
 //! `not-on-dockerd.txt` lists the cases that dockerd does not run, with the reasons.
-//! `ISOPOD_SWARM_CASE=TEXT` selects the cases whose `TOPIC/NAME` contains the text.
+//! `ISOPOD_SWARM_CASE=TEXT,TEXT` selects the cases whose `TOPIC/NAME` contains one of the texts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,14 +19,14 @@ use isopod_testkit::{Limited, busybox_rootfs, isopod};
 const SUITE: &str = env!("CARGO_MANIFEST_DIR");
 /// Set for the test's second run, on the simulated host.
 const INSIDE: &str = "ISOPOD_SWARM_ENGINE";
-const PARALLEL_CASES: usize = 8;
+const PARALLEL_CASES: usize = 6;
 
-/// Runs the cases on `isopod` or `dockerd`. It needs root.
+/// Runs the cases whose names contain one of the texts, on `isopod` or `dockerd`. It needs root.
 ///
 /// `test` is the calling test's full name. It is run again on the simulated host.
-pub fn run(test: &str, engine: &str) -> Result<()> {
+pub fn run(test: &str, engine: &str, texts: &[&str]) -> Result<()> {
     if std::env::var_os(INSIDE).is_some() {
-        return run_inside(engine);
+        return run_inside(engine, texts);
     }
     let mut command = Command::new("sh");
     command.arg(format!("{SUITE}/../../../scripts/hosts.sh"));
@@ -39,7 +39,7 @@ pub fn run(test: &str, engine: &str) -> Result<()> {
     Ok(())
 }
 
-fn run_inside(engine: &str) -> Result<()> {
+fn run_inside(engine: &str, texts: &[&str]) -> Result<()> {
     let root = PathBuf::from(std::env::var_os("HOSTS_DIR").context("HOSTS_DIR is not set")?);
     busybox_rootfs(&root.join("rootfs"))?.ok().context("needs busybox-static")?;
     let output =
@@ -47,7 +47,7 @@ fn run_inside(engine: &str) -> Result<()> {
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
     let is_alone = |case: &Case| case.needs.iter().any(|need| need == "alone");
-    let (alone, shared): (Vec<_>, Vec<_>) = cases(engine)?.into_iter().partition(is_alone);
+    let (alone, shared): (Vec<_>, Vec<_>) = cases(engine, texts)?.into_iter().partition(is_alone);
     let (count, queue, failures) =
         (alone.len() + shared.len(), Mutex::new(shared), Mutex::new(Vec::new()));
     let run = |case: Case| {
@@ -74,7 +74,7 @@ fn run_inside(engine: &str) -> Result<()> {
     Ok(())
 }
 
-fn cases(engine: &str) -> Result<Vec<Case>> {
+fn cases(engine: &str, texts: &[&str]) -> Result<Vec<Case>> {
     let mut cases = Vec::new();
     for entry in fs::read_dir(format!("{SUITE}/cases"))? {
         let path = entry?.path();
@@ -91,7 +91,7 @@ fn cases(engine: &str) -> Result<Vec<Case>> {
             cases.remove(index);
         }
     }
-    let filter = std::env::var("ISOPOD_SWARM_CASE").unwrap_or_default();
+    let filter = std::env::var("ISOPOD_SWARM_CASE").unwrap_or_else(|_| texts.join(","));
     cases.retain(|case| filter.split(',').any(|text| case.name.contains(text)));
     ensure!(!cases.is_empty(), "no case matches {filter:?}");
     Ok(cases)
