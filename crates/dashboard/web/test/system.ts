@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { isopod } from "./harness";
-import { card, confirm, dialog, eventually, follow, page, press, row, scenario, see } from "./user";
+import { card, confirm, dialog, eventually, page, press, row, scenario, see } from "./user";
 
 export function systemTests(): void {
   scenario("the store lists members and keys", "store", async () => {
@@ -11,14 +11,12 @@ export function systemTests(): void {
     await isopod("kv", "put", "/other/key", "1");
     await row("/other/key").waitFor();
     await page.getByRole("searchbox").fill("/shop/");
-    await page.keyboard.press("Enter");
     await eventually(() => card("Keys").locator("tbody tr").count(), 3);
   });
 
-  scenario("a key's change and its deletion are undone", "store", async () => {
+  scenario("a key's change and its deletion are undone", "store/%2Fshop%2Flimits", async () => {
     const value = () => isopod("kv", "get", "/shop/limits", "--print-value-only");
     const versions = async () => (await page.locator(".value").allTextContents()).join(" ");
-    await follow("/shop/limits");
     await eventually(versions, '{"orders": 250} {"orders": 100}');
     await confirm(/^Undo revision/);
     assert.equal(await value(), '{"orders": 100}');

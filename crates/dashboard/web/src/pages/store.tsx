@@ -1,6 +1,6 @@
 // The members and keys of the store, and the members of the cluster's own store.
 
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { type ClusterStatus, clusterStatus } from "../api/cluster";
 import { useLive } from "../api/live";
 import {
@@ -28,6 +28,7 @@ export const NO_STORE: Advice = {
   command: "isopod store",
 };
 
+const TYPING_PAUSE_MS = 300;
 const HEALTHY: Health = { tone: "good", label: "Healthy" };
 const UNREACHABLE: Health = { tone: "bad", label: "Unreachable" };
 
@@ -137,17 +138,22 @@ export function StorePage() {
 }
 
 function Keys() {
+  const [typed, setTyped] = useState("");
   const [prefix, setPrefix] = useState("");
   const live = useLive(keys(prefix));
-  // The prefix applies on Enter, because each one is a request to the store.
+  // Each prefix is a request to the store, so it applies after a pause in the typing.
+  useEffect(() => {
+    const timer = setTimeout(() => setPrefix(typed), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [typed]);
   const field = (
     <label class="search">
       <Icon name="search" />
       <input
         type="search"
         aria-label="Key prefix"
-        placeholder="Prefix, then Enter"
-        onChange={(event) => setPrefix(event.currentTarget.value)}
+        placeholder="Key prefix"
+        onInput={(event) => setTyped(event.currentTarget.value)}
       />
     </label>
   );
