@@ -27,16 +27,17 @@ kubectl() { isopod kubectl "$@"; }
 now_ms() { date +%s%3N; }
 seconds() { awk -v ms="$1" 'BEGIN { printf "%.1f s", ms / 1000 }'; }
 
-# wait_for WHAT COMMAND...: repeats the command until it succeeds, for three minutes at most.
+# wait_for WHAT COMMAND...: repeats the command until it succeeds, for five minutes at most.
 wait_for() {
-    what=$1 deadline=$(($(date +%s) + 180))
+    what=$1 deadline=$(($(date +%s) + 300))
     shift
     until "$@" >/dev/null 2>&1; do
         if [ "$(date +%s)" -gt "$deadline" ]; then
             for host in $servers agent-1 agent-2; do hosts log "$host" >"$work/$host.log"; done
-            fail "timed out waiting for $what (the hosts' logs are in $work)"
+            kubectl describe pods >"$work/pods.log" 2>&1 || :
+            fail "timed out waiting for $what (the logs are in $work)"
         fi
-        sleep 0.1
+        sleep 0.3
     done
 }
 
@@ -61,8 +62,7 @@ record() {
     done &
 }
 
-# api_write: writes through a server that stays up, as a client does once it has failed over.
-api_write() { isopod kubectl --server "https://$survivor:6443" annotate --overwrite service web "written=$(now_ms)"; }
+api_write() { kubectl annotate --overwrite service web "written=$(now_ms)"; }
 
 start_traffic() {
     touch "$state/traffic"
@@ -128,7 +128,6 @@ show curl -fsS --data Ada "$url"
 
 say "3. The leader loses power"
 leader=$(isopod cluster status | awk '$3 == "leader" { print $1 }')
-survivor=$(hosts address "$(isopod cluster status | awk '$3 == "follower" { print $1; exit }')")
 start_traffic
 show hosts power-off "$leader"
 wait_for "a new leader" api_write

@@ -12,9 +12,8 @@ const HOSTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scripts/hosts
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/long");
 
 fn run(script: &str) -> Result {
-    if !is_root() || ["busybox", "curl", "flock", "kubectl"].iter().any(|name| peer(name).is_none())
-    {
-        skip("cluster operations", "needs root, busybox, curl, flock and kubectl");
+    if !is_root() || peer("kubectl").is_none() {
+        skip("cluster suite", "needs root and kubectl");
         return Ok(());
     }
     let mut command = Command::new("sh");
