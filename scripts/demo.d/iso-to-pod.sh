@@ -27,6 +27,15 @@ fetch() {
         --retry-all-errors "$(url "$1")" || fail "the application does not answer on $1"
 }
 
+# patiently COMMAND...: shows a command, and repeats it while the servers elect a leader.
+patiently() {
+    for _ in 1 2 3 4 5 6 7 8 9 10; do
+        show "$@" && return
+        sleep 3
+    done
+    fail "$* keeps failing"
+}
+
 say "1. Build the host OS, with isopod and the application's image"
 began=$(clock_ms)
 show isopod host build --version 1.0 --kernel "$kernel_package" --image isopod/toolbox \
@@ -41,12 +50,12 @@ say "3. Deploy the application"
 show isopod up app
 fetch node1
 served=$(clock_ms)
-show isopod cluster status
+patiently isopod cluster status
 
 say "4. Cut the power of the machine that founded the cluster"
 show isopod devbox fault power-off node1
 fetch node2
-show isopod kubectl --context node2 get pods -o wide
+patiently isopod kubectl --context node2 get pods -o wide
 
 say "5. The time, beside three boots of the same kernel to an empty init"
 isopod devbox suspend >/dev/null

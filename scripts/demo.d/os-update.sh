@@ -6,6 +6,7 @@ need docker-registry
 
 say "6. Power the first machine on again"
 show isopod devbox up node1 --provision
+patiently isopod cluster status
 
 say "7. Build version 1.1, sign it, and publish it in a registry on this machine"
 port=5080

@@ -69,10 +69,10 @@ pub(super) fn run(guest: &Guest<'_>, options: &Settings) -> Result<()> {
     wait_for(guest, &format!("the node {name} is not Ready"), &|| {
         Ok(is_ready(&path, &name)?.then(Vec::new))
     })?;
-    machine.say(&format!(
-        "The node is Ready. To use the cluster: export KUBECONFIG={}",
-        path.display()
-    ));
+    machine.say("The node is Ready.");
+    if is_server(options) {
+        machine.say(&format!("To use the cluster: export KUBECONFIG={}", path.display()));
+    }
     Ok(())
 }
 
