@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use serde_json::json;
+use isopod_kube_storage::Event;
+use serde_json::{Value, json};
 
 use crate::access::{items, string};
 use crate::call::Call;
@@ -22,11 +23,35 @@ impl Server {
             if let Err(error) = self.mirror_cluster_ips().await {
                 tracing::warn!(%error, "cannot update the IPAddress objects");
             }
-            tokio::select! {
-                () = self.stopped() => return,
-                _ = changes.next() => {}
+            loop {
+                let events = tokio::select! {
+                    () = self.stopped() => return,
+                    events = changes.next() => events.unwrap_or_default(),
+                };
+                if events.is_empty() || !self.mirror_additions(&events).await {
+                    break;
+                }
             }
         }
+    }
+
+    /// Handles the changes that free no address. Returns false if all Services must be compared.
+    async fn mirror_additions(&self, events: &[Event]) -> bool {
+        for Event { object, previous, deleted } in events {
+            let ips = &object.value()["spec"]["clusterIPs"];
+            match previous {
+                _ if *deleted => return false,
+                Some(old) if old.value()["spec"]["clusterIPs"] == *ips => continue,
+                Some(_) => return false,
+                None => {}
+            }
+            for ip in items(ips).iter().map(string).filter(|ip| *ip != "None") {
+                if self.ensure(ip_address(ip, object.namespace(), object.name())).await.is_err() {
+                    return false;
+                }
+            }
+        }
+        true
     }
 
     async fn mirror_cluster_ips(&self) -> Result<()> {
@@ -56,11 +81,15 @@ impl Server {
             }
         }
         for (ip, (namespace, name)) in owners {
-            let labels = json!({MANAGER_LABEL: MANAGER, "ipaddress.kubernetes.io/ip-family": if ip.contains(':') { "IPv6" } else { "IPv4" }});
-            self.ensure(json!({"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": {"name": ip, "labels": labels},
-                "spec": {"parentRef": {"group": "", "resource": "services", "namespace": namespace, "name": name}}}))
-                .await?;
+            self.ensure(ip_address(ip, namespace, name)).await?;
         }
         Ok(())
     }
+}
+
+fn ip_address(ip: &str, namespace: &str, service: &str) -> Value {
+    let family = if ip.contains(':') { "IPv6" } else { "IPv4" };
+    let labels = json!({MANAGER_LABEL: MANAGER, "ipaddress.kubernetes.io/ip-family": family});
+    json!({"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": {"name": ip, "labels": labels},
+        "spec": {"parentRef": {"group": "", "resource": "services", "namespace": namespace, "name": service}}})
 }

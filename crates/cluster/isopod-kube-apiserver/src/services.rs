@@ -45,6 +45,19 @@ pub(crate) fn allocate(
     allocator.node_ports(spec, old)
 }
 
+/// Does the same for an update that needs no new address or port, without reading other Services.
+/// Returns false, and leaves the Service as it is, for any other update.
+pub(crate) fn keep_allocation(config: &Config, service: &mut Value, old: &Value) -> bool {
+    let mut filled = service.clone();
+    let is_kept = allocate(config, &[], &mut filled, Some(old)).is_ok()
+        && filled["spec"]["clusterIPs"] == old["spec"]["clusterIPs"]
+        && node_ports(&filled["spec"]).eq(node_ports(&old["spec"]));
+    if is_kept {
+        *service = filled;
+    }
+    is_kept
+}
+
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }

@@ -122,7 +122,11 @@ impl Server {
     ) -> Result<Option<Arc<Object>>> {
         let (served, old_value) = (&call.served, old.map(|(_, value)| value));
         let (mut allocation, mut allocated_at) = (None, None);
-        if served.is("Service") && call.subresource.is_empty() {
+        if served.is("Service")
+            && call.subresource.is_empty()
+            && !old_value
+                .is_some_and(|old| services::keep_allocation(&self.config, &mut object, old))
+        {
             allocation = Some(self.allocation.lock().await);
             self.storage.sync().await?;
             allocated_at = Some(self.storage.revision());
