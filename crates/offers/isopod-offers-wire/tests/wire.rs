@@ -1,4 +1,5 @@
 //! Both encodings, and the framing of streams.
+#![allow(clippy::unwrap_used, reason = "a fixture that fails is a failed test")]
 
 use isopod_offers_wire::Encoding::{Json, Protobuf};
 use isopod_offers_wire::Message::SchedulerCall;

@@ -315,6 +315,7 @@ impl World {
     }
 }
 
+#[allow(clippy::print_stdout, reason = "a failure shows its seed")]
 fn check(seed: u64) {
     println!("seed {seed}");
     let mut world = World::new(seed);
