@@ -206,8 +206,9 @@ impl Master {
             let usage = &self.cluster.pods[key].usage;
             // A task's pod may be larger than its tasks, until it has ended or been resized.
             let workload = self.workload_of(key).filter(|_| agent.workloads.contains(&key.name));
-            foreign.scalars +=
-                usage.scalars - workload.map(|it| it.held.requests()).unwrap_or_default();
+            foreign.scalars += workload.map_or(usage.scalars, |it| {
+                usage.scalars.max(it.pending_size) - it.held.requests()
+            });
             foreign.ports = foreign.ports.union(&usage.ports);
             pods += usize::from(workload.is_none());
         }

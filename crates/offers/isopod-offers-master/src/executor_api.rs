@@ -211,6 +211,12 @@ impl Master {
         let resizable = |amounts: Quantities| Quantities([amounts.0[0], amounts.0[1], 0, 0]);
         let needed = resizable(self.workloads[name].held.requests());
         let current = &pod["spec"]["containers"][0]["resources"];
+        let workload = self.workload(name);
+        if workload.resized_revision != pod.revision() && !workload.pending_size.is_zero() {
+            workload.pending_size = Quantities::ZERO;
+            let agent = workload.agent.clone();
+            self.stale_agents.insert(agent);
+        }
         if resizable(parse_resource_list(&current["requests"])) != needed {
             let [cpus, mem] =
                 [Quantities::CPUS, Quantities::MEM].map(|index| quantity(index, needed.0[index]));
@@ -220,7 +226,9 @@ impl Master {
             let resources = json!({"requests": {"cpu": cpus, "memory": mem}, "limits": {"memory": quantity(Quantities::MEM, limit)}});
             let patch = json!({"metadata": {"resourceVersion": pod["metadata"]["resourceVersion"]},
                 "spec": {"containers": [{"name": EXECUTOR_CONTAINER, "resources": resources}]}});
-            self.workload(name).resized_revision = pod.revision();
+            let workload = self.workload(name);
+            workload.resized_revision = pod.revision();
+            workload.pending_size = workload.pending_size.max(needed);
             self.request(Request::ResizePod(pod.key(), patch));
             return false;
         }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_kube_schema::{Key, Object};
+use isopod_offers_allocator::Quantities;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -55,6 +56,9 @@ pub(crate) struct Workload {
     /// The revision of the pod for which a resize was last requested.
     #[serde(skip)]
     pub(crate) resized_revision: u64,
+    /// The most that was requested for that revision. It may yet be granted, so it is not offered.
+    #[serde(skip)]
+    pub(crate) pending_size: Quantities,
 }
 
 /// The decision to end a workload.

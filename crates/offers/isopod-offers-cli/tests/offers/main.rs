@@ -50,21 +50,12 @@ mod long {
     fn a_run_outlives_the_machine_of_the_leading_master() -> anyhow::Result<()> {
         super::on_hosts("failover.sh", &[])
     }
-
-    #[test]
-    fn mesos_go_runs_its_example_over_protobuf() -> anyhow::Result<()> {
-        if isopod_testkit::peer("go").is_none() {
-            isopod_testkit::skip("mesos-go", "needs go");
-            return Ok(());
-        }
-        super::peers::check("go", "mesos-go")
-    }
 }
 
 mod peers {
     use super::{Command, HERE, Result, on_hosts, run};
 
-    pub(super) fn check(language: &str, client: &str) -> Result<()> {
+    fn check(language: &str, client: &str) -> Result<()> {
         let directory = format!("{}/{client}", env!("CARGO_TARGET_TMPDIR"));
         run(Command::new("sh").args([&format!("{HERE}/peers/install.sh"), language, &directory]))?;
         on_hosts("peers/run.sh", &[client, &directory])
@@ -78,5 +69,14 @@ mod peers {
     #[test]
     fn mesoshttp_runs_commands() -> Result<()> {
         check("python", "mesoshttp")
+    }
+
+    #[test]
+    fn mesos_go_runs_its_example_over_protobuf() -> Result<()> {
+        if isopod_testkit::peer("go").is_none() {
+            isopod_testkit::skip("mesos-go", "needs go");
+            return Ok(());
+        }
+        check("go", "mesos-go")
     }
 }

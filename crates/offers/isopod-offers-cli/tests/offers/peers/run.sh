@@ -14,9 +14,10 @@ pymesos)
     ;;
 mesoshttp) on a timeout 300 /usr/bin/python3 "$here/mesoshttp_scheduler.py" ;;
 mesos-go)
-    # The scheduler serves the executor as a URI, and exits once all tasks have finished.
+    # The scheduler serves the executor as a URI, and exits with 1 even once all tasks have finished.
     on a timeout 300 ./example-scheduler -url http://127.0.0.1:5050/api/v1/scheduler -codec protobuf \
-        -executor "$PWD/example-executor" -exec.image '' -server.address 192.0.2.1 -tasks 5 -cpu 0.5 -maxRefuseSeconds 1s
+        -executor "$PWD/example-executor" -exec.image '' -server.address 192.0.2.1 -tasks 5 -cpu 0.5 -maxRefuseSeconds 1s 2>&1 |
+        tee /dev/stderr | grep 'mission accomplished' >/dev/null
     [ "$(on a isopod offers tasks --all | grep -c TASK_FINISHED)" = 5 ]
     ;;
 esac
