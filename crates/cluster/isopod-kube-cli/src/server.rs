@@ -132,6 +132,8 @@ async fn start(flags: &Parsed) -> Result<()> {
         mode,
         has_member: member.is_some(),
     };
+    // Joining servers and snapshots get all CAs, also where an external datastore leaves this one unused.
+    Pki::open(&directory.join("pki/peer"))?;
     let tls = credentials.configure(&mut config)?;
     let server =
         Server::start(config, storage).await.context("cannot create the system objects")?;
