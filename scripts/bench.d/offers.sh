@@ -23,6 +23,6 @@ say "Offers: a task from ACCEPT to TASK_RUNNING, beside a pod from its creation 
 cases=$root/crates/offers/isopod-offers-cli/tests/offers
 # shellcheck disable=SC2016
 times=$(ISOPOD_BIN=$isopod PYTHONPATH=$cases scripts/hosts.sh isolate \
-    sh -c '. "$PYTHONPATH/cluster.sh" && on a /usr/bin/python3 scripts/bench.d/offers-start.py "$0"' "${RUNS:-30}")
+    sh -c '. "$PYTHONPATH/cluster.sh" && on a /usr/bin/python3 "$PYTHONPATH/start_times.py" "$0"' "${RUNS:-30}")
 # shellcheck disable=SC2086
 report "start" 1.2 $times

@@ -23,6 +23,7 @@ fn every_command_in_the_documentation_works() {
     let mut documents = vec![root.join("README.md")];
     let guide = std::fs::read_dir(root.join("docs")).expect("docs exists");
     documents.extend(guide.map(|entry| entry.expect("reads").path()));
+    documents.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     documents.sort();
     let failures: Vec<String> = documents.iter().filter_map(|path| run(path).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
