@@ -65,6 +65,46 @@ mod long {
         }
         host.0.wait_for("Docker's published port", || host.get(docker, "hostname").is_some())
     }
+
+    #[test]
+    fn debian_12_runs_pods_with_ufw() -> Result<()> {
+        let Some(host) = Host::install("bookworm", &["ufw"])? else { return Ok(()) };
+        host.run(ROOT, "ufw allow 22/tcp; ufw --force enable")?;
+        check_pods(&host)
+    }
+
+    #[test]
+    fn debian_13_runs_pods_beside_docker_and_firewalld() -> Result<()> {
+        let host = Host::install("trixie", &["firewalld", "docker.io", "docker-cli"])?;
+        host.as_ref().map_or(Ok(()), check_pods)
+    }
+
+    /// A pod with limits and a volume is reachable, and survives the server's restart and a reboot.
+    fn check_pods(host: &Host) -> Result<()> {
+        let start = "isopod import /srv/base.tar base
+             systemctl enable --now isopod-server
+             isopod kubectl apply -f /srv/shop/pods.yaml
+             isopod kubectl rollout status deployment/web --timeout 400s ||
+                 { isopod explain deployment/web; journalctl -n 60 -u isopod-server; exit 1; } >&2";
+        host.run(ROOT, start)?;
+        let exec = |script: &str| {
+            host.run(ROOT, &format!("isopod kubectl exec deployment/web -- sh -ec '{script}'"))
+        };
+        let limits = exec("echo root >/data/owner; cd /sys/fs/cgroup; cat memory.max cpu.max")?;
+        assert_eq!(limits, "67108864\n50000 100000");
+        assert_eq!(host.run(ROOT, "isopod kubectl logs deployment/web")?, "started");
+        host.0.wait_for("the load balancer", || host.get(ROOT, "owner").is_some())?;
+        // DNS and the API are on the host, so these pass its firewall.
+        assert_eq!(exec("timeout 120 wget -qO- http://web:8080/owner")?, "root");
+        exec("echo | nc -w 60 kubernetes 443")?;
+        host.0.wait_for("metrics", || {
+            host.run(ROOT, "isopod kubectl top pods").is_ok_and(|table| table.contains("web-"))
+        })?;
+
+        let before = host.run(ROOT, "pidof httpd")?;
+        assert_eq!(host.run(ROOT, "systemctl restart isopod-server isopod; pidof httpd")?, before);
+        host.reboot(&[ROOT])
+    }
 }
 
 /// A machine with the package installed and the project in `/srv/shop`.
