@@ -1,8 +1,6 @@
 //! Logging in to a guest, and its configuration after boot.
 
 use std::fmt::Write;
-use std::io::Read;
-use std::net::TcpStream;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -11,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_ssh::{KeyPair, Session, Target, quote};
 use isopod_vagrantfile::{text, texts};
 
+use crate::probes::Probes;
 use crate::project::Machine;
 use crate::{host, network, qemu, ui};
 
@@ -48,34 +47,6 @@ pub(crate) fn insecure_public_key() -> Result<String> {
 pub(crate) struct Guest<'a> {
     pub(crate) machine: &'a Machine<'a>,
     pub(crate) session: Session,
-}
-
-/// Connections that wait for an SSH server's greeting.
-///
-/// QEMU accepts a connection before the guest listens, and retries it only after seconds. So new
-/// ones are opened often, and a few older ones stay open for a guest that is slow to answer.
-#[derive(Default)]
-struct Probes {
-    open: Vec<TcpStream>,
-    next_at: Duration,
-}
-
-impl Probes {
-    fn answered(&mut self, port: u16, elapsed: Duration) -> bool {
-        if elapsed >= self.next_at {
-            self.next_at =
-                elapsed + (elapsed / 16).clamp(Duration::from_millis(200), Duration::from_secs(3));
-            self.open.truncate(2);
-            let stream = TcpStream::connect(("127.0.0.1", port));
-            self.open.splice(..0, stream.into_iter().filter(|it| it.set_nonblocking(true).is_ok()));
-        }
-        let has_greeting =
-            self.open.iter_mut().any(|stream| stream.read(&mut [0]).is_ok_and(|count| count > 0));
-        if has_greeting {
-            self.open.clear();
-        }
-        has_greeting
-    }
 }
 
 impl Machine<'_> {
@@ -131,12 +102,17 @@ impl<'a> Guest<'a> {
         let limit =
             Duration::from_secs(machine.config.vm.get("boot_timeout").as_u64().unwrap_or(300));
         let is_booted = machine.directory.join("configured").exists();
-        let mut probes = Probes::default();
+        let mut probes = Probes::new(target.port);
+        let mut has_link = false;
         let mut last = "no SSH server answers".to_owned();
         while started.elapsed() < limit
             && (machine.is_container() || qemu::is_alive(&machine.directory))
         {
-            if is_booted || probes.answered(target.port, started.elapsed()) {
+            if !is_booted && !has_link && qemu::has_link(&machine.directory) {
+                has_link = true;
+                probes.hurry();
+            }
+            if is_booted || probes.answered(started.elapsed()) {
                 match Session::connect(&target) {
                     Ok(session) => return Ok(Self { machine, session }),
                     Err(error) if error.is_transient() => last = error.to_string(),

@@ -9,6 +9,7 @@ mod host;
 mod ignition;
 mod lifecycle;
 mod network;
+mod probes;
 mod project;
 mod provision;
 mod qemu;

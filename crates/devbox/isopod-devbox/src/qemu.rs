@@ -61,6 +61,13 @@ pub(crate) fn monitor(directory: &Path) -> Result<Qmp> {
     Ok(Qmp::connect(Path::new(recorded(directory)?["monitor"].as_str().unwrap_or_default()))?)
 }
 
+/// Returns whether the guest has set a NIC up. A virtio NIC is promiscuous until then.
+pub(crate) fn has_link(directory: &Path) -> bool {
+    let filters =
+        monitor(directory).and_then(|mut qmp| Ok(qmp.execute("query-rx-filter", json!({}))?));
+    filters.is_ok_and(|it| it.as_array().into_iter().flatten().any(|it| it["promiscuous"] == false))
+}
+
 pub(crate) fn disks(directory: &Path) -> Vec<PathBuf> {
     (0..)
         .map(|index| directory.join(format!("disk{index}.qcow2")))
