@@ -95,7 +95,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     jobs.sort_by_key(|job| std::cmp::Reverse(expected(job)));
 
     print(&format!("Running {} tests and checks, {} at a time\n", jobs.len(), options.slots));
-    let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 1800 } else { 7200 });
+    let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 3000 } else { 7200 });
     let outcomes = Scheduler { slots: options.slots, limit, logs: &logs }.run(jobs)?;
 
     seconds.extend(outcomes.iter().map(|outcome| (outcome.id.clone(), outcome.time.as_secs_f64())));

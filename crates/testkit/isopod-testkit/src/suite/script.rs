@@ -137,8 +137,8 @@ pub fn install(path: &Path, text: &str) -> Result<()> {
         .with_context(|| format!("cannot make {}", path.display()))
 }
 
-/// How long one command of a case may take.
-const COMMAND_SECONDS: u64 = 60;
+/// The time after which a command counts as hung. Other tests may take most of the processors.
+const COMMAND_SECONDS: u64 = 180;
 
 impl Case {
     /// The commands, without what is expected of them.

@@ -6,14 +6,15 @@
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use isopod_vm::{Console, Disk, DiskBus, DiskFormat, Forward, Network, Nic};
 
-use super::{emulated_machine, kernel};
+use super::{IN_OWN_SESSION, SETPRIV, emulated_machine, kernel};
 use crate::{Limited, NetworkSandbox, ProcessGuard, TempDir, is_root, peer, temp_dir};
 
 const BUILD_SCRIPT: &str = include_str!("debian.sh");
@@ -41,6 +42,7 @@ pub struct Debian {
     network: NetworkSandbox,
     image: PathBuf,
     scratch: TempDir,
+    started: Instant,
 }
 
 impl Debian {
@@ -55,6 +57,7 @@ impl Debian {
     /// Boots `suite` with the extra `packages`, forwards the TCP `ports`, and waits for SSH. A copy
     /// of the directory `files` is at `/srv`, on a disk: SSH is too slow for large files.
     pub fn boot(suite: &str, packages: &[&str], ports: &[u16], files: &Path) -> Result<Self> {
+        let started = Instant::now();
         let image = cached_image(suite, packages)?;
         let (network, scratch) = (NetworkSandbox::new()?, temp_dir("debian")?);
         let forwards = [22].iter().chain(ports).map(|&port| Forward::tcp(port, port)).collect();
@@ -69,9 +72,11 @@ impl Debian {
         vm.console = Console::File(scratch.path().join("console"));
         vm.disks = vec![disk(image.join("root.img")).on(DiskBus::Nvme), disk(files_disk)];
         vm.nics = vec![Nic::new(Network::User { forwards, restricted: true })];
-        let mut command = network.command("qemu-system-x86_64");
+        let mut command = network.command(SETPRIV);
+        command.args(IN_OWN_SESSION).arg("qemu-system-x86_64");
         command.args(vm.arguments()?).stdin(Stdio::null());
-        let machine = Self { _qemu: ProcessGuard::spawn(&mut command)?, network, image, scratch };
+        let qemu = ProcessGuard::spawn(&mut command)?;
+        let machine = Self { _qemu: qemu, network, image, scratch, started };
         machine.wait_for("SSH", || machine.run("root", "true").is_ok())?;
         // Without lingering, every login would start root's user manager again.
         let prepare = "echo '/dev/vda /srv ext4 defaults' >>/etc/fstab; mount /srv
@@ -82,6 +87,7 @@ impl Debian {
 
     /// Logs in as `user`, runs a shell script with `set -ex`, and returns its trimmed output.
     pub fn run(&self, user: &str, script: &str) -> Result<String> {
+        self.log(&format!("{user}$ {}", script.lines().next().unwrap_or_default()));
         let mut ssh = self.network.command("ssh");
         ssh.args(SSH_OPTIONS).arg("-i").arg(self.image.join("key"));
         ssh.arg(format!("{user}@127.0.0.1")).arg(format!("set -ex\n{script}"));
@@ -96,6 +102,7 @@ impl Debian {
 
     /// Polls `condition` for as long as a boot may take. The error shows the console.
     pub fn wait_for(&self, what: &str, mut condition: impl FnMut() -> bool) -> Result<()> {
+        self.log(&format!("waiting for {what}"));
         let poll = || {
             let holds = condition();
             if !holds {
@@ -107,6 +114,11 @@ impl Debian {
             let console = fs::read(self.scratch.path().join("console")).unwrap_or_default();
             format!("the console shows:\n{}", String::from_utf8_lossy(&console))
         })
+    }
+
+    /// Bypasses the test harness's capture, so that the log of a killed test shows its last step.
+    fn log(&self, step: &str) {
+        writeln!(std::io::stderr(), "{:>5} s  {step}", self.started.elapsed().as_secs()).ok();
     }
 }
 

@@ -177,8 +177,8 @@ impl Vm {
             file.set_len(mib << 20).context("cannot make the disk")?;
             machine.disks.push(Disk::new(disk, DiskFormat::Raw));
         }
-        let mut command = Command::new(&self.qemu);
-        command.args(machine.arguments()?);
+        let mut command = Command::new(SETPRIV);
+        command.args(IN_OWN_SESSION).arg(&self.qemu).args(machine.arguments()?);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut guard = ProcessGuard::spawn(&mut command)?;
         let output = guard.child().stdout.take().context("stdout was piped")?;
@@ -203,6 +203,11 @@ impl Vm {
         Ok(archive.finish())
     }
 }
+
+const SETPRIV: &str = "setpriv";
+/// Arguments of [`SETPRIV`] that run QEMU in a session of its own, and end it with the test. Linux
+/// shares processors evenly among sessions, so the daemons of other tests would starve it otherwise.
+const IN_OWN_SESSION: [&str; 3] = ["--pdeathsig", "KILL", "setsid"];
 
 /// Describes an emulated x86-64 machine that boots `image` with the extra kernel `arguments`.
 fn emulated_machine(image: PathBuf, initrd: Option<PathBuf>, arguments: &str) -> Machine {
