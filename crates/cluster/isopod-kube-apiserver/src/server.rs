@@ -4,7 +4,7 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_storage::{Storage, StorageError, Write};
+use isopod_kube_storage::{Revision, Storage, StorageError, Write};
 use tokio::sync::{Mutex, watch};
 
 use crate::access::Access;
@@ -18,6 +18,8 @@ use crate::{Config, Result, Routes};
 
 const BOOTSTRAP_ATTEMPTS: u32 = 5;
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
+/// The revisions that an early compaction keeps.
+const KEPT_REVISIONS: Revision = 32_768;
 
 /// An API server.
 pub struct Server {
@@ -78,6 +80,7 @@ impl Server {
         tokio::spawn(Arc::clone(&server).follow_servers());
         tokio::spawn(Arc::clone(&server).maintain());
         tokio::spawn(Arc::clone(&server).compact());
+        tokio::spawn(Arc::clone(&server).compact_early());
         Ok(server)
     }
 
@@ -130,6 +133,21 @@ impl Server {
             let target = std::mem::replace(&mut revision, self.storage.revision());
             if let Err(error) = self.storage.compact(target).await {
                 tracing::warn!(%error, "compaction failed");
+            }
+        }
+    }
+
+    /// Compacts between the intervals, so that a burst of writes cannot fill the store with old
+    /// versions. Watches are not affected, because the cache has its own window of events.
+    async fn compact_early(self: Arc<Self>) {
+        let mut compacted = 0;
+        while !self.config.compaction_interval.is_zero() && self.pause(MAINTENANCE_INTERVAL).await {
+            let target = self.storage.revision() - KEPT_REVISIONS;
+            if target - compacted >= KEPT_REVISIONS {
+                match self.storage.backend().compact(target).await {
+                    Ok(()) | Err(StorageError::Compacted) => compacted = target,
+                    Err(error) => tracing::warn!(%error, "compaction failed"),
+                }
             }
         }
     }
