@@ -5,6 +5,7 @@ Vagrant.configure("2") do |config|
   config.vm.synced_folder ".", "/vagrant", disabled: true
   Dir.glob(File.join(__dir__, "*.json")).sort.each do |file|
     machine = JSON.parse(File.read(file))
+    raise "#{file} was written by a newer isopod" unless machine["format"] == 1
     config.vm.define machine["name"] do |node|
       node.vm.hostname = machine["name"]
       node.vm.box = machine["box"]

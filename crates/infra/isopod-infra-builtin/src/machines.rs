@@ -17,6 +17,8 @@ use crate::{Failure, text, with};
 pub(crate) const KIND: &str = "isopod_machine";
 /// The project. It is not in `.terraform`, which users delete without a second thought.
 const PROJECT: &str = ".isopod-machines";
+/// The version of a machine's description, which `machines.rb` checks.
+const FORMAT: u64 = 1;
 const KUBECONFIG: &str = ".vagrant/kubeconfig";
 
 pub(crate) fn schema() -> Schema {
@@ -93,6 +95,7 @@ fn description_file(name: &str) -> Result<PathBuf, Failure> {
 /// Returns the document that `machines.rb` reads.
 fn describe(planned: &Value) -> Result<Json, Failure> {
     let mut description: Json = serde_json::from_str(&encode(&planned.unknown_as_null()))?;
+    description["format"] = json!(FORMAT);
     let file = Path::new(text(planned, "box"));
     if file.is_file() {
         // Boxes are stored by name for all of a user's projects.
