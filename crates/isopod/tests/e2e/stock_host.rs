@@ -17,31 +17,46 @@ struct Account {
 
 const ROOT: Account = Account { user: "root", port: 8080 };
 const ANN: Account = Account { user: "ann", port: 8081 };
+/// Rootless ports are ordinary sockets of the host, so ufw has to allow them.
+const ENABLE_UFW: &str = "ufw allow 22,8081/tcp; ufw --force enable; loginctl enable-linger ann";
 
 #[test]
-fn debian_12_runs_a_project_across_reboots_as_root_and_rootless_with_ufw() -> Result<()> {
+fn debian_12_runs_a_project_across_a_reboot_as_root_and_rootless_with_ufw() -> Result<()> {
     let Some(host) = Host::install("bookworm", &["ufw"])? else { return Ok(()) };
     host.bring_up(ROOT)?;
     host.check_confinement()?;
     host.check_mounts()?;
-    host.reboot(&[ROOT])?;
-    assert_eq!(host.get(ROOT, "signals").as_deref(), Some("USR1"));
-
-    // Rootless ports are ordinary sockets of the host, so ufw has to allow them.
-    host.run(ROOT, "ufw allow 22,8081/tcp; ufw --force enable; loginctl enable-linger ann")?;
+    host.run(ROOT, ENABLE_UFW)?;
     host.bring_up(ANN)?;
-    host.check_upgrade(&[ROOT, ANN])?;
     host.reboot(&[ROOT, ANN])?;
-    assert_eq!(host.get(ROOT, "signals").as_deref(), Some("USR1\nUSR1"));
-    assert_eq!(host.get(ANN, "signals").as_deref(), Some("USR1"));
     assert_eq!(host.run(ROOT, "iptables -S FORWARD | head -n 1")?, "-P FORWARD DROP");
-    host.check_neighbours(ROOT)?;
-    host.check_neighbours(ANN)?;
-    host.check_start_without_units()
+    for account in [ROOT, ANN] {
+        assert_eq!(host.get(account, "signals").as_deref(), Some("USR1"));
+        host.check_neighbours(account)?;
+    }
+    Ok(())
 }
 
 mod long {
     use super::*;
+
+    #[test]
+    fn debian_12_keeps_a_project_through_a_new_firewall_an_upgrade_and_removal() -> Result<()> {
+        let Some(host) = Host::install("bookworm", &["ufw"])? else { return Ok(()) };
+        host.bring_up(ROOT)?;
+        host.reboot(&[ROOT])?;
+        assert_eq!(host.get(ROOT, "signals").as_deref(), Some("USR1"));
+
+        host.run(ROOT, ENABLE_UFW)?;
+        host.bring_up(ANN)?;
+        host.check_upgrade(&[ROOT, ANN])?;
+        host.reboot(&[ROOT, ANN])?;
+        assert_eq!(host.get(ROOT, "signals").as_deref(), Some("USR1\nUSR1"));
+        assert_eq!(host.get(ANN, "signals").as_deref(), Some("USR1"));
+        host.check_neighbours(ROOT)?;
+        host.check_neighbours(ANN)?;
+        host.check_start_without_units()
+    }
 
     #[test]
     fn debian_13_runs_a_project_beside_docker_and_firewalld() -> Result<()> {
