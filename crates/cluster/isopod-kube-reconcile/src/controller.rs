@@ -61,14 +61,16 @@ impl<'a> Change<'a> {
         self.old.pointer(pointer) != self.new.pointer(pointer)
     }
 
+    /// Returns the object's controller, before and after, if it has this kind.
+    pub(crate) fn owners(&self, kind: &str) -> Vec<Key> {
+        let owners = self.versions().filter_map(Object::controller);
+        let key = |owner: &Value| Key::new(kind, self.namespace(), owner["name"].text());
+        owners.filter(|owner| owner["kind"] == kind).map(key).collect()
+    }
+
     /// Returns the object's controller if it has this kind, or else those that might adopt it.
     pub(crate) fn controllers(&self, cache: &Cache, kind: &str) -> Vec<Key> {
-        let mut keys = Vec::new();
-        for owner in self.versions().filter_map(Object::controller) {
-            if owner["kind"] == kind {
-                keys.push(Key::new(kind, self.namespace(), owner["name"].text()));
-            }
-        }
+        let mut keys = self.owners(kind);
         if !self.new.is_null() && self.new.controller().is_none() {
             keys.extend(self.selected_by(cache, kind));
         }

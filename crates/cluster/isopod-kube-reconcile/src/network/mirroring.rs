@@ -17,10 +17,10 @@ const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 /// The most addresses of one subset that are mirrored.
 const ADDRESSES_MAX: usize = 1000;
 
-fn triggers(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
+fn triggers(_: &Cache, change: &Change<'_>) -> Vec<Key> {
     match change.kind() {
         "Service" => vec![Key::new("Endpoints", change.namespace(), &change.key.name)],
-        "EndpointSlice" => change.controllers(cache, "Endpoints"),
+        "EndpointSlice" => change.owners("Endpoints"),
         _ => Vec::new(),
     }
 }

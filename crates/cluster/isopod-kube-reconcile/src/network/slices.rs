@@ -54,7 +54,7 @@ pub(super) fn services_of_pod(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
 fn triggers(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
     match change.kind() {
         "Pod" => services_of_pod(cache, change),
-        "EndpointSlice" => change.controllers(cache, "Service"),
+        "EndpointSlice" => change.owners("Service"),
         "Node" if change.old.label(ZONE_LABEL) != change.new.label(ZONE_LABEL) => {
             let pods = cache.pods_on(&change.key.name).into_iter();
             let services =
