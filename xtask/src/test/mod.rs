@@ -70,7 +70,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     let target = graph.target_directory();
 
     let started = Instant::now();
-    let artifacts = build(root, &graph, options.area, &selection)?;
+    let artifacts = build(root, &graph, &plan, options.area, &selection)?;
     let build_time = started.elapsed();
 
     let times = target.join("test-times.tsv");
@@ -81,6 +81,10 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     // Cargo refuses to run doctests when no selected package has a library.
     let has_library = artifacts.iter().any(|artifact| artifact.kind == "lib");
     jobs.retain(|job| has_library || job.id != "check/doctests");
+    // These read the whole repository, which takes longer than the tests of most areas.
+    if options.area.is_some_and(|area| area != "tools") {
+        jobs.retain(|job| job.id != "check/tidy" && job.id != "check/shellcheck");
+    }
     for binary in artifacts.iter().filter(|artifact| artifact.is_test) {
         jobs.extend(jobs::tests(binary, &plan)?);
     }
@@ -95,7 +99,8 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     jobs.sort_by_key(|job| std::cmp::Reverse(expected(job)));
 
     print(&format!("Running {} tests and checks, {} at a time\n", jobs.len(), options.slots));
-    let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 3000 } else { 7200 });
+    // The lints and the virtual machines share the processors with all tests, and last about as long.
+    let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 3600 } else { 7200 });
     let outcomes = Scheduler { slots: options.slots, limit, logs: &logs }.run(jobs)?;
 
     seconds.extend(outcomes.iter().map(|outcome| (outcome.id.clone(), outcome.time.as_secs_f64())));
@@ -116,17 +121,19 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     Ok(totals.failed == 0)
 }
 
-/// Builds the tests. For one area, also builds an `isopod` with only that area's feature.
+/// Builds the tests. For one area, also builds an `isopod` with only the features that it needs.
 fn build(
     root: &Path,
     graph: &Graph,
+    plan: &Plan,
     area: Option<&str>,
     selection: &[&str],
 ) -> Result<Vec<Artifact>> {
     let mut artifacts = jobs::build(cargo(root, &[&["test", "--no-run"], selection].concat()))?;
-    if let Some(feature) = area.filter(|area| graph.is_feature(area)) {
+    if let Some(area) = area.filter(|area| graph.is_feature(area)) {
         let mut command = cargo(root, &["build", "-p", "isopod", "-p", "isopod-features"]);
-        command.args(["--no-default-features", "--features", &format!("isopod/{feature}")]);
+        command.arg("--no-default-features");
+        command.args(plan.features(area).map(|name| format!("--features=isopod/{name}")));
         artifacts.extend(jobs::build(command)?);
     }
     Ok(artifacts)

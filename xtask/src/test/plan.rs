@@ -16,6 +16,7 @@ pub(super) struct Plan {
     groups: Vec<(String, String)>,
     whole: Vec<String>,
     skips: Vec<String>,
+    features: Vec<(String, String)>,
 }
 
 impl Plan {
@@ -28,6 +29,7 @@ impl Plan {
                 ("peers", None) => plan.tiers.push((Tier::Peers, rest.to_owned())),
                 ("long", None) => plan.tiers.push((Tier::Long, rest.to_owned())),
                 ("group", Some((name, pattern))) => plan.groups.push((name.into(), pattern.into())),
+                ("feature", Some((area, name))) => plan.features.push((area.into(), name.into())),
                 ("whole", None) => plan.whole.push(rest.to_owned()),
                 ("skip", _) => plan.skips.push(rest.to_owned()),
                 _ => bail!("xtask/test-plan.txt:{}: cannot read {line:?}", index + 1),
@@ -50,6 +52,12 @@ impl Plan {
 
     pub(super) fn group(&self, id: &str) -> Option<String> {
         self.groups.iter().find(|(_, pattern)| matches(pattern, id)).map(|(name, _)| name.clone())
+    }
+
+    /// Returns the features of `isopod` that an area's tests need: its own, and the listed ones.
+    pub(super) fn features<'a>(&'a self, area: &'a str) -> impl Iterator<Item = &'a str> {
+        let listed = self.features.iter().filter(move |(own, _)| own == area);
+        std::iter::once(area).chain(listed.map(|(_, name)| name.as_str()))
     }
 
     pub(super) fn runs_whole(&self, binary: &str) -> bool {
@@ -81,6 +89,8 @@ mod tests {
         assert_eq!(plan.tier("a/peers/long", true), Tier::Default);
         assert_eq!(plan.group("a/t/x").as_deref(), Some("vm"));
         assert!(plan.allows_skip("boot: needs KVM") && !plan.allows_skip("boot: needs root"));
+        let plan = Plan::parse("feature a b\nfeature c d").expect("a plan");
+        assert_eq!(Vec::from_iter(plan.features("a")), ["a", "b"]);
         assert!(Plan::parse("gruop vm x").is_err());
     }
 }
