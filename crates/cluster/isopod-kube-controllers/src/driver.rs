@@ -14,7 +14,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::requests::Executor;
 
-/// The most tasks whose requests are under way. The server gives a user 64 seats.
+/// The most tasks whose requests are under way.
 const RUNNING_MAX: usize = 24;
 /// The longest sleep before a deadline, since the clock may be set or the host suspended.
 const SLEEP_MAX_MS: Millis = 60_000;

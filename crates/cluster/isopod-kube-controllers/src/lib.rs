@@ -50,12 +50,16 @@ pub async fn run_with(
         ..periods
     };
     let recorder = Recorder::start(&client, "kube-controller-manager", "");
-    let executor = Arc::new(requests::Executor { client: client.clone(), signer });
+    let executor = Arc::new(requests::Executor::new(client.clone(), signer));
     let lease = Key::new("kube-system", "kube-controller-manager");
     loop {
         let leadership = Leadership::acquire(&client, &lease, &options.identity).await;
+        // A task of its own, so that a long computation here cannot delay a renewal.
+        let mut holding = tokio::task::JoinSet::new();
+        holding.spawn(leadership.hold());
         tokio::select! {
-            () = leadership.hold() => tracing::warn!("the controllers lost their lease and wait for it"),
+            biased;
+            _ = holding.join_next() => tracing::warn!("the controllers lost their lease and wait for it"),
             () = driver::drive(settings.clone(), &executor, &recorder) => {}
         }
     }

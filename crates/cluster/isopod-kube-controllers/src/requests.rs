@@ -5,18 +5,27 @@ use http::Method;
 use isopod_kube_client::{Client, Error, Patch};
 use isopod_kube_reconcile::{Answer, Failure, Query, Verb, Write};
 use serde_json::Value;
+use tokio::sync::Semaphore;
 
 use crate::signer::Signer;
 
 /// The most requests that one task has under way.
 const BATCH_MAX: usize = 16;
+/// The most requests under way. The server gives a user 64 seats. The scheduler takes up to 32, and
+/// the renewals of the Leases must not wait for one.
+const REQUESTS_MAX: usize = 24;
 
 pub(crate) struct Executor {
     pub(crate) client: Client,
-    pub(crate) signer: Option<Signer>,
+    signer: Option<Signer>,
+    seats: Semaphore,
 }
 
 impl Executor {
+    pub(crate) fn new(client: Client, signer: Option<Signer>) -> Self {
+        Self { client, signer, seats: Semaphore::new(REQUESTS_MAX) }
+    }
+
     pub(crate) async fn ask(&self, queries: Vec<Query>) -> Vec<(Query, Answer)> {
         let mut answers = Vec::new();
         for batch in queries.chunks(BATCH_MAX) {
@@ -49,6 +58,7 @@ impl Executor {
     }
 
     async fn answer(&self, query: &Query) -> Answer {
+        let _seat = self.seats.acquire().await;
         match query {
             Query::Get(path) => {
                 self.client.send(Method::GET, path, &Value::Null).await.map_err(failure)
@@ -68,6 +78,7 @@ impl Executor {
     }
 
     async fn send(&self, write: &Write) -> Answer {
+        let _seat = self.seats.acquire().await;
         let (path, body) = (&write.path, &write.body);
         let result = match write.verb {
             Verb::Create => self.client.send(Method::POST, path, body).await,

@@ -27,8 +27,12 @@ pub async fn run(
     let lease = Key::new("kube-system", "kube-scheduler");
     loop {
         let leadership = Leadership::acquire(&client, &lease, &options.identity).await;
+        // A task of its own, so that a long computation here cannot delay a renewal.
+        let mut holding = tokio::task::JoinSet::new();
+        holding.spawn(leadership.hold());
         tokio::select! {
-            () = leadership.hold() => tracing::warn!("the scheduler lost its lease and waits for it"),
+            biased;
+            _ = holding.join_next() => tracing::warn!("the scheduler lost its lease and waits for it"),
             () = driver::drive(&executor) => {}
         }
     }
