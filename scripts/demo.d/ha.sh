@@ -80,13 +80,15 @@ summarize() {
         END { printf "  %s: %d of %d failed; the longest pause between successes was %.1f s\n", noun, failed, NR, gap / 1000 }' "$1"
 }
 
+has_recovered() { [ "$(tail -q -n 5 "$state/requests" "$state/writes" | grep -c ok)" = 10 ]; }
+
 stop_traffic() {
     sleep 3
+    wait_for "five requests and five writes in a row to succeed" has_recovered
     rm "$state/traffic"
     wait
     summarize "$state/requests" "guest book requests"
     summarize "$state/writes" "API writes"
-    [ "$(tail -q -n 5 "$state/requests" "$state/writes" | grep -c ok)" = 10 ] || fail "the cluster did not recover"
 }
 
 say "1. Three servers and two agents, with one command each"

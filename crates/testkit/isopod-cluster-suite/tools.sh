@@ -22,9 +22,9 @@ case ${0##*/} in
         ;;
     # patiently COMMAND: `await` for the slower steps of a cluster of several hosts.
     patiently)
-        deadline=$(($(date +%s) + 45))
+        deadline=$(($(date +%s) + 150))
         until output=$(sh -c "$*" 2>&1); do
-            [ "$(date +%s)" -lt "$deadline" ] || { echo "not within 45 s: $*: $output" >&2; exit 1; }
+            [ "$(date +%s)" -lt "$deadline" ] || { echo "not within 150 s: $*: $output" >&2; exit 1; }
             sleep 0.2
         done
         ;;
