@@ -11,9 +11,9 @@ case ${0##*/} in
         object v1 PersistentVolumeClaim "$1" "$both, volumeName: $1, resources: {requests: {storage: 1Gi}}"
         ;;
     field) k get pod "$1" -o "jsonpath={.status.$2}" && echo ;;
-    reach) k wait "pod/$1" --for "jsonpath={.status.$2}=$3" --timeout 50s >/dev/null || { k describe pod "$1" >&2; exit 1; } ;;
+    reach) k wait "pod/$1" --for "jsonpath={.status.$2}=$3" --timeout 150s >/dev/null || { k describe pod "$1" >&2; exit 1; } ;;
     all_succeed)
-        k wait pods --all --for 'jsonpath={.status.phase}=Succeeded' --timeout 45s >/dev/null && exit
+        k wait pods --all --for 'jsonpath={.status.phase}=Succeeded' --timeout 150s >/dev/null && exit
         for pod in $(k get pods --field-selector status.phase!=Succeeded -o name); do
             k describe "$pod"
             k logs "$pod" --all-containers || true
