@@ -135,10 +135,10 @@ fn build(
         command.arg("--no-default-features");
         command.args(plan.features(area).map(|name| format!("--features=isopod/{name}")));
         artifacts.extend(jobs::build(command)?);
-        if plan.features(area).any(|name| name == "toolbox") {
-            let toolbox = cargo(root, &["build", "-p", "isobox", "-p", "isopod-features"]);
-            artifacts.extend(jobs::build(toolbox)?);
-        }
+    }
+    if area.is_some_and(|area| plan.features(area).any(|name| name == "toolbox")) {
+        let toolbox = cargo(root, &["build", "-p", "isobox", "-p", "isopod-features"]);
+        artifacts.extend(jobs::build(toolbox)?);
     }
     Ok(artifacts)
 }

@@ -74,6 +74,8 @@ fn the_engine_does_not_grow() {
     cycles(&machine, 100);
     let looks: Vec<Held> = (1..=LOOKS).map(look).collect();
     let (first, last) = (&looks[0], &looks[looks.len() - 1]);
-    assert!(last.descriptors <= first.descriptors + 8, "descriptors: {looks:?}");
+    // A sample may count descriptors that are about to be closed. A leak shows in every sample.
+    let has_no_more = |held: &Held| held.descriptors <= first.descriptors + 8;
+    assert!(looks.iter().rev().take(4).any(has_no_more), "descriptors: {looks:?}");
     assert!(last.resident_kib <= first.resident_kib + slack_kib, "memory: {looks:?}");
 }
