@@ -5,8 +5,8 @@
 //! address space, though, which is most of what a short-lived program does. The kernel also
 //! lets a process exchange the file that its `exe` link leads to (`PR_SET_MM_MAP`, made for
 //! restoring checkpoints), as soon as nothing of the old file is mapped any more. So here every
-//! segment of the program is mapped again, at its place, from the sealed file: what is never
-//! written straight from the file, what is written as a copy in anonymous memory.
+//! segment of the program is mapped again, at its place, from the sealed file. Pages that were
+//! written to are copied into the new mapping.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
@@ -66,7 +66,7 @@ pub fn adopt(sealed: BorrowedFd<'_>) -> io::Result<()> {
         if segment.protection & libc::PROT_WRITE == 0 {
             map_again(*segment, file.as_raw_fd())?;
         } else {
-            detach_from_file(*segment)?;
+            map_writable_again(*segment, file.as_raw_fd())?;
         }
     }
     if let Some((start, length)) = program.read_only {
@@ -98,26 +98,36 @@ fn map_again(segment: Segment, file: RawFd) -> io::Result<()> {
     if mapped == libc::MAP_FAILED { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Puts a copy in anonymous memory in the place of a part of the program that was written to.
-fn detach_from_file(segment: Segment) -> io::Result<()> {
-    // SAFETY: fresh memory of that size, which nobody else knows, is filled from pages that are
-    // mapped readable, and moved over them in one step. There is one thread, and between copy
-    // and move it writes to none of these pages: `mremap` is a bare system call, and `errno`
-    // lies in the thread's own memory, which is no part of the program's file.
+/// Maps a writable segment from `file`, keeping its current content.
+///
+/// Only the pages that differ from the file are copied. Most of the data belongs to other parts of
+/// the binary and is untouched, and each copied page costs a page fault.
+fn map_writable_again(segment: Segment, file: RawFd) -> io::Result<()> {
+    let offset = libc::off_t::try_from(segment.offset).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let page = rustix::param::page_size();
+    // SAFETY: the new private mapping is known to nobody else, and both it and the segment are
+    // readable for `length` bytes, a whole number of pages. It is moved over the segment in one
+    // step. There is one thread, and between comparison and move it writes to none of the
+    // segment's pages: `mremap` is a bare system call, and `errno` is thread-local.
     unsafe {
         let copy = libc::mmap(
             ptr::null_mut(),
             segment.length,
             libc::PROT_READ | libc::PROT_WRITE,
-            libc::MAP_PRIVATE | libc::MAP_ANONYMOUS,
-            -1,
-            0,
+            libc::MAP_PRIVATE,
+            file,
+            offset,
         );
         if copy == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
         let place = segment.start as *mut libc::c_void;
-        ptr::copy_nonoverlapping(place.cast::<u8>(), copy.cast::<u8>(), segment.length);
+        for at in (0..segment.length).step_by(page) {
+            let (current, new) = (place.byte_add(at), copy.byte_add(at));
+            if libc::memcmp(current, new, page) != 0 {
+                libc::memcpy(new, current, page);
+            }
+        }
         let flags = libc::MREMAP_MAYMOVE | libc::MREMAP_FIXED;
         if libc::mremap(copy, segment.length, segment.length, flags, place) == libc::MAP_FAILED {
             let error = io::Error::last_os_error();
