@@ -106,13 +106,13 @@ impl Client {
         self.list_trimmed(resource, query, |_| {}).await
     }
 
-    pub(crate) async fn list_trimmed(
+    pub(crate) async fn list_trimmed<L: Default + Extend<Value>>(
         &self,
         resource: &Resource,
         query: &Query,
         trim: fn(&mut Value),
-    ) -> Result<(Vec<Value>, String), Error> {
-        let (mut objects, mut next) = (Vec::new(), String::new());
+    ) -> Result<(L, String), Error> {
+        let (mut objects, mut next) = (L::default(), String::new());
         loop {
             let path = query.path(resource, &[("limit", PAGE_SIZE), ("continue", &next)]);
             let mut page = self.send(Method::GET, &path, &Value::Null).await?;
@@ -121,7 +121,7 @@ impl Client {
                 object["apiVersion"] = resource.api_version.as_ref().into();
                 object["kind"] = resource.kind.as_ref().into();
                 trim(&mut object);
-                objects.push(object);
+                objects.extend([object]);
             }
             page["metadata"]["continue"].text().clone_into(&mut next);
             if next.is_empty() {

@@ -10,23 +10,23 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 const REFUSED_RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// News about a resource.
+/// News about a resource. Use a [`PackedList`](crate::PackedList) for `L` if lists can be long.
 #[derive(Debug)]
-pub enum Update {
+pub enum Update<L = Vec<Value>> {
     /// All objects at a revision. They replace what was known.
-    Listed(Vec<Value>, u64),
+    Listed(L, u64),
     /// An event after that.
     Watched(Event),
 }
 
 /// Lists and then watches for ever, and lists again whenever the watch cannot resume. `trim` sees
-/// each object first, so that a long list is never held whole.
-pub async fn reflect(
+/// each object first, and removes what the caller does not need.
+pub async fn reflect<L: Default + Extend<Value> + Send>(
     client: Client,
     resource: Resource,
     query: Query,
     trim: fn(&mut Value),
-    mut sink: impl FnMut(Update) + Send,
+    mut sink: impl FnMut(Update<L>) + Send,
 ) {
     let (mut version, mut pause) = (None, RETRY_MIN);
     loop {
@@ -56,12 +56,12 @@ pub async fn reflect(
     }
 }
 
-async fn list_and_watch(
+async fn list_and_watch<L: Default + Extend<Value> + Send>(
     client: &Client,
     resource: &Resource,
     query: &Query,
     trim: fn(&mut Value),
-    sink: &mut (dyn FnMut(Update) + Send),
+    sink: &mut (dyn FnMut(Update<L>) + Send),
     version: &mut Option<String>,
 ) -> Result<(), Error> {
     let version = match version {

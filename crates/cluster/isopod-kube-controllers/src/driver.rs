@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_client::{Client, Event, Recorder, Resource, Update, reflect};
+use isopod_kube_client::{Client, Event, PackedList, Recorder, Resource, Update, reflect};
 use isopod_kube_reconcile::{
     Answer, Collection, Manager, Millis, Query, Settings, Task, Work, Write, trim,
 };
@@ -27,7 +27,7 @@ enum Outcome {
 /// One watch for each resource. The garbage collector needs them all.
 struct Watches {
     client: Client,
-    sender: mpsc::UnboundedSender<(Arc<Collection>, Update)>,
+    sender: mpsc::UnboundedSender<(Arc<Collection>, Update<PackedList>)>,
     tasks: JoinSet<()>,
     running: BTreeMap<Collection, AbortHandle>,
     /// The built-in resources whose first list is outstanding.
@@ -49,7 +49,7 @@ impl Watches {
             task.abort();
             // With a new version, the objects stay until the next list replaces them.
             if manager.cache().collection(&collection.kind_name()).is_none() {
-                manager.observe_list(&collection.kind_name(), Vec::new(), 0);
+                manager.observe_list(&collection.kind_name(), [], 0);
             }
         }
         while self.tasks.try_join_next().is_some() {}
@@ -75,13 +75,18 @@ impl Watches {
         }
     }
 
-    fn deliver(&mut self, manager: &mut Manager, collection: &Collection, update: Update) {
+    fn deliver(
+        &mut self,
+        manager: &mut Manager,
+        collection: &Collection,
+        update: Update<PackedList>,
+    ) {
         match update {
             _ if !self.running.contains_key(collection) => {}
             Update::Listed(objects, revision) => {
                 manager.observe_list(
                     &collection.kind_name(),
-                    objects.into_iter().map(Arc::new).collect(),
+                    objects.objects().map(Arc::new),
                     revision,
                 );
                 self.unlisted.remove(collection);

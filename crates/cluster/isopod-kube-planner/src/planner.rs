@@ -63,8 +63,9 @@ impl Planner {
         self.set(kind, key, Value::Null);
     }
 
-    /// Takes a list, which replaces all objects of its kind.
-    pub fn observe_list(&mut self, kind: &str, mut objects: Vec<Value>) {
+    /// Takes a list, which replaces all objects of its kind. Pending pods are queued in its order,
+    /// so the oldest should come first.
+    pub fn observe_list(&mut self, kind: &str, objects: impl IntoIterator<Item = Value>) {
         let named = |name: &String| Key::new("", name);
         let mut unlisted: BTreeSet<Key> = match kind {
             "Pod" => self.pods.keys().map(|key| Key::clone(key)).collect(),
@@ -77,7 +78,6 @@ impl Planner {
             "PodGroup" => self.group_sizes.keys().cloned().collect(),
             _ => BTreeSet::new(),
         };
-        objects.sort_by_cached_key(|object| object["metadata"]["creationTimestamp"].seconds());
         for object in objects {
             unlisted.remove(&object.key());
             self.observe(object);

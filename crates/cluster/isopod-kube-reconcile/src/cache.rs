@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use isopod_kube_kinds::Resource;
 use serde_json::Value;
@@ -11,6 +12,8 @@ use crate::object::{Fields, Object, kind_name};
 
 /// A kind with no more objects than this always stays parsed.
 const UNPACKED_MAX: usize = 1000;
+/// The number of newly parsed objects after which packing does not wait for its timer.
+const PARSED_MAX: usize = 5000;
 
 /// The identity of an object, without its UID.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -112,6 +115,8 @@ pub struct Cache {
     orphan_pods: Index,
     /// The UIDs of deleted objects that still have dependents.
     deleted_owners: HashSet<String>,
+    /// The number of objects that were stored or unpacked since the last packing.
+    newly_parsed: AtomicUsize,
 }
 
 impl Default for Cache {
@@ -135,6 +140,7 @@ impl Default for Cache {
             pods_by_node: Index::new(),
             orphan_pods: Index::new(),
             deleted_owners: HashSet::new(),
+            newly_parsed: AtomicUsize::new(0),
         }
     }
 }
@@ -152,7 +158,24 @@ impl Cache {
 
     /// Returns an object.
     pub fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<&Value> {
-        Some(self.objects.get(kind)?.get(namespace)?.get(name)?.object())
+        Some(self.read(self.objects.get(kind)?.get(namespace)?.get(name)?))
+    }
+
+    fn read<'a>(&self, entry: &'a Entry) -> &'a Value {
+        if entry.is_packed() {
+            self.newly_parsed.fetch_add(1, Ordering::Relaxed);
+        }
+        entry.object()
+    }
+
+    /// Returns the keys of a kind, without unpacking its objects.
+    pub(crate) fn keys(&self, kind: &str) -> BTreeSet<Key> {
+        let namespaces = self.objects.get(kind).into_iter().flatten();
+        namespaces
+            .flat_map(|(namespace, objects)| {
+                objects.keys().map(move |name| Key::new(kind, namespace, name))
+            })
+            .collect()
     }
 
     pub(crate) fn find(&self, key: &Key) -> Option<&Value> {
@@ -166,13 +189,13 @@ impl Cache {
         namespace: &str,
     ) -> impl Iterator<Item = &'a Value> + use<'a> {
         let objects = self.objects.get(kind).and_then(|namespaces| namespaces.get(namespace));
-        objects.into_iter().flat_map(BTreeMap::values).map(|entry| &**entry.object())
+        objects.into_iter().flat_map(BTreeMap::values).map(move |entry| self.read(entry))
     }
 
     /// Returns the objects of a kind in all namespaces.
     pub fn all<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
         let namespaces = self.objects.get(kind).into_iter().flat_map(BTreeMap::values);
-        namespaces.flat_map(BTreeMap::values).map(|entry| &**entry.object())
+        namespaces.flat_map(BTreeMap::values).map(move |entry| self.read(entry))
     }
 
     /// Returns the objects that name this UID as an owner.
@@ -218,8 +241,16 @@ impl Cache {
         keys.into_iter().flatten().filter_map(|key| self.find(key)).collect()
     }
 
+    /// Packs early during a burst, such as the first list and the first run of every controller.
+    pub(crate) fn limit_parsed_objects(&mut self) {
+        if *self.newly_parsed.get_mut() >= PARSED_MAX {
+            self.pack_cold_objects();
+        }
+    }
+
     /// Packs the objects that nobody has read since the last call, if there are many.
     pub(crate) fn pack_cold_objects(&mut self) {
+        *self.newly_parsed.get_mut() = 0;
         for namespaces in self.objects.values_mut() {
             if namespaces.values().map(BTreeMap::len).sum::<usize>() > UNPACKED_MAX {
                 namespaces
@@ -232,6 +263,7 @@ impl Cache {
 
     /// Stores or removes an object, and returns its previous version.
     pub(crate) fn replace(&mut self, key: &Key, new: Option<Arc<Value>>) -> Option<Arc<Value>> {
+        *self.newly_parsed.get_mut() += usize::from(new.is_some());
         let namespaces = self.objects.entry(key.kind.clone()).or_default();
         let objects = namespaces.entry(key.namespace.clone()).or_default();
         let old = match &new {
@@ -290,6 +322,31 @@ impl Cache {
             } else {
                 self.collections.remove(&collection.kind_name());
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{Manager, Settings};
+
+    #[test]
+    fn a_long_list_is_never_parsed_whole() {
+        const COUNT: usize = 3 * PARSED_MAX + 1;
+        let map = |index: usize| {
+            let metadata = json!({"namespace": "a", "name": index.to_string()});
+            Arc::new(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
+        };
+        let mut manager = Manager::new(Settings::default());
+        for first in [0, 1] {
+            manager.observe_list("ConfigMap", (first..COUNT).map(map), 1);
+            let entries = &manager.cache().objects["ConfigMap"]["a"];
+            assert_eq!(entries.len(), COUNT - first);
+            let parsed = entries.values().filter(|entry| !entry.is_packed()).count();
+            assert!(parsed <= 2 * PARSED_MAX, "{parsed} are parsed");
         }
     }
 }

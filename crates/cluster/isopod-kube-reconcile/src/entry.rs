@@ -27,6 +27,10 @@ impl Entry {
         })
     }
 
+    pub(crate) fn is_packed(&self) -> bool {
+        self.parsed.get().is_none()
+    }
+
     /// Drops the parsed form, unless it was read since the last call.
     pub(crate) fn pack_if_cold(&mut self) {
         if !std::mem::take(self.was_read.get_mut())

@@ -3,7 +3,7 @@
 //! After a run has written, its task waits until the cache holds those writes. So no reconciler
 //! acts twice on the same observation, however far the cache lags.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -110,10 +110,19 @@ impl Manager {
     }
 
     /// Takes the result of a list, which replaces all objects of the kind.
-    pub fn observe_list(&mut self, kind: &str, objects: Vec<Arc<Value>>, list_revision: u64) {
-        let listed: HashSet<Key> = objects.iter().map(|object| Key::of(object)).collect();
-        let cached = self.cache.all(kind).map(Key::of);
-        for key in cached.filter(|key| !listed.contains(key)).collect::<Vec<_>>() {
+    pub fn observe_list(
+        &mut self,
+        kind: &str,
+        objects: impl IntoIterator<Item = Arc<Value>, IntoIter: Clone>,
+        list_revision: u64,
+    ) {
+        let (objects, mut unlisted) = (objects.into_iter(), self.cache.keys(kind));
+        if !unlisted.is_empty() {
+            for object in objects.clone() {
+                unlisted.remove(&Key::of(&object));
+            }
+        }
+        for key in unlisted {
             self.change(&key, None);
         }
         for object in objects {
@@ -121,6 +130,7 @@ impl Manager {
             if self.cache.find(&key) != Some(&object) {
                 self.change(&key, Some(object));
             }
+            self.cache.limit_parsed_objects();
         }
         self.revisions.insert(kind.into(), list_revision);
     }
@@ -139,6 +149,7 @@ impl Manager {
             self.unblock(now);
         }
         while let Some(task) = self.queue.pop_front() {
+            self.cache.limit_parsed_objects();
             let state = self.tasks.get_mut(&task).expect("a queued task has a state");
             state.is_queued = false;
             if state.not_before > now {

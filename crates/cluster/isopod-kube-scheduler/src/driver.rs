@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isopod_kube_client::{Event, Object, Query, Resource, Update, reflect};
+use isopod_kube_client::{Event, Object, PackedList, Query, Resource, Update, reflect};
 use isopod_kube_planner::{POD_GROUP_LABEL, Planner};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ pub(crate) async fn drive(executor: &Executor) {
     let mut watches = JoinSet::new();
     let mut watch = |resource: Resource| {
         let (sender, kind) = (sender.clone(), resource.kind.clone());
-        let sink = move |update| drop(sender.send((kind.clone(), update)));
+        let sink = move |update: Update<PackedList>| drop(sender.send((kind.clone(), update)));
         watches.spawn(reflect(executor.client.clone(), resource, Query::default(), trim, sink));
     };
     WATCHED.into_iter().for_each(&mut watch);
@@ -60,19 +60,18 @@ pub(crate) async fn drive(executor: &Executor) {
             () = sleep_until(start + Duration::from_millis(deadline.unwrap_or_default() as u64)), if deadline.is_some() => {}
         }
         for (kind, update) in arrived {
-            let names_group = |objects: &[Value]| {
-                kind == "Pod" && objects.iter().any(|pod| pod.label(POD_GROUP_LABEL).is_some())
+            let mut watch_groups_of = |object: &Value| {
+                let names_group = kind == "Pod" && object.label(POD_GROUP_LABEL).is_some();
+                pod_groups.take_if(|_| names_group).map(&mut watch);
             };
             match update {
-                Update::Listed(objects, _) => {
-                    pod_groups.take_if(|_| names_group(&objects)).map(&mut watch);
-                    planner.observe_list(&kind, objects);
+                Update::Listed(mut list, _) => {
+                    list.sort_by_age();
+                    planner.observe_list(&kind, list.objects().inspect(watch_groups_of));
                     unlisted.retain(|other| *other != kind);
                 }
                 Update::Watched(Event::Applied(object)) => {
-                    pod_groups
-                        .take_if(|_| names_group(std::slice::from_ref(&object)))
-                        .map(&mut watch);
+                    watch_groups_of(&object);
                     planner.observe(object);
                 }
                 Update::Watched(Event::Deleted(object)) => planner.forget(&kind, object.key()),

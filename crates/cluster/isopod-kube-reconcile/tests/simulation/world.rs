@@ -125,7 +125,7 @@ impl World {
     fn relist(&mut self, kind: &str) {
         self.manager.observe_list(
             kind,
-            self.server.list(kind).into_iter().map(cached).collect(),
+            self.server.list(kind).into_iter().map(cached),
             self.server.log.len() as u64,
         );
         self.cursors.insert(kind.into(), self.server.log.len());
