@@ -23,10 +23,7 @@ impl Converter<'_> {
             mounts.push(self.mount(&format!("volumes[{index}]"), node)?);
         }
         for entry in service.words("tmpfs") {
-            let (target, options) = entry.split_once(':').unwrap_or((&entry, ""));
-            let size = options.split(',').find_map(|option| option.strip_prefix("size="));
-            let size = size.and_then(|size| isopod_base::units::parse_bytes(size).ok());
-            mounts.push(tmpfs(target, size.unwrap_or(0)));
+            mounts.push(self.short_tmpfs(&entry));
         }
         if let Some(size) = self.number("shm_size").filter(|_| self.text("ipc") != "host") {
             mounts.insert(0, tmpfs("/dev/shm", size));
@@ -42,6 +39,26 @@ impl Converter<'_> {
             distinct.push(mount);
         }
         Ok(distinct)
+    }
+
+    /// Converts an entry of `tmpfs`, which is `TARGET[:OPTIONS]`.
+    fn short_tmpfs(&mut self, entry: &str) -> Mount {
+        let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
+        let (mut size_bytes, mut read_only, mut lost) = (0, false, Vec::new());
+        for option in options.split(',') {
+            let size = option.strip_prefix("size=").map(isopod_base::units::parse_bytes);
+            match (option, size) {
+                (_, Some(Ok(size))) => size_bytes = size,
+                ("ro" | "rw", _) => read_only = option == "ro",
+                // A pod's tmpfs is mounted this way.
+                ("" | "exec" | "suid" | "dev" | "mode=1777" | "uid=0" | "gid=0", _) => {}
+                _ => lost.push(option),
+            }
+        }
+        if !lost.is_empty() {
+            self.omit("tmpfs", &format!("a pod mounts {target} without {}", lost.join(",")));
+        }
+        Mount { read_only, ..tmpfs(target, size_bytes) }
     }
 
     fn inherited_mounts(&mut self, service: &Service) -> Result<Vec<Mount>> {
@@ -76,6 +93,9 @@ impl Converter<'_> {
             "volume" => self.volume(field, node, populate)?,
             "bind" => self.bind(field, source, node)?,
             "tmpfs" => {
+                if node.at("tmpfs.mode").and_then(Node::as_int).is_some_and(|mode| mode != 0o1777) {
+                    self.omit(&format!("{field}.tmpfs.mode"), "a pod's tmpfs has the mode 1777");
+                }
                 let size = node.at("tmpfs.size").and_then(Node::as_int).unwrap_or(0);
                 MountSource::Tmpfs { size_bytes: size.unsigned_abs() }
             }
@@ -125,6 +145,10 @@ impl Converter<'_> {
 
     fn bind(&mut self, field: &str, source: &str, node: &Node) -> Result<MountSource> {
         let (path, read_only) = (Path::new(source), is_on(node, "read_only"));
+        if !matches!(text(node, "bind.recursive"), "" | "enabled" | "writable") {
+            let reason = "a pod gets the mounts below the path too, and they stay writable";
+            self.omit(&format!("{field}.bind.recursive"), reason);
+        }
         let in_project = path.strip_prefix(&self.project.directory).ok();
         let is_system = source == "/" || SYSTEM_DIRECTORIES.iter().any(|it| path.starts_with(it));
         let of_node = MountSource::Bind {

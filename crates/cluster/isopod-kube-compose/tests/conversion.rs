@@ -95,6 +95,17 @@ fn fields_are_converted_named_or_refused() -> Result<()> {
         ("volumes: ['./large:/c:ro']", "it has more than 1 MiB"),
         ("volumes: ['./linked:/c:ro']", "link is a symbolic link"),
         ("volumes: ['/etc/passwd:/c:ro']", r#""hostPath":{"path":"/etc/passwd"}"#),
+        ("tmpfs: '/t:size=1m,mode=700,rw,uid=5'", "a pod mounts /t without mode=700,uid=5"),
+        ("tmpfs: '/t:size=50%'", "a pod mounts /t without size=50%"),
+        ("tmpfs: '/t:ro'", r#""readOnly":true"#),
+        (
+            "volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 0o700}}]",
+            "services.web.volumes[0].tmpfs.mode does not carry over",
+        ),
+        (
+            "volumes: [{type: bind, source: /etc, target: /e, bind: {recursive: disabled}}]",
+            "services.web.volumes[0].bind.recursive does not carry over",
+        ),
         ("secrets: [unset]", r#"the variable "NONE" is not set"#),
     ] {
         let found = outcome(fields, None)?;
