@@ -1,6 +1,6 @@
 //! Applies a project's services in the order of `depends_on`, and waits for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -19,6 +19,8 @@ use super::super::{MANAGER, readiness};
 use super::{resource_of, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The time for which a service must stay ready. A program that fails at once is ready for a moment.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
 /// The restarts after which a service counts as failed. The fourth comes after about 70 s.
 const RESTARTS_MAX: i64 = 4;
 /// The time for which a pod may fail to get its image, or a port may stay unavailable.
@@ -79,6 +81,12 @@ enum Stage {
 }
 
 impl Stage {
+    /// Returns false while a service has only just become ready, and tracks since when it is.
+    fn is_settled(self, ready_since: &mut Option<Instant>, now: Instant) -> bool {
+        *ready_since = (self == Self::Ready).then(|| ready_since.unwrap_or(now));
+        ready_since.is_none_or(|since| now - since >= SETTLING_TIME)
+    }
+
     fn meets(self, condition: Condition) -> bool {
         self >= match condition {
             Condition::Started => Self::Started,
@@ -95,12 +103,16 @@ pub(super) async fn deploy(
     timeout: Duration,
 ) -> Result<()> {
     let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
+    let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
     loop {
         let pods = client.list(&Resource::PODS, query).await?;
         let mut waiting = None;
         for component in &application.services {
             let (name, goal) = (component.name.as_str(), goal(application, component));
-            let Some(&before) = stages.get(name) else {
+            if finished.contains(name) {
+                continue;
+            }
+            if !stages.contains_key(name) {
                 let is_met = |it: &isopod_compose::Dependency| {
                     stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
                 };
@@ -110,22 +122,22 @@ pub(super) async fn deploy(
                 }
                 waiting = waiting.or(Some(component));
                 continue;
-            };
-            if before.meets(goal) {
-                continue;
             }
             let stage = observe(client, component, &pods).await?;
+            stages.insert(name, stage);
+            let is_settled = stage.is_settled(ready_since.entry(name).or_default(), Instant::now());
             if stage == Stage::Failed {
                 let message = format!("{name} failed{}", explain(client, component, query).await);
                 ensure!(is_optional(application, component), "{message}");
                 warn(message);
-            } else if stage.meets(goal) {
+            } else if stage.meets(goal) && is_settled {
                 let state = if stage == Stage::Completed { "has completed" } else { "is ready" };
                 writeln!(stdout(), "{name} {state}")?;
             } else {
                 waiting = waiting.or(Some(component));
+                continue;
             }
-            stages.insert(name, stage);
+            finished.insert(name);
         }
         let Some(first) = waiting else { return Ok(()) };
         if began.elapsed() > timeout {
@@ -320,5 +332,25 @@ async fn await_ports(client: &Client, service: &Value) -> Result<Value> {
             return Ok(current);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readiness_counts_only_without_interruption() {
+        let (start, mut since) = (Instant::now(), None);
+        for (stage, steps, expected) in [
+            (Stage::Ready, 0, false),
+            (Stage::Applied, 1, true),
+            (Stage::Ready, 2, false),
+            (Stage::Ready, 3, false),
+            (Stage::Ready, 4, true),
+        ] {
+            let now = start + SETTLING_TIME / 2 * steps;
+            assert_eq!(stage.is_settled(&mut since, now), expected, "step {steps}");
+        }
     }
 }
