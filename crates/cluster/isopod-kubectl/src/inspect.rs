@@ -130,6 +130,16 @@ async fn logs(session: Session) -> Result<()> {
 }
 
 async fn explain(session: Session) -> Result<()> {
+    if let [name] = &session.flags.operands[..]
+        && !name.contains(['/', ','])
+        && name != "all"
+        && session.discovery.resolve(name).is_none()
+    {
+        anyhow::bail!(
+            "no container, service, project or resource type matches {name:?}; \
+             name an object of the cluster with its kind, such as deployment/{name}"
+        );
+    }
     let (objects, mut snapshot) = (session.objects().await?, Snapshot::default());
     for resource in KINDS.into_iter().filter_map(|(version, kind)| Resource::of_kind(version, kind))
     {
@@ -151,6 +161,9 @@ async fn explain(session: Session) -> Result<()> {
         }
         Some(other) => anyhow::bail!("invalid output {other:?}: expected json"),
         None => {}
+    }
+    if objects.is_empty() {
+        crate::notice(format!("No resources found in {} namespace.", session.namespace));
     }
     for (target, object) in objects {
         let findings = snapshot.diagnose(&object);
