@@ -66,8 +66,10 @@ pub(super) fn run(guest: &Guest<'_>, options: &Settings) -> Result<()> {
     ensure!(path.exists(), "no server is provisioned yet: define the servers first");
     let name = machine.config.vm.text("hostname").unwrap_or_else(|| machine.name.clone());
     let name = name.to_lowercase();
+    let boot_id = guest.session.output("cat /proc/sys/kernel/random/boot_id")?.stdout;
+    let boot_id = String::from_utf8(boot_id)?;
     wait_for(guest, &format!("the node {name} is not Ready"), &|| {
-        Ok(is_ready(&path, &name)?.then(Vec::new))
+        Ok(is_ready(&path, &name, boot_id.trim())?.then(Vec::new))
     })?;
     machine.say("The node is Ready.");
     if is_server(options) {
@@ -124,12 +126,14 @@ fn wait_for(
 }
 
 /// Asks from the host, because starting a client in an emulated guest takes a second.
-fn is_ready(kubeconfig: &Path, node: &str) -> Result<bool> {
+fn is_ready(kubeconfig: &Path, node: &str, boot_id: &str) -> Result<bool> {
     let mut kubectl = host::isopod()?;
     kubectl.args(["kubectl", "get", "node", node, "-o", "json", "--kubeconfig"]).arg(kubeconfig);
     let node: Value = serde_json::from_slice(&kubectl.output()?.stdout).unwrap_or_default();
     let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
-    Ok(conditions.any(|it| it["type"] == "Ready" && it["status"] == "True"))
+    // After a loss of power, the Node is still Ready from its previous boot.
+    let is_current = node["status"]["nodeInfo"]["bootID"] == boot_id;
+    Ok(is_current && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True"))
 }
 
 /// Returns a server's kubeconfig for use on the host, with a context for each server.
