@@ -13,6 +13,7 @@ use crate::Object;
 /// The cluster's `server` is tried first, unless it is in that list and `ordered` is true.
 pub const SERVERS_EXTENSION: &str = "isopod.io/servers";
 
+const ROOT_DATA_DIRECTORY: &str = "/var/lib/isopod/cluster";
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// A kubeconfig that cannot be used.
@@ -62,7 +63,23 @@ pub struct Source {
 pub fn default_data_directory() -> PathBuf {
     let own = isopod_base::user_places::data_directory()
         .filter(|_| !rustix::process::geteuid().is_root());
-    own.unwrap_or_else(|| "/var/lib/isopod".into()).join("cluster")
+    own.map_or_else(|| ROOT_DATA_DIRECTORY.into(), |own| own.join("isopod/cluster"))
+}
+
+/// Returns the local server's kubeconfig, or advice if this user has no server.
+fn local_kubeconfig() -> Result<PathBuf, ConfigError> {
+    let path = default_data_directory().join("kubeconfig");
+    if path.exists() {
+        return Ok(path);
+    }
+    let advice =
+        if !path.starts_with(ROOT_DATA_DIRECTORY) && Path::new(ROOT_DATA_DIRECTORY).exists() {
+            "this machine's cluster belongs to root: use sudo"
+        } else {
+            "start a cluster with `sudo isopod server`"
+        };
+    let cause = format!("it does not exist; {advice}, or set KUBECONFIG");
+    Err(ConfigError { place: path.display().to_string(), cause })
 }
 
 impl Config {
@@ -81,9 +98,7 @@ impl Config {
             let home = std::env::home_dir().map(|home| home.join(".kube/config"));
             match (home.filter(|path| path.exists()), Self::in_cluster()) {
                 (None, Some(config)) => return Ok(config),
-                (home, _) => {
-                    paths.push(home.unwrap_or_else(|| default_data_directory().join("kubeconfig")));
-                }
+                (home, _) => paths.push(home.map_or_else(local_kubeconfig, Ok)?),
             }
         }
         let place = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>();

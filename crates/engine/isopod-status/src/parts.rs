@@ -103,7 +103,7 @@ fn store(all: &[Process]) -> Report {
 fn default_kubeconfig() -> PathBuf {
     let own = isopod_base::user_places::data_directory()
         .filter(|_| !rustix::process::geteuid().is_root());
-    own.unwrap_or_else(|| "/var/lib/isopod".into()).join("cluster/kubeconfig")
+    own.unwrap_or_else(|| "/var/lib".into()).join("isopod/cluster/kubeconfig")
 }
 
 /// Returns whether `isopod kubectl` would find a cluster to ask.
@@ -128,11 +128,12 @@ fn cluster(all: &[Process]) -> Report {
     let mut status = match ask_json(&["cluster", "status", "-o", "json", &flag]) {
         Ok(status) => status,
         Err(error) => {
-            return Report::new(
-                "cluster",
-                State::Unknown,
-                format!("server (process {}): {error}", server.pid),
-            );
+            let cause = match server.is_accessible() {
+                true => error.to_string(),
+                false => "it belongs to another user; use sudo".to_owned(),
+            };
+            let summary = format!("server (process {}): {cause}", server.pid);
+            return Report::new("cluster", State::Unknown, summary);
         }
     };
     let mut problems =

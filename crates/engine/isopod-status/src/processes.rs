@@ -1,6 +1,7 @@
 //! The processes of isopod on this machine, from `/proc`.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The programs that are links to isopod, with the part that each runs.
@@ -37,6 +38,13 @@ impl Process {
         let is_foreign =
             link("ns/net").is_ok_and(|it| fs::read_link("/proc/self/ns/net").ok() != Some(it));
         (!is_foreign).then_some(Self { pid, words })
+    }
+
+    /// Returns whether the caller is root or the process's owner.
+    pub(crate) fn is_accessible(&self) -> bool {
+        let user = rustix::process::geteuid();
+        let directory = fs::metadata(format!("/proc/{}", self.pid));
+        user.is_root() || directory.is_ok_and(|it| it.uid() == user.as_raw())
     }
 
     /// Returns whether its command line begins with these words.
