@@ -108,16 +108,21 @@ pub(super) fn urls(object: &Value, node: &str) -> Vec<String> {
             .chain(spec.get("defaultBackend").map(|_| url(&Value::Null, &Value::Null)))
             .collect();
     }
-    let address = |port: &Value| match (spec["type"].text(), spec["clusterIP"].text()) {
-        ("LoadBalancer", _) => format!("{outside}:{}", port["port"]),
-        ("NodePort", _) => format!("{}:{}", bracketed(node), port["nodePort"]),
-        (_, "" | "None") => format!(
-            "{}.{}:{} (inside the cluster)",
-            object.name(),
-            object.namespace(),
-            port["port"]
-        ),
-        (_, ip) => format!("{}:{} (inside the cluster)", bracketed(ip), port["port"]),
+    let inside = " (inside the cluster)";
+    let (host, field, scope) = match (spec["type"].text(), spec["clusterIP"].text()) {
+        ("LoadBalancer", _) => (outside, "port", ""),
+        ("NodePort", _) => (bracketed(node), "nodePort", ""),
+        (_, "" | "None") => (format!("{}.{}", object.name(), object.namespace()), "port", inside),
+        (_, ip) => (bracketed(ip), "port", inside),
     };
+    let address = |port: &Value| format!("{host}:{}{}{scope}", port[field], protocol_suffix(port));
     spec["ports"].items().iter().map(address).collect()
+}
+
+/// Returns `/udp` or `/sctp` for a port of that protocol, and nothing for TCP.
+pub(super) fn protocol_suffix(port: &Value) -> String {
+    match port["protocol"].text() {
+        "" | "TCP" => String::new(),
+        other => format!("/{}", other.to_lowercase()),
+    }
 }

@@ -299,7 +299,8 @@ pub(super) async fn print_addresses(
         }) {
             addresses.extend(pod["spec"]["containers"][0]["ports"].items().iter().map(|port| {
                 let host = port["hostIP"].as_str().unwrap_or(pod["status"]["hostIP"].text());
-                format!("{host}:{} (on node {})", port["hostPort"], pod["spec"]["nodeName"].text())
+                let (number, suffix) = (&port["hostPort"], readiness::protocol_suffix(port));
+                format!("{host}:{number}{suffix} (on node {})", pod["spec"]["nodeName"].text())
             }));
         }
         addresses.iter().try_for_each(|it| writeln!(lines, "  {}\t{it}", component.name))?;
