@@ -52,22 +52,36 @@ $inside "$isopod" cluster simulate --kubeconfig "$work/kubeconfig" --nodes "$nod
 simulation=$!
 await 1 grep -q Ready "$work/simulation"
 
-began=$(now_ms)
-for index in $(seq $((pods / replicas))); do
+# replica_set INDEX
+replica_set() {
     printf -- '---\n{apiVersion: apps/v1, kind: ReplicaSet, metadata: {name: app-%s}, spec: {replicas: %s,
     selector: {matchLabels: {app: app-%s}}, template: {metadata: {labels: {app: app-%s}}, spec: {
     tolerations: [{key: isopod.io/simulated, operator: Exists}],
     containers: [{name: main, image: "app:1", resources: {requests: {cpu: 100m, memory: 500Mi}}}]}}}}\n' \
-        "$index" $replicas "$index" "$index" >>"$work/sets-$((index / 500)).yaml"
-done
-for file in "$work"/sets-*.yaml; do
-    $inside "$isopod" kubectl --kubeconfig "$work/kubeconfig" apply -f "$file" >/dev/null
-done
+        "$1" $replicas "$1" "$1"
+}
+
+apply() { $inside "$isopod" kubectl --kubeconfig "$work/kubeconfig" apply -f "$1" >/dev/null; }
+
+print_memory() {
+    for pid in $server $(cat "$work"/server/*.pid); do
+        echo "$(tr '\0' '\n' <"/proc/$pid/cmdline" | sed -n 2p) $(awk '/^Vm(HWM|RSS)/ { printf "%d ", $2 / 1024 }' "/proc/$pid/status")"
+    done | awk '
+        { printf "  %-14s %6d MiB, at its peak %6d MiB\n", $1, $3, $2; peak += $2 }
+        END { printf "  the sum of the peaks is %d MiB (under 4096: %s)\n", peak, peak < 4096 ? "held" : "NOT held" }'
+}
+
+began=$(now_ms)
+for index in $(seq $((pods / replicas))); do replica_set "$index" >>"$work/sets-$((index / 500)).yaml"; done
+for file in "$work"/sets-*.yaml; do apply "$file"; done
 await 10 all_are_ready
 note "all pods are ready after $((($(now_ms) - began) / 1000)) s"
+print_memory
 
-for pid in $server $(cat "$work"/server/*.pid); do
-    echo "$(tr '\0' '\n' <"/proc/$pid/cmdline" | sed -n 2p) $(awk '/^Vm(HWM|RSS)/ { printf "%d ", $2 / 1024 }' "/proc/$pid/status")"
-done | awk '
-    { printf "  %-14s %6d MiB, at its peak %6d MiB\n", $1, $3, $2; peak += $2 }
-    END { printf "  the sum of the peaks is %d MiB (under 4096: %s)\n", peak, peak < 4096 ? "held" : "NOT held" }'
+# New controllers list every object and examine it once, as they do when another server takes over.
+began=$(now_ms) pods=$((pods + replicas))
+kill -KILL "$(cat "$work/server/kube-control.pid")"
+replica_set 0 | apply -
+await 2 all_are_ready
+note "after a restart of the controllers, one more ReplicaSet is ready in $((($(now_ms) - began) / 1000)) s"
+print_memory
