@@ -5,6 +5,8 @@ use serde_json::Value;
 
 use crate::{Finding, Snapshot, finding};
 
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
 /// Advice for the phrases in the scheduler's message.
 const SCHEDULING: [(&str, &str); 10] = [
     ("Insufficient", "Lower the pod's resources.requests, remove other pods, or add a node."),
@@ -75,6 +77,14 @@ impl Snapshot {
                 "Remove the gate from spec.schedulingGates.",
             ));
         }
+        // Once a node is chosen and the pod waits for its volume, the condition is out of date.
+        let mut claims =
+            claim_names(pod).filter_map(|name| self.find("PersistentVolumeClaim", name));
+        if claims.any(|claim| {
+            claim["status"]["phase"] != "Bound" && claim.annotation(SELECTED_NODE).is_some()
+        }) {
+            return None;
+        }
         let message =
             pod.condition("PodScheduled").filter(|own| own["status"] == "False")?["message"].text();
         let message = message.split(" preemption: ").next().unwrap_or(message);
@@ -139,5 +149,29 @@ impl Snapshot {
             _ => return None,
         };
         Some(finding(pod, format!("container {name} {problem}"), advice))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pod_that_waits_for_its_volume_is_not_called_unschedulable() {
+        let pod = json!({"kind": "Pod", "metadata": {"name": "p"},
+            "spec": {"volumes": [{"persistentVolumeClaim": {"claimName": "c"}}]},
+            "status": {"conditions": [{"type": "PodScheduled", "status": "False", "message": "old"}]}});
+        for (annotations, expected) in [(json!({}), 2), (json!({SELECTED_NODE: "n"}), 1)] {
+            let claim = json!({"kind": "PersistentVolumeClaim", "status": {"phase": "Pending"},
+                "metadata": {"name": "c", "annotations": annotations}});
+            let findings = Snapshot(vec![claim]).pod(&pod);
+            assert_eq!(findings.len(), expected);
+            assert_eq!(
+                findings[expected - 1].problem,
+                "the claim is Pending: no volume has been found"
+            );
+        }
     }
 }
