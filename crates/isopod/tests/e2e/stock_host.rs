@@ -83,14 +83,14 @@ mod long {
 
     #[test]
     fn debian_12_runs_pods_with_ufw() -> Result<()> {
-        let Some(host) = Host::install("bookworm", &["ufw"])? else { return Ok(()) };
+        let Some(host) = Host::install("bookworm", &["e2fsprogs", "ufw"])? else { return Ok(()) };
         host.run(ROOT, "ufw allow 22/tcp; ufw --force enable")?;
         check_pods(&host)
     }
 
     #[test]
     fn debian_13_runs_pods_beside_docker_and_firewalld() -> Result<()> {
-        let host = Host::install("trixie", &["firewalld", "docker.io", "docker-cli"])?;
+        let host = Host::install("trixie", &["e2fsprogs", "firewalld", "docker.io", "docker-cli"])?;
         host.as_ref().map_or(Ok(()), check_pods)
     }
 
