@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use isopod_assemble::System;
+use isopod_base::Digest;
 use isopod_boot_image::{Node, Tree};
 use isopod_init_config::{Command, Kind, NETWORK_UNIT, Output, Restart, SYSTEM_UNITS, Unit};
 
@@ -65,7 +66,12 @@ pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -
     let root = &mut system.root;
     let program =
         std::fs::read(program).with_context(|| format!("cannot read {}", program.display()))?;
-    add(root, "usr/bin/isopod", Node::file(program, 0o755))?;
+    if root.get("usr/bin/isopod").is_none() {
+        // A cluster's machine reports this digest, and need not read the whole binary at boot.
+        let digest = Digest::sha256(&program).to_string();
+        root.insert("usr/lib/isopod/binary-digest", Node::file(digest, 0o644))?;
+        root.insert("usr/bin/isopod", Node::file(program, 0o755))?;
+    }
     add(root, "usr/bin/docker", Node::symlink("isopod"))?;
     // Units are written for systems on which /bin and /usr/bin are one directory.
     for (from, to) in

@@ -13,7 +13,7 @@ use super::api::{Api, patiently};
 use super::records::CHUNK_BYTES;
 use super::{Binary, Error};
 
-const ELF_MACHINE_OFFSET: usize = 18;
+const ELF_MACHINE_OFFSET: u64 = 18;
 /// The largest binary that is uploaded or unpacked.
 const BINARY_BYTES_MAX: u64 = 1 << 30;
 
@@ -44,26 +44,26 @@ pub(super) fn identify(path: &Path, version: &str) -> Result<Binary, FileError> 
     let read = || {
         let mut file = File::open(path)?.take(BINARY_BYTES_MAX);
         let (mut hasher, mut buffer) = (Hasher::new(Algorithm::Sha256), vec![0; 1 << 16]);
-        let mut architecture = None;
         while let length @ 1.. = file.read(&mut buffer)? {
-            let machine = [buffer[ELF_MACHINE_OFFSET], buffer[ELF_MACHINE_OFFSET + 1]];
-            architecture.get_or_insert(if buffer.starts_with(b"\x7fELF") {
-                u16::from_le_bytes(machine)
-            } else {
-                0
-            });
             hasher.update(&buffer[..length]);
         }
         if file.limit() == 0 {
             return Err(io::Error::other("a binary must be smaller than 1 GiB"));
         }
-        Ok(Binary {
-            digest: hasher.finish(),
-            version: version.into(),
-            architecture: architecture.unwrap_or(0),
-        })
+        Ok(hasher.finish())
     };
-    read().map_err(FileError::at("read", path))
+    with_digest(path, version, read().map_err(FileError::at("read", path))?)
+}
+
+/// Reads the architecture of a file whose digest is known. It is 0 unless the file is ELF.
+pub(super) fn with_digest(path: &Path, version: &str, digest: Digest) -> Result<Binary, FileError> {
+    let mut header = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(ELF_MACHINE_OFFSET + 2).read_to_end(&mut header))
+        .map_err(FileError::at("read", path))?;
+    let machine = header.last_chunk().filter(|_| header.starts_with(b"\x7fELF"));
+    let architecture = machine.map_or(0, |bytes| u16::from_le_bytes(*bytes));
+    Ok(Binary { digest, version: version.into(), architecture })
 }
 
 /// Stores a file in the cluster, compressed.

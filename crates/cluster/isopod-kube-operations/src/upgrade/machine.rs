@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use isopod_base::files::FileError;
-use isopod_base::{Backoff, chain};
+use isopod_base::{Backoff, Digest, chain};
 use isopod_client::{Endpoint, PLAIN_PORT, Payload};
 use isopod_kube_client::Client;
 use isopod_store::Store;
@@ -19,6 +19,9 @@ use super::trial::{self, Progress, State};
 use super::{Action, Binary, Outcome, Report, Step, binary, os};
 
 const OWN_BINARY: &str = "/proc/self/exe";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The binary in the read-only root of the host OS, and the file in which its build records its digest.
+const HOST_OS_BINARY: (&str, &str) = ("/usr/bin/isopod", "/usr/lib/isopod/binary-digest");
 /// The first report waits this long, so that hashing the binary does not slow the start.
 const START_DELAY: Duration = Duration::from_secs(2);
 /// A new binary must stay up for this long after it has reached the cluster.
@@ -48,7 +51,11 @@ pub async fn follow(client: Client, options: MachineOptions) {
     if state.as_ref().is_none_or(|state| matches!(state.progress, Progress::Finished(_))) {
         sleep(START_DELAY).await;
     }
-    let identify = || binary::identify(Path::new(OWN_BINARY), env!("CARGO_PKG_VERSION"));
+    let recorded = recorded_digest(&installed);
+    let identify = || match recorded {
+        Some(digest) => binary::with_digest(Path::new(OWN_BINARY), VERSION, digest),
+        None => binary::identify(Path::new(OWN_BINARY), VERSION),
+    };
     let binary = match tokio::task::spawn_blocking(identify).await {
         Ok(Ok(binary)) => binary,
         Ok(Err(error)) => {
@@ -248,6 +255,15 @@ fn installed_path() -> PathBuf {
     path.to_str()
         .and_then(|text| text.strip_suffix(" (deleted)"))
         .map_or(path.clone(), PathBuf::from)
+}
+
+/// Returns the digest of the host OS's binary. Hashing it would read and unpack most of the root.
+fn recorded_digest(installed: &Path) -> Option<Digest> {
+    let (binary, record) = HOST_OS_BINARY;
+    let is_read_only = rustix::fs::statvfs(OWN_BINARY)
+        .is_ok_and(|it| it.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY));
+    let applies = is_read_only && installed == Path::new(binary);
+    applies.then(|| fs::read_to_string(record).ok()?.parse().ok())?
 }
 
 fn obstacle(installed: &Path) -> Option<String> {
