@@ -39,6 +39,14 @@ impl Frames {
         Ok(Self { socket, interface })
     }
 
+    /// Opens a socket that receives only UDP to `port`, and so does not wake for other traffic.
+    pub fn listen(interface: u32, port: u16) -> Result<Self> {
+        let frames = Self::open(interface)?;
+        // Without the filter, as in a sandbox that lacks it, `receive` drops the other packets.
+        interfaces::accept_only_udp_port(frames.as_fd(), port).ok();
+        Ok(frames)
+    }
+
     /// Sends a UDP datagram to a MAC address.
     pub fn send(&self, from: End, to: End, hardware: [u8; 6], payload: &[u8]) -> Result<()> {
         interfaces::send_to_link(
@@ -119,6 +127,24 @@ fn payload(packet: &[u8], port: u16) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_kernel_drops_other_ports_and_protocols() -> Result<()> {
+        let (sender, receiver) = std::os::unix::net::UnixDatagram::pair()?;
+        interfaces::accept_only_udp_port(receiver.as_fd(), 68)?;
+        let end = |port| End { address: Ipv4Addr::BROADCAST, port };
+        let reply = datagram(end(67), end(68), b"reply");
+        let mut tcp = reply.clone();
+        tcp[9] = 6;
+        for packet in [&datagram(end(68), end(67), b"request"), &tcp, &reply] {
+            sender.send(packet)?;
+        }
+        let mut buffer = [0; 64];
+        receiver.set_nonblocking(true)?;
+        let length = receiver.recv(&mut buffer)?;
+        assert_eq!(buffer[..length], reply);
+        Ok(())
+    }
 
     #[test]
     fn packets_are_wrapped_and_unwrapped() {

@@ -44,6 +44,37 @@ pub fn bind_to_link(socket: BorrowedFd<'_>, protocol: u16, interface: u32) -> io
     })
 }
 
+/// Makes the kernel drop all but UDP to `port`, on a socket whose packets begin with an IPv4 header.
+pub fn accept_only_udp_port(socket: BorrowedFd<'_>, port: u16) -> io::Result<()> {
+    use libc::{
+        BPF_ABS, BPF_B, BPF_H, BPF_IND, BPF_JEQ, BPF_JMP, BPF_LD, BPF_LDX, BPF_MSH, BPF_RET,
+    };
+
+    let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
+    let mut steps = [
+        // The protocol.
+        step(BPF_LD | BPF_B | BPF_ABS, 0, 9),
+        step(BPF_JMP | BPF_JEQ, 4, libc::IPPROTO_UDP.cast_unsigned()),
+        // The destination port, after a header of variable length.
+        step(BPF_LDX | BPF_B | BPF_MSH, 0, 0),
+        step(BPF_LD | BPF_H | BPF_IND, 0, 2),
+        step(BPF_JMP | BPF_JEQ, 1, port.into()),
+        step(BPF_RET, 0, u32::MAX),
+        step(BPF_RET, 0, 0),
+    ];
+    let program = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
+    // SAFETY: the program and its steps are valid for the call, and the kernel copies them.
+    check(unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_ATTACH_FILTER,
+            (&raw const program).cast(),
+            size_of::<libc::sock_fprog>() as libc::socklen_t,
+        )
+    })
+}
+
 /// Sends what follows the link's header to a hardware address.
 pub fn send_to_link(
     socket: BorrowedFd<'_>,

@@ -37,7 +37,7 @@ struct Client {
     name: String,
     index: u32,
     mac: [u8; 6],
-    /// Open only during an exchange, because it receives a copy of every IPv4 packet.
+    /// Open only during an exchange, which never ends on a network without a server.
     socket: Option<Frames>,
     transaction: u32,
     offer: Option<Packet>,
@@ -126,7 +126,7 @@ impl Client {
             let now = rustix::time::clock_gettime(ClockId::Monotonic).tv_nsec as u32;
             self.transaction =
                 now ^ u32::from_be_bytes([self.mac[2], self.mac[3], self.mac[4], self.mac[5]]);
-            self.socket = Some(Frames::open(self.index)?);
+            self.socket = Some(Frames::listen(self.index, CLIENT_PORT)?);
         }
         (message.transaction, message.hardware) = (self.transaction, self.mac);
         message.client = self.lease.map_or(Ipv4Addr::UNSPECIFIED, |(address, _)| address);

@@ -316,7 +316,8 @@ impl Client<'_> {
             let link = Kernel::open()?.link(&self.settings.interface)?;
             self.index = link.index;
             self.hardware = link.mac().unwrap_or_default();
-            self.frames = Some(Frames::open(self.index).map_err(super::socket_error)?);
+            self.frames =
+                Some(Frames::listen(self.index, CLIENT_PORT).map_err(super::socket_error)?);
         }
         let pause = self.settings.pause;
         let left = self.lease_ends.saturating_duration_since(Instant::now());
@@ -435,7 +436,9 @@ impl Client<'_> {
         }
         let frames = match &self.frames {
             Some(frames) => frames,
-            None => self.frames.insert(Frames::open(self.index).map_err(super::socket_error)?),
+            None => self
+                .frames
+                .insert(Frames::listen(self.index, CLIENT_PORT).map_err(super::socket_error)?),
         };
         let from = End { address: packet.client, port: CLIENT_PORT };
         let to = End { address: Ipv4Addr::BROADCAST, port: SERVER_PORT };
