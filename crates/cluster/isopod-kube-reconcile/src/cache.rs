@@ -113,6 +113,8 @@ pub struct Cache {
     pods_by_node: Index,
     /// Pods without a controller, by namespace.
     orphan_pods: Index,
+    /// Pods that have ended and are not being deleted.
+    ended_pods: BTreeSet<Key>,
     /// The UIDs of deleted objects that still have dependents.
     deleted_owners: HashSet<String>,
     /// The number of objects that were stored or unpacked since the last packing.
@@ -139,6 +141,7 @@ impl Default for Cache {
             by_owner: Index::new(),
             pods_by_node: Index::new(),
             orphan_pods: Index::new(),
+            ended_pods: BTreeSet::new(),
             deleted_owners: HashSet::new(),
             newly_parsed: AtomicUsize::new(0),
         }
@@ -222,6 +225,10 @@ impl Cache {
 
     pub(crate) fn pods_on(&self, node: &str) -> Vec<&Value> {
         self.resolve(self.pods_by_node.get(node))
+    }
+
+    pub(crate) fn ended_pods(&self) -> &BTreeSet<Key> {
+        &self.ended_pods
     }
 
     /// Returns the object that an owner reference of an object in `namespace` names.
@@ -312,6 +319,11 @@ impl Cache {
             if object.controller().is_none() {
                 edit(&mut self.orphan_pods, &key.namespace);
             }
+            if is_present && crate::pods::is_terminal(object) && !object.is_terminating() {
+                self.ended_pods.insert(key.clone());
+            } else {
+                self.ended_pods.remove(key);
+            }
         }
         if key.kind == "CustomResourceDefinition"
             && let Some(collection) = Collection::defined_by(object)
@@ -331,22 +343,48 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{Manager, Settings};
+    use crate::{Manager, Settings, Work};
+
+    const COUNT: usize = 3 * PARSED_MAX + 1;
+
+    /// Returns a manager that has listed the pods from `first` on, of which `ended` have succeeded.
+    fn list(mut manager: Manager, first: usize, ended: usize) -> Manager {
+        let object = |kind, metadata, phase| {
+            let status = json!({"phase": phase});
+            Arc::new(
+                json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "status": status}),
+            )
+        };
+        let pod = |index: usize| {
+            let phase = if index < first + ended { "Succeeded" } else { "Pending" };
+            object("Pod", json!({"namespace": "a", "name": index.to_string()}), phase)
+        };
+        let anchor = object("Namespace", json!({"name": "kube-system"}), "Active");
+        manager.observe_list("Namespace", [anchor], 1);
+        manager.observe_list("Pod", (first..COUNT).map(pod), 1);
+        manager
+    }
 
     #[test]
     fn a_long_list_is_never_parsed_whole() {
-        const COUNT: usize = 3 * PARSED_MAX + 1;
-        let map = |index: usize| {
-            let metadata = json!({"namespace": "a", "name": index.to_string()});
-            Arc::new(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
-        };
         let mut manager = Manager::new(Settings::default());
         for first in [0, 1] {
-            manager.observe_list("ConfigMap", (first..COUNT).map(map), 1);
-            let entries = &manager.cache().objects["ConfigMap"]["a"];
+            manager = list(manager, first, 1);
+            while manager.poll(0).is_some() {}
+            let entries = &manager.cache().objects["Pod"]["a"];
             assert_eq!(entries.len(), COUNT - first);
             let parsed = entries.values().filter(|entry| !entry.is_packed()).count();
             assert!(parsed <= 2 * PARSED_MAX, "{parsed} are parsed");
         }
+    }
+
+    #[test]
+    fn ended_pods_past_the_limit_are_deleted() {
+        let mut manager = list(Manager::new(Settings::default()), 0, 12_503);
+        let deletions = std::iter::from_fn(|| manager.poll(0)).map(|(_, work)| match work {
+            Work::Writes(writes, _) => writes.iter().filter(|it| it.key.kind == "Pod").count(),
+            Work::Queries(_) => 0,
+        });
+        assert_eq!(deletions.sum::<usize>(), 3);
     }
 }

@@ -118,11 +118,11 @@ fn collect_terminated<'a>(plan: &mut Plan<'a>, _: &'a Value) {
         return;
     }
     plan.memo = (plan.now + 20 * SECOND).into();
-    let mut ended: Vec<&Value> = plan
-        .cache
-        .all("Pod")
-        .filter(|pod| pods::is_terminal(pod) && !pod.is_terminating())
-        .collect();
+    if plan.cache.ended_pods().len() <= TERMINATED_MAX {
+        return;
+    }
+    let mut ended =
+        Vec::from_iter(plan.cache.ended_pods().iter().filter_map(|key| plan.cache.find(key)));
     ended.sort_by_cached_key(|pod| (pod["status"]["reason"] != "Evicted", pod.created()));
     for pod in &ended[..ended.len().saturating_sub(TERMINATED_MAX)] {
         plan.delete_with(pod, json!({"gracePeriodSeconds": 0}));
