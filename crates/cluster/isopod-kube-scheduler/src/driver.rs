@@ -13,6 +13,8 @@ use crate::requests::Executor;
 
 /// The most decisions whose requests are under way.
 const RUNNING_MAX: usize = 32;
+/// The fields of a container or its status that the planner reads.
+const CONTAINER_FIELDS: [&str; 5] = ["image", "name", "ports", "resources", "restartPolicy"];
 const POD_GROUPS: Resource =
     Resource::fixed("scheduling.x-k8s.io/v1alpha1", "PodGroup", "podgroups", true);
 const WATCHED: [Resource; 7] = [
@@ -81,10 +83,28 @@ pub(crate) async fn drive(executor: &Executor) {
     }
 }
 
-/// Drops the largest part that the planner does not read, since a first list is held whole.
+/// Drops the large parts that the planner does not read, since a first list is held whole.
 fn trim(object: &mut Value) {
-    let mut remove = |parent: &str, field: &str| {
-        object.get_mut(parent).and_then(Value::as_object_mut)?.remove(field)
-    };
-    remove("metadata", "managedFields");
+    retain(object.get_mut("metadata"), |field| field != "managedFields");
+    if object["kind"] != "Pod" {
+        return;
+    }
+    for list in [
+        "/spec/containers",
+        "/spec/initContainers",
+        "/status/containerStatuses",
+        "/status/initContainerStatuses",
+    ] {
+        for container in
+            object.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+        {
+            retain(Some(container), |field| CONTAINER_FIELDS.contains(&field));
+        }
+    }
+}
+
+fn retain(object: Option<&mut Value>, is_kept: fn(&str) -> bool) {
+    if let Some(members) = object.and_then(Value::as_object_mut) {
+        members.retain(|field, _| is_kept(field));
+    }
 }
