@@ -15,8 +15,14 @@ use serde_json::Value;
 use crate::config::{self, Config};
 use crate::machine;
 
-/// No single call of a runtime takes longer than this.
-const CALL_LIMIT_SECONDS: u64 = 30;
+/// A call or a wait that takes longer counts as hung. An emulated machine on a busy host is hundreds
+/// of times slower than a native run. Containers that a case expects to be killed sleep for longer.
+const HANG_SECONDS: u64 = 90;
+
+/// Returns the limit for anything that is expected to happen.
+pub(crate) fn hang_limit() -> Limited {
+    Limited::seconds(HANG_SECONDS)
+}
 
 /// How a call ended.
 #[derive(Debug, Clone)]
@@ -153,7 +159,7 @@ impl Bed {
         fs::copy(&self.runtime, self.reachable_runtime())?;
         let mut command = Command::new("chown");
         command.arg("-R").arg(format!("{uid}:{uid}")).arg(self.dir.path());
-        ensure!(Limited::seconds(20).output(&mut command)?.status.success());
+        ensure!(hang_limit().output(&mut command)?.status.success());
         self.user.set(Some(uid));
         Ok(())
     }
@@ -279,14 +285,14 @@ impl Bed {
 
     /// Waits for a status.
     pub(crate) fn wait_status(&self, status: &str) -> Result<()> {
-        Limited::seconds(10)
+        hang_limit()
             .until(&format!("status {status}"), || self.status().is_ok_and(|now| now == status))
     }
 
     /// Waits for a file to appear with something in it, and reads it.
     pub(crate) fn wait_file(&self, path: &Path) -> Result<String> {
         let mut text = String::new();
-        Limited::seconds(10).until(&format!("{} has content", path.display()), || {
+        hang_limit().until(&format!("{} has content", path.display()), || {
             text = fs::read_to_string(path).unwrap_or_default();
             !text.is_empty()
         })?;
@@ -348,13 +354,13 @@ impl Drop for Bed {
 /// Waits for a call to end. Meanwhile it reaps processes of containers that have become children
 /// of this one: the kernel keeps a container's first process until the others are reaped.
 fn wait(guard: &mut ProcessGuard) -> Result<std::process::ExitStatus> {
-    let deadline = Instant::now() + Duration::from_secs(CALL_LIMIT_SECONDS);
+    let deadline = Instant::now() + Duration::from_secs(HANG_SECONDS);
     let mut pause = Duration::from_micros(200);
     loop {
         if let Some(status) = guard.child().try_wait()? {
             return Ok(status);
         }
-        ensure!(Instant::now() < deadline, "did not end within {CALL_LIMIT_SECONDS} s");
+        ensure!(Instant::now() < deadline, "did not end within {HANG_SECONDS} s");
         std::thread::sleep(pause);
         pause = (pause * 2).min(Duration::from_millis(5));
         if pause > Duration::from_millis(2) {

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::bed::{Bed, same};
+use crate::bed::{Bed, hang_limit, same};
 use crate::case::Case;
 use crate::config::{array, leave, mount, unmount};
 use crate::runner::refused;
@@ -126,8 +126,7 @@ fn own_executable(bed: &Bed) -> Result<()> {
     bed.write(&bed.script("mkfifo /fifo; sleep 1000"))?;
     bed.finish(call(&["create", bed.id()]))?.ok()?;
     bed.finish(call(&["start", bed.id()]))?.ok()?;
-    isopod_testkit::Limited::seconds(5)
-        .until("the fifo is there", || bed.rootfs().join("fifo").exists())?;
+    hang_limit().until("the fifo is there", || bed.rootfs().join("fifo").exists())?;
     // The runtime's own file runs inside, and waits for someone to read its log.
     let mut victim = isopod_testkit::ProcessGuard::spawn(
         call(&["exec", bed.id(), "/proc/self/exe", "--log", "/fifo", "list"])
@@ -259,7 +258,7 @@ fn mounts() -> Vec<Case> {
                     .stderr(program),
             )?;
             let out = crate::terminal::read_until(&emulator, "end");
-            isopod_testkit::Limited::seconds(10).wait(&mut guard)?;
+            hang_limit().wait(&mut guard)?;
             if let Ok(out) = out {
                 ensure!(out.trim_start().starts_with('0'), "mounted over a file: {out}");
             }

@@ -159,11 +159,9 @@ fn controllers() -> Vec<Case> {
         })
         .needs(MEMORY),
         Case::bed("cgroup-v2/memory-limit-works", |bed| {
-            let mut config = bed.script("head -c 100000000 /dev/zero | tail -c 90000000 | wc -c; echo survived");
+            let mut config = bed.script("dd if=/dev/zero of=/dev/null bs=90M count=1; echo $?");
             config["linux"]["resources"]["memory"] = json!({"limit": 20_000_000, "swap": 20_000_000});
-            let called = bed.run(&config)?;
-            ensure!(!called.stdout.contains("90000000"), "{}", called.stdout);
-            Ok(())
+            same("dd's status", bed.run(&config)?.stdout.trim(), "137")
         })
         .needs(MEMORY),
         Case::bed("cgroup-v2/pids-max", |bed| {

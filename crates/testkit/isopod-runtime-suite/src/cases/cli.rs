@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::bed::{Bed, same};
+use crate::bed::{Bed, hang_limit, same};
 use crate::case::{Case, Need};
 
 pub(super) fn cases() -> Vec<Case> {
@@ -305,7 +305,7 @@ fn events() -> Vec<Case> {
                     .stdin(std::process::Stdio::null())
                     .stdout(fs::File::create(&out)?),
             )?;
-            isopod_testkit::Limited::seconds(10).until("three events", || {
+            hang_limit().until("three events", || {
                 fs::read_to_string(&out).is_ok_and(|text| text.lines().count() >= 3)
             })?;
             drop(guard);
@@ -325,12 +325,12 @@ fn events() -> Vec<Case> {
             )?;
             std::thread::sleep(std::time::Duration::from_millis(200));
             bed.call(&["delete", "--force", bed.id()])?.ok()?;
-            isopod_testkit::Limited::seconds(10).wait(&mut guard)?;
+            hang_limit().wait(&mut guard)?;
             Ok(())
         }),
         Case::bed("events/oom", |bed| {
             // It runs out of memory repeatedly, because `events` may subscribe after the first time.
-            let mut config = bed.script("while [ ! -e /go ]; do sleep 0.05; done; while :; do head -c 200000000 /dev/zero | tail -c 150000000 > /dev/null; sleep 1; done");
+            let mut config = bed.script("while [ ! -e /go ]; do sleep 0.05; done; while :; do dd if=/dev/zero of=/dev/null bs=150M count=1; sleep 1; done");
             config["linux"]["resources"]["memory"] =
                 json!({"limit": 20_000_000, "swap": 20_000_000});
             bed.start(&config)?;
@@ -343,7 +343,7 @@ fn events() -> Vec<Case> {
             std::thread::sleep(std::time::Duration::from_millis(300));
             fs::write(bed.rootfs().join("go"), "")?;
             let line = format!("{{\"type\":\"oom\",\"id\":\"{}\"", bed.id());
-            let result = isopod_testkit::Limited::seconds(60).until("an oom event", || {
+            let result = hang_limit().until("an oom event", || {
                 fs::read_to_string(&out).is_ok_and(|text| text.contains(&line))
             });
             drop(guard);

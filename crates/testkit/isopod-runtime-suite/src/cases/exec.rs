@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::bed::{Bed, Called, same};
+use crate::bed::{Bed, Called, hang_limit, same};
 use crate::case::{Case, Need};
 
 /// Starts the sleeper and runs `exec` with flags before the id and a command behind it.
@@ -250,8 +250,7 @@ fn places() -> Vec<Case> {
                         let mut command =
                             bed.command(&["exec", bed.id(), "/bin/echo", &number.to_string()]);
                         scope.spawn(move || {
-                            let output =
-                                isopod_testkit::Limited::seconds(20).output(&mut command)?;
+                            let output = hang_limit().output(&mut command)?;
                             same(
                                 "output",
                                 String::from_utf8_lossy(&output.stdout).trim(),
@@ -328,7 +327,7 @@ fn ends() -> Vec<Case> {
             )?;
             std::thread::sleep(std::time::Duration::from_millis(200));
             bed.call(&["resume", bed.id()])?.ok()?;
-            let status = isopod_testkit::Limited::seconds(10).wait(&mut guard)?;
+            let status = hang_limit().wait(&mut guard)?;
             same("status", status.code().context("exit status")?, 0)
         }),
         Case::bed("exec/stdin-is-passed", |bed| {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::bed::{Bed, same};
+use crate::bed::{Bed, hang_limit, same};
 use crate::case::Case;
 use crate::config::Config;
 
@@ -145,8 +145,7 @@ pub(super) fn cases() -> Vec<Case> {
             bed.create(&config)?;
             ensure!(!bed.rootfs().join("by-hook").exists(), "ran at create");
             bed.call(&["start", bed.id()])?.ok()?;
-            isopod_testkit::Limited::seconds(5)
-                .until("the hook ran", || bed.rootfs().join("by-hook").exists())
+            hang_limit().until("the hook ran", || bed.rootfs().join("by-hook").exists())
         }),
         Case::bed("hooks/network-can-be-set-up", |bed| {
             let mut config = bed.script("ip addr show lo");

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::bed::{Bed, same};
+use crate::bed::{Bed, hang_limit, same};
 use crate::case::{Case, Need};
 
 pub(super) fn cases() -> Vec<Case> {
@@ -186,7 +186,7 @@ fn birth() -> Vec<Case> {
             )?;
             bed.wait_file(&bed.path("forward"))?;
             guard.signal(rustix::process::Signal::TERM)?;
-            let status = isopod_testkit::Limited::seconds(10).wait(&mut guard)?;
+            let status = hang_limit().wait(&mut guard)?;
             same("status", status.code(), Some(5))?;
             same("output", fs::read_to_string(bed.path("forward"))?.as_str(), "ready\ngot it\n")
         }),
@@ -269,7 +269,7 @@ fn state() -> Vec<Case> {
             ensure!(created.len() >= 20 && created.ends_with('Z'), "{created}");
             let pid = state["pid"].as_u64().context("pid")?;
             // `start` returns when the process is let go, which may be a moment before it is there.
-            isopod_testkit::Limited::seconds(5).until("the process is sleep", || {
+            hang_limit().until("the process is sleep", || {
                 fs::read_to_string(format!("/proc/{pid}/comm"))
                     .is_ok_and(|name| name.trim() == "sleep")
             })
@@ -392,7 +392,7 @@ fn signals() -> Vec<Case> {
             bed.start(&config)?;
             bed.wait_file(&bed.rootfs().join("ready"))?;
             bed.call(&["kill", "--all", bed.id(), "KILL"])?.ok()?;
-            isopod_testkit::Limited::seconds(5).until("all are gone", || {
+            hang_limit().until("all are gone", || {
                 bed.cgroup_file("pids", "cgroup.procs").is_ok_and(|procs| procs.is_empty())
             })
         }),
@@ -497,8 +497,7 @@ fn pausing() -> Vec<Case> {
             same("ticks while paused", size(&ticks)?, before)?;
             bed.call(&["resume", bed.id()])?.ok()?;
             same("status", bed.status()?.as_str(), "running")?;
-            isopod_testkit::Limited::seconds(5)
-                .until("ticks go on", || size(&ticks).is_ok_and(|now| now > before))
+            hang_limit().until("ticks go on", || size(&ticks).is_ok_and(|now| now > before))
         }),
         Case::bed("pause/stopped", |bed| {
             bed.start(&bed.script("true"))?;

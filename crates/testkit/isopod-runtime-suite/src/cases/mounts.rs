@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::bed::{Bed, same};
+use crate::bed::{Bed, hang_limit, same};
 use crate::case::Expect::{Has, Out};
 use crate::case::{Case, Need};
 use crate::config::{Config, array, mount, mount_options, namespace, unmount};
@@ -396,7 +396,7 @@ fn places() -> Vec<Case> {
             fs::write(bed.path("dev/own"), "")?;
             let mut mknod = std::process::Command::new("mknod");
             mknod.arg(bed.path("dev/null")).args(["c", "1", "3"]);
-            isopod_testkit::Limited::seconds(5).output(&mut mknod)?;
+            hang_limit().output(&mut mknod)?;
             let mut config = bed.script("ls /dev");
             for point in ["/dev/pts", "/dev/shm", "/dev/mqueue", "/dev"] {
                 unmount(&mut config, point);

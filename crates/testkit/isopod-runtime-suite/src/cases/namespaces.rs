@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use isopod_testkit::{NetworkSandbox, ProcessGuard};
 use serde_json::json;
 
-use crate::bed::{Bed, same};
+use crate::bed::{Bed, hang_limit, same};
 use crate::case::Expect::{Has, Out};
 use crate::case::{Case, Need};
 use crate::config::{array, join, leave, namespace};
@@ -117,10 +117,10 @@ fn holder(flags: &[&str]) -> Result<ProcessGuard> {
     let mut guard = ProcessGuard::spawn(
         Command::new("unshare")
             .args(flags)
-            .args(["--", "sleep", "60"])
+            .args(["--", "sleep", "1000"])
             .stdin(std::process::Stdio::null()),
     )?;
-    isopod_testkit::Limited::seconds(5).until("unshare has become sleep", || {
+    hang_limit().until("unshare has become sleep", || {
         fs::read_to_string(format!("/proc/{}/comm", guard.id()))
             .is_ok_and(|name| name.trim() == "sleep")
     })?;

@@ -6,7 +6,7 @@ use std::io::Write;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::bed::{Bed, same};
+use crate::bed::{Bed, hang_limit, same};
 use crate::case::Case;
 use crate::config::Config;
 use crate::terminal::{DescriptorSocket, open, read_until};
@@ -74,7 +74,7 @@ pub(super) fn cases() -> Vec<Case> {
             )?;
             emulator.write_all(b"hello\n")?;
             read_until(&emulator, "got hello")?;
-            same("status", isopod_testkit::Limited::seconds(10).wait(&mut guard)?.code(), Some(6))
+            same("status", hang_limit().wait(&mut guard)?.code(), Some(6))
         }),
         Case::bed("terminal/foreground-size", |bed| {
             let (emulator, program) = open()?;
@@ -91,7 +91,7 @@ pub(super) fn cases() -> Vec<Case> {
                     .stderr(program),
             )?;
             read_until(&emulator, "44 99")?;
-            isopod_testkit::Limited::seconds(10).wait(&mut guard)?;
+            hang_limit().wait(&mut guard)?;
             Ok(())
         }),
         Case::bed("terminal/exec-tty", |bed| {
@@ -112,7 +112,7 @@ pub(super) fn cases() -> Vec<Case> {
             )?;
             let out = read_until(&emulator, "is-a-terminal")?;
             ensure!(out.contains("/dev/pts/"), "{out}");
-            same("status", isopod_testkit::Limited::seconds(10).wait(&mut guard)?.code(), Some(0))
+            same("status", hang_limit().wait(&mut guard)?.code(), Some(0))
         }),
         Case::bed("terminal/exec-console-socket", |bed| {
             bed.start(&bed.sleeper())?;
@@ -175,7 +175,7 @@ pub(super) fn cases() -> Vec<Case> {
                     .stderr(program.try_clone()?),
             )?;
             read_until(&emulator, "done")?;
-            isopod_testkit::Limited::seconds(10).wait(&mut guard)?;
+            hang_limit().wait(&mut guard)?;
             let after = rustix::termios::tcgetattr(&program)?;
             ensure!(before.local_modes == after.local_modes, "local modes stayed changed");
             ensure!(before.input_modes == after.input_modes, "input modes stayed changed");
@@ -196,6 +196,6 @@ fn in_foreground(bed: &Bed, script: &str, text: &str) -> Result<String> {
             .stderr(program),
     )?;
     let out = read_until(&emulator, text)?;
-    isopod_testkit::Limited::seconds(10).wait(&mut guard)?;
+    hang_limit().wait(&mut guard)?;
     Ok(out)
 }

@@ -169,7 +169,7 @@ impl Vm {
         let initrd = dir.path().join("initrd");
         std::fs::write(&initrd, self.initrd(job)?).context("cannot write the initrd")?;
         let mut machine = emulated_machine(self.kernel.image.clone(), Some(initrd), "");
-        (machine.cpus, machine.memory_mib) = (2, job.memory_mib.into());
+        machine.memory_mib = job.memory_mib.into();
         machine.exit_on_reboot = true;
         if let Some(mib) = job.disk_mib {
             let disk = dir.path().join("disk");
@@ -205,11 +205,21 @@ impl Vm {
 }
 
 const SETPRIV: &str = "setpriv";
-/// Arguments of [`SETPRIV`] that run QEMU in a session of its own, and end it with the test. Linux
-/// shares processors evenly among sessions, so the daemons of other tests would starve it otherwise.
-const IN_OWN_SESSION: [&str; 3] = ["--pdeathsig", "KILL", "setsid"];
+/// Arguments of [`SETPRIV`] that end QEMU with the test, and run it in a session with the weight of
+/// nine. Linux shares processors among sessions, and each daemon and container of another test has one.
+const IN_OWN_SESSION: [&str; 7] = [
+    "--pdeathsig",
+    "KILL",
+    "setsid",
+    "sh",
+    "-c",
+    r#"echo -10 2>/dev/null >/proc/self/autogroup; exec "$@""#,
+    "sh",
+];
 
 /// Describes an emulated x86-64 machine that boots `image` with the extra kernel `arguments`.
+///
+/// It has one processor. With two it is no faster, and on a busy host one spins while the other waits.
 fn emulated_machine(image: PathBuf, initrd: Option<PathBuf>, arguments: &str) -> Machine {
     let mut machine = Machine::new(Architecture::X86_64, Accelerator::Tcg);
     let timers = machine.accelerator.kernel_arguments(machine.architecture);
