@@ -10,6 +10,8 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::sources::RustFile;
+
 /// What a crate may depend on when the graph alone would allow more.
 const PURE_LAYERS: [u64; 2] = [0, 1];
 
@@ -24,6 +26,8 @@ pub(crate) struct Package {
     /// The same, with those for its tests.
     pub(crate) all_foreign: Vec<String>,
     features: Vec<String>,
+    /// Whether cargo builds the library's unit tests; `None` without a library.
+    tests_library: Option<bool>,
 }
 
 impl Package {
@@ -91,6 +95,27 @@ impl Graph {
         }
         let known = areas.keys().copied().collect::<Vec<_>>().join(", ");
         areas.remove(area).with_context(|| format!("unknown area {area}: choose one of {known}"))
+    }
+
+    pub(crate) fn has_library(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|package| package.tests_library.is_some())
+    }
+
+    /// A library without unit tests sets `test = false`, which saves compiling it twice. A test that
+    /// is added later would never run.
+    pub(crate) fn check_unit_tests(&self, root: &Path, files: &[RustFile]) -> Vec<String> {
+        let mut findings = Vec::new();
+        for (name, package) in self.0.iter().filter(|(_, p)| p.tests_library == Some(false)) {
+            let sources = package.directory.join("src");
+            let own = files.iter().filter(|file| root.join(&file.path).starts_with(&sources));
+            findings.extend(own.filter(|file| file.has_tests()).map(|file| {
+                let path = file.path.display();
+                format!(
+                    "{path}: its tests do not run: remove `test = false` from {name}'s Cargo.toml"
+                )
+            }));
+        }
+        findings
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -178,7 +203,10 @@ fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
     let all_foreign = all.filter(|name| !names.contains(name)).map(str::to_owned).collect();
     let features = package["features"].as_object().into_iter().flat_map(|f| f.keys().cloned());
     let features = features.collect();
-    Ok((name, Package { layer, directory, needs, foreign, all_foreign, features }))
+    let mut targets = package["targets"].as_array().into_iter().flatten();
+    let library = targets.find(|target| target["kind"][0] == "lib");
+    let tests_library = library.map(|target| target["test"] == true);
+    Ok((name, Package { layer, directory, needs, foreign, all_foreign, features, tests_library }))
 }
 
 fn first_difference(golden: &str, text: &str) -> Option<String> {

@@ -20,7 +20,7 @@ Commands:
   test    Build, check and test the workspace or one area. scripts/test installs what it
           needs first, and its --help lists the arguments.
   tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
-          unsafe code, module documentation, file sizes, released names.
+          unsafe code, module documentation, file sizes, released names, disabled unit tests.
           UPDATE_EXPECT=1 rewrites the golden graph.
   api DIR Print the public names of the crates in the checkout DIR. After a release, they
           go into xtask/golden/released-api.txt, which tidy checks.
@@ -63,6 +63,7 @@ fn tidy() -> Result<()> {
     let files = sources::rust_files(&root)?;
     let mut findings = graph.check_layers();
     findings.extend(graph.check_names());
+    findings.extend(graph.check_unit_tests(&root, &files));
     findings.extend(api::check(&root)?);
     findings.extend(areas::check_dependencies(&graph));
     findings.extend(areas::check_features(&graph)?);

@@ -54,6 +54,10 @@ fn collect(root: &Path, directory: &Path, files: &mut Vec<RustFile>) -> Result<(
 }
 
 impl RustFile {
+    pub(crate) fn has_tests(&self) -> bool {
+        ["#[cfg(test)]", "#[test]", "#[tokio::test"].iter().any(|mark| self.text.contains(mark))
+    }
+
     /// What is wrong with this file.
     pub(crate) fn check(&self) -> Vec<String> {
         let path = self.path.display();

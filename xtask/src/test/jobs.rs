@@ -81,30 +81,29 @@ pub(super) fn tests(binary: &Artifact, plan: &Plan) -> Result<Vec<Job>> {
 }
 
 /// Returns the checks of the packages that `selection` names: format, tidy, lints and doctests.
-pub(super) fn checks(root: &Path, target: &Path, selection: &[&str]) -> Result<Vec<Job>> {
+pub(super) fn checks(root: &Path, selection: &[&str], has_library: bool) -> Result<Vec<Job>> {
     let mut tidy = Command::new(std::env::current_exe().context("find xtask")?);
     tidy.arg("tidy");
     let mut format = cargo(root, &["fmt", "--check"]);
     format.args(if selection == ["--workspace"] { &["--all"] } else { selection });
-    // Clippy has a folder of its own, so that it and the doctests do not wait for one lock.
-    let mut lints = cargo(root, &["clippy", "--quiet", "--locked", "--all-targets"]);
-    lints.args(selection).arg("--target-dir").arg(target.join("lints"));
+    // Not `--all-targets`: it checks a library again as a benchmark, even with `test = false`.
+    let mut lints =
+        cargo(root, &["clippy", "--quiet", "--locked", "--bins", "--tests", "--examples"]);
+    lints.args(selection).args(has_library.then_some("--lib"));
     lints.args(["--", "--deny", "warnings"]);
     let mut doctests = cargo(root, &["test", "--quiet", "--locked", "--doc", "--no-fail-fast"]);
     doctests.args(selection);
     let mut shell = Command::new("sh");
     shell.current_dir(root).args(["-ec", SHELLCHECK]);
-    let checks = [
-        ("lints", lints, Some("cargo")),
-        ("doctests", doctests, Some("cargo")),
-        ("format", format, None),
-        ("tidy", tidy, None),
-        ("shellcheck", shell, None),
-    ];
-    let job = |(name, command, group): (&str, Command, Option<&str>)| Job {
+    let mut checks =
+        vec![("lints", lints), ("format", format), ("tidy", tidy), ("shellcheck", shell)];
+    // Cargo refuses to run doctests when no selected package has a library.
+    checks.extend(has_library.then_some(("doctests", doctests)));
+    // A group of its own makes a check start early, even when its time is not known yet.
+    let job = |(name, command): (&str, Command)| Job {
         id: format!("check/{name}"),
         command,
-        group: group.map(str::to_owned),
+        group: Some(name.to_owned()),
         tier: Tier::Default,
     };
     Ok(checks.into_iter().map(job).collect())

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: builds once, then runs the checks and all tests concurrently.
+//! `cargo xtask test`: builds once, runs the checks, and then all tests concurrently.
 
 mod jobs;
 mod plan;
@@ -63,8 +63,9 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
         fs::read_to_string(root.join("xtask/test-plan.txt")).context("read the test plan")?;
     let plan = Plan::parse(&plan)?;
     let graph = Graph::load(root)?;
-    let selection = match options.area {
-        Some(area) => graph.packages_of(area)?.iter().flat_map(|name| ["-p", name]).collect(),
+    let packages = options.area.map(|area| graph.packages_of(area)).transpose()?;
+    let selection = match &packages {
+        Some(names) => names.iter().flat_map(|name| ["-p", name]).collect(),
         None => vec!["--workspace"],
     };
     let target = graph.target_directory();
@@ -77,10 +78,8 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     let logs = target.join("test-logs");
     fs::remove_dir_all(&logs).ok();
     let variables = install_binaries(&artifacts, &logs.join("bin"))?;
-    let mut jobs = jobs::checks(root, target, &selection)?;
-    // Cargo refuses to run doctests when no selected package has a library.
-    let has_library = artifacts.iter().any(|artifact| artifact.kind == "lib");
-    jobs.retain(|job| has_library || job.id != "check/doctests");
+    let has_library = packages.is_none_or(|names| names.iter().any(|name| graph.has_library(name)));
+    let mut jobs = jobs::checks(root, &selection, has_library)?;
     // These read the whole repository, which takes longer than the tests of most areas.
     if options.area.is_some_and(|area| area != "tools") {
         jobs.retain(|job| job.id != "check/tidy" && job.id != "check/shellcheck");
@@ -90,7 +89,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     }
     jobs.retain(|job| options.includes(job));
     ensure!(!jobs.is_empty(), "no test is selected");
-    for job in jobs.iter_mut().filter(|job| job.group.as_deref() != Some("cargo")) {
+    for job in jobs.iter_mut().filter(|job| !job.id.starts_with("check/")) {
         job.command.envs(variables.clone());
     }
     // Groups are the longest chains. After them the slowest go first, so that no core idles late.
@@ -99,9 +98,16 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     jobs.sort_by_key(|job| std::cmp::Reverse(expected(job)));
 
     print(&format!("Running {} tests and checks, {} at a time\n", jobs.len(), options.slots));
-    // The lints and the virtual machines share the processors with all tests, and last about as long.
+    // A virtual machine shares the processors with all tests, and may last about as long.
     let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 3600 } else { 7200 });
-    let outcomes = Scheduler { slots: options.slots, limit, logs: &logs }.run(jobs)?;
+    let scheduler = Scheduler { slots: options.slots, limit, logs: &logs };
+    // A cold clippy keeps every processor busy for minutes, which would slow all tests down. The
+    // doctests run with the tests: they would wait for its lock, and they use one processor.
+    let (checks, tests) = jobs
+        .into_iter()
+        .partition(|job| job.id.starts_with("check/") && job.id != "check/doctests");
+    let mut outcomes = scheduler.run(checks)?;
+    outcomes.extend(scheduler.run(tests)?);
 
     seconds.extend(outcomes.iter().map(|outcome| (outcome.id.clone(), outcome.time.as_secs_f64())));
     let table: String = seconds.iter().map(|(id, time)| format!("{time:.2}\t{id}\n")).collect();
