@@ -18,7 +18,7 @@ x
 ~ gnu: not a tool of GNU
 
 # what happens
-$ unshare -rnpf sh -c 'ip link set lo up; tcpsvd -v 127.0.0.1 80 sh -c "exit 3" 2>e & until grep -q :0050 /proc/net/tcp*; do sleep .01; done; nc 127.0.0.1 80 </dev/null; until grep -q "^tcpsvd: end.*exit 3" e; do sleep .01; done'; sed 's/:[0-9]* *$/:P/; s/start [0-9]*/start N/; s/end [0-9]*/end N/' e
+$ unshare -rnpf sh -c 'ip link set lo up; tcpsvd -v 127.0.0.1 80 sh -c "exit 3" 2>e & until grep -q :0050 /proc/net/tcp*; do sleep .01; done; nc 127.0.0.1 80 </dev/null; until grep -q "^tcpsvd: status 0" e; do sleep .01; done'; sed 's/:[0-9]* *$/:P/; s/start [0-9]*/start N/; s/end [0-9]*/end N/' e
 tcpsvd: listening on 127.0.0.1:80, starting
 tcpsvd: status 1/30
 tcpsvd: start N 127.0.0.1:80-127.0.0.1:P
@@ -28,14 +28,14 @@ tcpsvd: status 0/30
 ~ gnu: not a tool of GNU
 
 # only one from the same address
-$ unshare -rnpf sh -c 'ip link set lo up; tcpsvd -C 1:busy 127.0.0.1 80 cat & until grep -q :0050 /proc/net/tcp*; do sleep .01; done; (echo a; sleep 5) | nc 127.0.0.1 80 >x & until [ -s x ]; do sleep .01; done; nc 127.0.0.1 80 </dev/null'
+$ unshare -rnpf sh -c 'ip link set lo up; tcpsvd -C 1:busy 127.0.0.1 80 cat & until grep -q :0050 /proc/net/tcp*; do sleep .01; done; (echo a; sleep 600) | nc 127.0.0.1 80 >x & until [ -s x ]; do sleep .01; done; nc 127.0.0.1 80 </dev/null'
 busy
 \
 ~ busybox: not in this build
 ~ gnu: not a tool of GNU
 
 # one after the other
-$ unshare -rnpf sh -c 'ip link set lo up; tcpsvd -c 1 127.0.0.1 80 sh -c "echo in >>log; cat; echo out >>log" & until grep -q :0050 /proc/net/tcp*; do sleep .01; done; for i in 1 2 3; do echo $i | nc 127.0.0.1 80 & done; until [ "$(grep -c out log 2>/dev/null)" = 3 ]; do sleep .01; done' | sort; uniq log | wc -l
+$ unshare -rnpf sh -c 'ip link set lo up; tcpsvd -c 1 127.0.0.1 80 sh -c "echo in >>log; cat; echo out >>log" & until grep -q :0050 /proc/net/tcp*; do sleep .01; done; for i in 1 2 3; do echo $i | nc 127.0.0.1 80 & p="$p $!"; done; wait $p' | sort; uniq log | wc -l
 1
 2
 3
