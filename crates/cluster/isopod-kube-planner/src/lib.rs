@@ -25,6 +25,7 @@ mod schedule;
 mod score;
 mod shares;
 mod topology;
+mod trim;
 mod volumes;
 
 pub use constraints::{matches_node_affinity, pinned_node, tolerates, untolerated};
@@ -33,6 +34,7 @@ pub use planner::Planner;
 pub use pod::POD_GROUP_LABEL;
 pub use resources::{RESERVED_ANNOTATION, pod_requests};
 pub use shares::WEIGHT_ANNOTATION;
+pub use trim::trim;
 pub use volumes::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE, VolumeWrite, capacity, claim_names,
     is_available_for, is_reserved_for, mismatch, storage_class,

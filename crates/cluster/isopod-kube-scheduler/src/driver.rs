@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use isopod_kube_client::{Event, Object, PackedList, Query, Resource, Update, reflect};
-use isopod_kube_planner::{POD_GROUP_LABEL, Planner};
+use isopod_kube_planner::{POD_GROUP_LABEL, Planner, trim};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -13,8 +13,6 @@ use crate::requests::Executor;
 
 /// The most decisions whose requests are under way.
 const RUNNING_MAX: usize = 32;
-/// The fields of a container or its status that the planner reads.
-const CONTAINER_FIELDS: [&str; 5] = ["image", "name", "ports", "resources", "restartPolicy"];
 const POD_GROUPS: Resource =
     Resource::fixed("scheduling.x-k8s.io/v1alpha1", "PodGroup", "podgroups", true);
 const WATCHED: [Resource; 7] = [
@@ -80,31 +78,5 @@ pub(crate) async fn drive(executor: &Executor) {
                 Update::Watched(Event::Bookmark(_)) => {}
             }
         }
-    }
-}
-
-/// Drops the large parts that the planner does not read, since a first list is held whole.
-fn trim(object: &mut Value) {
-    retain(object.get_mut("metadata"), |field| field != "managedFields");
-    if object["kind"] != "Pod" {
-        return;
-    }
-    for list in [
-        "/spec/containers",
-        "/spec/initContainers",
-        "/status/containerStatuses",
-        "/status/initContainerStatuses",
-    ] {
-        for container in
-            object.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
-        {
-            retain(Some(container), |field| CONTAINER_FIELDS.contains(&field));
-        }
-    }
-}
-
-fn retain(object: Option<&mut Value>, is_kept: fn(&str) -> bool) {
-    if let Some(members) = object.and_then(Value::as_object_mut) {
-        members.retain(|field, _| is_kept(field));
     }
 }
