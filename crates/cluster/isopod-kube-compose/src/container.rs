@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
-use isopod_compose::{Condition, Node};
+use isopod_compose::{Condition, Node, Service};
 use isopod_kube_workload::{
-    Container, Dns, HealthCheck, Pairs, PullPolicy, Resources, Security, node_label,
+    Container, Dns, HealthCheck, InitContainer, Pairs, PullPolicy, Resources, Security, node_label,
 };
 use serde_json::Value;
 
-use crate::Converter;
+use crate::{Converter, is_on, text};
+
+fn command(hook: &Node) -> Vec<String> {
+    let words = hook.get("command").map(Node::items).unwrap_or_default();
+    words.iter().filter_map(Node::as_str).map(str::to_owned).collect()
+}
 
 impl Converter<'_> {
     pub(crate) fn container(&mut self) -> Container {
@@ -19,14 +24,10 @@ impl Converter<'_> {
         if service.at("entrypoint").is_some() && entrypoint.concat().is_empty() {
             entrypoint = std::mem::take(&mut arguments);
         }
-        let replacement = self.target.images.get(&service.name).cloned();
+        let (image, pull_policy) = self.image(self.project.image_of(service), Some(service));
         Container {
-            pull_policy: match service.text("pull_policy") {
-                Some("always") if replacement.is_none() => PullPolicy::Always,
-                Some("never") if replacement.is_none() => PullPolicy::Never,
-                _ => PullPolicy::Missing,
-            },
-            image: replacement.unwrap_or_else(|| self.project.image_of(service)),
+            image,
+            pull_policy,
             entrypoint,
             arguments,
             environment: service.pairs("environment").into_iter().collect(),
@@ -50,6 +51,7 @@ impl Converter<'_> {
             sysctls: service.pairs("sysctls"),
             stop_signal: self.text("stop_signal"),
             stop_grace_period: service.duration("stop_grace_period"),
+            pre_start: self.init_containers(),
             post_start: self.hook("post_start"),
             pre_stop: self.hook("pre_stop"),
             health_check: self.health_check(),
@@ -57,6 +59,49 @@ impl Converter<'_> {
             reservations: self.resources("reservations", "", "mem_reservation"),
             ..Container::default()
         }
+    }
+
+    /// Returns the image to run for a name: the build of the service that provides it, if any.
+    fn image(&self, name: String, provider: Option<&Service>) -> (String, PullPolicy) {
+        if let Some(built) = provider.and_then(|service| self.target.images.get(&service.name)) {
+            return (built.clone(), PullPolicy::Missing);
+        }
+        match self.service.text("pull_policy") {
+            Some("always") => (name, PullPolicy::Always),
+            Some("never") => (name, PullPolicy::Never),
+            _ => (name, PullPolicy::Missing),
+        }
+    }
+
+    fn init_containers(&mut self) -> Vec<InitContainer> {
+        let (project, service) = (self.project, self.service);
+        let hooks = service.items("pre_start");
+        let has_replicas = service.scale() > 1 || self.text("deploy.mode") == "global";
+        if has_replicas && !hooks.iter().all(|hook| is_on(hook, "per_replica")) {
+            self.warn("pre_start", "runs in every pod, possibly at the same time");
+        }
+        let convert = |hook: &Node| {
+            let name = match text(hook, "image") {
+                "" => project.image_of(service),
+                name => name.to_owned(),
+            };
+            let provider = project.services.values().find(|other| {
+                self.target.images.contains_key(&other.name) && project.image_of(other) == name
+            });
+            let (image, pull_policy) = self.image(name, provider);
+            let own = hook.get("environment").map(Node::entries).unwrap_or_default().iter();
+            let own = own.map(|(name, value)| (name.clone(), value.as_str().unwrap_or("").into()));
+            InitContainer {
+                image,
+                pull_policy,
+                arguments: command(hook),
+                environment: service.pairs("environment").into_iter().chain(own).collect(),
+                working_directory: text(hook, "working_dir").to_owned(),
+                user: text(hook, "user").to_owned(),
+                privileged: is_on(hook, "privileged"),
+            }
+        };
+        hooks.iter().map(convert).collect()
     }
 
     /// Returns the labels or annotations of some fields as Kubernetes annotations.
@@ -124,8 +169,7 @@ impl Converter<'_> {
         if hooks.len() > 1 || first.entries().iter().any(|(name, _)| name != "command") {
             self.omit(field, "only the first hook runs, with the container's user and environment");
         }
-        let words = first.get("command").map(Node::items).unwrap_or_default();
-        words.iter().filter_map(Node::as_str).map(str::to_owned).collect()
+        command(first)
     }
 
     fn resources(&self, section: &str, cpus: &str, memory: &str) -> Resources {
@@ -164,7 +208,7 @@ impl Converter<'_> {
         {
             return Some(check);
         }
-        let waits = |other: &isopod_compose::Service| {
+        let waits = |other: &Service| {
             let own = |it: &isopod_compose::Dependency| it.service == self.service.name;
             other.dependencies().iter().any(|it| own(it) && it.condition == Condition::Healthy)
         };

@@ -11,9 +11,9 @@ const CONVERTED: &str = "annotations attach build cap_add cap_drop command confi
     cpu_count cpu_percent cpus depends_on develop dns dns_opt dns_search entrypoint env_file \
     environment expose extends extra_hosts group_add healthcheck hostname image init ipc isolation \
     label_file labels links mem_limit mem_reservation network_mode networks pid ports post_start \
-    pre_stop privileged profiles pull_policy read_only restart runtime scale secrets security_opt \
-    shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty user volumes volumes_from \
-    working_dir deploy.endpoint_mode deploy.labels deploy.mode deploy.replicas \
+    pre_start pre_stop privileged profiles pull_policy read_only restart runtime scale secrets \
+    security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty user volumes \
+    volumes_from working_dir deploy.endpoint_mode deploy.labels deploy.mode deploy.replicas \
     deploy.placement.constraints deploy.placement.preferences \
     deploy.placement.max_replicas_per_node deploy.resources.limits.cpus \
     deploy.resources.limits.memory deploy.resources.reservations.cpus \

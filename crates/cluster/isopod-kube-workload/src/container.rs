@@ -5,19 +5,49 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::{
-    Container, HealthCheck, PublishMode, PullPolicy, Resources, Workload, network, unless_default,
+    Container, HealthCheck, PublishMode, PullPolicy, Resources, Security, Workload, network,
+    unless_default,
 };
 
 pub(crate) fn spec(workload: &Workload) -> Value {
     let container = &workload.container;
+    let mut spec = process(&workload.object_name, container);
+    spec["ports"] = host_ports(workload).into();
+    spec["lifecycle"] =
+        json!({"postStart": exec(&container.post_start), "preStop": pre_stop(workload)});
+    if let Some(check) = &container.health_check {
+        add_probes(check, &mut spec);
+    }
+    spec
+}
+
+/// Returns the init containers with their names.
+pub(crate) fn init_containers(workload: &Workload) -> impl Iterator<Item = (String, Container)> {
+    workload.container.pre_start.iter().cloned().enumerate().map(|(index, init)| {
+        let container = Container {
+            image: init.image,
+            pull_policy: init.pull_policy,
+            arguments: init.arguments,
+            environment: init.environment,
+            working_directory: init.working_directory,
+            user: init.user,
+            security: Security { privileged: init.privileged, ..Security::default() },
+            ..Container::default()
+        };
+        (format!("{}-init-{index}", workload.object_name), container)
+    })
+}
+
+/// Returns the fields that an init container has too.
+pub(crate) fn process(name: &str, container: &Container) -> Value {
     let variable =
         |(name, value): &(String, String)| json!({"name": name, "value": literal(value)});
     // The last of several values wins, and server-side apply refuses duplicates.
     let environment = container.environment.iter().enumerate().filter(|(index, (name, _))| {
         container.environment[index + 1..].iter().all(|(later, _)| later != name)
     });
-    let mut spec = json!({
-        "name": workload.object_name,
+    json!({
+        "name": name,
         "image": container.image,
         "imagePullPolicy": match container.pull_policy {
             PullPolicy::Missing => "IfNotPresent",
@@ -30,15 +60,9 @@ pub(crate) fn spec(workload: &Workload) -> Value {
         "workingDir": unless_default(container.working_directory.as_str()),
         "tty": unless_default(container.tty),
         "stdin": unless_default(container.stdin),
-        "ports": host_ports(workload),
         "resources": resources(container),
         "securityContext": security_context(container),
-        "lifecycle": {"postStart": exec(&container.post_start), "preStop": pre_stop(workload)},
-    });
-    if let Some(check) = &container.health_check {
-        add_probes(check, &mut spec);
-    }
-    spec
+    })
 }
 
 /// Escapes a text in which Kubernetes would expand `$(NAME)` and reduce `$$`.

@@ -6,7 +6,8 @@
 pub const DNS_NAMES: &str = "isopod.io/dns-names";
 /// On a Service: its cluster IP forwards every protocol and port.
 pub const ALL_PORTS: &str = "isopod.io/all-ports";
-/// On a pod: the user of containers without `runAsUser`, by its name in the image.
+/// On a pod: the user of containers without `runAsUser`, by its name in the image. With the
+/// suffix `.CONTAINER` it is that container's instead, and an empty value is the image's user.
 pub const USER: &str = "isopod.io/user";
 /// On a pod: the signal that stops its containers.
 pub const STOP_SIGNAL: &str = "isopod.io/stop-signal";

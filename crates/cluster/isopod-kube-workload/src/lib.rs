@@ -32,9 +32,9 @@ mod storage;
 use serde_json::{Value, json};
 
 pub use model::{
-    Attachment, Container, Dns, EndpointMode, File, HealthCheck, Mode, Mount, MountSource, Pairs,
-    Placement, Port, Protocol, PublishMode, PullPolicy, Resources, RestartCondition, RestartPolicy,
-    Security, Store, UpdatePolicy, Workload,
+    Attachment, Container, Dns, EndpointMode, File, HealthCheck, InitContainer, Mode, Mount,
+    MountSource, Pairs, Placement, Port, Protocol, PublishMode, PullPolicy, Resources,
+    RestartCondition, RestartPolicy, Security, Store, UpdatePolicy, Workload,
 };
 pub use names::{WORKLOAD_LABEL, digest, label_value, network_label, node_label, object_name};
 pub use network::{network_domain, port_name, published_service_name};

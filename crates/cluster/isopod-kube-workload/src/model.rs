@@ -92,6 +92,8 @@ pub struct Container {
     pub stop_signal: String,
     /// The time between the stop signal and SIGKILL; 10 s by default.
     pub stop_grace_period: Option<Duration>,
+    /// Containers that must succeed, in order, before it starts.
+    pub pre_start: Vec<InitContainer>,
     /// A command that runs in it after it starts.
     pub post_start: Vec<String>,
     /// A command that runs in it before it stops.
@@ -104,6 +106,25 @@ pub struct Container {
     pub reservations: Resources,
     /// Its mounts, secrets and configs.
     pub mounts: Vec<Mount>,
+}
+
+/// A container that runs before a task's own, with the same mounts.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct InitContainer {
+    /// The image reference.
+    pub image: String,
+    /// When the node pulls the image.
+    pub pull_policy: PullPolicy,
+    /// The arguments, or none for the image's.
+    pub arguments: Vec<String>,
+    /// The environment. Values are literal, and the last of a name wins.
+    pub environment: Vec<(String, String)>,
+    /// The working directory, or empty.
+    pub working_directory: String,
+    /// `USER[:GROUP]` as names or numbers, or empty.
+    pub user: String,
+    /// Whether it is privileged.
+    pub privileged: bool,
 }
 
 /// When a node pulls an image.

@@ -40,6 +40,17 @@ pub(crate) fn template(workload: &Workload, omissions: &mut Vec<Omission>) -> Va
     let mut labels = labels(workload);
     labels.extend(workload.networks.iter().map(|it| (network_label(&it.network), "true".into())));
 
+    let mut init_containers = Vec::new();
+    for (name, init) in container::init_containers(workload) {
+        let user = user_name(&init.user, omissions);
+        if user.is_some() || annotations.contains_key(USER) {
+            annotations.insert(format!("{USER}.{name}"), user.unwrap_or_default().to_owned());
+        }
+        let mut spec = container::process(&name, &init);
+        spec["volumeMounts"] =
+            Volumes::of(&container.mounts, init.security.privileged).mounts.into();
+        init_containers.push(spec);
+    }
     let mut main = container::spec(workload);
     main["volumeMounts"] = volumes.mounts.into();
     let grace = seconds(container.stop_grace_period.unwrap_or(STOP_GRACE_PERIOD));
@@ -47,6 +58,7 @@ pub(crate) fn template(workload: &Workload, omissions: &mut Vec<Omission>) -> Va
         omissions.push(Omission::new(Field::Init, "the node's PID namespace has its own init"));
     }
     let mut spec = json!({
+        "initContainers": init_containers,
         "containers": [main],
         "volumes": volumes.volumes,
         "hostname": hostname(workload, omissions),
@@ -70,18 +82,21 @@ pub(crate) fn template(workload: &Workload, omissions: &mut Vec<Omission>) -> Va
 fn annotations(workload: &Workload, omissions: &mut Vec<Omission>) -> Pairs {
     let Container { user, stop_signal, .. } = &workload.container;
     let mut annotations = workload.pod_annotations.clone();
-    let (name, group) = user.split_once(':').unwrap_or((user, ""));
-    if !name.is_empty() && numeric_id(name).is_none() {
-        annotations.insert(USER.to_owned(), name.to_owned());
-    }
-    // A user's own group is its primary group in nearly every image.
-    if !group.is_empty() && numeric_id(group).is_none() && group != name {
-        omissions.push(Omission::new(Field::User, format!("the group {group:?} must be a number")));
-    }
+    annotations.extend(user_name(user, omissions).map(|name| (USER.to_owned(), name.to_owned())));
     if !stop_signal.is_empty() {
         annotations.insert(STOP_SIGNAL.to_owned(), stop_signal.to_ascii_uppercase());
     }
     annotations
+}
+
+/// Returns the user of `USER[:GROUP]` if it is a name, for which a pod's spec has no field.
+fn user_name<'a>(user: &'a str, omissions: &mut Vec<Omission>) -> Option<&'a str> {
+    let (name, group) = user.split_once(':').unwrap_or((user, ""));
+    // A user's own group is its primary group in nearly every image.
+    if !group.is_empty() && numeric_id(group).is_none() && group != name {
+        omissions.push(Omission::new(Field::User, format!("the group {group:?} must be a number")));
+    }
+    (!name.is_empty() && numeric_id(name).is_none()).then_some(name)
 }
 
 fn hostname(workload: &Workload, omissions: &mut Vec<Omission>) -> Option<String> {

@@ -14,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::event::{Event, Object, Reporter, Status};
 use crate::hooks;
 use crate::network::{create_network, volume_request};
+use crate::pre_start::PreStart;
 use crate::wait::{Limits, wait};
 
 /// The number of steps that run concurrently. Waits do not count.
@@ -65,6 +66,7 @@ impl<'a> Executor<'a> {
         self.canceled.store(false, Ordering::Relaxed);
         let deadline = self.wait_timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let limits = Limits { deadline, canceled: &self.canceled };
+        let pre_start = &PreStart::new(self);
         let is_change = |index: usize| !matches!(plan.steps[index].0, Step::Wait { .. });
         let mut pending: Vec<usize> = (0..plan.steps.len()).collect();
         let mut done = vec![false; plan.steps.len()];
@@ -78,7 +80,9 @@ impl<'a> Executor<'a> {
                     return true;
                 }
                 changes += usize::from(is_change(index));
-                running.push(async move { (index, self.perform(plan, step, limits).await) });
+                running.push(
+                    async move { (index, self.perform(plan, step, pre_start, limits).await) },
+                );
                 false
             });
             let Some((index, result)) = running.next().await else { break };
@@ -98,7 +102,13 @@ impl<'a> Executor<'a> {
         failure.or_else(|| done.contains(&false).then_some(Error::Canceled)).map_or(Ok(()), Err)
     }
 
-    async fn perform(&self, plan: &Plan, step: &Step, limits: Limits<'_>) -> Result<()> {
+    async fn perform(
+        &self,
+        plan: &Plan,
+        step: &Step,
+        pre_start: &PreStart<'_>,
+        limits: Limits<'_>,
+    ) -> Result<()> {
         let containers = self.client.containers();
         let service = |name: &str| {
             self.project
@@ -123,7 +133,10 @@ impl<'a> Executor<'a> {
                 recreate(self, service(key)?, *number, name, id).await?;
                 self.status(Object::Container, name, Status::Recreated);
             }
-            Step::Start(name) => start_container(self, name).await?,
+            Step::Start(name) => {
+                pre_start.run(self, name, limits).await?;
+                start_container(self, name).await?;
+            }
             Step::Restart(name) => {
                 hooks::pre_stop(self, name).await?;
                 containers.restart(name, self.stop_timeout_s).await?;

@@ -1,6 +1,6 @@
 //! Commands that run in a service's containers: `post_start`, `pre_stop` and those of `watch`.
 
-use isopod_client::api::optional;
+use isopod_client::api::{Output, optional};
 use isopod_compose::{Node, labels};
 use isopod_docker_types::ExecCreateRequest;
 
@@ -67,20 +67,23 @@ pub(crate) async fn run(
     let execs = executor.client.execs();
     let request = ExecCreateRequest { attach_stdout: true, attach_stderr: true, ..request.clone() };
     let id = execs.create(container, &request).await?;
-    let mut output = execs.start(&id, false).await?;
+    let tail = report(executor, execs.start(&id, false).await?).await?;
+    match execs.inspect(&id).await?.exit_code.unwrap_or(0) {
+        0 => Ok(()),
+        code => Err(Error::Failed(format!("{service} hook exited with status {code}{tail}"))),
+    }
+}
+
+/// Reports a command's output, and returns its last lines as the end of an error message.
+pub(crate) async fn report(executor: &Executor<'_>, mut output: Output) -> Result<String> {
     let mut tail = Vec::new();
     while let Some((_, chunk)) = output.next().await? {
         executor.reporter.report(Event::Output(&chunk));
         tail.extend_from_slice(&chunk);
         tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
     }
-    let code = execs.inspect(&id).await?.exit_code.unwrap_or(0);
-    if code == 0 {
-        return Ok(());
-    }
     let tail = String::from_utf8_lossy(&tail);
     let lines: Vec<&str> = tail.lines().filter(|line| !line.trim().is_empty()).collect();
     let last = lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n");
-    let separator = if last.is_empty() { "" } else { ": " };
-    Err(Error::Failed(format!("{service} hook exited with status {code}{separator}{last}")))
+    Ok(if last.is_empty() { last } else { format!(": {last}") })
 }

@@ -89,6 +89,18 @@ pub async fn plan_images<'a>(
             _ => {}
         }
     }
+    for service in services.iter().copied().filter(|service| policy(service, options) != "never") {
+        for image in service.hook_images() {
+            let is_provided = pulls.iter().any(|(_, known)| known == image)
+                || builders.iter().any(|builder| project.image_of(builder) == image);
+            if !is_provided
+                && (policy(service, options) == "always"
+                    || optional(executor.client.images().inspect(image).await)?.is_none())
+            {
+                pulls.push((service, image.to_owned()));
+            }
+        }
+    }
     for service in builders {
         // A name without a slash is an official image of Docker Hub, and never the user's own.
         let published = service.text("image").is_some_and(|image| image.contains('/'))

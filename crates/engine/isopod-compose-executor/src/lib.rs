@@ -35,6 +35,7 @@ mod mounts;
 mod network;
 mod observe;
 mod planning;
+mod pre_start;
 mod request;
 mod secrets;
 mod wait;

@@ -28,9 +28,14 @@ pub trait Labeled {
         self.label(labels::NUMBER).parse().unwrap_or(1)
     }
 
-    /// Reports whether `run` created it.
+    /// Reports whether it is no replica of its service: `run` or a hook created it.
     fn is_one_off(&self) -> bool {
-        self.label(labels::ONE_OFF).eq_ignore_ascii_case("true")
+        self.label(labels::ONE_OFF).eq_ignore_ascii_case("true") || self.is_hook()
+    }
+
+    /// Reports whether it belongs to a `pre_start` hook.
+    fn is_hook(&self) -> bool {
+        !self.label(labels::HOOK).is_empty()
     }
 }
 
@@ -111,12 +116,13 @@ impl Snapshot {
     }
 }
 
-/// Converts a container. A one-off container gets no service, which makes it an orphan.
+/// Converts a container. One of `run` gets no service, which makes it an orphan.
 pub(crate) fn observed_container(container: &ContainerSummary) -> ObservedContainer {
+    let is_orphan = container.is_one_off() && !container.is_hook();
     ObservedContainer {
         id: container.id.clone(),
         name: container.name().to_owned(),
-        service: if container.is_one_off() { "" } else { container.service() }.to_owned(),
+        service: if is_orphan { "" } else { container.service() }.to_owned(),
         number: container.number(),
         config_hash: container.label(labels::CONFIG_HASH).to_owned(),
         image: container.image_id.clone(),

@@ -26,7 +26,7 @@ pub async fn plan_up(
         snapshot
             .one_offs
             .iter()
-            .filter(|container| container.state == "exited")
+            .filter(|container| container.state == "exited" && !container.is_hook())
             .map(observed_container),
     );
     let selected = ordered(project, &options.services, options.no_deps);

@@ -23,6 +23,13 @@ impl Limits<'_> {
     pub(crate) fn is_canceled(self) -> bool {
         self.canceled.load(Ordering::Relaxed)
     }
+
+    /// Completes once the plan is canceled.
+    pub(crate) async fn canceled(self) {
+        while !self.is_canceled() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
 }
 
 /// Waits for all containers of a service. The failure of an optional dependency is a warning.

@@ -168,6 +168,12 @@ impl Service {
         self.at(path).map(Node::items).unwrap_or_default()
     }
 
+    /// Returns the images that its `pre_start` hooks name.
+    pub fn hook_images(&self) -> impl Iterator<Item = &str> {
+        let images = self.items("pre_start").iter().filter_map(|hook| hook.get("image")?.as_str());
+        images.filter(|image| !image.is_empty())
+    }
+
     /// Texts of a list.
     #[must_use]
     pub fn words(&self, path: &str) -> Vec<String> {

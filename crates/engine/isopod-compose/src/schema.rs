@@ -122,7 +122,7 @@ pub(crate) const SERVICE: Shape = Shape::Object(&[
     field("platform", Text),
     field("ports", Shape::Items(&PORTS)),
     field("post_start", Shape::Items(&HOOKS)),
-    no("pre_start", "use a separate service and depends_on with service_completed_successfully"),
+    field("pre_start", Shape::Items(&START_HOOKS)),
     field("pre_stop", Shape::Items(&HOOKS)),
     field("privileged", Bool),
     field("profiles", Words),
@@ -276,6 +276,20 @@ const HOOK: Shape = Shape::Object(&[
     field("user", Text),
     field("working_dir", Text),
 ]);
+
+const START_HOOKS: Items = Items {
+    shape: Shape::Object(&[
+        field("command", Command),
+        field("environment", Pairs),
+        field("image", Text),
+        field("per_replica", Bool),
+        field("privileged", Bool),
+        field("user", Text),
+        field("working_dir", Text),
+    ]),
+    single: false,
+    key: None,
+};
 
 const DEVICES: Items = Items {
     shape: Shape::Short(

@@ -27,7 +27,8 @@ pub(super) fn apply(
     // A name cannot be checked against `runAsNonRoot`.
     let is_free =
         pod.security(spec, "runAsUser").is_null() && *pod.security(spec, "runAsNonRoot") != true;
-    if let Some(user) = annotation(pod, USER).filter(|_| is_free)
+    let own = annotation(pod, &format!("{USER}.{}", spec["name"].as_str().unwrap_or_default()));
+    if let Some(user) = own.or(annotation(pod, USER)).filter(|user| is_free && !user.is_empty())
         && let Some(security) = config.linux.as_mut().and_then(|it| it.security_context.as_mut())
     {
         (security.run_as_user, security.run_as_username) = (None, user.to_owned());

@@ -116,7 +116,12 @@ fn config(flags: &Parsed) -> Result<i32> {
     } else if flags.on("networks") {
         Some(project.networks.keys().cloned().collect())
     } else if flags.on("images") {
-        Some(project.services.values().map(|service| project.image_of(service)).collect())
+        let images = project.services.values().flat_map(|service| {
+            let own = project.image_of(service);
+            let hooks = service.hook_images().filter(|image| *image != own).map(str::to_owned);
+            [vec![own.clone()], hooks.collect()].concat()
+        });
+        Some(images.collect())
     } else if flags.on("environment") {
         let variables = project.environment.iter();
         Some(variables.map(|(name, value)| format!("{name}={value}")).collect())

@@ -79,8 +79,12 @@ async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Some(other) => bail!("invalid --policy {other:?}: expected missing or always"),
     };
     let mut pulled = std::collections::BTreeSet::new();
-    for service in ordered(&project, &services, !flags.on("include-deps")) {
-        let Some(image) = service.text("image") else { continue };
+    let services = ordered(&project, &services, !flags.on("include-deps"));
+    let images = services.into_iter().flat_map(|service| {
+        let images = service.text("image").into_iter().chain(service.hook_images());
+        images.map(move |image| (service, image))
+    });
+    for (service, image) in images {
         let buildable = project
             .services
             .values()
@@ -88,7 +92,7 @@ async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         let policy =
             service.text("pull_policy").filter(|_| !flags.given("policy")).unwrap_or_default();
         let skipped =
-            matches!(policy, "never" | "build") || (buildable && flags.on("ignore-buildable"));
+            policy == "never" || (buildable && (policy == "build" || flags.on("ignore-buildable")));
         // `latest` is pulled even under the policy `missing`, as in docker compose.
         let only_missing = missing
             || (matches!(policy, "missing" | "if_not_present")

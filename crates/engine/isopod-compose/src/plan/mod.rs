@@ -25,6 +25,8 @@ pub mod labels {
     pub const NUMBER: &str = "com.docker.compose.container-number";
     /// Whether it was run by hand.
     pub const ONE_OFF: &str = "com.docker.compose.oneoff";
+    /// The kind of hook that a short-lived container runs.
+    pub const HOOK: &str = "com.docker.compose.hook";
     /// Hash of the service's configuration.
     pub const CONFIG_HASH: &str = "com.docker.compose.config-hash";
     /// Id of the image.

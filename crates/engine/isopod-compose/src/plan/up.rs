@@ -319,6 +319,7 @@ impl<'a> Planner<'a> {
             || service.namespace_owners().any(|owner| !self.starts_of(owner).is_empty());
         let is_job = self.project.is_job(&service.name);
         let mut outcome = Outcome::default();
+        let first = self.plan.steps.len();
         for container in &existing {
             let number = container.number;
             if let Some(why) = self.recreate_reason(service, container, &hash, drift) {
@@ -352,7 +353,24 @@ impl<'a> Planner<'a> {
             let step = Step::Create { service: service.name.clone(), number, name: name.clone() };
             self.create(step, name, &after, &mut outcome);
         }
+        if !service.items("pre_start").is_empty() {
+            self.start_last(first);
+            outcome.steps = (first..self.plan.steps.len()).collect();
+        }
         outcome
+    }
+
+    /// Makes the starts among the steps from `first` on follow the others, so that no replaced
+    /// container still runs during the `pre_start` hooks.
+    fn start_last(&mut self, first: usize) {
+        let added = self.plan.steps.split_off(first).into_iter();
+        let (starts, others): (Vec<_>, _) = added.partition(|it| matches!(it.0, Step::Start(_)));
+        self.plan.steps.extend(others);
+        let others = first..self.plan.steps.len();
+        for (start, after) in starts {
+            let earlier = after.into_iter().filter(|step| *step < first);
+            self.plan.add(start, earlier.chain(others.clone()));
+        }
     }
 
     fn create(&mut self, step: Step, name: String, after: &[usize], outcome: &mut Outcome) {
