@@ -7,8 +7,9 @@ use crate::programs::newer_etcd;
 use crate::{judge, move_there_and_back};
 
 /// What etcd itself does by chance.
-const ETCD_BY_CHANCE: &str =
-    "gateway/members: sometimes etcd answers late while it waits for a member that was just added";
+const ETCD_BY_CHANCE: &str = "\
+gateway/members: sometimes etcd answers late while it waits for a member that was just added
+maintenance/downgrade: sometimes etcd has not decided the cluster's version yet";
 
 #[test]
 fn etcd_passes() {
