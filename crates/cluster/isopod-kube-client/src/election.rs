@@ -7,17 +7,59 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{Client, Error, Key, Object, Resource};
 
-const LEASE_SECONDS: i64 = 15;
-/// A leader that could not renew for this long stops, before another can take over.
-const RENEW_DEADLINE: Duration = Duration::from_secs(10);
+const LEASE_SECONDS: u64 = 15;
+const LEASE_SECONDS_MAX: u64 = 120;
+/// A lengthened Lease is halved after this many renewals in a row that each took less than this time.
+const QUICK_RENEWALS: (u32, Duration) = (5, Duration::from_secs(1));
 const RENEW_INTERVAL: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const FOLLOWER_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The duration that a leader writes into its Lease.
+///
+/// A leader that misses its deadline lists everything again, which on an overloaded machine makes it
+/// miss the next one too. So the duration doubles until that work fits, and shrinks afterwards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaseTerm {
+    seconds: u64,
+    quick_renewals: u32,
+}
+
+impl Default for LeaseTerm {
+    fn default() -> Self {
+        Self::of(LEASE_SECONDS)
+    }
+}
+
+impl LeaseTerm {
+    fn of(seconds: u64) -> Self {
+        Self { seconds: seconds.clamp(LEASE_SECONDS, LEASE_SECONDS_MAX), quick_renewals: 0 }
+    }
+
+    /// Returns the time without a renewal after which a leader stops, before another can take over.
+    fn deadline(self) -> Duration {
+        Duration::from_secs(self.seconds * 2 / 3)
+    }
+
+    fn after_missed_deadline(self) -> Self {
+        Self::of(self.seconds * 2)
+    }
+
+    fn after_renewal(self, took: Duration) -> Self {
+        match self.quick_renewals + 1 {
+            _ if took >= QUICK_RENEWALS.1 => Self::of(self.seconds),
+            count if count == QUICK_RENEWALS.0 => Self::of(self.seconds / 2),
+            quick_renewals => Self { quick_renewals, ..self },
+        }
+    }
+}
 
 /// A held Lease.
 pub struct Leadership {
     client: Client,
     lease: Value,
+    /// Never longer than the duration in the stored Lease.
+    term: LeaseTerm,
     /// When the last successful write was sent.
     renewed: Instant,
 }
@@ -26,12 +68,17 @@ impl Leadership {
     /// Waits until `identity` holds the Lease. It takes over its own Lease at once, so an identity
     /// that is stable across restarts must never run twice.
     pub async fn acquire(client: &Client, key: &Key, identity: &str) -> Self {
+        Self::acquire_for(client, key, identity, LeaseTerm::default()).await
+    }
+
+    /// Like [`Self::acquire`], with the term that [`Self::hold`] returned.
+    pub async fn acquire_for(client: &Client, key: &Key, identity: &str, term: LeaseTerm) -> Self {
         // Expiry is measured on our clock, from when we saw the Lease change.
         let mut seen = (0, Instant::now());
         loop {
             let renewed = Instant::now();
-            match try_acquire(client, key, identity, &mut seen).await {
-                Ok(Some(lease)) => return Self { client: client.clone(), lease, renewed },
+            match try_acquire(client, key, identity, term, &mut seen).await {
+                Ok(Some(lease)) => return Self { client: client.clone(), lease, term, renewed },
                 Ok(None) => sleep(FOLLOWER_INTERVAL).await,
                 Err(error) => {
                     tracing::debug!(lease = %key, "cannot acquire: {error}");
@@ -41,16 +88,21 @@ impl Leadership {
         }
     }
 
-    /// Renews the Lease, and returns once it is lost. The caller must then stop its work.
-    pub async fn hold(mut self) {
+    /// Renews the Lease, and returns the next term once it is lost. The caller must then stop its work.
+    pub async fn hold(mut self) -> LeaseTerm {
         let mut pause = RENEW_INTERVAL;
         loop {
             sleep(pause).await;
             let began = Instant::now();
-            match timeout_at(self.renewed + RENEW_DEADLINE, self.renew()).await {
-                Ok(Ok(true)) => (self.renewed, pause) = (began, RENEW_INTERVAL),
-                Ok(Err(_)) if self.renewed.elapsed() < RENEW_DEADLINE => pause = RETRY_INTERVAL,
-                _ => return,
+            let deadline = self.renewed + self.term.deadline();
+            match timeout_at(deadline, self.renew()).await {
+                Ok(Ok(true)) => {
+                    (self.renewed, pause) = (began, RENEW_INTERVAL);
+                    self.term = self.term.after_renewal(began.elapsed());
+                }
+                Ok(Ok(false)) => return LeaseTerm::default(),
+                Ok(Err(_)) if Instant::now() < deadline => pause = RETRY_INTERVAL,
+                _ => return self.term.after_missed_deadline(),
             }
         }
     }
@@ -58,6 +110,7 @@ impl Leadership {
     /// Returns whether the Lease is still ours.
     async fn renew(&mut self) -> Result<bool, Error> {
         self.lease["spec"]["renewTime"] = crate::now_micro().into();
+        self.lease["spec"]["leaseDurationSeconds"] = self.term.seconds.into();
         match self.client.update(&Resource::LEASES, &self.lease).await {
             Ok(lease) => self.lease = lease,
             // An earlier renewal may have been written although its response was lost.
@@ -79,11 +132,12 @@ async fn try_acquire(
     client: &Client,
     key: &Key,
     identity: &str,
+    term: LeaseTerm,
     seen: &mut (u64, Instant),
 ) -> Result<Option<Value>, Error> {
     let now = crate::now_micro();
     let spec = |transitions: i64| {
-        json!({"holderIdentity": identity, "leaseDurationSeconds": LEASE_SECONDS,
+        json!({"holderIdentity": identity, "leaseDurationSeconds": term.seconds,
             "acquireTime": now, "renewTime": now, "leaseTransitions": transitions})
     };
     let Some(mut lease) = client.find(&Resource::LEASES, key).await? else {
@@ -101,4 +155,31 @@ async fn try_acquire(
     }
     lease["spec"] = spec(lease["spec"]["leaseTransitions"].int() + i64::from(holder != identity));
     client.update(&Resource::LEASES, &lease).await.map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_term_grows_with_missed_deadlines_and_shrinks_with_quick_renewals() {
+        // Each letter is a missed deadline, a quick renewal or a slow one.
+        for (events, seconds) in [
+            ("qqqqq", 15),
+            ("m", 30),
+            ("mmmmm", 120),
+            ("mmqqqq", 60),
+            ("mmqqqqq", 30),
+            ("mmqqqqsqqqq", 60),
+            ("mmqqqqqqqqqq", 15),
+        ] {
+            let term = events.chars().fold(LeaseTerm::default(), |term, event| match event {
+                'm' => term.after_missed_deadline(),
+                'q' => term.after_renewal(Duration::ZERO),
+                _ => term.after_renewal(Duration::from_secs(3)),
+            });
+            assert_eq!(term.seconds, seconds, "{events}");
+            assert!(term.deadline() < Duration::from_secs(seconds));
+        }
+    }
 }

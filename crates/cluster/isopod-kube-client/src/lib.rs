@@ -42,7 +42,7 @@ pub use cache::{Change, IndexFunction};
 pub use client::{Client, Patch};
 pub use config::{Config, ConfigError, SERVERS_EXTENSION, Source, default_data_directory};
 pub use discovery::{Discovered, Discovery};
-pub use election::Leadership;
+pub use election::{Leadership, LeaseTerm};
 pub use error::Error;
 pub use informer::{Informer, Informers};
 pub use isopod_kube_schema::{Key, LabelSelector, Object};

@@ -9,7 +9,7 @@ mod signer;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use isopod_kube_client::{Client, Key, Leadership, Recorder};
+use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder};
 pub use isopod_kube_reconcile::{Settings, next_time};
 
 /// The settings of the controllers.
@@ -52,14 +52,18 @@ pub async fn run_with(
     let recorder = Recorder::start(&client, "kube-controller-manager", "");
     let executor = Arc::new(requests::Executor::new(client.clone(), signer));
     let lease = Key::new("kube-system", "kube-controller-manager");
+    let mut term = LeaseTerm::default();
     loop {
-        let leadership = Leadership::acquire(&client, &lease, &options.identity).await;
+        let leadership = Leadership::acquire_for(&client, &lease, &options.identity, term).await;
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());
         tokio::select! {
             biased;
-            _ = holding.join_next() => tracing::warn!("the controllers lost their lease and wait for it"),
+            next = holding.join_next() => {
+                term = next.and_then(Result::ok).unwrap_or_default();
+                tracing::warn!("the controllers lost their lease and wait for it");
+            }
             () = driver::drive(settings.clone(), &executor, &recorder) => {}
         }
     }

@@ -5,7 +5,7 @@
 mod driver;
 mod requests;
 
-use isopod_kube_client::{Client, Key, Leadership, Recorder};
+use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder};
 
 /// The `schedulerName` of the pods that it places.
 const NAME: &str = "default-scheduler";
@@ -25,14 +25,18 @@ pub async fn run(
     let executor =
         requests::Executor { client: client.clone(), recorder: Recorder::start(&client, NAME, "") };
     let lease = Key::new("kube-system", "kube-scheduler");
+    let mut term = LeaseTerm::default();
     loop {
-        let leadership = Leadership::acquire(&client, &lease, &options.identity).await;
+        let leadership = Leadership::acquire_for(&client, &lease, &options.identity, term).await;
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());
         tokio::select! {
             biased;
-            _ = holding.join_next() => tracing::warn!("the scheduler lost its lease and waits for it"),
+            next = holding.join_next() => {
+                term = next.and_then(Result::ok).unwrap_or_default();
+                tracing::warn!("the scheduler lost its lease and waits for it");
+            }
             () = driver::drive(&executor) => {}
         }
     }

@@ -57,7 +57,7 @@ pub(crate) async fn run(session: Arc<Session>) {
         let leadership =
             Leadership::acquire(&store.client, &lease(), &session.member.node_name).await;
         tokio::select! {
-            () = leadership.hold() => tracing::warn!("this manager is no longer the leader"),
+            _ = leadership.hold() => tracing::warn!("this manager is no longer the leader"),
             () = lead(store.clone()) => {}
         }
     }

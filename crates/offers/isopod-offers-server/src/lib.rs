@@ -111,7 +111,7 @@ pub async fn run_master(client: Client, options: Options) -> Result<(), Error> {
             )
             .await;
             tokio::select! {
-                () = leadership.hold() => {}
+                _ = leadership.hold() => {}
                 result = driver::lead(&client, settings.clone(), &frontend) => result?,
             }
             tracing::warn!("the Mesos master lost its lease and waits for it");
