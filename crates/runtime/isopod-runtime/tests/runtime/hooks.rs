@@ -14,10 +14,10 @@ pub(crate) const CASES: &[Case] = &[
     ("hooks::failing_poststart_kills", failing_poststart_kills),
 ];
 
-/// A hook that appends a word and the state to a file of the host.
+/// A hook that appends a word and the state to a file of the host, in one write.
 fn hook(word: &str, file: &str) -> String {
     format!(
-        r#"{{"path":"/bin/sh","args":["sh","-c","(echo -n '{word} '; cat; echo) >> {file}"],"env":["PATH=/bin:/usr/bin"]}}"#
+        r#"{{"path":"/bin/sh","args":["sh","-c","echo \"{word} $(cat)\" >> {file}"],"env":["PATH=/bin:/usr/bin"]}}"#
     )
 }
 
@@ -58,14 +58,7 @@ fn all_kinds_in_order() {
         }
     }
     // The program and the poststart hook run beside each other.
-    words.sort_by_key(|word| match word.as_str() {
-        "program" | "poststart" => (4, word.clone()),
-        "prestart" => (0, String::new()),
-        "createRuntime" => (1, String::new()),
-        "createContainer" => (2, String::new()),
-        "startContainer" => (3, String::new()),
-        _ => (5, String::new()),
-    });
+    words[4..6].sort();
     assert_eq!(
         words,
         [
