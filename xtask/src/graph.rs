@@ -31,9 +31,11 @@ pub(crate) struct Package {
 }
 
 impl Package {
-    /// Returns the name of the folder that holds the crate's directory.
+    /// Returns the folder of `crates/` that holds the crate, directly or in a group.
     pub(crate) fn folder(&self) -> &str {
-        let folder = self.directory.parent().and_then(Path::file_name);
+        let is_area = |path: &&Path| path.parent().is_some_and(|parent| parent.ends_with("crates"));
+        let area = self.directory.ancestors().skip(1).take(2).find(is_area);
+        let folder = area.or(self.directory.parent()).and_then(Path::file_name);
         folder.and_then(|name| name.to_str()).unwrap_or_default()
     }
 

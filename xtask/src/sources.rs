@@ -11,10 +11,10 @@ const LONG_LINES: usize = 800;
 
 /// Sources that read documents through types. Their tests and `compat.rs` may index JSON by name.
 const TYPED_SOURCES: [&str; 4] = [
-    "crates/cluster/isopod-kube-controllers/src",
-    "crates/cluster/isopod-kube-planner/src",
-    "crates/cluster/isopod-kube-reconcile/src",
-    "crates/cluster/isopod-kube-scheduler/src",
+    "crates/cluster/control/isopod-kube-controllers/src",
+    "crates/cluster/control/isopod-kube-planner/src",
+    "crates/cluster/control/isopod-kube-reconcile/src",
+    "crates/cluster/control/isopod-kube-scheduler/src",
 ];
 
 /// A Rust file, its path relative to the root.
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn typed_crates_index_no_json_by_name() {
-        let typed = "crates/cluster/isopod-kube-planner/src/a.rs";
+        let typed = "crates/cluster/control/isopod-kube-planner/src/a.rs";
         let indexed = "//! Doc.\nlet name = pod[\"name\"];\n";
         assert_eq!(check(typed, indexed).len(), 1);
         assert!(check("crates/a/src/b.rs", indexed).is_empty());

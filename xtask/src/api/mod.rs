@@ -54,7 +54,11 @@ fn collect(root: &Path) -> Result<Api> {
     };
     let mut modules = Modules::default();
     for area in subdirectories(&root.join("crates")).filter(|area| !area.ends_with("testkit")) {
-        for directory in subdirectories(&area).filter(|path| path.join("src/lib.rs").is_file()) {
+        // A large area sorts its crates into groups.
+        let groups = subdirectories(&area).filter(|path| !path.join("Cargo.toml").exists());
+        let grouped = groups.flat_map(|group| subdirectories(&group));
+        let candidates = subdirectories(&area).chain(grouped);
+        for directory in candidates.filter(|path| path.join("src/lib.rs").is_file()) {
             modules.add_crate(&directory)?;
         }
     }

@@ -8,7 +8,7 @@ use isopod_testkit::{Limited, is_root, isopod, peer, skip};
 
 type Result = std::result::Result<(), Box<dyn std::error::Error>>;
 
-const HOSTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scripts/hosts.sh");
+const HOSTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../../scripts/hosts.sh");
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/long");
 
 fn run(script: &str) -> Result {
