@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use isopod_base::Backoff;
 use isopod_http::blocking::Client;
-use isopod_http::{HeaderMap, Options, Request, Timeouts};
+use isopod_http::{HeaderMap, Options, Request, Timeouts, Verification};
 use tempfile::NamedTempFile;
 
 use crate::Failure;
@@ -26,6 +26,18 @@ pub struct Http {
     pub min_wait: Duration,
     pub max_wait: Duration,
     _files: Vec<NamedTempFile>,
+}
+
+/// The TLS settings of a client, with certificates and keys as PEM.
+#[derive(Default)]
+pub struct Tls {
+    /// The only CAs to trust. As in Go's clients, they replace those of the system.
+    pub authority: Option<String>,
+    /// A client certificate and its key.
+    pub identity: Option<(String, String)>,
+    pub insecure: bool,
+    /// The name to verify, in place of the URL's host.
+    pub server_name: Option<String>,
 }
 
 /// A response with its whole body.
@@ -57,11 +69,18 @@ impl Http {
     }
 
     pub fn with_options(
-        mut options: Options,
+        options: Options,
         authority: Option<String>,
         identity: Option<(String, String)>,
         insecure: bool,
     ) -> Result<Self, Failure> {
+        Self::with_tls(options, Tls { authority, identity, insecure, server_name: None })
+    }
+
+    pub fn with_tls(mut options: Options, tls: Tls) -> Result<Self, Failure> {
+        let Tls { authority, identity, insecure, server_name } = tls;
+        let verification = Verification { without_system_roots: authority.is_some(), server_name };
+
         let mut files = Vec::new();
         let mut file = |pem: String| -> Result<_, Failure> {
             let mut file = NamedTempFile::new()?;
@@ -76,7 +95,7 @@ impl Http {
         }
 
         Ok(Self {
-            client: Client::new(&options)?,
+            client: Client::verifying(&options, verification)?,
             insecure,
             retries: 2,
             min_wait: Duration::from_secs(1),

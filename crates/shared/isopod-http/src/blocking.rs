@@ -17,7 +17,7 @@ use bytes::{Buf, Bytes};
 use http::{HeaderMap, Method, StatusCode};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{ConfigError, Downgrade, Error, Options, Request, RequestError, Url};
+use crate::{ConfigError, Downgrade, Error, Options, Request, RequestError, Url, Verification};
 
 /// Sends requests and follows redirects. Clones share connections, also across threads.
 #[derive(Debug, Clone)]
@@ -30,11 +30,17 @@ pub struct Client {
 impl Client {
     /// Checks the options. Connects to nothing.
     pub fn new(options: &Options) -> Result<Self, Error> {
+        Self::verifying(options, Verification::default())
+    }
+
+    /// Like [`Client::new`], with other rules for verifying servers.
+    #[doc(hidden)]
+    pub fn verifying(options: &Options, verification: Verification) -> Result<Self, Error> {
         let runtime =
             Builder::new_current_thread().enable_io().enable_time().build().map_err(|error| {
                 ConfigError { what: "HTTP client".to_owned(), reason: error.to_string() }
             })?;
-        let inner = Arc::new(crate::Client::new(options)?);
+        let inner = Arc::new(crate::Client::new(options)?.with_verification(verification));
         Ok(Self { inner, runtime: Arc::new(runtime), downgrade: Downgrade::default() })
     }
 

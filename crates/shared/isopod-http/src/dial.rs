@@ -37,17 +37,18 @@ pub(crate) async fn dial(
     trust: &Trust,
 ) -> Result<Box<dyn Stream>, RequestError> {
     let target = || tls.for_host(&url.authority(), trust);
+    let name = tls.verification.server_name.as_deref().unwrap_or(url.host());
     let Some(proxy) = proxy else {
         let stream = connect(url.host(), url.port()).await?;
         return match url.scheme() {
             Scheme::Http => Ok(Box::new(stream)),
-            Scheme::Https => secure(Box::new(stream), url, target()?).await,
+            Scheme::Https => secure(Box::new(stream), name, target()?).await,
         };
     };
     let mut stream: Box<dyn Stream> = Box::new(connect(proxy.url.host(), proxy.url.port()).await?);
     if proxy.url.scheme() == Scheme::Https {
         let settings = tls.for_host(&proxy.url.authority(), &Trust::default())?;
-        stream = secure(stream, &proxy.url, settings).await?;
+        stream = secure(stream, proxy.url.host(), settings).await?;
     }
     if proxy.socks {
         socks::connect(&mut stream, url, proxy).await?;
@@ -55,18 +56,18 @@ pub(crate) async fn dial(
         tunnel(&mut stream, url, proxy).await?;
     }
     if url.scheme() == Scheme::Https {
-        stream = secure(stream, url, target()?).await?;
+        stream = secure(stream, name, target()?).await?;
     }
     Ok(stream)
 }
 
 async fn secure(
     stream: Box<dyn Stream>,
-    url: &Url,
+    name: &str,
     settings: Arc<ClientConfig>,
 ) -> Result<Box<dyn Stream>, RequestError> {
-    let name = ServerName::try_from(url.host().to_owned())
-        .map_err(|_| RequestError::Tls(format!("{:?} is not a valid server name", url.host())))?;
+    let name = ServerName::try_from(name.to_owned())
+        .map_err(|_| RequestError::Tls(format!("{name:?} is not a valid server name")))?;
     let connector = TlsConnector::from(settings);
     let stream = connector.connect(name, stream).await.map_err(handshake_error)?;
     Ok(Box::new(stream))

@@ -47,6 +47,6 @@ pub use crate::options::{Options, Timeouts};
 pub use crate::proxy::{Cidr, ProxySettings};
 pub use crate::redirect::{Downgrade, MAX_REDIRECTS};
 pub use crate::source::BlobSource;
-pub use crate::tls::Trust;
+pub use crate::tls::{Trust, Verification};
 pub use crate::transport::Client;
 pub use crate::url::{Scheme, Url, UrlError, encode, split_authority};

@@ -28,6 +28,17 @@ pub struct Trust {
     pub on_behalf_of: Option<String>,
 }
 
+/// Rules for verifying every server of a client, as `RootCAs` and `ServerName` in Go's
+/// `tls.Config`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct Verification {
+    /// Trust only the CAs that the options name, and not the system's.
+    pub without_system_roots: bool,
+    /// The name to ask for and to verify, in place of the URL's host. A proxy keeps its own.
+    pub server_name: Option<String>,
+}
+
 /// A host's settings, with the files that they were made from.
 type Cached = (HostFiles, Arc<ClientConfig>);
 
@@ -37,6 +48,7 @@ pub(crate) struct TlsSettings {
     directories: Vec<PathBuf>,
     authority_files: Vec<PathBuf>,
     client_certificate: Option<(PathBuf, PathBuf)>,
+    pub(crate) verification: Verification,
     system: OnceLock<Result<Arc<RootCertStore>, ConfigError>>,
     hosts: Mutex<HashMap<(String, Trust), Cached>>,
 }
@@ -47,6 +59,7 @@ impl TlsSettings {
             directories: config.certificate_directories.clone(),
             authority_files: config.authority_files.clone(),
             client_certificate: config.client_certificate.clone(),
+            verification: Verification::default(),
             system: OnceLock::new(),
             hosts: Mutex::default(),
         }
@@ -109,7 +122,10 @@ impl TlsSettings {
     }
 
     fn system_roots(&self) -> Result<Arc<RootCertStore>, ConfigError> {
-        let mut roots = isopod_tls::system_roots();
+        let mut roots = match self.verification.without_system_roots {
+            true => RootCertStore::empty(),
+            false => isopod_tls::system_roots(),
+        };
         for path in &self.authority_files {
             isopod_tls::add_authorities(&mut roots, path)?;
         }

@@ -15,7 +15,7 @@ use crate::message::{Request, Response};
 use crate::options::{Options, Timeouts};
 use crate::pool::{Key, Lease, Pool};
 use crate::proxy::ProxySettings;
-use crate::tls::{TlsSettings, Trust};
+use crate::tls::{TlsSettings, Trust, Verification};
 use crate::url::{Scheme, Url};
 
 /// Sends requests over pooled HTTP/1.1 connections. Needs a tokio runtime with timers and IO.
@@ -42,6 +42,14 @@ impl Client {
             tls: TlsSettings::new(config),
             pool: Arc::default(),
         })
+    }
+
+    /// Sets the rules for verifying servers. Call it before the first request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_verification(mut self, verification: Verification) -> Self {
+        self.tls.verification = verification;
+        self
     }
 
     /// Sends a request and waits for the head of its response. Follows no redirect.
