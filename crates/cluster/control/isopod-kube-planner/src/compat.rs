@@ -11,8 +11,7 @@ use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Quantity};
 use serde_json::Value;
 
-use crate::resources::{Resources, STANDARD};
-use crate::{NodeRules, Observed, Planner, matching};
+use crate::{NodeRules, Observed, Planner, effective_requests, matching};
 
 impl Planner {
     /// Takes the current version of an object, which needs its `kind`.
@@ -69,10 +68,7 @@ pub fn pinned_node(pod_spec: &Value) -> Option<&str> {
 
 /// Returns a pod's effective requests: CPU in millicores, and the rest in whole units.
 pub fn pod_requests(pod: &Value) -> BTreeMap<String, i64> {
-    let pod = Pod::from_json(pod).unwrap_or_default();
-    let Resources { standard, mut extended, .. } = Resources::of_pod(&pod);
-    extended.extend(STANDARD.map(String::from).into_iter().zip(standard));
-    extended
+    effective_requests(&Pod::from_json(pod).unwrap_or_default())
 }
 
 /// Returns the storage class of a claim or a volume.

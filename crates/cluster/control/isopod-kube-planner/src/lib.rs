@@ -44,6 +44,8 @@ pub use observed::Observed;
 pub use planner::Planner;
 pub use pod::POD_GROUP_LABEL;
 pub use resources::RESERVED_ANNOTATION;
+#[doc(hidden)]
+pub use resources::effective_requests;
 pub use shares::WEIGHT_ANNOTATION;
 pub use volumes::{BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE, VolumeWrite};
 

@@ -28,6 +28,13 @@ pub(crate) struct Resources {
     pub(crate) reserved: [i64; 4],
 }
 
+/// Returns a pod's effective requests: CPU in millicores, and the rest in whole units.
+pub fn effective_requests(pod: &Pod) -> BTreeMap<String, i64> {
+    let Resources { standard, mut extended, .. } = Resources::of_pod(pod);
+    extended.extend(STANDARD.map(String::from).into_iter().zip(standard));
+    extended
+}
+
 impl Resources {
     fn from_list(list: &Map<Quantity>) -> Self {
         let mut resources = Self::default();
