@@ -16,6 +16,7 @@ pub mod files;
 pub mod hex;
 pub mod id;
 mod lock;
+pub mod percent;
 pub mod signals;
 pub mod times;
 pub mod ulimit;

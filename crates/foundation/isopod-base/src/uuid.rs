@@ -8,14 +8,19 @@ pub fn format(bytes: &[u8; 16]) -> String {
     [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex::encode(&bytes[range])).join("-")
 }
 
+/// Returns `bytes` with the bits that mark a UUID of `version`.
+#[must_use]
+pub fn with_version(mut bytes: [u8; 16], version: u8) -> [u8; 16] {
+    // The version is the high half of byte 6, and the variant the top two bits of byte 8.
+    bytes[6] = (bytes[6] & 0x0f) | (version << 4);
+    bytes[8] = (bytes[8] & 0x3f) | 0x80;
+    bytes
+}
+
 /// Returns a random UUID of version 4.
 #[must_use]
 pub fn random() -> String {
-    let mut bytes: [u8; 16] = id::random_bytes();
-    // The version is the high half of byte 6, and the variant the top two bits of byte 8.
-    bytes[6] = (bytes[6] & 0x0f) | 0x40;
-    bytes[8] = (bytes[8] & 0x3f) | 0x80;
-    format(&bytes)
+    format(&with_version(id::random_bytes(), 4))
 }
 
 #[cfg(test)]

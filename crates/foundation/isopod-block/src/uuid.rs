@@ -1,34 +1,15 @@
 //! UUIDs: as text, from text, and new ones.
 
-/// 16 bytes as `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx`.
+use isopod_base::{hex, id, uuid};
+
+/// Formats 16 bytes as `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx`, and others without dashes.
 pub fn text(bytes: &[u8]) -> String {
-    let mut shown = String::with_capacity(36);
-    for (index, byte) in bytes.iter().enumerate() {
-        if matches!(index, 4 | 6 | 8 | 10) {
-            shown.push('-');
-        }
-        for digit in [byte >> 4, byte & 15] {
-            shown.push(char::from_digit(digit.into(), 16).unwrap_or('0'));
-        }
-    }
-    shown
+    bytes.try_into().map_or_else(|_| hex::encode(bytes), uuid::format)
 }
 
-/// The same back.
+/// Parses 32 hexadecimal digits, with or without dashes.
 pub fn parse(text: &str) -> Option<[u8; 16]> {
-    let digits: Vec<u8> = text
-        .chars()
-        .filter(|letter| *letter != '-')
-        .map(|letter| letter.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect::<Option<_>>()?;
-    let mut bytes = [0; 16];
-    if digits.len() != 32 {
-        return None;
-    }
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-        *byte = pair[0] << 4 | pair[1];
-    }
-    Some(bytes)
+    hex::decode(&text.replace('-', ""))?.try_into().ok()
 }
 
 /// GPT stores the first three groups the other way round; the same function leads back.
@@ -39,20 +20,14 @@ pub fn mixed(mut bytes: [u8; 16]) -> [u8; 16] {
     bytes
 }
 
-/// A new one, of random numbers.
+/// Returns a random UUID of version 4.
 pub fn random() -> [u8; 16] {
-    let mut bytes = random_bytes();
-    bytes[6] = bytes[6] & 0x0f | 0x40;
-    bytes[8] = bytes[8] & 0x3f | 0x80;
-    bytes
+    uuid::with_version(random_bytes(), 4)
 }
 
-/// Sixteen random bytes.
+/// Returns sixteen random bytes.
 pub fn random_bytes() -> [u8; 16] {
-    let mut bytes = [0; 16];
-    // Cannot fail for so few, once the machine has started.
-    rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()).ok();
-    bytes
+    id::random_bytes()
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub enum Purpose {
 pub struct Request {
     /// The extended key usage.
     pub purpose: Purpose,
-    /// Who: the subject's common name.
+    /// The subject's common name.
     pub name: String,
     /// Host names and IP addresses.
     pub names: Vec<String>,

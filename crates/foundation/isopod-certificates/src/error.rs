@@ -15,7 +15,7 @@ pub enum CertificateError {
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// A file does not hold what it should.
@@ -37,7 +37,7 @@ pub enum CertificateError {
     Make {
         /// The operation that failed.
         action: &'static str,
-        /// Why.
+        /// The cause.
         source: rcgen::Error,
     },
     /// The authority ends before anything could be signed.

@@ -63,7 +63,7 @@ fn from_hosts(text: &str, host: &str) -> Vec<IpAddr> {
 /// The settings of resolv.conf(5).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// Whom to ask, in this order.
+    /// The name servers, in the order of use.
     pub servers: Vec<SocketAddr>,
     /// Domains in which names are looked for.
     pub search: Vec<String>,

@@ -1,7 +1,7 @@
 //! Names to addresses: `/etc/hosts`, then the servers of `/etc/resolv.conf` (RFC 1035).
 //!
 //! In Rust since a static glibc binary cannot load the modules that `getaddrinfo` needs. No cache.
-//! What has its own way to wait for sockets takes [`Query`], [`addresses`] and [`Settings`] alone.
+//! A caller with its own event loop takes [`Query`], [`addresses`] and [`Settings`] alone.
 //!
 //! ```
 //! let addresses = isopod_dns::lookup("127.0.0.1")?;

@@ -191,7 +191,7 @@ impl Journal {
     }
 
     fn lock_queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        isopod_base::lock(&self.queue)
     }
 }
 

@@ -14,6 +14,8 @@
 //! # Ok::<(), isopod_oci::ParseError>(())
 //! ```
 
+#[doc(hidden)]
+pub mod defaults;
 pub mod image;
 pub mod runtime;
 

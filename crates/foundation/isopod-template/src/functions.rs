@@ -74,7 +74,7 @@ pub(crate) fn call(name: &str, arguments: &[Value], mode: Mode) -> Result<Value,
         ("printf", [Value::Text(format), values @ ..]) => Ok(Value::Text(printf(format, values))),
         ("html", values) => Ok(Value::Text(html(&print(values)))),
         ("js", values) => Ok(Value::Text(js(&print(values)))),
-        ("urlquery", values) => Ok(Value::Text(url_query(&print(values)))),
+        ("urlquery", values) => Ok(Value::Text(isopod_base::percent::encode_query(print(values)))),
         ("eq", [first, others @ ..]) if !others.is_empty() => {
             for other in others {
                 if compare(first, other)? == Some(Ordering::Equal) {
@@ -286,19 +286,6 @@ fn js(text: &str) -> String {
     out
 }
 
-fn url_query(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b' ' => out.push('+'),
-            b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),
-            _ if byte.is_ascii_alphanumeric() => out.push(char::from(byte)),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
-}
-
 /// Go's `Printf` for the verbs that make sense here: `%s %v %d %q %x %X %f %t %c %%`, with the
 /// flags `-`, `0`, `+`, a width and a precision.
 fn printf(format: &str, values: &[Value]) -> String {
@@ -373,7 +360,7 @@ fn verb_text(verb: char, value: &Value, precision: Option<usize>) -> String {
         ('q', Value::Text(text)) => format!("{text:?}"),
         ('x' | 'X', Value::Int(number)) if verb == 'x' => format!("{number:x}"),
         ('X', Value::Int(number)) => format!("{number:X}"),
-        ('x', Value::Text(text)) => text.bytes().map(|byte| format!("{byte:02x}")).collect(),
+        ('x', Value::Text(text)) => isopod_base::hex::encode(text.as_bytes()),
         ('o', Value::Int(number)) => format!("{number:o}"),
         ('c', Value::Int(number)) => {
             u32::try_from(*number).ok().and_then(char::from_u32).unwrap_or('\u{fffd}').to_string()

@@ -30,7 +30,7 @@ impl<T: Clone> Followed<T> {
     /// be used: most often one of them is replaced and the other not yet.
     ///
     /// # Errors
-    /// What `read` says.
+    /// Fails if the first `read` does.
     pub fn new(
         files: Vec<PathBuf>,
         read: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,

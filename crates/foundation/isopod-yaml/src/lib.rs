@@ -28,6 +28,8 @@ mod de;
 mod emit;
 mod error;
 mod json;
+#[doc(hidden)]
+pub mod lenient;
 mod mapping;
 mod node;
 mod options;
