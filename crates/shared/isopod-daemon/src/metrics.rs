@@ -1,9 +1,13 @@
 //! Metrics in the text exposition format of Prometheus.
 
 mod process;
+mod registry;
 
 use std::fmt::{Display, Write};
 use std::time::Duration;
+
+#[doc(hidden)]
+pub use registry::{Family, Registry};
 
 /// The media type of [`Text`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
