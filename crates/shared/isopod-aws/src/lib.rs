@@ -20,8 +20,9 @@ mod signature;
 mod sso;
 mod sts;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -131,7 +132,7 @@ impl Aws {
     }
 
     fn credentials(&self) -> Result<Credentials, Failure> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.current);
         let valid_for = |margin_seconds| {
             current.clone().filter(|credentials| {
                 let expiration = credentials.expiration.as_deref();

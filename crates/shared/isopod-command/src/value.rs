@@ -48,15 +48,7 @@ pub(crate) fn check_duration(text: &str) -> Result<(), String> {
 
 /// A duration in nanoseconds, which may be negative.
 pub(crate) fn duration_ns(text: &str) -> Result<i64, String> {
-    let (negative, rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text),
-    };
-    let duration = units::parse_duration(rest)
-        .map_err(|_| units::InvalidDuration(text.to_owned()).to_string())?;
-    let nanos = i64::try_from(duration.as_nanos())
-        .map_err(|_| units::InvalidDuration(text.to_owned()).to_string())?;
-    Ok(if negative { -nanos } else { nanos })
+    units::parse_signed_duration_ns(text).map_err(|error| error.to_string())
 }
 
 pub(crate) fn check_bytes(text: &str) -> Result<(), String> {

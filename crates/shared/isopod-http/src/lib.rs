@@ -1,7 +1,7 @@
 //! HTTP for every area: a client with a connection pool, proxies (HTTP, HTTPS, SOCKS5) and
-//! redirects; a TLS [`listener`]; and [`websocket`] streams.
+//! redirects; a TLS [`listener`]; the loop that serves its clients; and [`websocket`] streams.
 //!
-//! Synchronous programs use [`blocking`]. The client refers to neither server module, so the
+//! Synchronous programs use [`blocking`]. The client refers to no server module, so the
 //! linker leaves them out of a binary that only downloads. Names are resolved in Rust, because a
 //! static binary cannot load the C library's resolver modules.
 //!
@@ -22,12 +22,16 @@ mod body;
 mod dial;
 mod dns;
 mod error;
+#[doc(hidden)]
+pub mod http1;
 pub mod listener;
 mod message;
 mod options;
 mod pool;
 mod proxy;
 mod redirect;
+#[doc(hidden)]
+pub mod server;
 mod socks;
 mod source;
 mod tls;

@@ -1,10 +1,11 @@
 //! Connections that wait for their next request.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use hyper::client::conn::http1::SendRequest;
+use isopod_base::lock;
 
 use crate::body::RequestBody;
 use crate::tls::Trust;
@@ -75,7 +76,7 @@ impl Pool {
     }
 
     fn pop(&self, key: &Key) -> Option<Idle> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.idle);
         // The last one used is the least likely to have been closed.
         idle.get_mut(key)?.pop()
     }
@@ -84,7 +85,7 @@ impl Pool {
         if sender.is_closed() {
             return;
         }
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.idle);
         for waiting in idle.values_mut() {
             waiting.retain(|one| one.since.elapsed() <= IDLE_LIMIT && !one.sender.is_closed());
         }

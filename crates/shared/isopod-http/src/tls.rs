@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
+use isopod_base::lock;
 use isopod_tls::{Identity, TlsError};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 
@@ -91,7 +92,7 @@ impl TlsSettings {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(String, Trust), Cached>> {
-        self.hosts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.hosts)
     }
 
     fn make(&self, files: &HostFiles, insecure: bool) -> Result<ClientConfig, ConfigError> {

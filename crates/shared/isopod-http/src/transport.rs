@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use http::Uri;
 use http::header::{HOST, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 use crate::body::{Payload, RequestBody, ResponseBody};
 use crate::dial::dial;
 use crate::error::{ConfigError, RequestError};
+use crate::http1;
 use crate::message::{Request, Response};
 use crate::options::{Options, Timeouts};
 use crate::pool::{Key, Lease, Pool};
@@ -144,14 +143,6 @@ impl Client {
                 });
             }
         };
-        let (sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(RequestError::Connection)?;
-        tokio::spawn(async move {
-            // Its errors also reach the request that they concern.
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "HTTP connection ended");
-            }
-        });
-        Ok(sender)
+        http1::handshake(stream).await.map_err(RequestError::Connection)
     }
 }

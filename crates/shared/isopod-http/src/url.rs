@@ -212,15 +212,7 @@ pub(crate) fn bracketed(host: &str) -> String {
 
 /// Percent-encodes a query name or value.
 pub fn encode(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    isopod_base::percent::encode(text, b"")
 }
 
 fn decode(text: &str) -> Option<String> {

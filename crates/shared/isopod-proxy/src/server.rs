@@ -15,6 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use isopod_http::listener::{self, Established, Listener, ServerTls};
+use isopod_http::server::next_client;
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -141,11 +142,7 @@ impl Proxy {
         let mut turns = self.threads.iter().map(Some).chain([None]).cycle();
 
         while let Ok(permit) = Arc::clone(&room).acquire_owned().await {
-            let Ok(incoming) = listener.accept().await else {
-                // Out of file descriptors, most likely.
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            };
+            let incoming = next_client(&listener).await;
             let thread = turns.next().flatten();
             let session = Arc::new(Session {
                 proxy: Arc::clone(&self),

@@ -4,3 +4,4 @@
 mod certificates;
 mod client;
 mod server;
+mod serving;
