@@ -1,7 +1,7 @@
 //! The verbs of the API.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
@@ -9,8 +9,9 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use serde_json::Value;
 
+use crate::error::TransportError;
 use crate::token::BearerToken;
-use crate::transport::{Cause, Transport};
+use crate::transport::Transport;
 use crate::{Body, Config, ConfigError, Error, Key, Object, Query, Resource, Upgraded, Watch};
 
 /// A little longer than the server's own limit for a request.
@@ -50,19 +51,23 @@ pub struct Client {
     transport: Arc<Transport>,
     token: BearerToken,
     agent: Arc<str>,
+    observer: Option<Observer>,
 }
+
+/// A callback for each attempt at a request: its method, the status if a response came, and the
+/// time until then.
+type Observer = Arc<dyn Fn(&Method, Option<StatusCode>, Duration) + Send + Sync>;
 
 impl Client {
     /// Creates a client without connecting. `agent` is its User-Agent, and so its field manager.
     pub fn new(config: &Config, agent: &str) -> Result<Self, ConfigError> {
-        let transport = Transport::new(config).map_err(|cause| ConfigError {
-            place: format!("for {}", config.server),
-            cause: isopod_base::chain(cause.as_ref()).to_string(),
-        })?;
+        let transport = Transport::new(config)
+            .map_err(|cause| ConfigError::new(format!("for {}", config.server), &cause))?;
         Ok(Self {
             transport: Arc::new(transport),
             token: BearerToken::new(config),
             agent: agent.into(),
+            observer: None,
         })
     }
 
@@ -70,6 +75,13 @@ impl Client {
     #[must_use]
     pub fn with_agent(&self, agent: &str) -> Self {
         Self { agent: agent.into(), ..self.clone() }
+    }
+
+    /// Returns a client on the same connections that reports each attempt, for metrics.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_observer(&self, observer: Observer) -> Self {
+        Self { observer: Some(observer), ..self.clone() }
     }
 
     /// Returns the server's URL.
@@ -220,10 +232,15 @@ impl Client {
     ) -> Result<Response<Body>, Error> {
         let mut retries = 0;
         loop {
+            let began = Instant::now();
             let attempt =
                 Box::pin(self.attempt(method.clone(), path, headers.clone(), body.clone()));
             let response =
                 tokio::time::timeout(TIMEOUT, attempt).await.unwrap_or_else(|e| Err(e.into()));
+            if let Some(observer) = &self.observer {
+                observer(&method, response.as_ref().ok().map(Response::status), began.elapsed());
+            }
+
             let response = response.map_err(|cause| self.failed(cause))?;
             let code = response.status();
             if code.is_success() || code == StatusCode::SWITCHING_PROTOCOLS {
@@ -266,7 +283,7 @@ impl Client {
         path: &str,
         mut headers: HeaderMap,
         body: Bytes,
-    ) -> Result<Response<Body>, Cause> {
+    ) -> Result<Response<Body>, TransportError> {
         headers.insert(USER_AGENT, self.agent.parse()?);
         self.token.authorize(&mut headers)?;
         let mut request = Request::builder().method(method).uri(path).body(Full::new(body))?;
@@ -275,7 +292,7 @@ impl Client {
         self.transport.send(request).await
     }
 
-    fn failed(&self, source: Cause) -> Error {
-        Error::Transport { server: self.server().to_owned(), source }
+    fn failed(&self, source: TransportError) -> Error {
+        Error::Transport { server: self.server().to_owned(), source: Box::new(source) }
     }
 }

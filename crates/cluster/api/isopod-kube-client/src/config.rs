@@ -1,13 +1,8 @@
-//! Kubeconfig files, merged as kubectl merges them.
+//! The settings of a client, and the places that they are looked for.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
-
-use crate::Object;
+use crate::kubeconfig::{self, Overrides, Problem};
 
 /// The name of the extension of a kubeconfig's cluster that lists its servers, under `urls`.
 /// The cluster's `server` is tried first, unless it is in that list and `ordered` is true.
@@ -20,8 +15,15 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use the kubeconfig {place}: {cause}")]
 pub struct ConfigError {
-    pub(crate) place: String,
-    pub(crate) cause: String,
+    place: String,
+    /// Kept as text, which leaves the error `UnwindSafe` and its message whole.
+    cause: String,
+}
+
+impl ConfigError {
+    pub(crate) fn new(place: impl ToString, cause: &(dyn std::error::Error + 'static)) -> Self {
+        Self { place: place.to_string(), cause: isopod_base::chain(cause).to_string() }
+    }
 }
 
 /// The settings of one context. Certificates and keys are in PEM.
@@ -78,31 +80,34 @@ fn local_kubeconfig() -> Result<PathBuf, ConfigError> {
         } else {
             "start a cluster with `sudo isopod server`"
         };
-    let cause = format!("it does not exist; {advice}, or set KUBECONFIG");
-    Err(ConfigError { place: path.display().to_string(), cause })
+    Err(ConfigError::new(path.display(), &Problem::Missing { advice }))
 }
 
 impl Config {
     /// Reads the first that exists of: the named file, the files in `$KUBECONFIG`,
     /// `~/.kube/config`, the pod's service account, and the local server's kubeconfig.
     pub fn load(path: Option<&Path>, context: Option<&str>) -> Result<Self, ConfigError> {
-        let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-        let mut paths: Vec<PathBuf> = match path {
-            Some(path) => vec![path.to_owned()],
-            None => std::env::split_paths(&listed).filter(|path| path != Path::new("")).collect(),
-        };
+        Self::load_with(path, &Overrides { context, ..Overrides::default() })
+    }
+
+    /// Like [`load`](Self::load), but can replace the context's cluster and user.
+    #[doc(hidden)]
+    pub fn load_with(path: Option<&Path>, overrides: &Overrides<'_>) -> Result<Self, ConfigError> {
+        let mut paths = kubeconfig::named_paths(path);
         if paths.iter().any(|path| path.exists()) {
             paths.retain(|path| path.exists());
         }
         if paths.is_empty() {
             let home = std::env::home_dir().map(|home| home.join(".kube/config"));
             match (home.filter(|path| path.exists()), Self::in_cluster()) {
-                (None, Some(config)) => return Ok(config),
+                (None, Some(config)) if !overrides.changes_context() => return Ok(config),
                 (home, _) => paths.push(home.map_or_else(local_kubeconfig, Ok)?),
             }
         }
+
         let place = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
-        read(&paths, context).map_err(|cause| ConfigError { place: place.join(":"), cause })
+        kubeconfig::read(&paths, overrides)
+            .map_err(|cause| ConfigError::new(place.join(":"), &cause))
     }
 
     fn in_cluster() -> Option<Self> {
@@ -119,140 +124,5 @@ impl Config {
             token_file: Some(directory.join("token")),
             ..Self::default()
         })
-    }
-}
-
-/// A named entry of a kubeconfig, and the directory that its relative paths start from.
-struct Entry<'a>(&'a Value, &'a Path);
-
-impl Entry<'_> {
-    fn text(&self, name: &str) -> Option<String> {
-        self.0[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned)
-    }
-
-    fn content(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
-        let content = match (self.text(&format!("{name}-data")), self.text(name)) {
-            (Some(data), _) => {
-                STANDARD.decode(data.trim()).map_err(|e| format!("{name}-data: {e}"))
-            }
-            (_, Some(file)) => {
-                std::fs::read(self.1.join(&file)).map_err(|e| format!("{file}: {e}"))
-            }
-            _ => return Ok(None),
-        };
-        content.map(Some)
-    }
-}
-
-pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, String> {
-    let parse = |path: &PathBuf| -> Result<Value, Box<dyn std::error::Error>> {
-        let text = std::fs::read_to_string(path)?;
-        Ok(isopod_yaml::parse_one(&text, &isopod_yaml::Options::kubernetes())?.to_json()?)
-    };
-    let files: Vec<Value> =
-        paths.iter().map(parse).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
-    let find = |kind: &str, name: &str| {
-        let found = files.iter().zip(paths).find_map(|(file, path)| {
-            let entry =
-                file[format!("{kind}s")].items().iter().find(|entry| entry["name"] == name)?;
-            Some(Entry(&entry[kind], path.parent().unwrap_or(Path::new(""))))
-        });
-        found.ok_or_else(|| format!("it has no {kind} named {name:?}"))
-    };
-    let current =
-        files.iter().map(|file| file["current-context"].text()).find(|name| !name.is_empty());
-    let context_name = context.or(current).ok_or("it has no current-context")?;
-    let context = find("context", context_name)?;
-    let cluster = find("cluster", context.0["cluster"].text())?;
-    let user = match context.text("user") {
-        Some(name) => find("user", &name)?,
-        None => Entry(&Value::Null, Path::new("")),
-    };
-    let unsupported =
-        [(&cluster, "proxy-url"), (&user, "auth-provider"), (&user, "as"), (&user, "username")];
-    if let Some((_, name)) = unsupported.iter().find(|(entry, name)| !entry.0[name].is_null()) {
-        return Err(format!("{name} is not supported; use kubectl for this cluster"));
-    }
-    let server = cluster.text("server").ok_or("its cluster has no server")?;
-    let mut config = Config {
-        server: server.trim_end_matches('/').to_owned(),
-        namespace: context.text("namespace").unwrap_or_else(|| "default".into()),
-        ca: cluster.content("certificate-authority")?,
-        is_insecure: cluster.0["insecure-skip-tls-verify"] == true,
-        tls_server_name: cluster.text("tls-server-name"),
-        identity: user.content("client-certificate")?.zip(user.content("client-key")?),
-        token: user.text("token"),
-        token_file: user.text("tokenFile").map(|file| user.1.join(file)),
-        source: None,
-    };
-    let extensions = cluster.0["extensions"].items();
-    if let Some(listed) = extensions.iter().find(|entry| entry["name"] == SERVERS_EXTENSION) {
-        let is_ordered = listed["extension"]["ordered"] == true;
-        let urls = listed["extension"]["urls"].items().iter();
-        let urls = urls.filter(|url| is_ordered || **url != config.server);
-        config.source = Some(Source {
-            paths: paths.to_vec(),
-            context: context_name.to_owned(),
-            server: config.server.clone(),
-            identity: config.identity.clone(),
-            urls: urls.map(|url| url.text().to_owned()).collect(),
-        });
-    }
-    if user.0["exec"].is_object() {
-        let status = Entry(&run_plugin(&user.0["exec"], user.1)?, user.1);
-        let pem = |name| status.text(name).map(String::into_bytes);
-        config.token = status.text("token");
-        config.identity = pem("clientCertificateData").zip(pem("clientKeyData"));
-    }
-    Ok(config)
-}
-
-/// Runs a credential plugin once, and returns the status of its ExecCredential.
-fn run_plugin(exec: &Value, directory: &Path) -> Result<Value, String> {
-    let name = exec["command"].text();
-    let program = if name.contains('/') { directory.join(name) } else { name.into() };
-    let request = json!({"apiVersion": exec["apiVersion"], "kind": "ExecCredential", "spec": {"interactive": false}});
-    let output = Command::new(program)
-        .args(exec["args"].items().iter().map(Object::text))
-        .envs(exec["env"].items().iter().map(|pair| (pair["name"].text(), pair["value"].text())))
-        .env("KUBERNETES_EXEC_INFO", request.to_string())
-        .stderr(Stdio::inherit())
-        .output()
-        .map_err(|error| format!("cannot run the credential plugin {name}: {error}"))?;
-    let credential = serde_json::from_slice::<Value>(&output.stdout).ok();
-    (credential.filter(|credential| output.status.success() && credential["status"].is_object()))
-        .map(|mut credential| credential["status"].take())
-        .ok_or_else(|| {
-            format!("the credential plugin {name} gave no credential ({})", output.status)
-        })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_file_wins_and_paths_are_relative_to_their_file() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let write = |name: &str, text: &str| {
-            let path = directory.path().join(name);
-            std::fs::write(&path, text).expect("a file");
-            path
-        };
-        write("ca.crt", "PEM");
-        let first = write(
-            "a",
-            "contexts: [{name: x, context: {cluster: c, user: u}}]\nusers: [{name: u, user: {token: one}}]",
-        );
-        let second = write(
-            "b",
-            "current-context: x\nusers: [{name: u, user: {token: two}}]\n\
-            clusters: [{name: c, cluster: {server: 'https://h/', certificate-authority: ca.crt}}]",
-        );
-        let paths = [first, second];
-        let config = read(&paths, None).expect("a config");
-        assert_eq!((&*config.server, config.token.as_deref()), ("https://h", Some("one")));
-        assert_eq!(config.ca.as_deref(), Some(&b"PEM"[..]));
-        assert_eq!(read(&paths, Some("y")).err().as_deref(), Some("it has no context named \"y\""));
     }
 }

@@ -13,8 +13,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::Config;
+use crate::error::TransportError;
+use crate::kubeconfig::{self, Overrides};
 use crate::token::BearerToken;
-use crate::transport::Cause;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -45,15 +46,17 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     /// Returns a dialer that is replaced whenever the kubeconfig of `config.source` changes.
-    pub(crate) fn following(config: &Config) -> Result<Followed<Arc<Self>>, Cause> {
+    pub(crate) fn following(config: &Config) -> Result<Followed<Arc<Self>>, TransportError> {
         let Some(source) = config.source.clone() else {
             return Ok(Followed::fixed(Arc::new(Self::new(config, &[])?)));
         };
-        let (config, paths) = (config.clone(), source.paths.clone());
-        let read = move || -> Result<Self, Cause> {
+        let config = config.clone();
+        let paths = source.paths.clone();
+        let read = move || -> Result<Self, TransportError> {
             let mut config = config.clone();
             // A kubeconfig that is gone, or names another cluster by now, has no say.
-            let newest = crate::config::read(&source.paths, Some(&source.context)).ok();
+            let overrides = Overrides { context: Some(&source.context), ..Overrides::default() };
+            let newest = kubeconfig::read(&source.paths, &overrides).ok();
             let newest = newest.filter(|newest| newest.ca == config.ca).and_then(|it| it.source);
             let newest = newest.unwrap_or_else(|| source.clone());
             if config.identity == source.identity {
@@ -61,14 +64,17 @@ impl Dialer {
             }
             Self::new(&config, if config.server == source.server { &newest.urls } else { &[] })
         };
-        let read = move || read().map(Arc::new).map_err(TlsError::Settings);
+        let read = move || read().map(Arc::new).map_err(|error| TlsError::Settings(error.into()));
         Followed::new(paths, read, |_| {}).map_err(|error| match error {
-            TlsError::Settings(cause) => cause,
+            // Takes out what was wrapped above.
+            TlsError::Settings(cause) => {
+                cause.downcast().map_or_else(|other| TlsError::Settings(other).into(), |own| *own)
+            }
             other => other.into(),
         })
     }
 
-    fn new(config: &Config, urls: &[String]) -> Result<Self, Cause> {
+    fn new(config: &Config, urls: &[String]) -> Result<Self, TransportError> {
         let own = Some(&config.server).filter(|server| !urls.contains(server));
         let endpoints = own.into_iter().chain(urls).map(|url| Endpoint::new(url, config));
         let endpoints = endpoints.collect::<Result<_, _>>()?;
@@ -83,7 +89,7 @@ impl Dialer {
         &self,
         endpoint: &Endpoint,
         protocols: Protocols,
-    ) -> Result<TlsStream<TcpStream>, Cause> {
+    ) -> Result<TlsStream<TcpStream>, TransportError> {
         let connector = match protocols {
             Protocols::Http1 => &self.http1,
             Protocols::Any => &self.any,
@@ -101,17 +107,17 @@ impl Dialer {
 }
 
 impl Endpoint {
-    fn new(base: &str, config: &Config) -> Result<Arc<Self>, Cause> {
+    fn new(base: &str, config: &Config) -> Result<Arc<Self>, TransportError> {
         let url = Url::parse(base)?;
         if url.scheme() != Scheme::Https {
-            return Err("the server's URL must begin with https://".into());
+            return Err(TransportError::NotHttps);
         }
         let name = config.tls_server_name.as_deref().unwrap_or(url.host()).to_owned();
         Ok(Arc::new(Self { base: base.into(), name: name.try_into()?, url }))
     }
 }
 
-fn tls_settings(config: &Config) -> Result<rustls::ClientConfig, Cause> {
+fn tls_settings(config: &Config) -> Result<rustls::ClientConfig, TransportError> {
     let certificates =
         |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
     let identity = match &config.identity {

@@ -1,5 +1,8 @@
 //! Failures of requests.
 
+use std::io;
+use std::path::PathBuf;
+
 use serde_json::{Value, json};
 
 use crate::Object;
@@ -21,6 +24,37 @@ pub enum Error {
     /// The response is not JSON.
     #[error("the server's response is not valid JSON")]
     Decode(#[from] serde_json::Error),
+}
+
+/// The reason why no connection was made or no response came: the source of [`Error::Transport`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TransportError {
+    #[error("the server's URL must begin with https://")]
+    NotHttps,
+    #[error("cannot read the token file {}", path.display())]
+    TokenFile { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Url(#[from] isopod_http::UrlError),
+    #[error(transparent)]
+    ServerName(#[from] rustls::pki_types::InvalidDnsNameError),
+    #[error(transparent)]
+    Pem(#[from] rustls::pki_types::pem::Error),
+    #[error(transparent)]
+    Tls(#[from] isopod_tls::TlsError),
+    #[error(transparent)]
+    Lookup(#[from] isopod_http::LookupError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Timeout(#[from] tokio::time::error::Elapsed),
+    #[error(transparent)]
+    Request(#[from] http::Error),
+    #[error(transparent)]
+    Uri(#[from] http::uri::InvalidUri),
+    #[error(transparent)]
+    Header(#[from] http::header::InvalidHeaderValue),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
 }
 
 impl Error {

@@ -24,12 +24,15 @@
 mod cache;
 mod client;
 mod config;
+mod credential_plugin;
 mod dialer;
 mod discovery;
 mod election;
 mod error;
 mod failover;
 mod informer;
+#[doc(hidden)]
+pub mod kubeconfig;
 mod packed;
 mod queue;
 mod recorder;
@@ -37,15 +40,19 @@ mod reflector;
 mod resource;
 mod token;
 mod transport;
+mod typed;
 mod watch;
 
-pub use cache::{Change, IndexFunction};
+use isopod_base::lock;
+
+#[doc(hidden)]
+pub use cache::TypedChange;
 pub use client::{Client, Patch};
 pub use config::{Config, ConfigError, SERVERS_EXTENSION, Source, default_data_directory};
 pub use discovery::{Discovered, Discovery};
 pub use election::{Leadership, LeaseTerm};
 pub use error::Error;
-pub use informer::{Informer, Informers};
+pub use informer::{Change, IndexFunction, Informer, Informers};
 pub use isopod_kube_schema::{Key, LabelSelector, Object};
 pub use packed::PackedList;
 pub use queue::WorkQueue;
@@ -53,6 +60,8 @@ pub use recorder::Recorder;
 pub use reflector::{Update, reflect};
 pub use resource::{Query, Resource};
 pub use transport::{Body, Upgraded};
+#[doc(hidden)]
+pub use typed::TypedInformer;
 pub use watch::{Event, Watch};
 
 /// Returns the current time as the API writes it.
@@ -66,8 +75,4 @@ pub fn now_micro() -> String {
     let now = isopod_base::times::Timestamp::now();
     let nanos = now.nanos().rem_euclid(1_000_000_000) as u32;
     isopod_kube_schema::format_micro_time(now.seconds(), nanos).unwrap_or_default()
-}
-
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

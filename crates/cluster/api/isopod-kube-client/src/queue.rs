@@ -5,6 +5,7 @@ use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use isopod_base::Backoff;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -116,7 +117,7 @@ impl<K: Clone + Ord + Hash> WorkQueue<K> {
             let failures = state.failures.entry(key.clone()).or_default();
             std::mem::replace(failures, failures.saturating_add(1))
         };
-        self.add_after(key.clone(), (BACKOFF_MIN * (1 << failures.min(16))).min(BACKOFF_MAX));
+        self.add_after(key.clone(), Backoff::doubled(BACKOFF_MIN, BACKOFF_MAX, failures));
         self.release(key);
     }
 

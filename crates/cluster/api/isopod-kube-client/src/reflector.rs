@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use isopod_base::Backoff;
 use serde_json::Value;
 
 use crate::{Client, Error, Event, Object, Query, Resource};
@@ -28,7 +29,8 @@ pub async fn reflect<L: Default + Extend<Value> + Send>(
     trim: fn(&mut Value),
     mut sink: impl FnMut(Update<L>) + Send,
 ) {
-    let (mut version, mut pause) = (None, RETRY_MIN);
+    let mut version = None;
+    let mut pause = RETRY_MIN;
     loop {
         let began = Instant::now();
         let result =
@@ -52,7 +54,8 @@ pub async fn reflect<L: Default + Extend<Value> + Send>(
             }
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(limit);
+        // The ceiling depends on the failure.
+        pause = Backoff::doubled(pause, limit, 1);
     }
 }
 

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use http::header::AUTHORIZATION;
 
 use crate::Config;
-use crate::transport::Cause;
+use crate::error::TransportError;
 
 /// A fixed token, a file with one that rotates, or neither.
 #[derive(Clone)]
@@ -22,8 +22,12 @@ impl BearerToken {
     }
 
     /// Sets the `Authorization` header, if there is a token.
-    pub(crate) fn authorize(&self, headers: &mut HeaderMap) -> Result<(), Cause> {
-        let rotated = self.file.as_ref().map(std::fs::read_to_string).transpose()?;
+    pub(crate) fn authorize(&self, headers: &mut HeaderMap) -> Result<(), TransportError> {
+        let read = |path: &PathBuf| {
+            std::fs::read_to_string(path)
+                .map_err(|source| TransportError::TokenFile { path: path.clone(), source })
+        };
+        let rotated = self.file.as_ref().map(read).transpose()?;
         if let Some(token) = rotated.as_deref().or(self.fixed.as_deref()) {
             headers.insert(AUTHORIZATION, format!("Bearer {}", token.trim()).parse()?);
         }

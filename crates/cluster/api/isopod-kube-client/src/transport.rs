@@ -9,21 +9,21 @@ use bytes::Bytes;
 use http::{Request, Response, Uri};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use isopod_http::http1;
 use isopod_tls::Followed;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 use crate::dialer::{Dialer, Endpoint, Protocols};
+use crate::error::TransportError;
 use crate::{Config, Error, failover};
 
 /// Servers allow at least 100 streams, and watches hold theirs.
 const STREAMS_PER_CONNECTION: usize = 90;
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(15);
-
-pub(crate) type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// The stream of a connection after `101 Switching Protocols`.
 pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
@@ -87,7 +87,7 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub(crate) fn new(config: &Config) -> Result<Self, Cause> {
+    pub(crate) fn new(config: &Config) -> Result<Self, TransportError> {
         Ok(Self {
             server: config.server.as_str().into(),
             dialer: Dialer::following(config)?,
@@ -107,7 +107,7 @@ impl Transport {
     pub(crate) async fn send(
         &self,
         mut request: Request<Full<Bytes>>,
-    ) -> Result<Response<Body>, Cause> {
+    ) -> Result<Response<Body>, TransportError> {
         let dialer = self.dialer.get();
         if request.headers().contains_key(http::header::UPGRADE) {
             let endpoint = choose(&dialer).await;
@@ -173,13 +173,12 @@ pub(crate) async fn send_alone(
     stream: TlsStream<TcpStream>,
     endpoint: &Endpoint,
     mut request: Request<Full<Bytes>>,
-) -> Result<Response<Body>, Cause> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection.with_upgrades());
+) -> Result<Response<Body>, TransportError> {
     let uri: Uri = format!("{}{}", endpoint.base, request.uri()).parse()?;
     *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
     request.headers_mut().insert(http::header::HOST, endpoint.url.authority().parse()?);
-    let response = sender.send_request(request).await?;
+
+    let response = http1::exchange(stream, request).await?;
     Ok(response.map(|incoming| Body { incoming, server: Arc::clone(&endpoint.base), _load: None }))
 }
 
@@ -187,7 +186,7 @@ async fn share(
     stream: TlsStream<TcpStream>,
     endpoint: Arc<Endpoint>,
     dialer: Arc<Dialer>,
-) -> Result<Shared, Cause> {
+) -> Result<Shared, TransportError> {
     let socket = Arc::new(stream.get_ref().0.as_fd().try_clone_to_owned()?.into());
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
