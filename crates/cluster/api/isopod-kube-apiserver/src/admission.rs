@@ -2,19 +2,41 @@
 //!
 //! Every write calls both phases, again for each retry after a conflict.
 
+use std::sync::Arc;
+
 pub(crate) use isopod_kube_admission::Operation;
-use isopod_kube_admission::{Context, PodSecurityConfig, Refusal, Request, Stored, charge_quota};
+use isopod_kube_admission::{
+    Chain, Context, PodSecurityConfig, Refusal, Request, Stored, charge_quota,
+};
 use isopod_kube_auth::{Attributes, Cluster};
 use serde_json::{Value, json};
 
+use crate::access::Authorizer;
 use crate::call::Call;
-use crate::decode::text;
-use crate::event_limits::EventWrite;
+use crate::decode::metadata_text;
+use crate::event_limits::{EventLimiter, EventWrite};
+use crate::objects::Objects;
+use crate::policies::Policies;
 use crate::request::RequestInfo;
-use crate::webhooks::Write;
-use crate::{ApiError, Result, Server};
+use crate::store::Store;
+use crate::webhooks::{Webhooks, Write};
+use crate::{ApiError, Result};
 
-impl Server {
+/// Runs the admission plugins in their order.
+pub(crate) struct Admission {
+    /// The built-in plugins, and the names of all that are enabled.
+    pub(crate) chain: Chain,
+    pub(crate) pod_security: PodSecurityConfig,
+    pub(crate) event_limiter: EventLimiter,
+    pub(crate) policies: Policies,
+    pub(crate) webhooks: Webhooks,
+    pub(crate) objects: Objects,
+    pub(crate) authorizer: Arc<Authorizer>,
+    /// Records the use of quotas.
+    pub(crate) store: Arc<Store>,
+}
+
+impl Admission {
     /// Runs mutating admission on a defaulted object, which is null for a deletion. For a
     /// subresource with a kind of its own, such as Scale, the objects are of that kind. The object
     /// must be left normalized and defaulted: see [`Call::canonicalize`].
@@ -25,17 +47,21 @@ impl Server {
         object: &mut Value,
         old: Option<&Value>,
     ) -> Result<()> {
-        let (scope, write) = (Scope { server: self, call }, Write { call, operation, old });
+        let scope = Scope { admission: self, call };
+        let write = Write { call, operation, old };
         let builtin = |object: &mut Value| {
-            let verdict = self.access.admission.mutate(&scope.request(operation, old), object);
+            let verdict = self.chain.mutate(&scope.request(operation, old), object);
             verdict.map_err(|refusal| report(call, object, refusal))
         };
         builtin(object)?;
-        self.call_mutating_webhooks(write, object, builtin).await?;
+        if self.chain.runs("MutatingAdmissionWebhook") {
+            self.webhooks.mutate(write, object, builtin).await?;
+        }
+
         // This comes last, so that it sees the rules that will be stored.
         match operation {
             Operation::Delete => Ok(()),
-            _ => self.check_escalation(call, object, old),
+            _ => self.authorizer.check_escalation(call, object, old),
         }
     }
 
@@ -47,16 +73,22 @@ impl Server {
         object: &Value,
         old: Option<&Value>,
     ) -> Result<()> {
-        let (scope, write) = (Scope { server: self, call }, Write { call, operation, old });
-        let verdict = self.access.admission.validate(&scope.request(operation, old), object);
+        let scope = Scope { admission: self, call };
+        let write = Write { call, operation, old };
+        let verdict = self.chain.validate(&scope.request(operation, old), object);
         verdict.map_err(|refusal| report(call, object, refusal))?;
         if let Some(node) = call.user.addons_node() {
             isopod_kube_admission::restrict_addons(&scope.request(operation, old), node, object)
                 .map_err(|refusal| report(call, object, refusal))?;
         }
         self.limit_events(call, operation, object)?;
-        self.enforce_policies(write, object).await?;
-        self.call_validating_webhooks(write, object).await?;
+
+        if self.chain.runs("ValidatingAdmissionPolicy") {
+            self.policies.enforce(write, object).await?;
+        }
+        if self.chain.runs("ValidatingAdmissionWebhook") {
+            self.webhooks.validate(write, object).await?;
+        }
         self.charge_quotas(write, object).await
     }
 
@@ -64,7 +96,7 @@ impl Server {
         let is_event = call.served.builtin.is_some_and(|resource| resource.kind == "Event");
         // A namespace's deletion and a cleanup must not starve behind a flood.
         let is_free = call.dry_run || operation == Operation::Delete;
-        if !is_event || is_free || !self.access.admission.runs("EventRateLimit") {
+        if !is_event || is_free || !self.chain.runs("EventRateLimit") {
             return Ok(());
         }
 
@@ -89,18 +121,18 @@ impl Server {
     /// writes cannot exceed it; none is charged unless all had room at first.
     async fn charge_quotas(&self, write: Write<'_>, object: &Value) -> Result<()> {
         let call = write.call;
-        if call.namespace.is_empty() || !self.access.admission.runs("ResourceQuota") {
+        if call.namespace.is_empty() || !self.chain.runs("ResourceQuota") {
             return Ok(());
         }
-        let (scope, served) =
-            (Scope { server: self, call }, self.registry.builtin("ResourceQuota"));
+        let scope = Scope { admission: self, call };
+        let served = self.objects.registry.builtin("ResourceQuota");
         let charge = |quota: &mut Value| {
             let request = scope.request(write.operation, write.old);
             charge_quota(&request, &call.served.collection, object, quota)
                 .map_err(|refusal| report(call, object, refusal))
         };
         let mut charged = Vec::new();
-        for stored in self.storage.all(&served.collection, &call.namespace) {
+        for stored in self.objects.storage.all(&served.collection, &call.namespace) {
             let mut quota = stored.value().clone();
             charge(&mut quota)?;
             if quota != *stored.value() && !call.dry_run {
@@ -108,7 +140,7 @@ impl Server {
             }
         }
         for quota in charged {
-            match self.edit(&quota, charge).await {
+            match self.store.edit(&quota, charge).await {
                 Err(error) if error.reason != "NotFound" => return Err(error),
                 _ => {}
             }
@@ -155,9 +187,9 @@ fn connection_options(call: &Call, info: &RequestInfo) -> Value {
     options
 }
 
-/// The server during one call, as the plugins see it.
+/// The cluster during one call, as the built-in plugins see it.
 struct Scope<'a> {
-    server: &'a Server,
+    admission: &'a Admission,
     call: &'a Call,
 }
 
@@ -178,16 +210,16 @@ impl Scope<'_> {
 
 impl Context for Scope<'_> {
     fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Stored<'_>> {
-        Cluster::get(self.server, kind, namespace, name)
+        self.admission.objects.get(kind, namespace, name)
     }
 
     fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>> {
-        Cluster::list(self.server, kind, namespace)
+        self.admission.objects.list(kind, namespace)
     }
 
     fn is_allowed(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool {
         let action = Attributes { verb, group, resource, name, ..Attributes::default() };
-        self.server.decide(&self.call.user, &action).allowed
+        self.admission.authorizer.decide(&self.call.user, &action).allowed
     }
 
     fn referenced_resource(&self, pod: &Value) -> Option<&'static str> {
@@ -211,14 +243,15 @@ impl Context for Scope<'_> {
     }
 
     fn pod_security(&self) -> &PodSecurityConfig {
-        &self.server.hardening.pod_security
+        &self.admission.pod_security
     }
 }
 
 fn report(call: &Call, object: &Value, refusal: Refusal) -> ApiError {
-    let names = [call.name.as_str(), text(object, "name"), text(object, "generateName")];
-    let (served, name) =
-        (&call.served, names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown"));
+    let names =
+        [call.name.as_str(), metadata_text(object, "name"), metadata_text(object, "generateName")];
+    let served = &call.served;
+    let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown");
     let mut error = ApiError::forbidden(&served.group, &served.plural, name, &refusal.to_string());
     match refusal {
         Refusal::Forbidden(_) => {}

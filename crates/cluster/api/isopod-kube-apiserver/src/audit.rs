@@ -7,6 +7,7 @@ use std::sync::Arc;
 use http::request::Parts;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Body;
+use isopod_base::uuid;
 use isopod_kube_auth::{AuditDecision, AuditLevel, AuditPolicy, AuditStage, User};
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use crate::call::Warnings;
 use crate::decode::{Input, set_metadata};
 use crate::encode::{Response, header};
 use crate::request::RequestInfo;
-use crate::verbs::new_uid;
 
 /// The destination of audit events.
 pub trait AuditSink: Debug + Send + Sync {
@@ -52,7 +52,7 @@ impl Audit {
             .split(',')
             .filter_map(|ip| ip.trim().parse().ok());
         let mut event = json!({"kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": format!("{:?}", decision.level),
-            "auditID": new_uid(), "requestURI": parts.uri.path_and_query().map(|path| path.as_str()), "verb": info.verb,
+            "auditID": uuid::random(), "requestURI": parts.uri.path_and_query().map(|path| path.as_str()), "verb": info.verb,
             "user": without_empty(user.info()), "sourceIPs": forwarded.chain([peer]).collect::<Vec<IpAddr>>(),
             "userAgent": header(&parts.headers, "user-agent"), "requestReceivedTimestamp": now()});
         if info.is_resource() {
@@ -133,8 +133,8 @@ impl Trail {
 
     fn write(&mut self, stage: AuditStage) {
         if !self.decision.omitted_stages.contains(&stage) {
-            (self.event["stage"], self.event["stageTimestamp"]) =
-                (format!("{stage:?}").into(), now().into());
+            self.event["stage"] = format!("{stage:?}").into();
+            self.event["stageTimestamp"] = now().into();
             self.sink.write(format!("{}\n", self.event).as_bytes());
         }
     }

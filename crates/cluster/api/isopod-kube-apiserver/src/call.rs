@@ -1,8 +1,9 @@
 //! One request for a resource, after routing.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_patch::FieldManager;
 use isopod_kube_schema::{FieldPath, format_time};
@@ -40,27 +41,23 @@ impl Warnings {
     const COUNT_MAX: usize = 64;
 
     pub(crate) fn add(&self, text: impl Into<String>) {
-        let (mut all, text) =
-            (self.0.warnings.lock().unwrap_or_else(PoisonError::into_inner), text.into());
+        let mut all = lock(&self.0.warnings);
+        let text = text.into();
         if all.len() < Self::COUNT_MAX && !all.contains(&text) {
             all.push(text);
         }
     }
 
     pub(crate) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.warnings.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&self.0.warnings))
     }
 
     pub(crate) fn annotate(&self, key: impl Into<String>, value: impl Into<String>) {
-        self.0
-            .annotations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(key.into(), value.into());
+        lock(&self.0.annotations).insert(key.into(), value.into());
     }
 
     pub(crate) fn annotations(&self) -> BTreeMap<String, String> {
-        self.0.annotations.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0.annotations).clone()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The server's settings.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -55,6 +55,13 @@ pub struct Config {
     pub kubelet_ca: Option<String>,
     /// The audit log.
     pub audit: Option<crate::Audit>,
+}
+
+impl Config {
+    /// Returns the address at which the cluster reaches this server.
+    pub(crate) fn address(&self) -> SocketAddr {
+        SocketAddr::new(self.advertise_address, self.port)
+    }
 }
 
 impl Default for Config {

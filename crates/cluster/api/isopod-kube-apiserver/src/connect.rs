@@ -6,18 +6,24 @@
 mod pods;
 mod proxy;
 
+use std::path::PathBuf;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::Full;
+use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
 
-use crate::access::{TOKEN_PROTOCOL, items, string};
-use crate::aggregation::pass_on;
+use crate::access::TOKEN_PROTOCOL;
+use crate::admission::Admission;
 use crate::call::Call;
 use crate::encode::Response;
-use crate::outbound::{Outcome, Target, roots};
+use crate::objects::Objects;
+use crate::outbound::{OutboundError, ServiceResolver, Target, read_identity, roots};
+use crate::relay::{is_private, pass_on};
 use crate::request::RequestInfo;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, FrontProxy, Result};
 
 const KUBELET_PORT: u64 = 10250;
 
@@ -26,7 +32,18 @@ pub(crate) fn handles(subresource: &str) -> bool {
     matches!(subresource, "log" | "exec" | "attach" | "portforward" | "proxy")
 }
 
-impl Server {
+/// Connects clients to kubelets, pods and Services.
+pub(crate) struct Connector {
+    pub(crate) objects: Objects,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) resolver: ServiceResolver,
+    /// The files of the certificate and the key that kubelets trust.
+    pub(crate) kubelet_client: Option<(PathBuf, PathBuf)>,
+    pub(crate) kubelet_ca: Option<String>,
+    pub(crate) front_proxy: Option<FrontProxy>,
+}
+
+impl Connector {
     pub(crate) async fn connect(
         &self,
         call: &Call,
@@ -34,7 +51,7 @@ impl Server {
         parts: &Parts,
         body: Bytes,
     ) -> Result<Response> {
-        self.admit_connection(call, info).await?;
+        self.admission.admit_connection(call, info).await?;
         match call.subresource.as_str() {
             "proxy" => self.proxy(call, parts, body).await,
             _ => self.connect_to_pod(call, &info.query, parts).await,
@@ -42,8 +59,8 @@ impl Server {
     }
 
     fn stored(&self, kind: &str, namespace: &str, name: &str) -> Result<Value> {
-        let served = self.registry.builtin(kind);
-        let object = self.storage.get(&served.key(namespace, name));
+        let served = self.objects.registry.builtin(kind);
+        let object = self.objects.storage.get(&served.key(namespace, name));
         Ok(object.ok_or_else(|| ApiError::not_found("", &served.plural, name))?.value().clone())
     }
 
@@ -52,12 +69,9 @@ impl Server {
     fn kubelet(&self, node: &Value) -> Result<Target> {
         let port = kubelet_port(node);
         let url = origin("https", node_address(node)?, port);
-        let target = || -> Outcome<Target> {
-            let files = self.config.kubelet_client.as_ref();
-            let identity = files
-                .map(|(certificate, key)| isopod_tls::read_identity(certificate, key))
-                .transpose()?;
-            let tls = match &self.config.kubelet_ca {
+        let target = || {
+            let identity = read_identity(self.kubelet_client.as_ref())?;
+            let tls = match &self.kubelet_ca {
                 Some(ca) => isopod_tls::client(roots(ca.as_bytes())?, identity)?,
                 None => isopod_tls::client_of_any(identity)?,
             };
@@ -73,9 +87,11 @@ impl Server {
         path: &str,
         parts: &Parts,
         body: Bytes,
-    ) -> Outcome<Response> {
+    ) -> std::result::Result<Response, OutboundError> {
         let mut request = http::Request::builder().method(&parts.method).uri(path);
-        for (name, value) in parts.headers.iter().filter(|(name, _)| !self.is_private(name)) {
+        for (name, value) in
+            parts.headers.iter().filter(|(name, _)| !is_private(name, self.front_proxy.as_ref()))
+        {
             if name != "sec-websocket-protocol" {
                 request = request.header(name, value);
                 continue;
@@ -99,7 +115,7 @@ fn node_address(node: &Value) -> Result<&str> {
     let mut kinds =
         ["InternalIP", "ExternalIP", "Hostname", "InternalDNS", "ExternalDNS"].into_iter();
     let found = kinds.find_map(|kind| addresses.iter().find(|address| address["type"] == kind));
-    Ok(string(&found.ok_or_else(|| ApiError::internal("no preferred addresses found"))?["address"]))
+    Ok(text(&found.ok_or_else(|| ApiError::internal("no preferred addresses found"))?["address"]))
 }
 
 fn origin(scheme: &str, host: &str, port: u64) -> String {

@@ -5,9 +5,10 @@
 
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
+use isopod_base::lock;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
 const BUFFER_BYTES: usize = 32 << 10;
@@ -24,10 +25,6 @@ impl<S: AsyncWrite + Unpin> Corked<S> {
         let cork = Cork { stream: Self(Arc::clone(&shared)), buffered: 0, postponements: 0 };
         (Self(shared), cork)
     }
-
-    fn lock(&self) -> MutexGuard<'_, BufWriter<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Decides when a [`Corked`] stream is flushed.
@@ -42,7 +39,7 @@ impl<S: AsyncWrite + Unpin> Cork<S> {
     /// Flushes, unless the buffer is still growing. Each stream wakes the connection's task ahead of
     /// the other streams, so the task yields to let them write too.
     pub(crate) fn flush_when_quiet(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let buffered = self.stream.lock().buffer().len();
+        let buffered = lock(&self.stream.0).buffer().len();
         if buffered > std::mem::replace(&mut self.buffered, buffered)
             && self.postponements < POSTPONEMENTS_MAX
         {
@@ -54,8 +51,9 @@ impl<S: AsyncWrite + Unpin> Cork<S> {
 
     /// Sends what is buffered. If the socket is full, the task is woken when it has room.
     pub(crate) fn flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        (self.buffered, self.postponements) = (0, 0);
-        Pin::new(&mut *self.stream.lock()).poll_flush(context)
+        self.buffered = 0;
+        self.postponements = 0;
+        Pin::new(&mut *lock(&self.stream.0)).poll_flush(context)
     }
 }
 
@@ -65,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Corked<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.lock()).poll_read(context, buffer)
+        Pin::new(&mut *lock(&self.0)).poll_read(context, buffer)
     }
 }
 
@@ -75,7 +73,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.lock()).poll_write(context, bytes)
+        Pin::new(&mut *lock(&self.0)).poll_write(context, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -83,6 +81,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.lock()).poll_shutdown(context)
+        Pin::new(&mut *lock(&self.0)).poll_shutdown(context)
     }
 }

@@ -16,6 +16,11 @@ pub(crate) struct Input {
     pub(crate) bytes: Bytes,
 }
 
+/// The unknown and duplicate fields of a body, under `fieldValidation=Strict`.
+#[derive(Debug, thiserror::Error)]
+#[error("strict decoding error: {}", .0.join(", "))]
+pub(crate) struct StrictError(Vec<String>);
+
 impl Input {
     /// Parses the body by its media type.
     pub(crate) fn parse(&self) -> Result<Value> {
@@ -98,7 +103,7 @@ impl Call {
             ))
         };
         let unknown = self.canonicalize(&mut object).map_err(|error| refuse(error.to_string()))?;
-        self.check_fields(&unknown, input).map_err(refuse)?;
+        self.check_fields(&unknown, input).map_err(|error| refuse(error.to_string()))?;
         self.check_identity(&mut object)?;
         Ok(object)
     }
@@ -194,7 +199,7 @@ impl Call {
         &self,
         unknown: &[String],
         input: &Input,
-    ) -> std::result::Result<(), String> {
+    ) -> std::result::Result<(), StrictError> {
         if self.validation == FieldValidation::Ignore {
             return Ok(());
         }
@@ -208,7 +213,7 @@ impl Call {
             .chain(duplicates)
             .collect();
         if self.validation == FieldValidation::Strict && !problems.is_empty() {
-            return Err(format!("strict decoding error: {}", problems.join(", ")));
+            return Err(StrictError(problems));
         }
         problems.into_iter().for_each(|problem| self.warnings.add(problem));
         Ok(())
@@ -216,7 +221,7 @@ impl Call {
 
     /// Checks a normalized object's name and namespace against the URL, and fills in the latter.
     pub(crate) fn check_identity(&self, object: &mut Value) -> Result<()> {
-        let name = text(object, "name");
+        let name = metadata_text(object, "name");
         if !self.name.is_empty()
             && name != self.name
             && !(name.is_empty() && self.subresource == "token")
@@ -226,7 +231,7 @@ impl Call {
                 self.name
             )));
         }
-        match text(object, "namespace") {
+        match metadata_text(object, "namespace") {
             _ if !self.served.namespaced => set_metadata(object, "namespace", Value::Null),
             "" => set_metadata(object, "namespace", self.namespace.as_str()),
             namespace if namespace == self.namespace => {}
@@ -253,7 +258,7 @@ fn wrong_kind(object: &Value, api_version: &str, kind: &str) -> ApiError {
 }
 
 /// Returns a string of an object's metadata, or an empty one.
-pub(crate) fn text<'a>(object: &'a Value, name: &str) -> &'a str {
+pub(crate) fn metadata_text<'a>(object: &'a Value, name: &str) -> &'a str {
     object["metadata"][name].as_str().unwrap_or_default()
 }
 

@@ -1,15 +1,18 @@
 //! Discovery: the legacy documents for each group and version, and the aggregated one.
 
+use std::net::SocketAddr;
+use std::sync::Arc;
+
 use http::HeaderMap;
 use http::header::{ETAG, HeaderValue, VARY};
+use isopod_base::Digest;
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use crate::access::{items, string};
-use crate::aggregation::Extension;
+use crate::aggregation::{Extension, Extensions};
 use crate::encode::{JSON, Response, header, respond, respond_json};
-use crate::registry::Served;
-use crate::tls::sha256_hex;
-use crate::{ApiError, Result, Server};
+use crate::registry::{Registry, Served};
+use crate::{ApiError, Result};
 
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
@@ -40,9 +43,16 @@ impl Version<'_> {
     }
 }
 
-impl Server {
+/// Describes the served groups, versions and resources.
+pub(crate) struct Discovery {
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) extensions: Arc<Extensions>,
+    pub(crate) address: SocketAddr,
+}
+
+impl Discovery {
     /// Serves `/api` and `/apis`, and the groups and versions below them.
-    pub(crate) fn discovery(&self, path: &[&str], headers: &HeaderMap) -> Result<Response> {
+    pub(crate) fn document(&self, path: &[&str], headers: &HeaderMap) -> Result<Response> {
         let all = self.registry.all();
         let is_core = path[0] == "api";
         let extensions = self.extensions.all();
@@ -66,10 +76,8 @@ impl Server {
                 return Ok(respond_cached(AGGREGATED, list.to_string(), headers));
             }
             ["api"] => {
-                let address =
-                    std::net::SocketAddr::new(self.config.advertise_address, self.config.port);
                 json!({"kind": "APIVersions", "versions": ["v1"],
-                    "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": address.to_string()}]})
+                    "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": self.address.to_string()}]})
             }
             ["apis"] => {
                 json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups.iter().map(legacy).collect::<Value>()})
@@ -77,7 +85,8 @@ impl Server {
             ["api", version] => resources("", version)?,
             ["apis", name] => {
                 let mut document = legacy(group(name)?);
-                (document["kind"], document["apiVersion"]) = ("APIGroup".into(), "v1".into());
+                document["kind"] = "APIGroup".into();
+                document["apiVersion"] = "v1".into();
                 document
             }
             ["apis", name, version] => resources(name, version)?,
@@ -115,7 +124,7 @@ pub(crate) fn respond_cached(
     headers: &HeaderMap,
 ) -> Response {
     let body = body.into();
-    let tag = format!("\"{}\"", sha256_hex(&body));
+    let tag = format!("\"{}\"", Digest::sha256(&body).hex());
     let mut response = match header(headers, "if-none-match") == tag {
         true => respond(304, content_type, ""),
         false => respond(200, content_type, body),
@@ -183,7 +192,8 @@ fn resource_list(resources: &[&Served]) -> Value {
             if let Some((group, version)) =
                 api_version.split_once('/').filter(|_| api_version != served.api_version)
             {
-                (entry["group"], entry["version"]) = (group.into(), version.into());
+                entry["group"] = group.into();
+                entry["version"] = version.into();
             }
             entries.push(entry);
         }
@@ -222,16 +232,16 @@ fn aggregated_resources(extension: &Extension) -> Value {
             "version": entry["version"].as_str().unwrap_or(&extension.version), "kind": entry["kind"]})
     };
     let resource = |entry: &Value| {
-        let prefix = format!("{}/", string(&entry["name"]));
+        let prefix = format!("{}/", text(&entry["name"]));
         let subresources = entries.iter().filter_map(|other| {
-            let name = string(&other["name"]).strip_prefix(&prefix)?;
+            let name = text(&other["name"]).strip_prefix(&prefix)?;
             Some(json!({"subresource": name, "responseKind": kind(other), "verbs": other["verbs"]}))
         });
         json!({"resource": entry["name"], "responseKind": kind(entry), "singularResource": entry["singularName"],
             "scope": if entry["namespaced"] == true { "Namespaced" } else { "Cluster" }, "verbs": entry["verbs"],
             "shortNames": entry["shortNames"], "categories": entry["categories"], "subresources": subresources.collect::<Value>()})
     };
-    entries.iter().filter(|entry| !string(&entry["name"]).contains('/')).map(resource).collect()
+    entries.iter().filter(|entry| !text(&entry["name"]).contains('/')).map(resource).collect()
 }
 
 /// Returns the group, version and kind of a subresource's bodies, or of the object itself.

@@ -59,7 +59,8 @@ impl<'de> Visitor<'de> for &mut Walk {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
-        let (length, mut seen) = (self.path.len(), HashSet::new());
+        let length = self.path.len();
+        let mut seen = HashSet::new();
         while let Some(name) = members.next_key::<String>()? {
             self.path.extend([if length == 0 { "" } else { "." }, &name]);
             if !seen.insert(name) && self.found.len() < REPORTED_MAX {

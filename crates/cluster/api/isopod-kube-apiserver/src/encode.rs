@@ -159,7 +159,8 @@ impl Encoder {
     pub(crate) fn list(&self, objects: &[Arc<Object>], metadata: Value) -> Response {
         let Served { api_version, list_kind, builtin, .. } = &*self.served;
         if self.format == Format::Protobuf {
-            let (mut list, mut list_meta) = (Vec::new(), Vec::new());
+            let mut list = Vec::new();
+            let mut list_meta = Vec::new();
             protobuf::encode_message(
                 Message::named("meta.v1.ListMeta").expect("built in"),
                 &metadata,
@@ -188,8 +189,8 @@ impl Encoder {
                 );
             }
             View::Metadata => {
-                (list["kind"], list["apiVersion"]) =
-                    ("PartialObjectMetadataList".into(), self.meta_version.as_str().into());
+                list["kind"] = "PartialObjectMetadataList".into();
+                list["apiVersion"] = self.meta_version.as_str().into();
             }
         }
         let item = |object: &Arc<Object>| {
@@ -285,7 +286,8 @@ impl Encoder {
         metadata: Value,
         with_columns: bool,
     ) -> Value {
-        let (strategy, now_s) = (&self.served.strategy, Timestamp::now().seconds());
+        let strategy = &self.served.strategy;
+        let now_s = Timestamp::now().seconds();
         let row = |object| {
             let value = self.served.view(object);
             let mut row = json!({"cells": strategy.cells(&value, now_s)});
@@ -306,7 +308,9 @@ impl Encoder {
 
 /// Joins stored JSON into a list, without parsing it. Items of built-in lists have no `kind`.
 fn join_json(list: &Value, objects: &[Arc<Object>], with_kind: bool) -> Vec<u8> {
-    let (kind, api_version, metadata) = (&list["kind"], &list["apiVersion"], &list["metadata"]);
+    let kind = &list["kind"];
+    let api_version = &list["apiVersion"];
+    let metadata = &list["metadata"];
     let head = format!(
         "{{\"kind\":{kind},\"apiVersion\":{api_version},\"metadata\":{metadata},\"items\":["
     );
@@ -329,7 +333,8 @@ fn json_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
 
 /// Appends a length-prefixed WatchEvent, whose object is a RawExtension.
 fn protobuf_frame(out: &mut Vec<u8>, kind: &str, envelope: &[u8]) {
-    let (start, mut extension) = (out.len(), Vec::with_capacity(envelope.len() + 8));
+    let start = out.len();
+    let mut extension = Vec::with_capacity(envelope.len() + 8);
     protobuf::put_bytes(&mut extension, 1, envelope);
     out.extend_from_slice(&[0; 4]);
     protobuf::put_bytes(out, 1, kind.as_bytes());

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Instant;
 
+use isopod_base::lock;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -57,7 +58,7 @@ impl EventLimiter {
         let mut refusal = None;
         for (limit, buckets) in &self.0 {
             let key = limit.scope.key(write);
-            let mut buckets = buckets.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut buckets = lock(buckets);
             if !limit.take_token(&mut buckets, &key, now) {
                 refusal = Some(format!("limit reached on type {:?} for key {key}", limit.scope));
             }

@@ -1,9 +1,10 @@
 //! Limits the requests that each user has in flight, so that a flood delays only its sender.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use isopod_base::lock;
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -47,7 +48,7 @@ impl FlowControl {
     }
 
     fn lane(&self, key: (String, bool)) -> Arc<Semaphore> {
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = lock(&self.lanes);
         lanes.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             lanes.retain(|_, lane| lane.strong_count() > 0);
             let lane = Arc::new(Semaphore::new(self.seats));

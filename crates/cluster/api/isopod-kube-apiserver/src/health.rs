@@ -1,19 +1,28 @@
 //! `/healthz`, `/livez`, `/readyz` and `/version`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use isopod_kube_storage::Storage;
 use serde_json::json;
 
 use crate::encode::{Response, respond, respond_json};
 use crate::request::Query;
-use crate::{ApiError, KUBERNETES_VERSION, Result, Server};
+use crate::shutdown::Shutdown;
+use crate::{ApiError, KUBERNETES_VERSION, Result};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Server {
+/// The health checks.
+pub(crate) struct Health {
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) shutdown: Shutdown,
+}
+
+impl Health {
     /// Runs all checks of an endpoint, or the one that is named.
-    pub(crate) async fn health(
+    pub(crate) async fn check(
         &self,
         endpoint: &str,
         only: Option<&str>,
@@ -22,7 +31,7 @@ impl Server {
         let store = tokio::time::timeout(STORE_TIMEOUT, self.storage.sync()).await;
         let mut checks = vec![("ping", true), ("etcd", matches!(store, Ok(Ok(()))))];
         if endpoint == "readyz" {
-            checks.push(("shutdown", !*self.stopping.borrow()));
+            checks.push(("shutdown", !self.shutdown.has_begun()));
         }
         checks.retain(|(name, _)| {
             only.is_none_or(|only| only == *name) && !query.all("exclude").contains(name)

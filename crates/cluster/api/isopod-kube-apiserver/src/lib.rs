@@ -1,8 +1,9 @@
 //! The Kubernetes API server: HTTP, the request pipeline and every verb.
 //!
-//! A request passes through `serve` (TLS and HTTP), `pipeline` (authentication, flow control,
+//! A request passes through `connection` (TLS and HTTP), `pipeline` (authentication, flow control,
 //! authorization, routing), one of the `verbs` (decoding, defaults, admission, validation,
-//! storage) and `encode`. This crate reads no flags and writes no files.
+//! storage) and `encode`. Each job is a type that holds only what it needs, and `wiring` connects
+//! them. This crate reads no flags and writes no files.
 //!
 //! ```no_run
 //! # async fn example(tls: isopod_kube_apiserver::Tls) -> Result<(), Box<dyn std::error::Error>> {
@@ -20,10 +21,11 @@ mod access;
 mod admission;
 mod aggregation;
 mod audit;
-mod bootstrap;
 mod call;
 mod config;
 mod connect;
+mod connection;
+mod controllers;
 mod cork;
 mod custom;
 mod decode;
@@ -35,37 +37,39 @@ mod filter;
 mod flow_control;
 mod health;
 mod history;
-mod ip_addresses;
 mod metrics;
 mod notices;
+mod objects;
 mod openapi;
 mod outbound;
+mod paths;
 mod pipeline;
 mod policies;
 mod registry;
+mod relay;
 mod request;
-mod revocation;
 mod routes;
-mod serve;
 mod server;
-mod servers;
 mod services;
+mod shutdown;
 mod status;
+mod store;
 mod strategy;
 mod tls;
 mod verbs;
 mod versions;
 mod webhooks;
 mod websocket;
+mod wiring;
 
+#[doc(hidden)]
+pub use access::{NODE_PASSWORDS, SERVER_NODE_MARK};
 pub use audit::{Audit, AuditSink};
 pub use config::{Config, FrontProxy, Hardening, Oidc, ServiceRange};
 pub use event_limits::EventLimit;
 pub use history::HISTORY_PATH;
 pub use isopod_kube_admission::PodSecurityConfig;
 pub use isopod_kube_auth::{AuditPolicy, OIDC_ALGORITHMS, OidcProvider, User};
-#[doc(hidden)]
-pub use revocation::{NODE_PASSWORDS, SERVER_NODE_MARK};
 pub use routes::{ROUTES_PATH, RouteRequest, RouteResult, Routes};
 pub use server::Server;
 pub use status::ApiError;

@@ -1,55 +1,80 @@
 //! `/metrics`, under upstream's names.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use isopod_daemon::metrics::{CONTENT_TYPE, Text};
+use isopod_daemon::metrics::{CONTENT_TYPE, Family, Registry as Series, Text};
+use isopod_kube_storage::Storage;
 
+use crate::KUBERNETES_VERSION;
+use crate::aggregation::Extensions;
 use crate::encode::{Response, respond};
+use crate::registry::Registry;
 use crate::request::RequestInfo;
-use crate::{KUBERNETES_VERSION, Server};
 
-const BUCKETS_S: [f64; 13] =
-    [0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 2.0, 5.0, 15.0, 60.0, f64::INFINITY];
+/// Upstream's bounds for the remaining life of a certificate: from none to a year.
+const LIFETIME_BUCKETS_S: &[f64] = &[
+    0.0,
+    1800.0,
+    3600.0,
+    7200.0,
+    21_600.0,
+    43_200.0,
+    86_400.0,
+    172_800.0,
+    345_600.0,
+    604_800.0,
+    2_592_000.0,
+    7_776_000.0,
+    15_552_000.0,
+    31_104_000.0,
+    f64::INFINITY,
+];
 
-/// A metric with labels. It is a histogram if its name ends in `_seconds`, or else a counter.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Family {
-    name: &'static str,
-    /// The names of the labels, separated by spaces.
-    labels: &'static str,
-    help: &'static str,
-}
-
-const fn family(name: &'static str, labels: &'static str, help: &'static str) -> Family {
-    Family { name, labels, help }
-}
-
-static REQUESTS: Family = family(
+static REQUESTS: Family = Family::new(
     "apiserver_request_total",
     "component dry_run group resource scope subresource verb version code",
     "Requests by verb, resource and status code.",
 );
-static REQUEST_DURATION: Family = family(
+static REQUEST_DURATION: Family = Family::new(
     "apiserver_request_duration_seconds",
     "component dry_run group resource scope subresource verb version",
     "Time until the response's head.",
 );
+static SLI_DURATION: Family = Family::new(
+    "apiserver_request_sli_duration_seconds",
+    "component group resource scope subresource verb version",
+    "Time of requests other than watches and streams, with that of their webhooks.",
+);
+static TERMINATIONS: Family = Family::new(
+    "apiserver_request_terminations_total",
+    "component group resource scope subresource verb version code",
+    "Requests that the server ended with 429 or 504.",
+);
+pub(crate) static CERTIFICATE_LIFETIME: Family = Family::new(
+    "apiserver_client_certificate_expiration_seconds",
+    "",
+    "Remaining life of the certificates that authenticated a request.",
+)
+.with_buckets(LIFETIME_BUCKETS_S);
+pub(crate) static UNAVAILABLE_EXTENSIONS: Family = Family::new(
+    "aggregator_unavailable_apiservice_total",
+    "name reason",
+    "Times that an APIService became unavailable.",
+);
 pub(crate) static AUTHENTICATIONS: Family =
-    family("authentication_attempts", "result", "Authentications by result.");
-pub(crate) static REJECTIONS: Family = family(
+    Family::new("authentication_attempts", "result", "Authentications by result.");
+pub(crate) static REJECTIONS: Family = Family::new(
     "apiserver_flowcontrol_rejected_requests_total",
     "reason",
     "Requests that were answered with 429.",
 );
-pub(crate) static STORE_DURATION: Family = family(
+pub(crate) static STORE_DURATION: Family = Family::new(
     "etcd_request_duration_seconds",
     "group operation resource",
     "Time of writes to the store.",
 );
-pub(crate) static WEBHOOK_DURATION: Family = family(
+pub(crate) static WEBHOOK_DURATION: Family = Family::new(
     "apiserver_admission_webhook_admission_duration_seconds",
     "name operation rejected",
     "Time of calls to admission webhooks.",
@@ -57,18 +82,10 @@ pub(crate) static WEBHOOK_DURATION: Family = family(
 
 #[derive(Default)]
 pub(crate) struct Metrics {
-    /// The series of each family, by their label values joined with line breaks.
-    series: Mutex<BTreeMap<&'static Family, BTreeMap<String, Series>>>,
+    series: Series,
     pub(crate) watches: AtomicI64,
     /// The running requests: those that read, and those that write.
     inflight: [AtomicI64; 2],
-}
-
-#[derive(Default)]
-struct Series {
-    /// Cumulative counts for [`BUCKETS_S`]. The last is the total.
-    buckets: [u64; BUCKETS_S.len()],
-    sum_s: f64,
 }
 
 /// A running request, which is counted until it is dropped.
@@ -82,17 +99,11 @@ impl Drop for Inflight<'_> {
 
 impl Metrics {
     pub(crate) fn count(&self, family: &'static Family, labels: &[&str]) {
-        self.observe(family, labels, Duration::ZERO);
+        self.series.count(family, labels);
     }
 
     pub(crate) fn observe(&self, family: &'static Family, labels: &[&str], duration: Duration) {
-        let (key, seconds) = (labels.join("\n"), duration.as_secs_f64());
-        let mut all = self.series.lock().unwrap_or_else(PoisonError::into_inner);
-        let series = all.entry(family).or_default().entry(key).or_default();
-        series.sum_s += seconds;
-        for (count, bound) in series.buckets.iter_mut().zip(BUCKETS_S) {
-            *count += u64::from(seconds <= bound);
-        }
+        self.series.observe(family, labels, duration);
     }
 
     pub(crate) fn start_request(&self, verb: &str) -> Inflight<'_> {
@@ -102,30 +113,7 @@ impl Metrics {
     }
 
     fn write(&self, text: &mut Text) {
-        for (Family { name, labels, help }, all) in
-            self.series.lock().unwrap_or_else(PoisonError::into_inner).iter()
-        {
-            let is_histogram = name.ends_with("_seconds");
-            text.family(name, if is_histogram { "histogram" } else { "counter" }, help);
-            for (key, series) in all {
-                let labels: Vec<_> = labels.split(' ').zip(key.split('\n')).collect();
-                let total = series.buckets[BUCKETS_S.len() - 1];
-                if !is_histogram {
-                    text.labelled(name, &labels, total);
-                    continue;
-                }
-                for (count, bound) in series.buckets.iter().zip(BUCKETS_S) {
-                    let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".into() };
-                    text.labelled(
-                        &format!("{name}_bucket"),
-                        &[&labels[..], &[("le", &bound)]].concat(),
-                        count,
-                    );
-                }
-                text.labelled(&format!("{name}_sum"), &labels, series.sum_s);
-                text.labelled(&format!("{name}_count"), &labels, total);
-            }
-        }
+        self.series.write(text);
         text.family("apiserver_longrunning_requests", "gauge", "Open watches.");
         text.labelled(
             "apiserver_longrunning_requests",
@@ -141,17 +129,21 @@ impl Metrics {
             );
         }
     }
-}
 
-impl Server {
-    pub(crate) fn record_request(&self, info: &RequestInfo, code: u16, duration: Duration) {
+    pub(crate) fn record_request(
+        &self,
+        registry: &Registry,
+        info: &RequestInfo,
+        code: u16,
+        duration: Duration,
+    ) {
         let verb = match info.verb {
             "create" => "POST".into(),
             "update" => "PUT".into(),
             verb => verb.to_uppercase(),
         };
         // Only served resources become labels, so that clients cannot create series at will.
-        let served = self.registry.find(&info.group, &info.version, &info.resource);
+        let served = registry.find(&info.group, &info.version, &info.resource);
         let is_known = served.is_some_and(|served| {
             info.subresource.is_empty() || served.subresource(&info.subresource).is_some()
         });
@@ -175,15 +167,25 @@ impl Server {
             version,
             &code.to_string(),
         ];
-        self.metrics.count(&REQUESTS, &labels);
-        self.metrics.observe(&REQUEST_DURATION, &labels[..labels.len() - 1], duration);
+        self.count(&REQUESTS, &labels);
+        self.observe(&REQUEST_DURATION, &labels[..labels.len() - 1], duration);
+
+        let code_text = code.to_string();
+        let labels = ["apiserver", group, resource, scope, subresource, &verb, version, &code_text];
+        if info.verb != "watch" && !crate::connect::handles(subresource) {
+            self.observe(&SLI_DURATION, &labels[..labels.len() - 1], duration);
+        }
+        if matches!(code, 429 | 504) {
+            self.count(&TERMINATIONS, &labels);
+        }
     }
 
-    pub(crate) fn metrics_page(&self) -> Response {
+    /// Serves `/metrics`.
+    pub(crate) fn page(&self, storage: &Storage, extensions: &Extensions) -> Response {
         let mut text = Text::default();
-        self.metrics.write(&mut text);
+        self.write(&mut text);
         text.family("apiserver_storage_objects", "gauge", "Stored objects by resource.");
-        for (collection, count) in self.storage.counts() {
+        for (collection, count) in storage.counts() {
             text.labelled("apiserver_storage_objects", &[("resource", &collection)], count);
         }
         text.family(
@@ -191,7 +193,7 @@ impl Server {
             "gauge",
             "1 for an APIService that is unavailable.",
         );
-        for extension in self.extensions.all().iter() {
+        for extension in extensions.all().iter() {
             let name = format!("{}.{}", extension.version, extension.group);
             text.labelled(
                 "aggregator_unavailable_apiservice",

@@ -1,27 +1,31 @@
 //! `/openapi`: the documents are generated at their first request, and kept until the APIs change.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http::HeaderMap;
+use isopod_base::lock;
 use isopod_kube_openapi::{
     Dialect, PROTOBUF_MEDIA_TYPE, Resource, Subresource, document, encode_v2,
 };
 use isopod_kube_patch::Schema;
 use serde_json::{Map, Value, json};
 
-use crate::aggregation::Extension;
-
+use crate::aggregation::{Extension, Extensions};
 use crate::discovery::respond_cached;
 use crate::encode::{JSON, Response, header};
-use crate::registry::Served;
-use crate::{ApiError, KUBERNETES_VERSION, Result, Server};
+use crate::registry::{Registry, Served};
+use crate::{ApiError, KUBERNETES_VERSION, Result};
+
+/// Serves the OpenAPI documents.
+pub(crate) struct OpenApi {
+    registry: Arc<Registry>,
+    extensions: Arc<Extensions>,
+    cache: Mutex<Cache>,
+}
 
 /// The documents of one state of the registry.
-#[derive(Default)]
-pub(crate) struct Documents(Mutex<Cache>);
-
 #[derive(Default)]
 struct Cache {
     resources: Arc<[Arc<Served>]>,
@@ -30,20 +34,25 @@ struct Cache {
     bodies: HashMap<(String, &'static str), Bytes>,
 }
 
-impl Server {
+impl OpenApi {
+    pub(crate) fn new(registry: Arc<Registry>, extensions: Arc<Extensions>) -> Self {
+        Self { registry, extensions, cache: Mutex::default() }
+    }
+
     /// Serves the path below `/openapi`.
-    pub(crate) fn openapi(&self, path: &[&str], headers: &HeaderMap) -> Result<Response> {
+    pub(crate) fn document(&self, path: &[&str], headers: &HeaderMap) -> Result<Response> {
         // Clients spell the protobuf type with a dot or an at sign after this prefix.
         let wants_protobuf =
             header(headers, "accept").contains("application/com.github.proto-openapi.spec.v2");
         let media_type = if path == ["v2"] && wants_protobuf { PROTOBUF_MEDIA_TYPE } else { JSON };
-        let (resources, key) = (self.registry.all(), (path.join("/"), media_type));
-        let lock = || self.documents.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let resources = self.registry.all();
+        let key = (path.join("/"), media_type);
+
         let extensions = self.extensions.all();
         let is_current = |cache: &Cache| {
             Arc::ptr_eq(&cache.resources, &resources) && Arc::ptr_eq(&cache.extensions, &extensions)
         };
-        let mut cache = lock();
+        let mut cache = lock(&self.cache);
         if !is_current(&cache) {
             *cache = Cache {
                 resources: Arc::clone(&resources),
@@ -59,7 +68,7 @@ impl Server {
         let body = Bytes::from(
             generate(path, media_type, &resources, &extensions).ok_or_else(ApiError::no_route)?,
         );
-        let mut cache = lock();
+        let mut cache = lock(&self.cache);
         if is_current(&cache) {
             cache.bodies.insert(key, body.clone());
         }

@@ -1,8 +1,8 @@
 //! HTTPS requests to webhooks, extension servers and identity providers. Each has a CA of its own,
 //! and a Service is reached at another address than its name, so the shared client does not fit.
 
-use std::error::Error;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
+use isopod_yaml::lenient::{items, text};
+
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -19,12 +20,54 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
-use crate::Server;
-use crate::access::{items, string};
+use crate::objects::Objects;
 
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
-pub(crate) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+type Result<T> = std::result::Result<T, OutboundError>;
+
+/// A request to another server that got no usable answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OutboundError {
+    #[error("service {0:?} not found")]
+    ServiceNotFound(String),
+    #[error("cannot route to service with ClusterIP \"None\"")]
+    Headless,
+    #[error(transparent)]
+    Url(#[from] url::ParseError),
+    #[error(transparent)]
+    ServerName(#[from] rustls::pki_types::InvalidDnsNameError),
+    #[error(transparent)]
+    BundleEncoding(#[from] base64::DecodeError),
+    #[error("the caBundle has no certificate in PEM format")]
+    EmptyBundle,
+    #[error(transparent)]
+    Tls(#[from] isopod_tls::TlsError),
+    #[error(transparent)]
+    Request(#[from] http::Error),
+    #[error(transparent)]
+    Header(#[from] http::header::ToStrError),
+    #[error(transparent)]
+    Lookup(#[from] isopod_http::LookupError),
+    #[error("{method} \"{url}\": {source}")]
+    Connect { method: http::Method, url: String, source: std::io::Error },
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
+    #[error("context deadline exceeded")]
+    Timeout(#[from] tokio::time::error::Elapsed),
+    #[error("the server answered {0}")]
+    Status(http::StatusCode),
+    #[error(transparent)]
+    Body(Box<dyn std::error::Error + Send + Sync>),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("unexpected upgrade")]
+    UnexpectedUpgrade,
+    #[error("the provider calls itself {0}")]
+    OtherIssuer(String),
+}
 
 /// A server to connect to.
 pub(crate) struct Target {
@@ -36,7 +79,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) fn new(url: &str, tls: ClientConfig) -> Outcome<Self> {
+    pub(crate) fn new(url: &str, tls: ClientConfig) -> Result<Self> {
         let url = Url::parse(url)?;
         Ok(Self {
             address: (bare_host(&url), url.port_or_known_default().unwrap_or(443)),
@@ -49,7 +92,7 @@ impl Target {
     pub(crate) async fn send(
         &self,
         mut request: http::Request<Full<Bytes>>,
-    ) -> Outcome<http::Response<Incoming>> {
+    ) -> Result<http::Response<Incoming>> {
         let (host, port) = &self.address;
         let addresses: Vec<_> = isopod_http::lookup(host)
             .await?
@@ -57,8 +100,11 @@ impl Target {
             .map(|ip| SocketAddr::new(ip, *port))
             .collect();
         let stream = TcpStream::connect(&addresses[..]).await;
-        let stream =
-            stream.map_err(|error| format!("{} \"{}\": {error}", request.method(), self.url))?;
+        let stream = stream.map_err(|source| OutboundError::Connect {
+            method: request.method().clone(),
+            url: self.url.to_string(),
+            source,
+        })?;
         stream.set_nodelay(true)?;
         let mut stream: isopod_streams::Connection = Box::new(stream);
         if self.url.scheme() != "http" {
@@ -66,41 +112,42 @@ impl Target {
             let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
             stream = Box::new(connector.connect(name, stream).await?);
         }
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // The task ends when the response, or this future, is dropped.
-        tokio::spawn(connection.with_upgrades());
-        request
-            .headers_mut()
-            .insert("host", self.url[Position::BeforeHost..Position::AfterPort].parse()?);
-        Ok(sender.send_request(request).await?)
+
+        let host = self.url[Position::BeforeHost..Position::AfterPort].parse();
+        request.headers_mut().insert("host", host.map_err(http::Error::from)?);
+        Ok(isopod_http::http1::exchange(stream, request).await?)
     }
 
     /// Sends a request, and returns the JSON of a successful answer.
-    pub(crate) async fn json(
-        &self,
-        request: http::request::Builder,
-        body: Bytes,
-    ) -> Outcome<Value> {
+    pub(crate) async fn json(&self, request: http::request::Builder, body: Bytes) -> Result<Value> {
         let request =
             request.header("content-type", "application/json").header("accept", "application/json");
         let response = self.send(request.body(Full::new(body))?).await?;
         if !response.status().is_success() {
-            return Err(format!("the server answered {}", response.status()).into());
+            return Err(OutboundError::Status(response.status()));
         }
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await?;
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+        let body = body.map_err(OutboundError::Body)?;
         Ok(serde_json::from_slice(&body.to_bytes())?)
     }
 }
 
-impl Server {
+/// Finds the addresses behind Services, and calls webhooks there.
+#[derive(Clone)]
+pub(crate) struct ServiceResolver {
+    pub(crate) objects: Objects,
+    /// This server's address, whose endpoints are preferred.
+    pub(crate) own_address: IpAddr,
+}
+
+impl ServiceResolver {
     /// Posts JSON to the webhook of a `clientConfig`, and returns the JSON of the answer.
     pub(crate) async fn post_to_webhook(
         &self,
         config: &Value,
         body: &Value,
         limit: Duration,
-    ) -> Outcome<Value> {
+    ) -> Result<Value> {
         let tls = isopod_tls::client(bundle_roots(config)?, None)?;
         let target = match config["url"].as_str() {
             Some(url) => Target::new(url, tls)?,
@@ -109,22 +156,23 @@ impl Server {
 
         let path = format!("{}?timeout={}s", target.url.path(), limit.as_secs());
         let answer = target.json(http::Request::post(path), body.to_string().into());
-        tokio::time::timeout(limit, answer).await.map_err(|_| "context deadline exceeded")?
+        tokio::time::timeout(limit, answer).await?
     }
 
     /// Returns the target for a ServiceReference: a ready endpoint, which needs no Service proxy
     /// on this host, or else the Service's own address.
-    pub(crate) fn service_target(&self, reference: &Value, tls: ClientConfig) -> Outcome<Target> {
+    pub(crate) fn service_target(&self, reference: &Value, tls: ClientConfig) -> Result<Target> {
         let [namespace, name, path] =
-            ["namespace", "name", "path"].map(|field| string(&reference[field]));
-        let service = self.storage.get(&self.registry.builtin("Service").key(namespace, name));
-        let service = service.ok_or_else(|| format!("service {name:?} not found"))?;
-        let (spec, port) = (&service.value()["spec"], reference["port"].as_u64().unwrap_or(443));
+            ["namespace", "name", "path"].map(|field| text(&reference[field]));
+        let service = self.objects.find("Service", namespace, name);
+        let service = service.ok_or_else(|| OutboundError::ServiceNotFound(name.into()))?;
+        let spec = &service.value()["spec"];
+        let port = reference["port"].as_u64().unwrap_or(443);
         let mut target = Target::new(&format!("https://{name}.{namespace}.svc:{port}"), tls)?;
         target.url.set_path(path);
         let mut endpoints = self.ready_endpoints(service.value(), port);
         // An endpoint on this machine is up when this server is, whatever became of the others.
-        let own = self.config.advertise_address.to_string();
+        let own = self.own_address.to_string();
         if endpoints.iter().any(|(host, _)| *host == own) {
             endpoints.retain(|(host, _)| *host == own);
         }
@@ -133,8 +181,7 @@ impl Server {
                 .as_str()
                 .or(spec["externalName"].as_str())
                 .filter(|host| *host != "None");
-            target.address.0 =
-                host.ok_or("cannot route to service with ClusterIP \"None\"")?.into();
+            target.address.0 = host.ok_or(OutboundError::Headless)?.into();
         } else {
             let index = usize::from_le_bytes(isopod_base::id::random_bytes()) % endpoints.len();
             target.address = endpoints.swap_remove(index);
@@ -149,23 +196,21 @@ impl Server {
             return Vec::new();
         };
         let [namespace, name] =
-            ["namespace", "name"].map(|field| string(&service["metadata"][field]));
+            ["namespace", "name"].map(|field| text(&service["metadata"][field]));
         let mut found = Vec::new();
-        for slice in self.storage.all(&self.registry.builtin("EndpointSlice").collection, namespace)
-        {
+        for slice in self.objects.all("EndpointSlice", namespace) {
             if slice.label("kubernetes.io/service-name") != Some(name) {
                 continue;
             }
             let slice = slice.parse();
-            let own = items(&slice["ports"])
-                .iter()
-                .find(|own| string(&own["name"]) == string(&port["name"]));
+            let own =
+                items(&slice["ports"]).iter().find(|own| text(&own["name"]) == text(&port["name"]));
             let Some(number) = own.and_then(|own| own["port"].as_u64()) else { continue };
             let ready = items(&slice["endpoints"])
                 .iter()
                 .filter(|endpoint| endpoint["conditions"]["ready"] != false);
             found.extend(
-                ready.map(|endpoint| (string(&endpoint["addresses"][0]).to_owned(), number as u16)),
+                ready.map(|endpoint| (text(&endpoint["addresses"][0]).to_owned(), number as u16)),
             );
         }
         found
@@ -176,20 +221,27 @@ fn bare_host(url: &Url) -> String {
     url.host_str().unwrap_or_default().trim_matches(['[', ']']).into()
 }
 
+/// Reads the certificate and the key that this server presents, so that a renewal takes effect.
+pub(crate) fn read_identity(
+    files: Option<&(PathBuf, PathBuf)>,
+) -> Result<Option<isopod_tls::Identity>> {
+    Ok(files.map(|(certificate, key)| isopod_tls::read_identity(certificate, key)).transpose()?)
+}
+
 /// Returns the CAs in an object's `caBundle`, or the system's.
-pub(crate) fn bundle_roots(config: &Value) -> Outcome<RootCertStore> {
-    roots(&BASE64_STANDARD.decode(string(&config["caBundle"]))?)
+pub(crate) fn bundle_roots(config: &Value) -> Result<RootCertStore> {
+    roots(&BASE64_STANDARD.decode(text(&config["caBundle"]))?)
 }
 
 /// Returns the CAs in a PEM text, or the system's if it is empty.
-pub(crate) fn roots(pem: &[u8]) -> Outcome<RootCertStore> {
+pub(crate) fn roots(pem: &[u8]) -> Result<RootCertStore> {
     if pem.is_empty() {
         return Ok(isopod_tls::system_roots());
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).flatten());
     if roots.is_empty() {
-        return Err("the caBundle has no certificate in PEM format".into());
+        return Err(OutboundError::EmptyBundle);
     }
     Ok(roots)
 }

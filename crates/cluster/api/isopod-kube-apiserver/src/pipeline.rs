@@ -8,24 +8,31 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION, HeaderValue, WARNIN
 use http::request::Parts;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
+use tracing::Instrument;
 
-use crate::access::User;
-use crate::audit::Trail;
+use crate::access::{Authenticator, Authorizer, User};
+use crate::aggregation::Aggregator;
+use crate::audit::{Audit, Trail};
 use crate::call::{Call, Warnings};
+use crate::connect::Connector;
+use crate::custom::Definitions;
 use crate::decode::Input;
-use crate::encode::{Encoder, Response, header, respond, respond_error};
-use crate::metrics::{AUTHENTICATIONS, REJECTIONS};
+use crate::encode::{Encoder, Response, header, respond_error};
+use crate::flow_control::FlowControl;
+use crate::metrics::{AUTHENTICATIONS, CERTIFICATE_LIFETIME, Metrics, REJECTIONS};
+use crate::objects::Objects;
+use crate::paths::Paths;
 use crate::request::RequestInfo;
+use crate::routes::AddedRoutes;
 use crate::tls::ClientCertificate;
-use crate::{ApiError, HISTORY_PATH, ROUTES_PATH, Result, RouteRequest, Server};
+use crate::verbs::Verbs;
+use crate::{ApiError, ROUTES_PATH, Result, RouteRequest, Server};
 
 const BODY_BYTES_MAX: usize = 3 << 20;
 /// The limit for producing a response's head. A watch's body has its own.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const DISCARD_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest wait for other servers' writes before a request is refused.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const WARNING_LENGTH_MAX: usize = 1024;
 
 /// A request, and the state that outlives a failure to answer it.
@@ -65,19 +72,41 @@ impl Exchange {
     }
 }
 
-impl Server {
+/// The filters that every request passes, and the handlers behind them.
+pub(crate) struct Pipeline {
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) audit: Option<Audit>,
+    pub(crate) flow_control: FlowControl,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) objects: Objects,
+    pub(crate) definitions: Arc<Definitions>,
+    pub(crate) added_routes: AddedRoutes,
+    pub(crate) aggregator: Arc<Aggregator>,
+    pub(crate) connector: Connector,
+    pub(crate) verbs: Verbs,
+    pub(crate) paths: Paths,
+}
+
+impl Pipeline {
+    /// Answers a request. `server` is only handed on to the added routes.
     pub(crate) async fn handle(
-        self: &Arc<Self>,
+        &self,
+        server: &Server,
         request: http::Request<Incoming>,
         certificate: &ClientCertificate,
         peer: IpAddr,
     ) -> Response {
-        let (started, (parts, body)) = (Instant::now(), request.into_parts());
+        let started = Instant::now();
+        let (parts, body) = request.into_parts();
         let info = RequestInfo::parse(&parts.method, &parts.uri);
         let mut exchange =
             Exchange { parts, body, info, peer, warnings: Warnings::default(), trail: None };
+
+        let span =
+            tracing::info_span!("request", verb = exchange.info.verb, path = exchange.info.path);
         // Boxing keeps the state of every verb out of the future that the connection moves around.
-        let answer = Box::pin(self.answer(&mut exchange, certificate));
+        let answer = Box::pin(self.answer(server, &mut exchange, certificate).instrument(span));
         let timeout = || {
             ApiError::new(
                 504,
@@ -101,7 +130,7 @@ impl Server {
         }
         let code = response.status().as_u16();
         tracing::debug!(method = %parts.method, uri = %parts.uri, code, "request");
-        self.record_request(&info, code, started.elapsed());
+        self.metrics.record_request(&self.objects.registry, &info, code, started.elapsed());
         match trail {
             Some(trail) => trail.finish(response, &warnings).await,
             None => response,
@@ -109,24 +138,28 @@ impl Server {
     }
 
     async fn answer(
-        self: &Arc<Self>,
+        &self,
+        server: &Server,
         exchange: &mut Exchange,
         certificate: &ClientCertificate,
     ) -> Result<Response> {
         let user = self.identify(exchange, certificate).await;
-        if let Some(routes) = self.open_routes(&exchange.info.path) {
+        if let Some(routes) = self.added_routes.open_for(&exchange.info.path) {
             let user = user.unwrap_or_else(|_| User::anonymous());
             let lane = format!("{}@{}", user.name, exchange.peer);
             let _seat = self.flow_control.seat(&lane, &exchange.info).await?;
-            return self.route_added(Some(routes), &exchange.route_request(user).await?).await;
+            return self
+                .added_routes
+                .respond(server, Some(routes), &exchange.route_request(user).await?)
+                .await;
         }
         let user = user?;
         let seat = self.flow_control.seat(&user.name, &exchange.info).await;
         let _seat = seat.inspect_err(|_| self.metrics.count(&REJECTIONS, &["queue-full"]))?;
         let _inflight = self.metrics.start_request(exchange.info.verb);
-        let mut verdict = self.authorize(&user, &exchange.info);
-        if verdict.is_err() && self.catch_up().await {
-            verdict = self.authorize(&user, &exchange.info);
+        let mut verdict = self.authorizer.authorize(&user, &exchange.info);
+        if verdict.is_err() && self.objects.catch_up().await {
+            verdict = self.authorizer.authorize(&user, &exchange.info);
         }
         if exchange.trail.is_some() {
             exchange.warnings.annotate(
@@ -139,22 +172,22 @@ impl Server {
         }
         verdict?;
         if exchange.info.path.starts_with(ROUTES_PATH) {
-            return self.route_added(None, &exchange.route_request(user).await?).await;
+            return self
+                .added_routes
+                .respond(server, None, &exchange.route_request(user).await?)
+                .await;
         }
-        if let Some(service) = self.extension_for(&exchange.info.path) {
+        if let Some(service) = self.aggregator.extension_for(&exchange.info.path) {
             let body = exchange.input().await?.bytes;
-            return Ok(self.forward(service.value(), &user, &exchange.parts, body).await);
+            return Ok(self
+                .aggregator
+                .forward(service.value(), &user, &exchange.parts, body)
+                .await);
         }
         match exchange.info.is_resource() {
             true => self.route_resource(user, exchange).await,
-            false => self.route_path(&user, &exchange.info, &exchange.parts).await,
+            false => self.paths.respond(&user, &exchange.info, &exchange.parts).await,
         }
-    }
-
-    /// Waits briefly for the writes of other servers, so that a credential, a permission or a
-    /// resource that one of them has just acknowledged is not refused here. Returns whether it did.
-    pub(crate) async fn catch_up(&self) -> bool {
-        matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, self.storage.sync()).await, Ok(Ok(())))
     }
 
     /// Returns the user that a request acts as, and starts its audit trail.
@@ -164,60 +197,37 @@ impl Server {
         certificate: &ClientCertificate,
     ) -> Result<User> {
         let Exchange { parts, info, peer, trail, .. } = exchange;
-        let mut caller = self.authenticate(certificate, &parts.headers, info).await;
-        if caller.is_err() && parts.headers.contains_key(AUTHORIZATION) && self.catch_up().await {
-            caller = self.authenticate(certificate, &parts.headers, info).await;
+        let mut caller = self.authenticator.authenticate(certificate, &parts.headers, info).await;
+        if caller.is_err()
+            && parts.headers.contains_key(AUTHORIZATION)
+            && self.objects.catch_up().await
+        {
+            caller = self.authenticator.authenticate(certificate, &parts.headers, info).await;
         }
         self.metrics.count(&AUTHENTICATIONS, &[if caller.is_ok() { "success" } else { "error" }]);
-        if let Some(audit) = &self.config.audit {
+        if let Some(subject) = certificate.subject() {
+            self.metrics.observe(&CERTIFICATE_LIFETIME, &[], subject.remaining_life());
+        }
+
+        if let Some(audit) = &self.audit {
             *trail = audit.begin(caller.as_ref().unwrap_or(&User::default()), info, parts, *peer);
         }
         if !parts.headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
             return caller;
         }
-        let user = self.impersonate(&caller?, &parts.headers)?;
+        let user = self.authorizer.impersonate(&caller?, &parts.headers)?;
         if let Some(trail) = trail {
             trail.set_impersonated(&user);
         }
         Ok(user)
     }
 
-    async fn route_path(&self, user: &User, info: &RequestInfo, parts: &Parts) -> Result<Response> {
-        if !matches!(info.verb, "get" | "head") {
-            return Err(ApiError::method_not_allowed());
-        }
-        if let Some(path) = info.path.strip_prefix(HISTORY_PATH) {
-            return self.history(user, path, &info.query).await;
-        }
-        match info.path.trim_matches('/').split('/').collect::<Vec<_>>()[..] {
-            [""] => Ok(self.index()),
-            [endpoint @ ("healthz" | "livez" | "readyz")] => {
-                self.health(endpoint, None, &info.query).await
-            }
-            [endpoint @ ("healthz" | "livez" | "readyz"), check] => {
-                self.health(endpoint, Some(check), &info.query).await
-            }
-            ["cacerts"] => Ok(respond(200, "text/plain", self.config.client_ca.clone())),
-            ["version"] => Ok(crate::health::version()),
-            [".well-known", "openid-configuration"] => Ok(self.issuer_configuration()),
-            ["openid", "v1", "jwks"] => Ok(self.issuer_keys()),
-            ["metrics"] => Ok(self.metrics_page()),
-            ["openapi", ref rest @ ..] => self.openapi(rest, &parts.headers),
-            ref path @ ["api" | "apis", ..] => self.discovery(path, &parts.headers),
-            _ => Err(ApiError::no_route()),
-        }
-    }
-
-    async fn route_resource(
-        self: &Arc<Self>,
-        user: User,
-        exchange: &mut Exchange,
-    ) -> Result<Response> {
+    async fn route_resource(&self, user: User, exchange: &mut Exchange) -> Result<Response> {
         let Exchange { info, parts, warnings, .. } = &*exchange;
-        let find = || self.registry.find(&info.group, &info.version, &info.resource);
+        let find = || self.objects.registry.find(&info.group, &info.version, &info.resource);
         let mut served = find();
-        if served.is_none() && self.catch_up().await {
-            self.refresh_custom_resources();
+        if served.is_none() && self.objects.catch_up().await {
+            self.definitions.refresh();
             served = find();
         }
         let served = served.ok_or_else(ApiError::no_route)?;
@@ -249,7 +259,8 @@ impl Server {
             let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
             let call = Call { warnings: warnings.clone(), ..call };
             let body = read(&mut exchange.body).await?;
-            return Box::pin(self.connect(&call, &exchange.info, &exchange.parts, body)).await;
+            return Box::pin(self.connector.connect(&call, &exchange.info, &exchange.parts, body))
+                .await;
         }
         let encoder =
             Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), &info.query)?;
@@ -258,7 +269,7 @@ impl Server {
         call.served.strategy.deprecation_warning().into_iter().for_each(|text| warnings.add(text));
         let input = exchange.input().await?;
         let Exchange { info, parts, .. } = &*exchange;
-        let response = self.dispatch(call, info, &input, encoder).await?;
+        let response = self.verbs.dispatch(call, info, &input, encoder).await?;
         Ok(if info.verb == "watch" {
             crate::websocket::upgrade_watch(parts, response)
         } else {

@@ -92,9 +92,12 @@ impl RequestInfo {
             }
         }
         let part = |index: usize| rest.get(index).copied().unwrap_or_default().to_owned();
-        (info.group, info.version) = (group.into(), version.into());
-        (info.resource, info.name, info.subresource, info.has_suffix) =
-            (part(0), part(1), part(2), rest.len() > 3);
+        info.group = group.into();
+        info.version = version.into();
+        info.resource = part(0);
+        info.name = part(1);
+        info.subresource = part(2);
+        info.has_suffix = rest.len() > 3;
         let is_collection = info.name.is_empty();
         info.verb = match non_resource_verb(method) {
             "get" | "head" if is_watch_path => "watch",

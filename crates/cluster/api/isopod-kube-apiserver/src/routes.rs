@@ -1,7 +1,7 @@
 //! The routes that the program around this server adds under `/v1-isopod/`.
 
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -50,30 +50,34 @@ pub trait Routes: Send + Sync {
     ) -> BoxFuture<'a, Option<RouteResult>>;
 }
 
-impl Server {
-    /// Serves further routes.
-    pub fn add_routes(&self, routes: Arc<dyn Routes>) {
-        self.routes.write().unwrap_or_else(PoisonError::into_inner).push(routes);
+/// The sets of routes that were added so far.
+#[derive(Default)]
+pub(crate) struct AddedRoutes(RwLock<Vec<Arc<dyn Routes>>>);
+
+impl AddedRoutes {
+    pub(crate) fn add(&self, routes: Arc<dyn Routes>) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).push(routes);
     }
 
-    fn added_routes(&self) -> Vec<Arc<dyn Routes>> {
-        self.routes.read().unwrap_or_else(PoisonError::into_inner).clone()
+    fn all(&self) -> Vec<Arc<dyn Routes>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the routes that check the callers of a path themselves.
-    pub(crate) fn open_routes(&self, path: &str) -> Option<Arc<dyn Routes>> {
+    pub(crate) fn open_for(&self, path: &str) -> Option<Arc<dyn Routes>> {
         let path = path.strip_prefix(ROUTES_PATH)?;
-        self.added_routes().into_iter().find(|routes| routes.checks_caller(path))
+        self.all().into_iter().find(|routes| routes.checks_caller(path))
     }
 
     /// Answers with `open` alone if the request skipped authorization, or else with any set.
-    pub(crate) async fn route_added(
+    pub(crate) async fn respond(
         &self,
+        server: &Server,
         open: Option<Arc<dyn Routes>>,
         request: &RouteRequest,
     ) -> Result<Response> {
-        for routes in open.map_or_else(|| self.added_routes(), |routes| vec![routes]) {
-            if let Some(result) = routes.respond(self, request).await {
+        for routes in open.map_or_else(|| self.all(), |routes| vec![routes]) {
+            if let Some(result) = routes.respond(server, request).await {
                 return Ok(result?.map(|body| Full::new(body).boxed_unsync()));
             }
         }

@@ -1,47 +1,31 @@
-//! The server's state, its start, and its periodic work.
+//! The server as its program sees it. The work is done by the components of [`Wiring`].
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use isopod_base::times::Timestamp;
-use isopod_kube_storage::{Revision, Storage, StorageError, Write};
-use tokio::sync::{Mutex, watch};
+use isopod_http::listener::Listener;
+use isopod_http::server::serve_until;
+use isopod_kube_storage::Storage;
+use tokio::sync::watch;
 
-use crate::access::Access;
-use crate::aggregation::Extensions;
-use crate::custom::Definitions;
-use crate::event_limits::EventLimiter;
-use crate::flow_control::FlowControl;
-use crate::metrics::Metrics;
-use crate::openapi::Documents;
-use crate::registry::Registry;
-use crate::{Config, Hardening, Result, Routes};
+use crate::access::NodeEpochs;
+use crate::controllers::ServerList;
+use crate::pipeline::Pipeline;
+use crate::shutdown::Shutdown;
+use crate::wiring::Wiring;
+use crate::{Config, FrontProxy, Hardening, Result, Routes, Tls, User, connection};
 
-const BOOTSTRAP_ATTEMPTS: u32 = 5;
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
-/// The revisions that an early compaction keeps.
-const KEPT_REVISIONS: Revision = 32_768;
+/// The time that running requests get after a shutdown begins. Watches end at once.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An API server.
 pub struct Server {
-    pub(crate) config: Config,
-    pub(crate) hardening: Hardening,
-    pub(crate) event_limiter: EventLimiter,
-    pub(crate) access: Access,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) registry: Registry,
-    pub(crate) definitions: Definitions,
-    pub(crate) documents: Documents,
-    pub(crate) extensions: Extensions,
-    pub(crate) programs: crate::policies::Programs,
-    pub(crate) flow_control: FlowControl,
-    pub(crate) metrics: Metrics,
-    /// Held while a Service is allocated and stored, so that local writers do not conflict.
-    pub(crate) allocation: Mutex<()>,
-    pub(crate) stopping: watch::Sender<bool>,
-    pub(crate) routes: RwLock<Vec<Arc<dyn Routes>>>,
-    /// The URLs of all servers.
-    pub(crate) urls: watch::Sender<Vec<String>>,
+    pipeline: Pipeline,
+    servers: Arc<ServerList>,
+    epochs: NodeEpochs,
+    storage: Arc<Storage>,
+    front_proxy: Option<FrontProxy>,
+    shutdown: Shutdown,
 }
 
 impl Server {
@@ -56,46 +40,51 @@ impl Server {
         hardening: Hardening,
         storage: Storage,
     ) -> Result<Arc<Self>> {
-        let server = Arc::new(Self {
-            event_limiter: EventLimiter::new(&hardening.event_limits),
-            hardening,
-            flow_control: FlowControl::new(config.seats_per_user),
-            access: Access::new(&config)?,
-            config,
-            storage: Arc::new(storage),
-            registry: Registry::new(),
-            definitions: Definitions::default(),
-            documents: Documents::default(),
-            extensions: Extensions::default(),
-            programs: Default::default(),
-            metrics: Metrics::default(),
-            allocation: Mutex::new(()),
-            stopping: watch::Sender::new(false),
-            routes: RwLock::default(),
-            urls: watch::Sender::default(),
+        let front_proxy = config.front_proxy.clone();
+        let wiring = Wiring::new(config, hardening, storage)?;
+        let writer = wiring.writer()?;
+        let pipeline = wiring.pipeline(&writer)?;
+
+        let controllers = wiring.controllers(&writer);
+        let servers = Arc::clone(&controllers.servers);
+        controllers.start(&wiring.shutdown).await?;
+
+        let Wiring { objects, epochs, shutdown, .. } = wiring;
+        let storage = objects.storage;
+        Ok(Arc::new(Self { pipeline, servers, epochs, storage, front_proxy, shutdown }))
+    }
+
+    /// Serves clients until `stop` is ready, then lets running requests finish.
+    pub async fn serve(
+        self: Arc<Self>,
+        listener: Listener,
+        tls: Tls,
+        stop: impl Future<Output = ()>,
+    ) {
+        let tls = tls.with_front_proxy(self.front_proxy.as_ref());
+        let draining = serve_until(listener, usize::MAX, stop, |incoming, shutdown| {
+            let server = Arc::clone(&self);
+            let handler = move |request, client: Arc<connection::Client>| {
+                let server = Arc::clone(&server);
+                async move {
+                    server
+                        .pipeline
+                        .handle(&server, request, &client.certificate, client.address)
+                        .await
+                }
+            };
+            connection::serve(incoming, tls.clone(), shutdown, handler)
         });
-        // Another server's failure can interrupt these steps, which are safe to repeat.
-        let bootstrap = async || {
-            server.bootstrap().await?;
-            server.bootstrap_policy().await
-        };
-        let mut attempts = 1;
-        while let Err(error) = bootstrap().await {
-            if error.code != 500 || attempts == BOOTSTRAP_ATTEMPTS {
-                return Err(error);
-            }
-            attempts += 1;
-        }
-        tokio::spawn(Arc::clone(&server).follow_roles());
-        server.refresh_custom_resources();
-        tokio::spawn(Arc::clone(&server).reconcile_definitions());
-        tokio::spawn(Arc::clone(&server).follow_api_services());
-        tokio::spawn(Arc::clone(&server).follow_services());
-        tokio::spawn(Arc::clone(&server).follow_servers());
-        tokio::spawn(Arc::clone(&server).maintain());
-        tokio::spawn(Arc::clone(&server).compact());
-        tokio::spawn(Arc::clone(&server).compact_early());
-        Ok(server)
+        let draining = draining.await;
+
+        self.shutdown.begin();
+        self.servers.deregister().await;
+        draining.finish(DRAIN_TIMEOUT).await;
+    }
+
+    /// Serves further routes.
+    pub fn add_routes(&self, routes: Arc<dyn Routes>) {
+        self.pipeline.added_routes.add(routes);
     }
 
     /// Returns the objects, for added routes. Writes to it pass neither admission nor validation.
@@ -105,64 +94,29 @@ impl Server {
 
     /// Pends until the server shuts down.
     pub async fn stopped(&self) {
-        self.stopping.subscribe().wait_for(|stopping| *stopping).await.ok();
+        self.shutdown.wait().await;
     }
 
-    /// Sleeps, and returns whether the server still runs.
-    pub(crate) async fn pause(&self, duration: Duration) -> bool {
-        tokio::time::timeout(duration, self.stopped()).await.is_err()
+    /// Returns the URLs of all servers, sorted, now and whenever they change. It includes servers
+    /// that are down.
+    pub fn server_urls(&self) -> watch::Receiver<Vec<String>> {
+        self.servers.urls()
     }
 
-    async fn maintain(self: Arc<Self>) {
-        while self.pause(MAINTENANCE_INTERVAL).await {
-            if let Err(error) = self.restore_system_objects().await.and(self.expire_events().await)
-            {
-                tracing::warn!(%error, "periodic maintenance failed");
-            }
-        }
+    /// Returns whether a server of this name is running.
+    pub fn is_server_up(&self, name: &str) -> bool {
+        self.servers.is_up(name)
     }
 
-    async fn expire_events(&self) -> Result<()> {
-        let oldest_s = Timestamp::now().seconds() - self.config.event_ttl.as_secs() as i64;
-        let events = self.registry.builtin("Event");
-        for event in self
-            .storage
-            .all(&events.collection, "")
-            .iter()
-            .filter(|event| event.written_s < oldest_s)
-        {
-            let key = events.key(event.namespace(), event.name());
-            match self.storage.delete(Write::new(&key, event.revision, "system:apiserver")).await {
-                Ok(_) | Err(StorageError::Conflict) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
+    /// Returns the alternative name that new client certificates of a node need, if any.
+    #[doc(hidden)]
+    pub fn node_certificate_mark(&self, node: &str) -> Option<String> {
+        self.epochs.certificate_mark(node)
     }
 
-    /// Compacts to the revision of one interval ago, so that at least that much stays watchable.
-    async fn compact(self: Arc<Self>) {
-        let (interval, mut revision) = (self.config.compaction_interval, self.storage.revision());
-        while !interval.is_zero() && self.pause(interval).await {
-            let target = std::mem::replace(&mut revision, self.storage.revision());
-            if let Err(error) = self.storage.compact(target).await {
-                tracing::warn!(%error, "compaction failed");
-            }
-        }
-    }
-
-    /// Compacts between the intervals, so that a burst of writes cannot fill the store with old
-    /// versions. Watches are not affected, because the cache has its own window of events.
-    async fn compact_early(self: Arc<Self>) {
-        let mut compacted = 0;
-        while !self.config.compaction_interval.is_zero() && self.pause(MAINTENANCE_INTERVAL).await {
-            let target = self.storage.revision() - KEPT_REVISIONS;
-            if target - compacted >= KEPT_REVISIONS {
-                match self.storage.backend().compact(target).await {
-                    Ok(()) | Err(StorageError::Compacted) => compacted = target,
-                    Err(error) => tracing::warn!(%error, "compaction failed"),
-                }
-            }
-        }
+    /// Returns whether the epoch with this mark had begun when a node's request was authenticated.
+    #[doc(hidden)]
+    pub fn was_checked_in_epoch(&self, user: &User, mark: Option<&str>) -> bool {
+        self.epochs.was_checked_in_epoch(user, mark)
     }
 }

@@ -47,6 +47,11 @@ impl ApiError {
             .with_details(json!({"causes": [{"message": cause}]}))
     }
 
+    /// Reports a setting with which the server cannot start.
+    pub(crate) fn bad_setting(message: impl ToString) -> Self {
+        Self::new(500, "", message.to_string())
+    }
+
     pub(crate) fn no_route() -> Self {
         Self::new(404, "NotFound", "the server could not find the requested resource")
             .with_details(json!({}))

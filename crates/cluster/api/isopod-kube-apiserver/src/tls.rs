@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use isopod_base::Digest;
 use isopod_base::times::Timestamp;
 use isopod_http::listener::ServerTls;
 use isopod_tls::{Policy, TlsError};
@@ -33,8 +34,9 @@ impl Tls {
         client_ca: Option<&Path>,
     ) -> Result<Self, TlsError> {
         let clients = client_ca.map(verifier).transpose()?;
-        let (certificate, key, handshake) =
-            (certificate.to_owned(), key.to_owned(), clients.clone());
+        let certificate = certificate.to_owned();
+        let key = key.to_owned();
+        let handshake = clients.clone();
         let server = ServerTls::reloading(vec![certificate.clone(), key.clone()], move || {
             let identity = isopod_tls::read_identity(&certificate, &key)?;
             let builder = ServerConfig::builder_with_provider(isopod_tls::provider());
@@ -129,6 +131,12 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
+    /// Returns the time until the certificate expires.
+    pub(crate) fn remaining_life(&self) -> std::time::Duration {
+        let seconds = self.not_after_s.saturating_sub(Timestamp::now().seconds());
+        std::time::Duration::from_secs(seconds.try_into().unwrap_or(0))
+    }
+
     fn of(der: &[u8]) -> Option<Self> {
         let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
         let organizations = certificate.subject().iter_organization();
@@ -148,20 +156,12 @@ impl Subject {
             not_before_s: certificate.validity().not_before.timestamp(),
             common_name: isopod_tls::common_name(der).filter(|name| !name.is_empty())?,
             organizations,
-            credential_id: format!("X509SHA256={}", sha256_hex(der)),
+            credential_id: format!("X509SHA256={}", Digest::sha256(der).hex()),
             is_user: false,
             is_proxy: false,
             not_after_s: certificate.validity().not_after.timestamp(),
         })
     }
-}
-
-pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
-    ring::digest::digest(&ring::digest::SHA256, bytes)
-        .as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
 }
 
 /// Checks the handshake's signatures, and leaves the chain to [`Tls::identify`].

@@ -8,12 +8,21 @@ use isopod_kube_storage::Object;
 use serde_json::Value;
 
 use crate::call::Call;
-use crate::registry::Served;
-use crate::{ApiError, Result, Server};
+use crate::custom::Definitions;
+use crate::outbound::ServiceResolver;
+use crate::registry::{Registry, Served};
+use crate::{ApiError, Result};
 
 const OBJECTS_PER_REVIEW: usize = 100;
 
-impl Server {
+/// Converts objects between versions, with a webhook where a definition names one.
+pub(crate) struct Converter {
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) definitions: Arc<Definitions>,
+    pub(crate) resolver: ServiceResolver,
+}
+
+impl Converter {
     /// Returns all versions of a resource, `served` first. Those of a custom resource include the
     /// ones that are not served, since webhooks and field managers may still name them.
     pub(crate) fn versions_of(&self, served: &Arc<Served>) -> Vec<Arc<Served>> {
@@ -38,7 +47,9 @@ impl Server {
             return Ok(object);
         }
         match &from.conversion {
-            Some(conversion) => return self.convert_one(conversion, object, &to.api_version).await,
+            Some(conversion) => {
+                return conversion.convert_one(&self.resolver, object, &to.api_version).await;
+            }
             None if from.builtin.is_none() => object["apiVersion"] = to.api_version.as_str().into(),
             None => {
                 from.strategy.write_stored(&mut object);
@@ -46,6 +57,21 @@ impl Server {
             }
         }
         Ok(object)
+    }
+
+    /// Converts the object of a call. A subresource's own kind, such as Scale, has one version.
+    pub(crate) async fn convert_body(
+        &self,
+        call: &Call,
+        object: Value,
+        from: &Served,
+        to: &Served,
+    ) -> Result<Value> {
+        if object.is_null() || from.body_kind(&call.subresource) == to.body_kind(&call.subresource)
+        {
+            return Ok(object);
+        }
+        self.convert(object, from, to).await
     }
 
     /// Converts an object of the served version to its stored form.
@@ -57,7 +83,8 @@ impl Server {
         if let Some(conversion) = &served.conversion
             && conversion.stored_version != served.api_version
         {
-            object = self.convert_one(conversion, object, &conversion.stored_version).await?;
+            object =
+                conversion.convert_one(&self.resolver, object, &conversion.stored_version).await?;
         }
         served.strategy.write_stored(&mut object);
         Ok(object)
@@ -76,7 +103,8 @@ impl Server {
         let versions = self.versions_of(served);
         for chunk in objects.chunks_mut(OBJECTS_PER_REVIEW) {
             let sources = chunk.iter().map(|object| with_defaults(&versions, object)).collect();
-            let converted = self.call_converter(conversion, sources, &served.api_version).await?;
+            let converted =
+                conversion.convert_all(&self.resolver, sources, &served.api_version).await?;
             for (object, value) in chunk.iter_mut().zip(converted) {
                 **object = Arc::new(Object::detached(object.path(), object.revision, &value));
             }
@@ -85,8 +113,8 @@ impl Server {
     }
 
     /// Returns the versions of a call's resource, for its field manager.
-    pub(crate) fn converter(&self, call: &Call) -> Converter<'_> {
-        Converter { server: self, versions: self.versions_of(&call.served) }
+    pub(crate) fn for_call(&self, call: &Call) -> ResourceVersions<'_> {
+        ResourceVersions { converter: self, versions: self.versions_of(&call.served) }
     }
 
     /// Updates the `managedFields` of `new`, for any write but an apply.
@@ -94,7 +122,7 @@ impl Server {
         if let Some(resource) = call.served.builtin.filter(|_| call.subresource.is_empty()) {
             resource.prepare_ownership(new);
         }
-        call.field_manager().update_across(&self.converter(call), old, new).await;
+        call.field_manager().update_across(&self.for_call(call), old, new).await;
     }
 }
 
@@ -117,18 +145,18 @@ pub(crate) enum ApplyError {
 }
 
 /// The versions of one resource, as field ownership needs them.
-pub(crate) struct Converter<'a> {
-    server: &'a Server,
+pub(crate) struct ResourceVersions<'a> {
+    converter: &'a Converter,
     versions: Vec<Arc<Served>>,
 }
 
-impl Converter<'_> {
+impl ResourceVersions<'_> {
     fn find(&self, api_version: &str) -> Option<&Served> {
         self.versions.iter().find(|version| version.api_version == api_version).map(Arc::as_ref)
     }
 }
 
-impl Versions for Converter<'_> {
+impl Versions for ResourceVersions<'_> {
     type Error = ApplyError;
 
     fn schema(&self, api_version: &str) -> Option<Schema<'_>> {
@@ -149,7 +177,7 @@ impl Versions for Converter<'_> {
         // An applied configuration has been merged, but not yet checked for its types.
         let mut object = object.clone();
         from.strategy.normalize(&mut object).map_err(ApiError::internal)?;
-        let mut converted = self.server.convert(object, from, to).await?;
+        let mut converted = self.converter.convert(object, from, to).await?;
         to.strategy.normalize(&mut converted).map_err(ApiError::internal)?;
         Ok(converted)
     }

@@ -21,9 +21,23 @@ impl User {
 
 /// Returns whether a node serves Ingresses. All do, until some node has [`INGRESS_LABEL`] as `true`.
 pub fn serves_ingresses<'a>(node: &Value, nodes: impl IntoIterator<Item = &'a Value>) -> bool {
-    let label =
-        |node: &Value| node["metadata"]["labels"][INGRESS_LABEL].as_str().map(|it| it == "true");
-    label(node).unwrap_or_else(|| nodes.into_iter().all(|other| label(other) != Some(true)))
+    serves_ingresses_by_label(ingress_label(node), nodes.into_iter().map(ingress_label))
+}
+
+/// Like [`serves_ingresses`], given the values of the label on this node and on all nodes.
+#[doc(hidden)]
+pub fn serves_ingresses_by_label<'a>(
+    own: Option<&str>,
+    all: impl IntoIterator<Item = Option<&'a str>>,
+) -> bool {
+    match own {
+        Some(value) => value == "true",
+        None => all.into_iter().all(|other| other != Some("true")),
+    }
+}
+
+fn ingress_label(node: &Value) -> Option<&str> {
+    node["metadata"]["labels"][INGRESS_LABEL].as_str()
 }
 
 /// Returns whether a node's action reads a Secret that it needs to serve Ingresses: an automatic

@@ -80,18 +80,33 @@ pub struct AuditDecision {
     pub omits_managed_fields: bool,
 }
 
+/// An audit policy that cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AuditPolicyError {
+    /// A field is unknown, or has the wrong type.
+    #[error(transparent)]
+    Fields(#[from] serde_json::Error),
+    /// The object is of another kind, or has no rules.
+    #[error("expected an audit.k8s.io/v1 Policy with at least one rule")]
+    NotAPolicy,
+    /// The rule at this index has no level.
+    #[error("rules[{0}] has no level")]
+    NoLevel(usize),
+}
+
 impl AuditPolicy {
-    /// Reads a Policy object. The error describes the first problem.
-    pub fn from_json(policy: Value) -> Result<Self, String> {
-        let policy: Self = serde_json::from_value(policy).map_err(|error| error.to_string())?;
+    /// Reads a Policy object.
+    pub fn parse(policy: Value) -> Result<Self, AuditPolicyError> {
+        let policy: Self = serde_json::from_value(policy)?;
         if policy.api_version != "audit.k8s.io/v1"
             || policy.kind != "Policy"
             || policy.rules.is_empty()
         {
-            return Err("expected an audit.k8s.io/v1 Policy with at least one rule".into());
+            return Err(AuditPolicyError::NotAPolicy);
         }
         match policy.rules.iter().position(|rule| rule.level.is_none()) {
-            Some(index) => Err(format!("rules[{index}] has no level")),
+            Some(index) => Err(AuditPolicyError::NoLevel(index)),
             None => Ok(policy),
         }
     }

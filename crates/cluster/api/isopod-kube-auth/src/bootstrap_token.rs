@@ -21,7 +21,8 @@ pub fn bootstrap_user(cluster: &dyn Cluster, token: &str, now_s: i64) -> Option<
     // Comparing digests reveals nothing about the password through timing.
     let [given, expected] =
         [password, &field("token-secret")].map(|text| digest(&SHA256, text.as_bytes()));
-    let (expiration, extra_groups) = (field("expiration"), field("auth-extra-groups"));
+    let expiration = field("expiration");
+    let extra_groups = field("auth-extra-groups");
     let extra_groups: Vec<_> = extra_groups.split(',').filter(|group| !group.is_empty()).collect();
     let is_valid = given.as_ref() == expected.as_ref()
         && secret["type"] == "bootstrap.kubernetes.io/token"

@@ -26,7 +26,8 @@ pub fn default_policy() -> Vec<Value> {
 }
 
 fn parse(table: &str) -> Vec<Value> {
-    let (mut roles, mut bindings) = (Vec::new(), Vec::new());
+    let mut roles = Vec::new();
+    let mut bindings = Vec::new();
     for line in table.lines().filter(|line| !line.starts_with('#')) {
         match (&line.split_whitespace().collect::<Vec<_>>()[..], roles.last_mut()) {
             (["role", name, options @ ..], _) => roles.push(role(name, options)),
@@ -63,7 +64,8 @@ pub fn reconcile(stored: &mut Value, default: &Value) {
     }
     if stored["roleRef"] != default["roleRef"] {
         // The subjects of another role must not gain this one.
-        (stored["roleRef"], stored["subjects"]) = (default["roleRef"].clone(), Value::Null);
+        stored["roleRef"] = default["roleRef"].clone();
+        stored["subjects"] = Value::Null;
     }
     for rule in items(&default["rules"]) {
         if !covers(items(&stored["rules"]), rule) {
@@ -117,7 +119,8 @@ fn role(name: &str, options: &[&str]) -> Value {
 }
 
 fn binding(role: &Value, name: &str, subjects: &[&str]) -> Value {
-    let (kind, role_name) = (text(&role["kind"]), text(&role["metadata"]["name"]));
+    let kind = text(&role["kind"]);
+    let role_name = text(&role["metadata"]["name"]);
     let name = if name == "=" { role_name } else { name };
     let mut binding = object(&format!("{kind}Binding"), text(&role["metadata"]["namespace"]), name);
     binding["roleRef"] = json!({"apiGroup": RBAC_GROUP, "kind": kind, "name": role_name});

@@ -19,10 +19,30 @@ enum Target<'a> {
     Url(&'a str),
 }
 
+/// Rules that a user may not grant. Its text is the cause for a 403.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Escalation {
+    /// The comparison would take too long.
+    #[error(
+        "the role is too large to check for escalation; split it, or use the escalate or bind verb"
+    )]
+    TooLarge,
+    /// The user lacks some of the permissions.
+    #[error("user {user:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{missing}", go_list(.groups))]
+    NotHeld {
+        /// The user's name.
+        user: String,
+        /// The user's groups.
+        groups: Vec<String>,
+        /// A line for each missing permission, and any roles that could not be resolved.
+        missing: String,
+    },
+}
+
 impl Rbac<'_> {
     /// Checks that the user holds all of `rules` in a namespace, or in the cluster if it is empty.
-    /// The error is the cause for a 403.
-    pub fn confirm_held(&self, namespace: &str, rules: &[Value]) -> Result<(), String> {
+    pub fn check_held(&self, namespace: &str, rules: &[Value]) -> Result<(), Escalation> {
         let (held, errors) = self.rules(namespace);
         let entries = |rule: &Value| {
             rule.as_object().into_iter().flatten().map(|(_, list)| items(list).len()).sum()
@@ -30,7 +50,7 @@ impl Rbac<'_> {
         let held_entries: usize = held.iter().map(|rule| -> usize { entries(rule) }).sum();
         let permissions = rules.iter().map(count).fold(0, usize::saturating_add);
         if permissions.saturating_mul(held_entries.max(1)) > COMPARISONS_MAX {
-            return Err("the role is too large to check for escalation; split it, or use the escalate or bind verb".into());
+            return Err(Escalation::TooLarge);
         }
         let mut missing: BTreeMap<Target<'_>, Vec<&str>> = BTreeMap::new();
         for (target, verb) in rules.iter().flat_map(|rule| not_held(&held, rule)).take(MISSING_MAX)
@@ -44,12 +64,11 @@ impl Rbac<'_> {
             missing.iter().map(|(target, verbs)| describe(*target, verbs)).collect();
         let errors =
             if errors.is_empty() { errors } else { format!("; resolution errors: [{errors}]") };
-        Err(format!(
-            "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}{errors}",
-            self.user().name,
-            go_list(&self.user().groups),
-            lines.join("\n")
-        ))
+        Err(Escalation::NotHeld {
+            user: self.user().name.clone(),
+            groups: self.user().groups.clone(),
+            missing: format!("{}{errors}", lines.join("\n")),
+        })
     }
 }
 
@@ -150,7 +169,7 @@ mod tests {
         let rule =
             json!({"verbs": list, "apiGroups": list, "resources": list, "resourceNames": list});
         let result =
-            Rbac::new(&default_policy(), &User::authenticated("a", [])).confirm_held("", &[rule]);
+            Rbac::new(&default_policy(), &User::authenticated("a", [])).check_held("", &[rule]);
         assert!(result.unwrap_err().contains("too large"));
     }
 }

@@ -143,7 +143,9 @@ impl VerifyingKey {
         };
         let id = BASE64.encode(ring::digest::digest(&ring::digest::SHA256, der));
         let mut jwk = json_web_key(&info.parsed().ok()?)?;
-        (jwk["use"], jwk["kid"], jwk["alg"]) = ("sig".into(), id.as_str().into(), name.into());
+        jwk["use"] = "sig".into();
+        jwk["kid"] = id.as_str().into();
+        jwk["alg"] = name.into();
         Some(Self {
             id,
             name,
@@ -189,7 +191,8 @@ mod tests {
 
     #[test]
     fn only_unchanged_tokens_of_trusted_keys_verify() {
-        let (keys, other) = (KeySet::generate().unwrap(), KeySet::generate().unwrap());
+        let keys = KeySet::generate().unwrap();
+        let other = KeySet::generate().unwrap();
         let token = keys.sign(&json!({"sub": "a"})).unwrap();
         assert_eq!(keys.verify(&token), Some(json!({"sub": "a"})));
         assert_eq!(other.verify(&token), None);

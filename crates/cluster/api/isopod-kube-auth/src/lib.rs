@@ -14,6 +14,7 @@
 mod addons;
 mod audit;
 mod bootstrap_token;
+mod compat;
 mod defaults;
 mod escalation;
 mod keys;
@@ -25,15 +26,18 @@ mod user;
 
 use std::ops::Deref;
 
+use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
 
 pub use addons::reads_ingress_secret;
 #[doc(hidden)]
-pub use addons::{CERTIFICATES_NAMESPACE, INGRESS_LABEL, serves_ingresses};
-pub use audit::{AuditDecision, AuditLevel, AuditPolicy, AuditStage};
+pub use addons::{
+    CERTIFICATES_NAMESPACE, INGRESS_LABEL, serves_ingresses, serves_ingresses_by_label,
+};
+pub use audit::{AuditDecision, AuditLevel, AuditPolicy, AuditPolicyError, AuditStage};
 pub use bootstrap_token::bootstrap_user;
 pub use defaults::{default_policy, reconcile};
-pub use escalation::covers;
+pub use escalation::{Escalation, covers};
 pub use keys::{KeyError, KeySet};
 pub use node::{NodeAuthorizer, pod_references};
 pub use oidc::{OIDC_ALGORITHMS, OidcError, OidcProvider};
@@ -76,14 +80,6 @@ impl Cluster for Vec<Value> {
             .map(|object| Box::new(object) as Stored<'_>)
             .collect()
     }
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn texts(value: &Value) -> impl Iterator<Item = &str> {

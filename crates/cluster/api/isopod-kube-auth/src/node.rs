@@ -5,8 +5,13 @@ use serde_json::Value;
 use crate::rbac::allows;
 use crate::{Attributes, Cluster, Decision, items, text};
 
-/// The reason for a refusal, which may be empty.
-type Verdict = Result<(), String>;
+type Verdict = Result<(), Refusal>;
+
+/// An action that the node may not take. The reason is empty if no rule concerns the action.
+#[derive(Default)]
+struct Refusal {
+    reason: String,
+}
 
 const LEASE_NAMESPACE: &str = "kube-node-lease";
 
@@ -24,8 +29,10 @@ impl<'a> NodeAuthorizer<'a> {
 
     /// Decides whether the node may take an action.
     pub fn authorize(&self, action: &Attributes<'_>) -> Decision {
-        let verdict = self.check(action);
-        Decision { allowed: verdict.is_ok(), reason: verdict.err().unwrap_or_default() }
+        match self.check(action) {
+            Ok(()) => Decision { allowed: true, reason: String::new() },
+            Err(Refusal { reason }) => Decision { allowed: false, reason },
+        }
     }
 
     fn check(&self, action: &Attributes<'_>) -> Verdict {
@@ -112,13 +119,13 @@ impl<'a> NodeAuthorizer<'a> {
         match (action.verb, action.subresource, action.name) {
             ("create", "", _) | ("update" | "patch", "" | "status", _) => Ok(()),
             ("get" | "list" | "watch", "", "") => {
-                Err(format!("node '{node}' cannot read all nodes, only its own Node object"))
+                refuse(&format!("node '{node}' cannot read all nodes, only its own Node object"))
             }
             ("get" | "list" | "watch", "", name) => require(
                 name == node,
                 &format!("node '{node}' cannot read '{name}', only its own Node object"),
             ),
-            _ => Err(String::new()),
+            _ => Err(Refusal::default()),
         }
     }
 
@@ -129,10 +136,10 @@ impl<'a> NodeAuthorizer<'a> {
             }
             ("list" | "watch", "") if action.selected_node == self.node => Ok(()),
             ("list" | "watch", "") if action.name.is_empty() => {
-                Err("can only list/watch pods with spec.nodeName field selector".into())
+                refuse("can only list/watch pods with spec.nodeName field selector")
             }
             ("get" | "list" | "watch", "") => self.related(action),
-            _ => Err(String::new()),
+            _ => Err(Refusal::default()),
         }
     }
 
@@ -200,12 +207,17 @@ impl<'a> NodeAuthorizer<'a> {
 }
 
 fn require(condition: bool, reason: &str) -> Verdict {
-    if condition { Ok(()) } else { Err(reason.to_owned()) }
+    if condition { Ok(()) } else { refuse(reason) }
+}
+
+fn refuse(reason: &str) -> Verdict {
+    Err(Refusal { reason: reason.to_owned() })
 }
 
 /// Returns the resource and the name of each object in its namespace that a pod refers to.
 pub fn pod_references(pod: &Value) -> Vec<(&'static str, String)> {
-    let (spec, mut found) = (&pod["spec"], Vec::new());
+    let spec = &pod["spec"];
+    let mut found = Vec::new();
     let mut add = |resource, name: &Value| {
         found.extend(name.as_str().map(|name| (resource, name.to_owned())))
     };

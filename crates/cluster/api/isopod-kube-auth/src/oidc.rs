@@ -53,7 +53,8 @@ impl OidcProvider {
 
     /// Returns a token's user. `keys` is the provider's JSON Web Key Set.
     pub fn authenticate(&self, token: &str, keys: &Value, now_s: i64) -> Result<User, OidcError> {
-        let (header, claims) = (part(token, 0), part(token, 1));
+        let header = part(token, 0);
+        let claims = part(token, 1);
         let algorithm = text(&header["alg"]);
         let is_signed = self.algorithms.iter().any(|accepted| accepted == algorithm)
             && items(&keys["keys"]).iter().any(|key| verify(key, algorithm, token).is_some());
@@ -106,7 +107,8 @@ fn one_or_many(claim: &Value) -> &[Value] {
 
 fn verify(key: &Value, algorithm: &str, token: &str) -> Option<()> {
     let (message, signed) = token.rsplit_once('.')?;
-    let (message, signed) = (message.as_bytes(), BASE64.decode(signed).ok()?);
+    let message = message.as_bytes();
+    let signed = BASE64.decode(signed).ok()?;
     let number = |name: &str| BASE64.decode(key[name].as_str()?.trim_end_matches('=')).ok();
     let rsa = |parameters| {
         let mut modulus = number("n")?;
@@ -151,7 +153,8 @@ mod tests {
             groups_prefix: "team:".into(),
             required_claims: vec![("tenant".into(), "a".into())],
         };
-        let (keys, other) = (KeySet::generate().unwrap(), KeySet::generate().unwrap());
+        let keys = KeySet::generate().unwrap();
+        let other = KeySet::generate().unwrap();
         let claims = json!({"iss": "https://id", "aud": ["x", "kube"], "exp": 2000, "email": "a@b", "teams": "ops", "tenant": "a"});
         let check =
             |claims: &Value| provider.authenticate(&keys.sign(claims).unwrap(), &keys.jwks(), 1000);

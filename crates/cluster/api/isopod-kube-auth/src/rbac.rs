@@ -56,7 +56,7 @@ impl<'a> Rbac<'a> {
                     return Decision { allowed: true, reason: describe(&binding, subject) };
                 }
                 Ok(_) => {}
-                Err(error) => errors.push(error),
+                Err(error) => errors.push(error.to_string()),
             }
         }
         let reason =
@@ -66,12 +66,13 @@ impl<'a> Rbac<'a> {
 
     /// Returns the user's rules in a namespace, and a message about missing roles, or an empty one.
     pub fn rules(&self, namespace: &str) -> (Vec<Value>, String) {
-        let (mut rules, mut errors) = (Vec::new(), Vec::new());
+        let mut rules = Vec::new();
+        let mut errors = Vec::new();
         for binding in self.bindings(namespace).filter(|binding| self.subject_in(binding).is_some())
         {
             match self.role_of(&binding) {
                 Ok(role) => rules.extend_from_slice(items(&role["rules"])),
-                Err(error) => errors.push(error),
+                Err(error) => errors.push(error.to_string()),
             }
         }
         (rules, summarize(errors))
@@ -104,15 +105,25 @@ impl<'a> Rbac<'a> {
         })
     }
 
-    fn role_of(&self, binding: &Value) -> Result<Stored<'a>, String> {
-        let (kind, name) = (text(&binding["roleRef"]["kind"]), text(&binding["roleRef"]["name"]));
+    fn role_of(&self, binding: &Value) -> Result<Stored<'a>, RoleError> {
+        let kind = text(&binding["roleRef"]["kind"]);
+        let name = text(&binding["roleRef"]["name"]);
         let role = match kind {
             "Role" => self.cluster.get(kind, text(&binding["metadata"]["namespace"]), name),
             "ClusterRole" => self.cluster.get(kind, "", name),
-            _ => return Err(format!("unsupported role reference kind: {kind:?}")),
+            _ => return Err(RoleError::Kind(kind.into())),
         };
-        role.ok_or_else(|| format!("{}.{RBAC_GROUP} {name:?} not found", kind.to_lowercase()))
+        role.ok_or_else(|| RoleError::NotFound { resource: kind.to_lowercase(), name: name.into() })
     }
+}
+
+/// A binding's `roleRef` that leads to no role.
+#[derive(Debug, thiserror::Error)]
+enum RoleError {
+    #[error("unsupported role reference kind: {0:?}")]
+    Kind(String),
+    #[error("{resource}.{RBAC_GROUP} {name:?} not found")]
+    NotFound { resource: String, name: String },
 }
 
 /// Returns a service account's namespace, which defaults to that of the binding.
@@ -161,7 +172,8 @@ fn describe(binding: &Value, subject: &Value) -> String {
         "" => format!("{} {name}", text(&object["kind"])),
         _ => format!("{} {:?}", text(&object["kind"]), format!("{}/{namespace}", text(name))),
     };
-    let (metadata, role) = (&binding["metadata"], &binding["roleRef"]);
+    let metadata = &binding["metadata"];
+    let role = &binding["roleRef"];
     let namespace =
         if subject["kind"] == "ServiceAccount" { account_namespace(binding, subject) } else { "" };
     format!(

@@ -66,10 +66,8 @@ pub struct Issuer {
 impl Issuer {
     /// Returns a signed token; `None` if signing failed.
     pub fn issue(&self, grant: &Grant<'_>) -> Option<String> {
-        let (namespace, name) = (
-            text(&grant.account["metadata"]["namespace"]),
-            text(&grant.account["metadata"]["name"]),
-        );
+        let namespace = text(&grant.account["metadata"]["namespace"]);
+        let name = text(&grant.account["metadata"]["name"]);
         let mut private = json!({"namespace": namespace});
         for object in grant.bound.iter().chain([grant.account]) {
             let metadata = &object["metadata"];
@@ -125,7 +123,8 @@ fn bound_user(
         return Err(TokenError::NotYetValid);
     }
     let private = &claims["kubernetes.io"];
-    let (namespace, account) = (text(&private["namespace"]), &private["serviceaccount"]);
+    let namespace = text(&private["namespace"]);
+    let account = &private["serviceaccount"];
     let exists = |kind: &str, namespace: &str, reference: &Value| {
         cluster.get(kind, namespace, text(&reference["name"])).is_some_and(|object| {
             let deleted_s = parse_time(text(&object["metadata"]["deletionTimestamp"]));
@@ -183,8 +182,9 @@ fn holds(secret: &Value, token: &str) -> bool {
 /// Returns the user of a token without expiry, which lasts as long as its Secret holds it.
 fn legacy_user(cluster: &dyn Cluster, claims: &Value, token: &str) -> Option<User> {
     let claim = |name: &str| text(&claims[format!("kubernetes.io/serviceaccount/{name}")]);
-    let (namespace, name, uid) =
-        (claim("namespace"), claim("service-account.name"), claim("service-account.uid"));
+    let namespace = claim("namespace");
+    let name = claim("service-account.name");
+    let uid = claim("service-account.uid");
     let secret = cluster.get("Secret", namespace, claim("secret.name"))?;
     let account = cluster.get("ServiceAccount", namespace, name)?;
     let is_valid = holds(&secret, token)
@@ -207,8 +207,11 @@ mod tests {
 
     #[test]
     fn a_token_ends_with_its_time_and_its_objects() {
-        let (issuer, account, pod) = (issuer(), object("ServiceAccount", "1"), object("Pod", "2"));
-        let (bound, audiences) = (std::slice::from_ref(&pod), &["api".into()]);
+        let issuer = issuer();
+        let account = object("ServiceAccount", "1");
+        let pod = object("Pod", "2");
+        let bound = std::slice::from_ref(&pod);
+        let audiences = &["api".into()];
         let grant = Grant {
             id: "id",
             account: &account,
@@ -275,7 +278,8 @@ mod tests {
 
     #[test]
     fn a_legacy_token_needs_its_secret() {
-        let (issuer, mut claims) = (issuer(), json!({"iss": LEGACY_ISSUER}));
+        let issuer = issuer();
+        let mut claims = json!({"iss": LEGACY_ISSUER});
         for (name, value) in [
             ("namespace", "n"),
             ("secret.name", "a"),

@@ -1,10 +1,10 @@
 //! The printer columns and selectable fields of a custom resource.
 
 use isopod_kube_kinds::age;
+use isopod_kube_kinds::json_path::{Path, display};
 use serde_json::{Value, json};
 
-use crate::json_path::{display, field, first};
-use crate::{Version, items, text};
+use crate::{Version, field, items, text};
 
 impl Version {
     /// Returns a Table's `columnDefinitions`.
@@ -20,8 +20,8 @@ impl Version {
     /// Returns an object's row, with one cell for each of [`Self::columns`].
     pub fn cells(&self, object: &Value, now_seconds: i64) -> Vec<Value> {
         let cell = |column: &Value| {
-            let value =
-                first(object, text(&column["jsonPath"])).filter(|value| !value.is_null())?;
+            let path = Path::parse(text(&column["jsonPath"])).ok()?;
+            let value = path.select(object).first().copied().filter(|value| !value.is_null())?;
             Some(match text(&column["type"]) {
                 "string" => display(value).into(),
                 "integer" => value.as_i64().or(value.as_f64().map(|number| number as i64))?.into(),
@@ -53,8 +53,10 @@ impl Version {
 
     /// Returns the selectable fields of an object, with their values.
     pub fn selectable_fields(&self, object: &Value) -> Vec<(String, String)> {
-        self.selectable_names()
-            .map(|name| (name.to_owned(), display(field(object, name))))
-            .collect()
+        let value = |name| match field(object, name) {
+            Value::Null => String::new(),
+            value => display(value),
+        };
+        self.selectable_names().map(|name| (name.to_owned(), value(name))).collect()
     }
 }

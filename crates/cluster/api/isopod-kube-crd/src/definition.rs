@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::pattern::Patterns;
 use crate::status::{APPROVAL_ANNOTATION, has_condition, is_protected};
 use crate::structural::{any_node, validate_schema};
-use crate::{formats, items, json_path, member_schema, text};
+use crate::{formats, items, member_schema, text};
 
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const ONE_STORAGE_VERSION: &str = "must have exactly one version marked as storage version";
@@ -36,8 +36,8 @@ pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> 
     }
     if let Some(old) = old.filter(|old| has_condition(old, "Established")) {
         for field in ["spec.scope", "spec.names.kind", "spec.group", "spec.names.plural"] {
-            let value = json_path::field(new, field);
-            if value != json_path::field(old, field) {
+            let value = crate::field(new, field);
+            if value != crate::field(old, field) {
                 errors.push(FieldPath::new(field).invalid(value.clone(), "field is immutable"));
             }
         }

@@ -20,7 +20,7 @@
 mod columns;
 mod definition;
 mod formats;
-mod json_path;
+
 mod pattern;
 mod prune;
 mod rules;
@@ -31,6 +31,7 @@ mod validate;
 mod version;
 
 pub use definition::{definition_warnings, record_stored_version, validate_definition};
+use isopod_yaml::lenient::{items, members, text};
 use serde_json::Value;
 pub use status::{CLEANUP_FINALIZER, has_condition, mark_terminating, next_status};
 pub use version::{Version, version_priority};
@@ -43,22 +44,12 @@ const MAP_TYPE: &str = "x-kubernetes-map-type";
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 const RULES: &str = "x-kubernetes-validations";
 
-/// Returns a string, or an empty one for any other value.
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// Returns a list's elements, or none for any other value.
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Returns an object's members, or none for any other value.
-fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    value.as_object().into_iter().flatten()
-}
-
 /// Returns the schema of an object's member.
 fn member_schema<'a>(schema: &'a Value, name: &str) -> Option<&'a Value> {
     schema["properties"].get(name).or(schema.get("additionalProperties").filter(|s| s.is_object()))
+}
+
+/// Returns the value at a path of field names such as `.spec.size`, or null.
+fn field<'a>(object: &'a Value, path: &str) -> &'a Value {
+    path.trim_start_matches('.').split('.').fold(object, |value, name| &value[name])
 }

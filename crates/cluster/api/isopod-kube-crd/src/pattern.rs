@@ -1,8 +1,9 @@
 //! The `pattern` keyword: Go's regular expressions, translated for the `regex` crate.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use isopod_base::lock;
 use regex::{Regex, RegexBuilder};
 
 /// Go's limit for a compiled pattern. Each repetition of a class such as `\p{L}` takes about 50 kB.
@@ -10,15 +11,20 @@ const COMPILED_BYTES_MAX: usize = 128 << 20;
 
 /// The patterns of one definition, each compiled at its first use.
 #[derive(Debug, Default)]
-pub(crate) struct Patterns(Mutex<HashMap<String, Result<Arc<Regex>, String>>>);
+pub(crate) struct Patterns(Mutex<HashMap<String, Result<Arc<Regex>, InvalidPattern>>>);
+
+/// The last line of the compiler's message. The others would show the translated pattern.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct InvalidPattern(String);
 
 impl Patterns {
-    /// Returns the compiled pattern, or the reason why it is invalid.
-    pub(crate) fn get(&self, pattern: &str) -> Result<Arc<Regex>, String> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Returns the compiled pattern.
+    pub(crate) fn get(&self, pattern: &str) -> Result<Arc<Regex>, InvalidPattern> {
+        let mut known = lock(&self.0);
         let compile = || {
             let reason = |error: regex::Error| {
-                error.to_string().lines().last().unwrap_or_default().to_owned()
+                InvalidPattern(error.to_string().lines().last().unwrap_or_default().to_owned())
             };
             let compiled =
                 RegexBuilder::new(&translate(pattern)).size_limit(COMPILED_BYTES_MAX).build();

@@ -102,8 +102,9 @@ fn field_path(mut schema: &Value, mut rest: &str, base: &FieldPath) -> Option<Fi
             Some(after) => after.split_at(after.find(['.', '[']).unwrap_or(after.len())),
             None => rest.strip_prefix("['")?.split_once("']")?,
         };
-        (path, schema, rest) =
-            (member_path(schema, &path, name), member_schema(schema, name)?, after);
+        path = member_path(schema, &path, name);
+        schema = member_schema(schema, name)?;
+        rest = after;
     }
     Some(path)
 }

@@ -4,8 +4,7 @@ use isopod_kube_kinds::scale_of;
 use isopod_kube_schema::{FieldError, FieldPath};
 use serde_json::{Value, json};
 
-use crate::json_path::field;
-use crate::{Version, text};
+use crate::{Version, field, text};
 
 impl Version {
     fn scale_path(&self, name: &str) -> Option<&str> {

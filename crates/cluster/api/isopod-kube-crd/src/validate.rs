@@ -187,7 +187,8 @@ impl Validator<'_> {
             let missing =
                 ["apiVersion", "kind"].into_iter().filter(|name| text(&object[name]).is_empty());
             self.errors.extend(missing.map(|name| path.child(name).required("")));
-            let (metadata, path) = (&object["metadata"], path.child("metadata"));
+            let metadata = &object["metadata"];
+            let path = path.child("metadata");
             self.errors.extend(validate_labels(&metadata["labels"], &path.child("labels")));
             self.errors
                 .extend(validate_annotations(&metadata["annotations"], &path.child("annotations")));

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Parsed, boolean, list, switch_on};
 use isopod_kube_apiserver::{
     Audit, AuditPolicy, Config, FrontProxy, Hardening, OIDC_ALGORITHMS, Oidc, OidcProvider,
@@ -233,7 +233,7 @@ impl AccessFlags {
         };
         let read_policy = || {
             let policy = isopod_yaml::from_str(&std::fs::read_to_string(policy_file)?)?;
-            AuditPolicy::from_json(policy).map_err(|cause| anyhow!(cause))
+            anyhow::Ok(AuditPolicy::parse(policy)?)
         };
         let policy =
             read_policy().with_context(|| format!("cannot read the audit policy {policy_file}"))?;

@@ -1,20 +1,64 @@
-//! Authentication by client certificate, front proxy or bearer token, and impersonation.
+//! Authentication by client certificate, front proxy or bearer token.
+
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::HeaderMap;
 use isopod_base::times::Timestamp;
-use isopod_kube_auth::{Attributes, User, bootstrap_user};
+use isopod_kube_auth::{Issuer, OidcError, TokenError, User, bootstrap_user};
 
-use super::{TOKEN_PROTOCOL, is_public};
+use super::authorize::is_public;
+use super::oidc::Provider;
+use super::{Authorizer, NodeEpochs, TOKEN_PROTOCOL};
 use crate::encode::header;
+use crate::objects::Objects;
 use crate::request::{RequestInfo, percent_decode};
 use crate::tls::{ClientCertificate, Subject};
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Config, FrontProxy, Hardening, Result};
 
-const GROUP: &str = "authentication.k8s.io";
+/// Finds out who sent a request.
+pub(crate) struct Authenticator {
+    objects: Objects,
+    epochs: NodeEpochs,
+    authorizer: Arc<Authorizer>,
+    issuer: Arc<Issuer>,
+    oidc: Option<Provider>,
+    front_proxy: Option<FrontProxy>,
+    accepts_bootstrap_tokens: bool,
+    refuses_anonymous: bool,
+}
 
-impl Server {
+/// A bearer token that names no user.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TokenRefusal {
+    #[error(transparent)]
+    ServiceAccount(#[from] TokenError),
+    #[error("[invalid bearer token, {0}]")]
+    Oidc(#[from] OidcError),
+}
+
+impl Authenticator {
+    pub(crate) fn new(
+        config: &Config,
+        hardening: &Hardening,
+        objects: Objects,
+        epochs: NodeEpochs,
+        authorizer: Arc<Authorizer>,
+        issuer: Arc<Issuer>,
+    ) -> Self {
+        Self {
+            objects,
+            epochs,
+            authorizer,
+            issuer,
+            oidc: config.oidc.clone().map(Provider::new),
+            front_proxy: config.front_proxy.clone(),
+            accepts_bootstrap_tokens: config.accepts_bootstrap_tokens,
+            refuses_anonymous: hardening.refuses_anonymous,
+        }
+    }
+
     /// Returns the user whose credentials a request has. `certificate` has been verified.
     pub(crate) async fn authenticate(
         &self,
@@ -36,16 +80,16 @@ impl Server {
                 User::authenticated(&subject.common_name, subject.organizations.iter().cloned());
             let mut user = User { extra: [id].into(), ..user };
             // The node may just have joined again through another server.
-            if self.check_not_revoked(&mut user, subject).is_err() {
-                self.catch_up().await;
-                self.check_not_revoked(&mut user, subject)?;
+            if self.epochs.check_not_revoked(&mut user, subject).is_err() {
+                self.objects.catch_up().await;
+                self.epochs.check_not_revoked(&mut user, subject)?;
             }
             return Ok(user);
         }
         match bearer_token(headers) {
             Some(token) => {
                 self.authenticate_token(&token, &[]).await.map(|(user, _)| user).map_err(|error| {
-                    tracing::debug!(error, "token refused");
+                    tracing::debug!(%error, "token refused");
                     ApiError::unauthorized()
                 })
             }
@@ -59,12 +103,13 @@ impl Server {
     /// Returns whether a request needs no credentials. As upstream, `AlwaysAllow` never covers
     /// anonymous requests. As in k3s, all others get 401.
     fn is_open_to_anonymous(&self, info: &RequestInfo) -> bool {
-        if self.hardening.refuses_anonymous {
+        if self.refuses_anonymous {
             // k3s's supervisor serves this in front of the API server.
             return info.verb == "get" && info.path == "/cacerts";
         }
         is_public(info)
-            || (!self.access.allows_all && self.authorize(&User::anonymous(), info).is_ok())
+            || (!self.authorizer.allows_all
+                && self.authorizer.authorize(&User::anonymous(), info).is_ok())
     }
 
     /// Returns a token's user, and those of `audiences` that it is valid for.
@@ -72,24 +117,21 @@ impl Server {
         &self,
         token: &str,
         audiences: &[String],
-    ) -> std::result::Result<(User, Vec<String>), String> {
-        let (issuer, now_s) = (&self.access.issuer, Timestamp::now().seconds());
-        let refusal = match issuer.authenticate(self, token, audiences, now_s) {
+    ) -> std::result::Result<(User, Vec<String>), TokenRefusal> {
+        let issuer = &self.issuer;
+        let now_s = Timestamp::now().seconds();
+        let refusal = match issuer.authenticate(&self.objects, token, audiences, now_s) {
             Ok(found) => return Ok(found),
-            Err(error) => error.to_string(),
+            Err(error) => TokenRefusal::from(error),
         };
         // The other kinds of token are meant only for the API server.
         if !audiences.is_empty() && !audiences.contains(&issuer.name) {
             return Err(refusal);
         }
-        let user = match self.config.oidc.as_ref().filter(|oidc| oidc.provider.is_issuer_of(token))
-        {
-            Some(oidc) => {
-                let user = self.access.provider_keys.authenticate(oidc, token, now_s).await;
-                user.map_err(|error| format!("[invalid bearer token, {error}]"))?
-            }
-            None if self.config.accepts_bootstrap_tokens => {
-                bootstrap_user(self, token, now_s).ok_or(refusal)?
+        let user = match self.oidc.as_ref().filter(|oidc| oidc.is_issuer_of(token)) {
+            Some(oidc) => oidc.authenticate(token, now_s).await?,
+            None if self.accepts_bootstrap_tokens => {
+                bootstrap_user(&self.objects, token, now_s).ok_or(refusal)?
             }
             None => return Err(refusal),
         };
@@ -98,7 +140,7 @@ impl Server {
 
     /// Returns the user that a front proxy names.
     fn proxied_user(&self, subject: &Subject, headers: &HeaderMap) -> Option<User> {
-        let proxy = self.config.front_proxy.as_ref().filter(|_| subject.is_proxy)?;
+        let proxy = self.front_proxy.as_ref().filter(|_| subject.is_proxy)?;
         if !proxy.allowed_names.is_empty() && !proxy.allowed_names.contains(&subject.common_name) {
             return None;
         }
@@ -121,63 +163,9 @@ impl Server {
         }
         Some(user)
     }
-
-    /// Returns the user in the `Impersonate-*` headers, if `caller` may assume each part of it.
-    pub(crate) fn impersonate(&self, caller: &User, headers: &HeaderMap) -> Result<User> {
-        let first = |name: &str| headers.get(name).map(decode).unwrap_or_default();
-        let base = Attributes { verb: "impersonate", ..Attributes::default() };
-        let named = User::authenticated(
-            &first("impersonate-user"),
-            headers.get_all("impersonate-group").iter().map(decode),
-        );
-        if named.name.is_empty() {
-            return Err(ApiError::bad_request(
-                "requested impersonation without impersonating a user",
-            ));
-        }
-        let action = match named.account() {
-            Some((namespace, name)) => {
-                Attributes { resource: "serviceaccounts", namespace, name, ..base }
-            }
-            None => Attributes { resource: "users", name: &named.name, ..base },
-        };
-        self.require(caller, &action)?;
-        for group in headers.get_all("impersonate-group").iter().map(decode) {
-            self.require(caller, &Attributes { resource: "groups", name: &group, ..base })?;
-        }
-        let mut user = match named.account() {
-            Some((namespace, name)) if !headers.contains_key("impersonate-group") => {
-                User::service_account(namespace, name)
-            }
-            _ => named,
-        };
-        for (name, value) in headers {
-            let Some(key) = name.as_str().strip_prefix("impersonate-extra-") else { continue };
-            let (key, value) = (percent_decode(key).into_owned(), decode(value));
-            self.require(
-                caller,
-                &Attributes {
-                    group: GROUP,
-                    resource: "userextras",
-                    subresource: &key,
-                    name: &value,
-                    ..base
-                },
-            )?;
-            user.extra.entry(key).or_default().push(value);
-        }
-        user.uid = first("impersonate-uid");
-        if !user.uid.is_empty() {
-            self.require(
-                caller,
-                &Attributes { group: GROUP, resource: "uids", name: &user.uid, ..base },
-            )?;
-        }
-        Ok(user)
-    }
 }
 
-fn decode(value: &http::HeaderValue) -> String {
+pub(super) fn decode(value: &http::HeaderValue) -> String {
     String::from_utf8_lossy(value.as_bytes()).into_owned()
 }
 

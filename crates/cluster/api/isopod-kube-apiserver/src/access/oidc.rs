@@ -1,15 +1,14 @@
-//! The keys of an OpenID Connect provider, and this server's own discovery documents as an issuer.
+//! The keys of an OpenID Connect provider.
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use isopod_kube_auth::{OidcError, User};
-use serde_json::{Value, json};
+use isopod_yaml::lenient::text;
+use serde_json::Value;
 
-use super::{items, string};
-use crate::encode::{JSON, Response, respond};
-use crate::outbound::{Outcome, Target, roots};
-use crate::{Oidc, Server};
+use crate::Oidc;
+use crate::outbound::{OutboundError, Target, roots};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest time between two fetches, so that bad tokens cannot flood the provider.
@@ -17,38 +16,43 @@ const FETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// The age at which keys are fetched again, so that a withdrawn one stops working.
 const KEYS_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// The provider's JSON Web Key Set.
-#[derive(Default)]
-pub(super) struct ProviderKeys {
+/// An OpenID Connect provider.
+pub(super) struct Provider {
+    settings: Oidc,
+    /// Its JSON Web Key Set, and the time of the last fetch.
     current: RwLock<(Arc<Value>, Option<Instant>)>,
     fetching: tokio::sync::Mutex<()>,
 }
 
-impl ProviderKeys {
+impl Provider {
+    pub(super) fn new(settings: Oidc) -> Self {
+        Self { settings, current: RwLock::default(), fetching: tokio::sync::Mutex::default() }
+    }
+
+    pub(super) fn is_issuer_of(&self, token: &str) -> bool {
+        self.settings.provider.is_issuer_of(token)
+    }
+
     /// Returns a token's user. An unknown signature may mean that the keys were rotated.
-    pub(super) async fn authenticate(
-        &self,
-        oidc: &Oidc,
-        token: &str,
-        now_s: i64,
-    ) -> Result<User, OidcError> {
-        match oidc.provider.authenticate(token, &*self.get(oidc, KEYS_LIFETIME).await, now_s) {
+    pub(super) async fn authenticate(&self, token: &str, now_s: i64) -> Result<User, OidcError> {
+        let provider = &self.settings.provider;
+        match provider.authenticate(token, &*self.keys(KEYS_LIFETIME).await, now_s) {
             Err(OidcError::Signature) => {
-                oidc.provider.authenticate(token, &*self.get(oidc, FETCH_INTERVAL).await, now_s)
+                provider.authenticate(token, &*self.keys(FETCH_INTERVAL).await, now_s)
             }
             result => result,
         }
     }
 
     /// Returns the keys, after a fetch if the last one was longer ago than `age_max`.
-    async fn get(&self, oidc: &Oidc, age_max: Duration) -> Arc<Value> {
+    async fn keys(&self, age_max: Duration) -> Arc<Value> {
         let read = || self.current.read().unwrap_or_else(PoisonError::into_inner).clone();
         let is_fresh = || read().1.is_some_and(|fetched| fetched.elapsed() < age_max);
         if !is_fresh() {
             let _turn = self.fetching.lock().await;
             if !is_fresh() {
-                let keys = fetch_keys(oidc).await.inspect_err(|error| {
-                    tracing::warn!(%error, issuer = oidc.provider.issuer, "cannot fetch the OIDC provider's keys");
+                let keys = fetch_keys(&self.settings).await.inspect_err(|error| {
+                    tracing::warn!(%error, issuer = self.settings.provider.issuer, "cannot fetch the OIDC provider's keys");
                 });
                 let keys = keys.map_or_else(|_| read().0, Arc::new);
                 *self.current.write().unwrap_or_else(PoisonError::into_inner) =
@@ -59,39 +63,19 @@ impl ProviderKeys {
     }
 }
 
-async fn fetch_keys(oidc: &Oidc) -> Outcome<Value> {
+async fn fetch_keys(oidc: &Oidc) -> Result<Value, OutboundError> {
     let issuer = &oidc.provider.issuer;
     let discovery =
         fetch(oidc, &format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/')))
             .await?;
     if discovery["issuer"] != *issuer {
-        return Err(format!("the provider calls itself {}", discovery["issuer"]).into());
+        return Err(OutboundError::OtherIssuer(discovery["issuer"].to_string()));
     }
-    fetch(oidc, string(&discovery["jwks_uri"])).await
+    fetch(oidc, text(&discovery["jwks_uri"])).await
 }
 
-async fn fetch(oidc: &Oidc, url: &str) -> Outcome<Value> {
+async fn fetch(oidc: &Oidc, url: &str) -> Result<Value, OutboundError> {
     let target = Target::new(url, isopod_tls::client(roots(oidc.ca.as_bytes())?, None)?)?;
     let request = http::Request::get(&target.url[url::Position::BeforePath..]);
     tokio::time::timeout(FETCH_TIMEOUT, target.json(request, Default::default())).await?
-}
-
-impl Server {
-    /// Serves `/.well-known/openid-configuration`.
-    pub(crate) fn issuer_configuration(&self) -> Response {
-        let keys = self.access.issuer.keys.jwks();
-        let algorithms = std::collections::BTreeSet::from_iter(
-            items(&keys["keys"]).iter().map(|key| string(&key["alg"])),
-        );
-        let address = std::net::SocketAddr::new(self.config.advertise_address, self.config.port);
-        let document = json!({"issuer": self.access.issuer.name, "jwks_uri": format!("https://{address}/openid/v1/jwks"),
-            "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": algorithms});
-        respond(200, JSON, document.to_string())
-    }
-
-    /// Serves `/openid/v1/jwks`.
-    pub(crate) fn issuer_keys(&self) -> Response {
-        respond(200, "application/jwk-set+json", self.access.issuer.keys.jwks().to_string())
-    }
 }

@@ -1,52 +1,115 @@
-//! TokenRequest: the `token` subresource of a service account.
+//! The issuer of service account tokens: TokenRequest, and the documents that publish its keys.
 
-use isopod_kube_auth::{Cluster, Grant};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use isopod_base::uuid;
+use isopod_kube_auth::{Cluster, Grant, Issuer, KeySet};
 use isopod_kube_schema::{FieldPath, format_time};
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use super::{string, strings};
-use crate::admission::Operation;
+use super::strings;
+use crate::admission::{Admission, Operation};
 use crate::call::Call;
-use crate::decode::{set_metadata, text};
-use crate::verbs::new_uid;
-use crate::{ApiError, Result, Server};
+use crate::decode::{metadata_text, set_metadata};
+use crate::encode::{JSON, Response, respond};
+use crate::objects::Objects;
+use crate::{ApiError, Config, Hardening, Result};
 
 const LIFETIME_DEFAULT_S: i64 = 3600;
 /// The lifetime in the volume that admission adds to a pod. It marks the token as extensible.
 const LIFETIME_PROJECTED_S: i64 = 3607;
 const LIFETIME_EXTENDED_S: i64 = 365 * 24 * 3600;
 
-impl Server {
+/// Signs service account tokens.
+pub(crate) struct TokenIssuer {
+    objects: Objects,
+    admission: Arc<Admission>,
+    pub(crate) issuer: Arc<Issuer>,
+    /// The address at which the public keys are served.
+    address: SocketAddr,
+    longest_lifetime_s: i64,
+    extends_pod_tokens: bool,
+}
+
+impl TokenIssuer {
+    /// Reads the keys. Without a signing key it generates one, whose tokens end with the process.
+    pub(crate) fn new(
+        config: &Config,
+        hardening: &Hardening,
+        objects: Objects,
+        admission: Arc<Admission>,
+    ) -> Result<Self> {
+        let mut keys = match &config.service_account_signing_key {
+            Some(path) => read_key(path, KeySet::from_pem)?,
+            None => KeySet::generate().map_err(ApiError::internal)?,
+        };
+        for path in &config.service_account_keys {
+            read_key(path, |pem| keys.trust(pem))?;
+        }
+
+        let longest_s = hardening.max_token_lifetime.map(|limit| limit.as_secs().cast_signed());
+        Ok(Self {
+            objects,
+            admission,
+            issuer: Arc::new(Issuer { name: config.service_account_issuer.clone(), keys }),
+            address: config.address(),
+            longest_lifetime_s: longest_s.unwrap_or(i64::MAX),
+            extends_pod_tokens: !hardening.keeps_token_expiration,
+        })
+    }
+
+    /// Serves `/.well-known/openid-configuration`.
+    pub(crate) fn configuration(&self) -> Response {
+        let keys = self.issuer.keys.jwks();
+        let algorithms = std::collections::BTreeSet::from_iter(
+            items(&keys["keys"]).iter().map(|key| text(&key["alg"])),
+        );
+        let address = self.address;
+        let document = json!({"issuer": self.issuer.name, "jwks_uri": format!("https://{address}/openid/v1/jwks"),
+            "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": algorithms});
+        respond(200, JSON, document.to_string())
+    }
+
+    /// Serves `/openid/v1/jwks`.
+    pub(crate) fn keys(&self) -> Response {
+        respond(200, "application/jwk-set+json", self.issuer.keys.jwks().to_string())
+    }
+
     /// Completes a TokenRequest's metadata and spec, and returns its status.
     pub(super) async fn issue_token(&self, call: &Call, request: &mut Value) -> Result<Value> {
-        self.storage.sync().await?;
-        let account = self.storage.get(&call.key()).ok_or_else(|| call.not_found())?.parse();
-        self.mutate(call, Operation::Create, request, None).await?;
+        self.objects.storage.sync().await?;
+        let account =
+            self.objects.storage.get(&call.key()).ok_or_else(|| call.not_found())?.parse();
+        self.admission.mutate(call, Operation::Create, request, None).await?;
         let asked_s = lifetime_s(call, &request["spec"])?;
-        let longest_s = self.hardening.max_token_lifetime.map(|it| it.as_secs().cast_signed());
-        let lifetime_s = asked_s.min(longest_s.unwrap_or(i64::MAX));
+
+        let lifetime_s = asked_s.min(self.longest_lifetime_s);
         if lifetime_s < asked_s {
             call.warnings.add(format!(
                 "requested expiration of {asked_s} seconds shortened to {lifetime_s} seconds"
             ));
         }
-        self.admit(call, Operation::Create, request, None).await?;
+        self.admission.admit(call, Operation::Create, request, None).await?;
         let mut audiences = strings(&request["spec"]["audiences"]);
         if audiences.is_empty() {
-            audiences.push(self.access.issuer.name.clone());
+            audiences.push(self.issuer.name.clone());
         }
         let bound = self.bound_objects(call, &request["spec"]["boundObjectRef"])?;
 
         // Older clients read their pod's token only once, so it outlasts the expiry that the node
         // is told and renews it by. It still ends with its pod.
-        let is_extended = !self.hardening.keeps_token_expiration
+        let is_extended = self.extends_pod_tokens
             && lifetime_s == LIFETIME_PROJECTED_S
             && request["spec"]["boundObjectRef"]["kind"] == "Pod"
-            && audiences.iter().all(|audience| *audience == self.access.issuer.name);
+            && audiences.iter().all(|audience| *audience == self.issuer.name);
         let issued_s = call.now_s;
-        let extended_s = LIFETIME_EXTENDED_S.min(longest_s.unwrap_or(i64::MAX));
+        let extended_s = LIFETIME_EXTENDED_S.min(self.longest_lifetime_s);
         let expires_s = issued_s + if is_extended { extended_s } else { lifetime_s };
-        let id = new_uid();
+        let id = uuid::random();
         let grant = Grant {
             id: &id,
             account: &account,
@@ -56,7 +119,6 @@ impl Server {
             expires_s,
         };
         let token = self
-            .access
             .issuer
             .issue(&grant)
             .ok_or_else(|| ApiError::internal("failed to sign the token"))?;
@@ -74,7 +136,7 @@ impl Server {
             return Ok(Vec::new());
         }
         let [version, kind, name, uid] =
-            ["apiVersion", "kind", "name", "uid"].map(|field| string(&reference[field]));
+            ["apiVersion", "kind", "name", "uid"].map(|field| text(&reference[field]));
         if !matches!((version, kind), ("v1" | "", "Pod" | "Secret" | "Node")) {
             let group = if version.contains('/') { "" } else { "/" };
             return Err(ApiError::bad_request(format!(
@@ -82,17 +144,18 @@ impl Server {
             )));
         }
         let get = |kind: &str, name: &str| {
-            Cluster::get(self, kind, &call.namespace, name).map(|object| Value::clone(&object))
+            self.objects.get(kind, &call.namespace, name).map(|object| Value::clone(&object))
         };
-        let object = get(kind, name)
-            .ok_or_else(|| ApiError::not_found("", &self.registry.builtin(kind).plural, name))?;
+        let object = get(kind, name).ok_or_else(|| {
+            ApiError::not_found("", &self.objects.registry.builtin(kind).plural, name)
+        })?;
         if kind == "Pod" && object["spec"]["serviceAccountName"] != call.name {
             return Err(ApiError::bad_request(format!(
                 "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
                 call.name
             )));
         }
-        if !uid.is_empty() && uid != text(&object, "uid") {
+        if !uid.is_empty() && uid != metadata_text(&object, "uid") {
             let cause = format!(
                 "the UID in the bound object reference ({uid}) does not match the UID in record. \
                  The object might have been deleted and then recreated"
@@ -116,4 +179,18 @@ fn lifetime_s(call: &Call, spec: &Value) -> Result<i64> {
     };
     let error = FieldPath::new("spec.expirationSeconds").invalid(seconds, detail);
     Err(ApiError::invalid("authentication.k8s.io", "TokenRequest", &call.name, &[error]))
+}
+
+fn read_key<T, E: ToString>(
+    path: &Path,
+    parse: impl FnOnce(&[u8]) -> std::result::Result<T, E>,
+) -> Result<T> {
+    let fail = |cause: String| {
+        ApiError::bad_setting(format!(
+            "cannot read the service account key {}: {cause}",
+            path.display()
+        ))
+    };
+    parse(&std::fs::read(path).map_err(|error| fail(error.to_string()))?)
+        .map_err(|error| fail(error.to_string()))
 }

@@ -3,19 +3,20 @@
 use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::{BodyExt, Limited};
+use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
 use url::form_urlencoded::Serializer;
 
-use crate::access::{items, string};
+use super::Connector;
 use crate::call::Call;
 use crate::encode::Response;
 use crate::request::Query;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Result};
 
 const LOG_OPTIONS: [&str; 5] = ["sinceSeconds", "sinceTime", "tailLines", "limitBytes", "stream"];
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
-impl Server {
+impl Connector {
     pub(super) async fn connect_to_pod(
         &self,
         call: &Call,
@@ -25,7 +26,7 @@ impl Server {
         let pod = self.stored("Pod", &call.namespace, &call.name)?;
         let path = kubelet_path(call, &pod, query)?;
         let is_log = call.subresource == "log";
-        let node = match string(&pod["spec"]["nodeName"]) {
+        let node = match text(&pod["spec"]["nodeName"]) {
             "" if is_log => return Ok(crate::encode::respond(204, "text/plain", "")),
             "" => {
                 return Err(ApiError::bad_request(format!(
@@ -61,7 +62,8 @@ impl Server {
 }
 
 fn kubelet_path(call: &Call, pod: &Value, query: &Query) -> Result<String> {
-    let (namespace, name) = (&call.namespace, &call.name);
+    let namespace = &call.namespace;
+    let name = &call.name;
     let mut parameters = Serializer::new(String::new());
     let path = match call.subresource.as_str() {
         "portforward" => {
@@ -95,10 +97,10 @@ fn kubelet_path(call: &Call, pod: &Value, query: &Query) -> Result<String> {
 /// Checks a container's name, or chooses the pod's only container.
 fn container<'a>(pod: &'a Value, asked: &'a str) -> Result<&'a str> {
     let names = |list: &str| {
-        items(&pod["spec"][list]).iter().map(|one| string(&one["name"])).collect::<Vec<_>>()
+        items(&pod["spec"][list]).iter().map(|one| text(&one["name"])).collect::<Vec<_>>()
     };
     let all = ["initContainers", "containers", "ephemeralContainers"].map(names).concat();
-    let name = string(&pod["metadata"]["name"]);
+    let name = text(&pod["metadata"]["name"]);
     match (asked, &names("containers")[..]) {
         ("", &[only]) => Ok(only),
         ("", _) => Err(ApiError::bad_request(format!(

@@ -4,15 +4,15 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use http::request::Parts;
+use isopod_yaml::lenient::{items, text};
 
-use super::{kubelet_port, node_address, origin};
-use crate::access::{items, string};
+use super::{Connector, kubelet_port, node_address, origin};
 use crate::call::Call;
 use crate::encode::{Response, respond};
-use crate::outbound::{Outcome, Target};
-use crate::{ApiError, Result, Server};
+use crate::outbound::Target;
+use crate::{ApiError, Result};
 
-impl Server {
+impl Connector {
     pub(super) async fn proxy(&self, call: &Call, parts: &Parts, body: Bytes) -> Result<Response> {
         // `/api/v1[/namespaces/NAMESPACE]/RESOURCE/NAME/proxy` comes first.
         let own_segments = if call.served.namespaced { 8 } else { 6 };
@@ -79,14 +79,12 @@ impl Server {
                 .iter()
                 .find_map(|one| one["ports"][0]["containerPort"].as_u64());
             let default = first.unwrap_or(if scheme == "https" { 443 } else { 80 });
-            (string(&pod["status"]["podIP"]).to_owned(), number(default)?)
+            (text(&pod["status"]["podIP"]).to_owned(), number(default)?)
         };
         if !host.parse().is_ok_and(is_global_unicast) {
             return Err(ApiError::bad_request("address not allowed"));
         }
-        let target = || -> Outcome<_> {
-            Target::new(&origin(scheme, &host, port), isopod_tls::client_of_any(None)?)
-        };
+        let target = || Target::new(&origin(scheme, &host, port), isopod_tls::client_of_any(None)?);
         target().map_err(ApiError::internal)
     }
 
@@ -95,12 +93,12 @@ impl Server {
     fn service_endpoint(&self, namespace: &str, name: &str, port: &str) -> Result<(String, u64)> {
         let service = self.stored("Service", namespace, name)?;
         let ports = items(&service["spec"]["ports"]).iter();
-        let mut numbers =
-            ports.filter_map(|own| Some((own["port"].as_u64()?, string(&own["name"]))));
+        let mut numbers = ports.filter_map(|own| Some((own["port"].as_u64()?, text(&own["name"]))));
         let number = numbers.find(|(number, name)| *name == port || number.to_string() == port);
-        let mut endpoints =
-            number.map(|(number, _)| self.ready_endpoints(&service, number)).unwrap_or_default();
-        let pods = self.storage.all(&self.registry.builtin("Pod").collection, namespace);
+        let mut endpoints = number
+            .map(|(number, _)| self.resolver.ready_endpoints(&service, number))
+            .unwrap_or_default();
+        let pods = self.objects.all("Pod", namespace);
         let pods: Vec<_> =
             pods.into_iter().map(|pod| pod.parse()["status"]["podIPs"].clone()).collect();
         endpoints

@@ -1,14 +1,15 @@
 //! Custom resources: keeps the registry equal to the stored CustomResourceDefinitions.
 
-mod controller;
 mod conversion;
 mod strategy;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use isopod_base::Digest;
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_kube_crd::{Version, has_condition, next_status, version_priority};
+use isopod_kube_crd::{CLEANUP_FINALIZER, Version, has_condition, next_status, version_priority};
 use isopod_kube_schema::format_time;
 use isopod_kube_storage::{Key, Object};
 use serde_json::Value;
@@ -16,50 +17,57 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 
 pub(crate) use self::conversion::Conversion;
 use crate::call::Call;
-use crate::decode::text;
+use crate::decode::metadata_text;
+use crate::objects::Objects;
 use crate::registry::Served;
-use crate::tls::sha256_hex;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Result};
 
 /// The kind of a definition.
 pub(crate) const DEFINITION: &str = "CustomResourceDefinition";
-const COLLECTION: &str = "customresourcedefinitions.apiextensions.k8s.io";
+pub(crate) const COLLECTION: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
 /// The definitions that the registry reflects.
-#[derive(Default)]
 pub(crate) struct Definitions {
+    objects: Objects,
     by_name: Mutex<BTreeMap<String, Entry>>,
     /// Held shared by each create of a custom object, so that cleanup can wait for those under way.
     creations: RwLock<()>,
 }
 
-impl Definitions {
-    /// Returns every version of a definition, served or not.
-    pub(crate) fn versions(&self, name: &str) -> Vec<Arc<Served>> {
-        let by_name = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
-        let versions = by_name.get(name).into_iter().flat_map(|entry| &entry.versions);
-        versions.map(|(version, _)| Arc::clone(version)).collect()
-    }
-}
-
+/// One definition.
 #[derive(Clone)]
-struct Entry {
-    stored: Arc<Object>,
+pub(crate) struct Entry {
+    pub(crate) stored: Arc<Object>,
     /// The definition without its schemas, and with the status that it should have.
-    summary: Value,
+    pub(crate) summary: Value,
     is_status_stale: bool,
     /// A digest of the `uid` and the spec.
-    digest: String,
+    digest: Digest,
     /// The digest and the accepted names that `versions` was built from.
-    source: Option<(String, Value)>,
+    source: Option<(Digest, Value)>,
     /// Every version, and whether it is served. The storage version is first.
     versions: Vec<(Arc<Served>, bool)>,
 }
 
 impl Entry {
+    /// Returns the version in which objects are stored.
+    pub(crate) fn storage_version(&self) -> Option<&Arc<Served>> {
+        self.versions.first().map(|(served, _)| served)
+    }
+
+    /// Returns whether the definition is deleted, and waits for the removal of its objects.
+    pub(crate) fn needs_cleanup(&self) -> bool {
+        let finalizers = self.summary["metadata"]["finalizers"].as_array();
+        !metadata_text(&self.summary, "deletionTimestamp").is_empty()
+            && finalizers
+                .is_some_and(|all| all.iter().any(|finalizer| finalizer == CLEANUP_FINALIZER))
+    }
+
     fn new(stored: Arc<Object>, previous: Option<Self>) -> Self {
         let mut summary = stored.parse();
-        let digest = sha256_hex(format!("{}{}", text(&summary, "uid"), summary["spec"]).as_bytes());
+        let digest = Digest::sha256(
+            format!("{}{}", metadata_text(&summary, "uid"), summary["spec"]).as_bytes(),
+        );
         summary["spec"]["versions"].take();
         summary["metadata"]["managedFields"].take();
         let (source, versions) =
@@ -86,19 +94,45 @@ impl Entry {
     }
 }
 
-impl Server {
+impl Definitions {
+    pub(crate) fn new(objects: Objects) -> Self {
+        Self { objects, by_name: Mutex::default(), creations: RwLock::default() }
+    }
+
+    /// Returns every version of a definition, served or not.
+    pub(crate) fn versions(&self, name: &str) -> Vec<Arc<Served>> {
+        let by_name = lock(&self.by_name);
+        let versions = by_name.get(name).into_iter().flat_map(|entry| &entry.versions);
+        versions.map(|(version, _)| Arc::clone(version)).collect()
+    }
+
+    /// Returns the definitions that the controller has work for.
+    pub(crate) fn pending(&self) -> Vec<Entry> {
+        let by_name = lock(&self.by_name);
+        by_name
+            .values()
+            .filter(|entry| entry.is_status_stale || entry.needs_cleanup())
+            .cloned()
+            .collect()
+    }
+
+    /// Waits for the creations that [`Self::permit_creation`] has permitted so far.
+    pub(crate) async fn finish_creations(&self) {
+        drop(self.creations.write().await);
+    }
+
     /// Updates the registry from the cached definitions. It runs before the statuses are written,
     /// so a client that sees `Established` finds the resource.
-    pub(crate) fn refresh_custom_resources(&self) {
-        let mut by_name = self.definitions.by_name.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut entries: Vec<Entry> = (self.storage.all(COLLECTION, "").into_iter())
+    pub(crate) fn refresh(&self) {
+        let mut by_name = lock(&self.by_name);
+        let mut entries: Vec<Entry> = (self.objects.storage.all(COLLECTION, "").into_iter())
             .map(|stored| match by_name.remove(stored.name()) {
                 Some(entry) if entry.stored.revision == stored.revision => entry,
                 previous => Entry::new(stored, previous),
             })
             .collect();
-        let (mut has_changed, now) =
-            (!by_name.is_empty(), format_time(Timestamp::now().seconds()).unwrap_or_default());
+        let mut has_changed = !by_name.is_empty();
+        let now = format_time(Timestamp::now().seconds()).unwrap_or_default();
         for index in 0..entries.len() {
             let own = &entries[index].summary;
             let taken: Vec<_> = (entries.iter().enumerate())
@@ -122,7 +156,7 @@ impl Server {
             served.sort_by_cached_key(|served| {
                 (served.group.clone(), version_priority(&served.version))
             });
-            self.registry.set_custom(served);
+            self.objects.registry.set_custom(served);
         }
         *by_name =
             entries.into_iter().map(|entry| (entry.stored.name().to_owned(), entry)).collect();
@@ -131,13 +165,16 @@ impl Server {
     /// Refuses a new custom object whose definition is being deleted. The guard must be held until
     /// the object is stored; otherwise it could outlive its definition.
     pub(crate) async fn permit_creation(&self, call: &Call) -> Result<RwLockReadGuard<'_, ()>> {
-        let (served, guard) = (&call.served, self.definitions.creations.read().await);
+        let served = &call.served;
+        let guard = self.creations.read().await;
         let current = self
+            .objects
             .storage
             .get(&Key::new(COLLECTION, "", &served.collection))
             .ok_or_else(ApiError::no_route)?;
-        let is_terminating = |definition: &Value| !text(definition, "deletionTimestamp").is_empty();
-        let by_name = self.definitions.by_name.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_terminating =
+            |definition: &Value| !metadata_text(definition, "deletionTimestamp").is_empty();
+        let by_name = lock(&self.by_name);
         let known = by_name
             .get(&served.collection)
             .filter(|entry| entry.stored.revision == current.revision);

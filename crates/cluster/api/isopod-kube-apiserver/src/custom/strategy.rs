@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::Conversion;
 use crate::Result;
-use crate::decode::text;
+use crate::decode::metadata_text;
 use crate::registry::Served;
 use crate::strategy::Strategy;
 
@@ -27,7 +27,8 @@ const SUBRESOURCES: [Subresource; 2] = [
 
 /// Returns the resource under the definition's accepted names.
 pub(super) fn served(definition: &Value, version: Version) -> Served {
-    let (spec, names) = (&definition["spec"], &definition["status"]["acceptedNames"]);
+    let spec = &definition["spec"];
+    let names = &definition["status"]["acceptedNames"];
     let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let strings = |list: &Value| list.as_array().into_iter().flatten().map(string).collect();
     Served {
@@ -46,7 +47,7 @@ pub(super) fn served(definition: &Value, version: Version) -> Served {
             .into_iter()
             .filter(|s| version.has_subresource(s.name))
             .collect(),
-        collection: text(definition, "name").to_owned(),
+        collection: metadata_text(definition, "name").to_owned(),
         builtin: None,
         conversion: version
             .conversion_webhook()

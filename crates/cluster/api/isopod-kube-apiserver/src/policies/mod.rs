@@ -2,44 +2,85 @@
 
 mod programs;
 
+use std::sync::Arc;
+
 use isopod_kube_auth::{Cluster, User};
 use isopod_kube_cel::{Evaluator, Value as Cel};
 use isopod_kube_kinds::LabelSelector;
 use isopod_kube_storage::Object;
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
 use self::programs::Expressions;
 pub(crate) use self::programs::Programs;
-use crate::access::{items, string};
-use crate::decode::text;
-use crate::webhooks::Write;
-use crate::{ApiError, Result, Server};
+use crate::access::Authorizer;
+use crate::decode::metadata_text;
+use crate::objects::Objects;
+use crate::versions::Converter;
+use crate::webhooks::{Matcher, Write, admission_request};
+use crate::{ApiError, Result};
 
 const KIND: &str = "ValidatingAdmissionPolicy";
 
 /// The message and the reason of a failed validation.
 type Failure = (String, Value);
 
-impl Server {
+/// An expression that could not be evaluated.
+#[derive(Debug, thiserror::Error)]
+#[error("expression '{expression}' resulted in error: {source}")]
+pub(crate) struct ExpressionError {
+    expression: String,
+    source: isopod_kube_cel::Error,
+}
+
+/// A binding whose `paramRef` cannot be resolved.
+#[derive(Debug, thiserror::Error)]
+enum ParameterError {
+    #[error("failed to find resource referenced by paramKind: {0}")]
+    UnknownKind(Value),
+    #[error(
+        "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
+    )]
+    NoNamespace,
+    #[error(transparent)]
+    Selector(#[from] isopod_kube_kinds::SelectorError),
+    #[error("no params found for policy binding with `Deny` parameterNotFoundAction")]
+    NotFound,
+    #[error(transparent)]
+    Conversion(#[from] ApiError),
+}
+
+/// Evaluates the ValidatingAdmissionPolicies.
+pub(crate) struct Policies {
+    pub(crate) objects: Objects,
+    pub(crate) matcher: Matcher,
+    pub(crate) converter: Arc<Converter>,
+    pub(crate) programs: Arc<Programs>,
+    pub(crate) authorizer: Arc<Authorizer>,
+}
+
+impl Policies {
     /// Applies every binding whose policy matches a write.
-    pub(crate) async fn enforce_policies(&self, write: Write<'_>, object: &Value) -> Result<()> {
+    pub(crate) async fn enforce(&self, write: Write<'_>, object: &Value) -> Result<()> {
         let call = write.call;
         let is_exempt = call.user == User::apiserver()
             || call.served.is(KIND)
             || call.served.is("ValidatingAdmissionPolicyBinding");
-        if is_exempt || !self.access.admission.runs(KIND) {
+        if is_exempt {
             return Ok(());
         }
-        for binding in
-            self.storage.all("validatingadmissionpolicybindings.admissionregistration.k8s.io", "")
+        for binding in self
+            .objects
+            .storage
+            .all("validatingadmissionpolicybindings.admissionregistration.k8s.io", "")
         {
-            let name = string(&binding.value()["spec"]["policyName"]);
-            let Some(policy) = self.storage.get(&self.registry.builtin(KIND).key("", name)) else {
+            let name = text(&binding.value()["spec"]["policyName"]);
+            let Some(policy) = self.objects.find(KIND, "", name) else {
                 continue;
             };
             let policy = policy.value();
             let scope = &binding.value()["spec"]["matchResources"];
-            let target = self.match_request(
+            let target = self.matcher.match_request(
                 &policy["spec"]["matchConstraints"],
                 "resourceRules",
                 write,
@@ -47,11 +88,11 @@ impl Server {
             );
             let is_bound = || {
                 scope.is_null()
-                    || self.match_request(scope, "resourceRules", write, object).is_some()
+                    || self.matcher.match_request(scope, "resourceRules", write, object).is_some()
             };
             let Some(target) = target.filter(|_| is_bound()) else { continue };
 
-            match self.admission_request(&target, write, object).await {
+            match admission_request(&self.converter, &target, write, object).await {
                 Ok(request) => self.apply_binding(policy, &binding, write, &request).await?,
                 Err(_) if policy["spec"]["failurePolicy"] == "Ignore" => {}
                 Err(error) => return Err(error),
@@ -67,7 +108,9 @@ impl Server {
         write: Write<'_>,
         request: &Value,
     ) -> Result<()> {
-        let (name, spec, call) = (text(policy, "name"), &binding.value()["spec"], write.call);
+        let name = metadata_text(policy, "name");
+        let spec = &binding.value()["spec"];
+        let call = write.call;
         let deny = |(message, reason): &Failure| {
             let cause = format!(
                 "{KIND} '{name}' with binding '{}' denied request: {message}",
@@ -76,10 +119,10 @@ impl Server {
             let mut error = ApiError::forbidden(
                 &call.served.group,
                 &call.served.plural,
-                string(&request["name"]),
+                text(&request["name"]),
                 &cause,
             );
-            (error.code, error.reason) = match string(reason) {
+            (error.code, error.reason) = match text(reason) {
                 "Forbidden" => (403, "Forbidden"),
                 "Unauthorized" => (401, "Unauthorized"),
                 "RequestEntityTooLarge" => (413, "RequestEntityTooLarge"),
@@ -126,28 +169,25 @@ impl Server {
         kind: &Value,
         reference: &Value,
         request_namespace: &str,
-    ) -> std::result::Result<Vec<Value>, String> {
+    ) -> std::result::Result<Vec<Value>, ParameterError> {
         if kind.is_null() || reference.is_null() {
             return Ok(vec![Value::Null]);
         }
-        let all = self.registry.all();
+        let all = self.objects.registry.all();
         let served = all
             .iter()
             .find(|served| kind["apiVersion"] == served.api_version && kind["kind"] == served.kind);
-        let served = served.ok_or_else(|| {
-            format!("failed to find resource referenced by paramKind: {}", kind["kind"])
-        })?;
+        let served = served.ok_or_else(|| ParameterError::UnknownKind(kind["kind"].clone()))?;
         let namespace = if served.namespaced {
             reference["namespace"].as_str().unwrap_or(request_namespace)
         } else {
             ""
         };
         if served.namespaced && namespace.is_empty() {
-            return Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".into());
+            return Err(ParameterError::NoNamespace);
         }
-        let selector =
-            LabelSelector::from_json(&reference["selector"]).map_err(|error| error.to_string())?;
-        let mut objects = self.storage.all(&served.collection, namespace);
+        let selector = LabelSelector::from_json(&reference["selector"])?;
+        let mut objects = self.objects.storage.all(&served.collection, namespace);
         objects.retain(|object| {
             reference["name"].as_str().map_or_else(
                 || selector.matches(|key| object.label(key)),
@@ -155,12 +195,9 @@ impl Server {
             )
         });
         if objects.is_empty() && reference["parameterNotFoundAction"] == "Deny" {
-            return Err(
-                "no params found for policy binding with `Deny` parameterNotFoundAction".into()
-            );
+            return Err(ParameterError::NotFound);
         }
-        let converted = self.convert_stored(served, objects.iter_mut().collect()).await;
-        converted.map_err(|error| error.message)?;
+        self.converter.convert_stored(served, objects.iter_mut().collect()).await?;
         Ok(objects.iter().map(|object| served.view(object)).collect())
     }
 
@@ -171,10 +208,11 @@ impl Server {
         write: Write<'_>,
         request: &Value,
     ) -> Vec<Failure> {
-        let (spec, call) = (&policy["spec"], write.call);
-        let namespace = Cluster::get(self, "Namespace", "", &call.namespace);
-        let (expressions, authorizer) =
-            (self.programs.of(spec), |review: &Value| self.check_access(&call.user, review));
+        let spec = &policy["spec"];
+        let call = write.call;
+        let namespace = self.objects.get("Namespace", "", &call.namespace);
+        let expressions = self.programs.of(spec);
+        let authorizer = |review: &Value| self.authorizer.check_access(&call.user, review);
         let mut evaluator = evaluator(request, &authorizer);
         evaluator.bind("params", Cel::from_json(parameter, &Value::Null));
         evaluator.bind(
@@ -183,11 +221,12 @@ impl Server {
         );
         for variable in items(&spec["variables"]) {
             if let Ok(program) = expressions.get(&variable["expression"]) {
-                evaluator.define(string(&variable["name"]), program);
+                evaluator.define(text(&variable["name"]), program);
             }
         }
-        let on_error =
-            |cause: String| (spec["failurePolicy"] != "Ignore").then_some((cause, Value::Null));
+        let on_error = |cause: ExpressionError| {
+            (spec["failurePolicy"] != "Ignore").then(|| (cause.to_string(), Value::Null))
+        };
         match conditions_hold(&mut evaluator, &expressions, spec) {
             Ok(true) => {}
             outcome => return outcome.err().and_then(on_error).into_iter().collect(),
@@ -201,9 +240,8 @@ impl Server {
                         line(&mut evaluator, &expressions, &validation["messageExpression"]);
                     let message =
                         message.or(validation["message"].as_str().map(|own| own.trim().to_owned()));
-                    let fallback = || {
-                        format!("failed expression: {}", string(&validation["expression"]).trim())
-                    };
+                    let fallback =
+                        || format!("failed expression: {}", text(&validation["expression"]).trim());
                     failures.push((message.unwrap_or_else(fallback), validation["reason"].clone()));
                 }
                 Err(cause) => failures.extend(on_error(cause)),
@@ -213,35 +251,26 @@ impl Server {
             if let Some(value) = line(&mut evaluator, &expressions, &annotation["valueExpression"])
             {
                 call.warnings.annotate(
-                    format!("{}/{}", text(policy, "name"), string(&annotation["key"])),
+                    format!("{}/{}", metadata_text(policy, "name"), text(&annotation["key"])),
                     value,
                 );
             }
         }
         failures
     }
+}
 
-    /// Evaluates a webhook's `matchConditions` on an AdmissionRequest.
-    pub(crate) fn meets_conditions(
-        &self,
-        hook: &Value,
-        user: &User,
-        request: &Value,
-    ) -> std::result::Result<bool, String> {
-        let (expressions, authorizer) =
-            (self.programs.of(hook), |review: &Value| self.check_access(user, review));
-        conditions_hold(&mut evaluator(request, &authorizer), &expressions, hook)
-    }
-
-    fn check_access(&self, requester: &User, review: &Value) -> Value {
-        let named = User::authenticated(string(&review["user"]), []);
-        let account =
-            named.account().map(|(namespace, name)| User::service_account(namespace, name));
-        self.answer_access(
-            if named.name.is_empty() { requester } else { account.as_ref().unwrap_or(&named) },
-            review,
-        )
-    }
+/// Evaluates a webhook's `matchConditions` on an AdmissionRequest.
+pub(crate) fn meets_conditions(
+    programs: &Programs,
+    authorizer: &Authorizer,
+    hook: &Value,
+    user: &User,
+    request: &Value,
+) -> std::result::Result<bool, ExpressionError> {
+    let expressions = programs.of(hook);
+    let check_access = |review: &Value| authorizer.check_access(user, review);
+    conditions_hold(&mut evaluator(request, &check_access), &expressions, hook)
 }
 
 fn evaluator<'a>(request: &'a Value, authorizer: &'a dyn Fn(&Value) -> Value) -> Evaluator<'a> {
@@ -264,7 +293,7 @@ fn conditions_hold<'a>(
     evaluator: &mut Evaluator<'a>,
     expressions: &'a Expressions<'_>,
     parent: &Value,
-) -> std::result::Result<bool, String> {
+) -> std::result::Result<bool, ExpressionError> {
     let mut outcome = Ok(true);
     for condition in items(&parent["matchConditions"]) {
         match test(evaluator, expressions, &condition["expression"]) {
@@ -279,9 +308,9 @@ fn test<'a>(
     evaluator: &mut Evaluator<'a>,
     expressions: &'a Expressions<'_>,
     source: &Value,
-) -> std::result::Result<bool, String> {
+) -> std::result::Result<bool, ExpressionError> {
     let result = expressions.get(source).and_then(|program| evaluator.test(program));
-    result.map_err(|error| format!("expression '{}' resulted in error: {error}", string(source)))
+    result.map_err(|error| ExpressionError { expression: text(source).into(), source: error })
 }
 
 /// Returns an expression's result, if that is one short line.

@@ -1,13 +1,13 @@
 //! The compiled expressions of admission policies and of webhooks' match conditions.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use isopod_base::lock;
 use isopod_kube_cel::{Error, Program};
 use isopod_kube_schema::{FieldError, FieldPath};
+use isopod_yaml::lenient::items;
 use serde_json::Value;
-
-use crate::access::items;
 
 const CACHED_MAX: usize = 4096;
 const VARIABLES: [&str; 7] =
@@ -79,13 +79,12 @@ impl Programs {
     }
 
     fn compile(&self, source: &str) -> Compiled {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = lock().get(source) {
+        if let Some(known) = lock(&self.0).get(source) {
             return known.clone();
         }
         let compiled =
             Program::compile(source, &VARIABLES.map(|name| (name, &Value::Null))).map(Arc::new);
-        let mut cache = lock();
+        let mut cache = lock(&self.0);
         if cache.len() >= CACHED_MAX {
             cache.clear();
         }

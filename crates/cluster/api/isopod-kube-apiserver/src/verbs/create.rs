@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::id::random_bytes;
+use isopod_base::uuid;
 use isopod_kube_storage::Object;
 use serde_json::Value;
 
+use super::Writer;
 use crate::admission::Operation;
 use crate::call::Call;
-use crate::decode::{set_metadata, text};
-use crate::{ApiError, Result, Server};
+use crate::decode::{metadata_text, set_metadata};
+use crate::{ApiError, Result};
 
 /// Metadata that only the server sets.
 const SYSTEM_METADATA: [&str; 5] =
@@ -20,38 +22,38 @@ const PREFIX_LENGTH_MAX: usize = 58;
 /// Any other server's write of a Service makes an allocation start again.
 const ATTEMPTS_MAX: u64 = 64;
 
-impl Server {
+impl Writer {
     /// Creates a decoded and defaulted object.
     pub(crate) async fn create(&self, call: &Call, mut object: Value) -> Result<Arc<Object>> {
         SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
-        self.record_ownership(call, &call.empty_object(), &mut object).await;
+        self.converter.record_ownership(call, &call.empty_object(), &mut object).await;
         self.create_owned(call, object).await
     }
 
     /// Creates an object whose `managedFields` are set.
     pub(super) async fn create_owned(&self, call: &Call, mut object: Value) -> Result<Arc<Object>> {
-        self.mutate(call, Operation::Create, &mut object, None).await?;
+        self.admission.mutate(call, Operation::Create, &mut object, None).await?;
         call.check_identity(&mut object)?;
         SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
-        set_metadata(&mut object, "uid", new_uid());
+        set_metadata(&mut object, "uid", uuid::random());
         set_metadata(&mut object, "creationTimestamp", call.now.as_str());
         if call.served.group == "certificates.k8s.io" {
             set_requester(call, &mut object);
         }
-        if !matches!(text(&object, "resourceVersion"), "" | "0") {
+        if !matches!(metadata_text(&object, "resourceVersion"), "" | "0") {
             return Err(ApiError::new(
                 500,
                 "",
                 "resourceVersion should not be set on objects to be created",
             ));
         }
-        let generates_name =
-            text(&object, "name").is_empty() && !text(&object, "generateName").is_empty();
-        let mut name = text(&object, "name").to_owned();
+        let generates_name = metadata_text(&object, "name").is_empty()
+            && !metadata_text(&object, "generateName").is_empty();
+        let mut name = metadata_text(&object, "name").to_owned();
         for attempt in 0..ATTEMPTS_MAX {
             let mut candidate = object.clone();
             if generates_name {
-                name = generate_name(text(&object, "generateName"));
+                name = generate_name(metadata_text(&object, "generateName"));
                 set_metadata(&mut candidate, "name", name.as_str());
                 // A Namespace's default label holds its name.
                 if call.served.is("Namespace") {
@@ -62,14 +64,15 @@ impl Server {
             if let Some(stored) = self.finish(call, candidate, None).await? {
                 return Ok(stored);
             }
-            self.storage.sync().await?;
+            self.objects.storage.sync().await?;
             if let Some(existing) = self
+                .objects
                 .storage
                 .get(&call.served.key(&call.namespace, &name))
                 .filter(|_| !generates_name)
             {
                 let mut error = ApiError::already_exists(&call.served, &name);
-                if !text(&existing.parse(), "deletionTimestamp").is_empty() {
+                if !metadata_text(&existing.parse(), "deletionTimestamp").is_empty() {
                     error.message.insert_str(0, "object is being deleted: ");
                 }
                 return Err(error);
@@ -90,19 +93,12 @@ impl Server {
 /// Names the authenticated user in a CertificateSigningRequest. Approvers trust these fields, so
 /// the client's own values are discarded.
 fn set_requester(call: &Call, request: &mut Value) {
-    let (spec, user) = (&mut request["spec"], &call.user);
+    let spec = &mut request["spec"];
+    let user = &call.user;
     spec["username"] = user.name.as_str().into();
     spec["uid"] = user.uid.as_str().into();
     spec["groups"] = user.groups.clone().into();
     spec["extra"] = serde_json::json!(user.extra);
-}
-
-/// Returns a random version 4 UUID.
-pub(crate) fn new_uid() -> String {
-    let bits =
-        u128::from_be_bytes(random_bytes()) & !(0xf << 76 | 0x3 << 62) | (0x4 << 76 | 0x2 << 62);
-    let hex = format!("{bits:032x}");
-    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
 pub(crate) fn generate_name(prefix: &str) -> String {

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 use isopod_kube_schema::{FieldPath, Message, format_time, normalize, parse_time};
-use isopod_kube_storage::{Object, StorageError, Write};
+use isopod_kube_storage::Object;
 use serde_json::{Value, json};
 
+use super::Writer;
 use crate::admission::Operation;
 use crate::call::Call;
-use crate::decode::{Input, set_metadata, text};
+use crate::decode::{Input, metadata_text, set_metadata};
 use crate::request::Query;
 use crate::status::{details, success};
-use crate::{ApiError, Result, Server};
+use crate::store::{has_finalizers, is_released};
+use crate::{ApiError, Result};
 
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
@@ -62,10 +64,8 @@ impl DeleteOptions {
             uid: string(&json["preconditions"]["uid"]),
             resource_version: string(&json["preconditions"]["resourceVersion"]),
         };
-        let (stages, path) = (
-            json["dryRun"].as_array().map_or(&[][..], Vec::as_slice),
-            FieldPath::new("propagationPolicy"),
-        );
+        let stages = json["dryRun"].as_array().map_or(&[][..], Vec::as_slice);
+        let path = FieldPath::new("propagationPolicy");
         call.dry_run |= !stages.is_empty();
         call.options = json.as_object().cloned().unwrap_or_default();
         let error = match options.propagation_policy.as_deref() {
@@ -88,7 +88,7 @@ impl DeleteOptions {
             ("UID", &self.uid, "uid", "deleted and then recreated"),
             ("ResourceVersion", &self.resource_version, "resourceVersion", "modified"),
         ] {
-            let found = text(object, name);
+            let found = metadata_text(object, name);
             if let Some(expected) = expected.as_ref().filter(|expected| *expected != found) {
                 let cause = format!(
                     "the {label} in the precondition ({expected}) does not match the {label} in record ({found}). \
@@ -106,7 +106,7 @@ impl DeleteOptions {
     }
 }
 
-impl Server {
+impl Writer {
     /// Deletes the call's object or marks it for deletion. Returns it, and whether it is gone.
     pub(crate) async fn delete(
         &self,
@@ -131,9 +131,9 @@ impl Server {
         options: &DeleteOptions,
         needs_admission: bool,
     ) -> Result<(Arc<Object>, bool)> {
-        let (key, mut last_marked) = (call.key(), None);
+        let mut last_marked = None;
         loop {
-            let Some(mut stored) = self.load(call).await? else {
+            let Some(mut stored) = self.store.load(call).await? else {
                 // A kubelet that saw the mark may have finished the deletion first.
                 return last_marked.map(|marked| (marked, true)).ok_or_else(|| call.not_found());
             };
@@ -141,15 +141,18 @@ impl Server {
             options.check_preconditions(call, &old)?;
             if needs_admission {
                 let call = &with_effective_options(call, options, &old);
-                self.mutate(call, Operation::Delete, &mut Value::Null, Some(&old)).await?;
-                self.admit(call, Operation::Delete, &Value::Null, Some(&old)).await?;
+                self.admission
+                    .mutate(call, Operation::Delete, &mut Value::Null, Some(&old))
+                    .await?;
+                self.admission.admit(call, Operation::Delete, &Value::Null, Some(&old)).await?;
             }
             if let Some(marked) = mark(call, &old, options) {
                 let stays = has_finalizers(call, &marked)
                     || marked["metadata"]["deletionGracePeriodSeconds"].as_i64() > Some(0);
                 // A pod is marked even if it goes at once, so that watchers see why it went.
                 if stays || !is_released(call, &marked, &old) {
-                    let Some(saved) = self.save(call, marked, Some((&stored, &old)), None).await?
+                    let Some(saved) =
+                        self.store.save(call, marked, Some((&stored, &old)), None).await?
                     else {
                         continue;
                     };
@@ -163,11 +166,10 @@ impl Server {
             if call.dry_run {
                 return Ok((stored, true));
             }
-            self.revoke_if_node(call, text(&old, "uid")).await?;
-            match self.storage.delete(Write::new(&key, stored.revision, &call.user.name)).await {
-                Ok(revision) => return Ok((Arc::new(stored.at_revision(revision)), true)),
-                Err(StorageError::Conflict) => {}
-                Err(error) => return Err(error.into()),
+            if let Some(revision) =
+                self.store.remove(call, metadata_text(&old, "uid"), stored.revision).await?
+            {
+                return Ok((Arc::new(stored.at_revision(revision)), true));
             }
         }
     }
@@ -201,13 +203,14 @@ impl Server {
 /// grace period, and tied the deletion of a Namespace to its UID.
 fn with_effective_options(call: &Call, options: &DeleteOptions, old: &Value) -> Call {
     let mut call = call.clone();
-    let resource = call.served.builtin.filter(|_| text(old, "deletionTimestamp").is_empty());
+    let resource =
+        call.served.builtin.filter(|_| metadata_text(old, "deletionTimestamp").is_empty());
     if let Some(grace_s) = resource.and_then(|own| own.grace_period(old, options.grace_period_s)) {
         call.options.insert("gracePeriodSeconds".into(), grace_s.into());
     }
     if call.served.is("Namespace") {
         let preconditions = call.options.entry("preconditions").or_insert(Value::Null);
-        preconditions["uid"] = text(old, "uid").into();
+        preconditions["uid"] = metadata_text(old, "uid").into();
     }
     call
 }
@@ -216,7 +219,9 @@ fn with_effective_options(call: &Call, options: &DeleteOptions, old: &Value) -> 
 fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
     let mut object = old.clone();
     set_policy_finalizer(call, &mut object, options);
-    if call.served.is(crate::custom::DEFINITION) && text(old, "deletionTimestamp").is_empty() {
+    if call.served.is(crate::custom::DEFINITION)
+        && metadata_text(old, "deletionTimestamp").is_empty()
+    {
         isopod_kube_crd::mark_terminating(&mut object, &call.now);
     }
     let grace_s =
@@ -224,8 +229,9 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
     if grace_s.is_none() && !has_finalizers(call, &object) {
         return None;
     }
-    let (grace_s, is_graceful) = (grace_s.unwrap_or(0), grace_s.is_some());
-    let deadline_s = match parse_time(text(old, "deletionTimestamp")) {
+    let is_graceful = grace_s.is_some();
+    let grace_s = grace_s.unwrap_or(0);
+    let deadline_s = match parse_time(metadata_text(old, "deletionTimestamp")) {
         None => {
             if let Some(generation) = old["metadata"]["generation"].as_i64() {
                 set_metadata(&mut object, "generation", generation.saturating_add(1));
@@ -268,7 +274,9 @@ fn set_policy_finalizer(call: &Call, object: &mut Value, options: &DeleteOptions
         (Some(true), _) | (_, Some("Orphan")) => Some(ORPHAN),
         (_, Some("Foreground")) => Some(FOREGROUND),
         (None, None) if finalizers.iter().any(is_policy) => return,
-        (None, None) if orphans_by_default && text(object, "deletionTimestamp").is_empty() => {
+        (None, None)
+            if orphans_by_default && metadata_text(object, "deletionTimestamp").is_empty() =>
+        {
             Some(ORPHAN)
         }
         _ => None,
@@ -281,23 +289,10 @@ fn set_policy_finalizer(call: &Call, object: &mut Value, options: &DeleteOptions
     set_metadata(object, "finalizers", Some(finalizers).filter(|all| !all.is_empty()));
 }
 
-fn has_finalizers(call: &Call, object: &Value) -> bool {
-    let any = |list: &Value| list.as_array().is_some_and(|list| !list.is_empty());
-    any(&object["metadata"]["finalizers"])
-        || (call.served.is("Namespace") && any(&object["spec"]["finalizers"]))
-}
-
-/// Whether an update removes the last thing that kept a deleted object.
-pub(super) fn is_released(call: &Call, new: &Value, old: &Value) -> bool {
-    !old["metadata"]["deletionTimestamp"].is_null()
-        && old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0) == 0
-        && !has_finalizers(call, new)
-}
-
 /// Returns the Status that answers a completed deletion.
 pub(super) fn status(call: &Call, object: &Object) -> Value {
     let mut status = success();
     status["details"] = details(&call.served.group, &call.served.plural, &call.name);
-    status["details"]["uid"] = text(&object.parse(), "uid").into();
+    status["details"]["uid"] = metadata_text(&object.parse(), "uid").into();
     status
 }

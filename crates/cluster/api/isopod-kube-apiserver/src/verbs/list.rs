@@ -1,4 +1,4 @@
-//! List: resource versions, selectors and pagination.
+//! Get and list: resource versions, selectors and pagination.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,16 +9,39 @@ use isopod_kube_schema::FieldPath;
 use isopod_kube_storage::{Object, Range, Revision, StorageError};
 use serde_json::{Value, json};
 
+use crate::access::NodeEpochs;
 use crate::call::Call;
 use crate::encode::{Encoder, Response, respond_json};
 use crate::filter::Filter;
+use crate::metrics::Metrics;
+use crate::objects::Objects;
 use crate::request::Query;
-use crate::{ApiError, Result, Server};
+use crate::shutdown::Shutdown;
+use crate::versions::Converter;
+use crate::{ApiError, Result};
 
 /// The time that a read waits for a resource version from the future.
 const FUTURE_VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Server {
+/// Gets, lists and watches objects. It reads only the cache.
+pub(crate) struct Reader {
+    pub(crate) objects: Objects,
+    pub(crate) converter: Arc<Converter>,
+    /// Ends the watches of a node that is deleted.
+    pub(crate) epochs: NodeEpochs,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) shutdown: Shutdown,
+}
+
+impl Reader {
+    pub(super) async fn get(&self, call: &Call, query: &Query) -> Result<Arc<Object>> {
+        self.reach(resource_version(query)?).await?;
+
+        let mut object = self.objects.storage.get(&call.key()).ok_or_else(|| call.not_found())?;
+        self.converter.convert_stored(&call.served, vec![&mut object]).await?;
+        Ok(object)
+    }
+
     pub(super) async fn list(
         &self,
         call: &Call,
@@ -46,7 +69,8 @@ impl Server {
         query: &Query,
     ) -> Result<(Vec<Arc<Object>>, Value)> {
         check_options(query)?;
-        let (filter, version) = (Filter::new(call, query)?, resource_version(query)?);
+        let filter = Filter::new(call, query)?;
+        let version = resource_version(query)?;
         let limit = query.integer("limit")?.filter(|limit| *limit > 0 && version != Some(0));
         let (exact, after) = match (query.get("continue"), query.get("resourceVersionMatch")) {
             ("", "Exact") => (version, String::new()),
@@ -67,9 +91,9 @@ impl Server {
             after: &after,
             revision: exact,
         };
-        let mut page = self.storage.list(range)?;
+        let mut page = self.objects.storage.list(range)?;
         if filter.needs_conversion() {
-            self.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
+            self.converter.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
         }
         let mut metadata = json!({"resourceVersion": page.revision.to_string()});
         let mut rest = page.objects.into_iter();
@@ -77,7 +101,7 @@ impl Server {
         let mut objects: Vec<_> =
             rest.by_ref().filter(|object| filter.matches(object)).take(limit).collect();
         if call.served.conversion.is_some() {
-            self.convert_stored(&call.served, objects.iter_mut().collect()).await?;
+            self.converter.convert_stored(&call.served, objects.iter_mut().collect()).await?;
         }
         if let Some(last) = objects.last().filter(|_| rest.len() > 0) {
             metadata["continue"] = encode_token(page.revision, last.path()).into();
@@ -90,13 +114,15 @@ impl Server {
 
     /// Waits until the cache is at least at a resource version, or up to date if there is none.
     pub(super) async fn reach(&self, version: Option<Revision>) -> Result<()> {
-        let Some(version) = version else { return Ok(self.storage.sync().await?) };
-        match tokio::time::timeout(FUTURE_VERSION_TIMEOUT, self.storage.wait_for(version)).await {
+        let Some(version) = version else { return Ok(self.objects.storage.sync().await?) };
+        match tokio::time::timeout(FUTURE_VERSION_TIMEOUT, self.objects.storage.wait_for(version))
+            .await
+        {
             Ok(Ok(())) => Ok(()),
             Ok(Err(StorageError::Unavailable(_))) | Err(_) => {
                 let message = format!(
                     "Timeout: Too large resource version: {version}, current: {}",
-                    self.storage.revision()
+                    self.objects.storage.revision()
                 );
                 let cause = json!({"reason": "ResourceVersionTooLarge", "message": "Too large resource version"});
                 Err(ApiError::new(504, "Timeout", message)

@@ -4,12 +4,13 @@ use isopod_kube_patch::{PatchError, json_patch, merge_patch, strategic_patch};
 use isopod_kube_schema::{FieldPath, Message};
 use serde_json::{Value, json};
 
+use super::Writer;
 use crate::call::{Call, FieldValidation};
-use crate::decode::{Input, text, unsupported_media_type};
+use crate::decode::{Input, metadata_text, unsupported_media_type};
 use crate::registry::Served;
 use crate::request::Query;
 use crate::versions::ApplyError;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Result};
 
 const JSON_PATCH: &str = "application/json-patch+json";
 const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -78,7 +79,7 @@ impl Change {
     }
 }
 
-impl Server {
+impl Writer {
     /// Returns the changed object, normalized and defaulted.
     pub(super) async fn changed(&self, call: &Call, change: &Change, old: &Value) -> Result<Value> {
         let mut new = match change {
@@ -115,13 +116,17 @@ impl Server {
             }
         };
 
-        let converter = self.converter(call);
+        let converter = self.converter.for_call(call);
         let result =
             call.field_manager().apply_across(&converter, old, config, force, canonical).await;
         result.map_err(|error| match error {
             ApplyError::Patch(PatchError::Schema(cause)) => {
                 let served = &call.served;
-                let name = format!("{}/{}", text(config, "namespace"), text(config, "name"));
+                let name = format!(
+                    "{}/{}",
+                    metadata_text(config, "namespace"),
+                    metadata_text(config, "name")
+                );
                 let kind = format!("{}/{}, Kind={}", served.group, served.version, served.kind);
                 let message =
                     format!("failed to create typed patch object ({name}; {kind}): {cause}");
@@ -158,6 +163,6 @@ fn patched(call: &Call, old: &Value, input: &Input, patch: &Value) -> Result<Val
         ApiError::invalid("", "", "", &[FieldPath::new("patch").invalid(patch.to_string(), cause)])
     };
     let unknown = call.canonicalize(&mut new).map_err(|error| refuse(error.to_string()))?;
-    call.check_fields(&unknown, input).map_err(refuse)?;
+    call.check_fields(&unknown, input).map_err(|error| refuse(error.to_string()))?;
     Ok(new)
 }

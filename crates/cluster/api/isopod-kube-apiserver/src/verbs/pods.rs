@@ -5,21 +5,23 @@ use isopod_kube_schema::FieldPath;
 use isopod_kube_storage::Object;
 use serde_json::{Value, json};
 
+use super::Writer;
 use super::delete::DeleteOptions;
 use crate::admission::Operation;
 use crate::call::Call;
-use crate::decode::text;
+use crate::decode::metadata_text;
 use crate::status::success;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Result};
 
 /// The most evictions that a budget records before its controller has confirmed them.
 const DISRUPTED_PODS_MAX: usize = 2000;
 
-impl Server {
+impl Writer {
     /// Assigns a pod to a node.
     pub(super) async fn bind(&self, call: &Call, mut binding: Value) -> Result<Value> {
-        self.mutate(call, Operation::Create, &mut binding, None).await?;
-        let (name, target) = (text(&binding, "name"), &binding["target"]);
+        self.admission.mutate(call, Operation::Create, &mut binding, None).await?;
+        let name = metadata_text(&binding, "name");
+        let target = &binding["target"];
         let error = match target["kind"].as_str() {
             None | Some("Node") => {
                 target["name"].is_null().then(|| FieldPath::new("target.name").required(""))
@@ -31,74 +33,82 @@ impl Server {
         if let Some(error) = error {
             return Err(ApiError::invalid("", "Binding", name, &[error]));
         }
-        self.admit(call, Operation::Create, &binding, None).await?;
-        let call = Call { served: self.registry.builtin("Pod"), name: name.into(), ..call.clone() };
-        self.edit(&call, |pod| {
-            super::update::check_preconditions(&call, &binding, pod, false)?;
-            let refusal = match pod["spec"].get("nodeName") {
-                _ if !text(pod, "deletionTimestamp").is_empty() => {
-                    "is being deleted, cannot be assigned to a host".into()
+        self.admission.admit(call, Operation::Create, &binding, None).await?;
+        let call = Call {
+            served: self.objects.registry.builtin("Pod"),
+            name: name.into(),
+            ..call.clone()
+        };
+        self.store
+            .edit(&call, |pod| {
+                super::update::check_preconditions(&call, &binding, pod, false)?;
+                let refusal = match pod["spec"].get("nodeName") {
+                    _ if !metadata_text(pod, "deletionTimestamp").is_empty() => {
+                        "is being deleted, cannot be assigned to a host".into()
+                    }
+                    Some(node) => format!("is already assigned to node {node}"),
+                    None if pod["spec"].get("schedulingGates").is_some() => {
+                        "has non-empty .spec.schedulingGates".into()
+                    }
+                    None => String::new(),
+                };
+                if !refusal.is_empty() {
+                    return Err(ApiError::conflict(
+                        "",
+                        "pods/binding",
+                        name,
+                        &format!("pod {name} {refusal}"),
+                    ));
                 }
-                Some(node) => format!("is already assigned to node {node}"),
-                None if pod["spec"].get("schedulingGates").is_some() => {
-                    "has non-empty .spec.schedulingGates".into()
+                pod["spec"]["nodeName"] = target["name"].clone();
+                for (key, value) in
+                    binding["metadata"]["annotations"].as_object().into_iter().flatten()
+                {
+                    pod["metadata"]["annotations"][key] = value.clone();
                 }
-                None => String::new(),
-            };
-            if !refusal.is_empty() {
-                return Err(ApiError::conflict(
-                    "",
-                    "pods/binding",
-                    name,
-                    &format!("pod {name} {refusal}"),
-                ));
-            }
-            pod["spec"]["nodeName"] = target["name"].clone();
-            for (key, value) in binding["metadata"]["annotations"].as_object().into_iter().flatten()
-            {
-                pod["metadata"]["annotations"][key] = value.clone();
-            }
-            set_condition(pod, json!({"type": "PodScheduled", "status": "True"}), &call.now);
-            Ok(())
-        })
-        .await?;
+                set_condition(pod, json!({"type": "PodScheduled", "status": "True"}), &call.now);
+                Ok(())
+            })
+            .await?;
         Ok(created())
     }
 
     /// Deletes a pod if its disruption budget allows that.
     pub(super) async fn evict(&self, call: &Call, mut eviction: Value) -> Result<Value> {
-        self.mutate(call, Operation::Create, &mut eviction, None).await?;
-        self.admit(call, Operation::Create, &eviction, None).await?;
+        self.admission.mutate(call, Operation::Create, &mut eviction, None).await?;
+        self.admission.admit(call, Operation::Create, &eviction, None).await?;
         let call = Call { subresource: String::new(), ..call.clone() };
         let (call, mut options) = DeleteOptions::from_json(call, &eviction["deleteOptions"])?;
-        let pod = self.load(&call).await?.ok_or_else(|| call.not_found())?.parse();
+        let pod = self.store.load(&call).await?.ok_or_else(|| call.not_found())?.parse();
         options.check_preconditions(&call, &pod)?;
         let is_running =
             !matches!(pod["status"]["phase"].as_str(), Some("Pending" | "Succeeded" | "Failed"));
-        if is_running && text(&pod, "deletionTimestamp").is_empty() {
+        if is_running && metadata_text(&pod, "deletionTimestamp").is_empty() {
             self.charge_budget(&call, &pod).await?;
         }
         let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
             "message": "Eviction API: evicting"});
-        self.edit(&call, |pod| {
-            set_condition(pod, condition.clone(), &call.now);
-            Ok(())
-        })
-        .await?;
-        (options.uid, options.resource_version) = (Some(text(&pod, "uid").into()), None);
+        self.store
+            .edit(&call, |pod| {
+                set_condition(pod, condition.clone(), &call.now);
+                Ok(())
+            })
+            .await?;
+        options.uid = Some(metadata_text(&pod, "uid").into());
+        options.resource_version = None;
         self.delete_admitted(&call, &options).await?;
         Ok(created())
     }
 
     async fn charge_budget(&self, call: &Call, pod: &Value) -> Result<()> {
-        let served = self.registry.builtin("PodDisruptionBudget");
+        let served = self.objects.registry.builtin("PodDisruptionBudget");
         let selects = |budget: &Object| {
             let selector = &budget.value()["spec"]["selector"];
             !selector.is_null()
                 && LabelSelector::from_json(selector)
                     .is_ok_and(|s| s.matches_json(&pod["metadata"]["labels"]))
         };
-        let mut budgets = self.storage.all(&served.collection, &call.namespace);
+        let mut budgets = self.objects.storage.all(&served.collection, &call.namespace);
         budgets.retain(|budget| selects(budget));
         let budget = match &budgets[..] {
             [] => return Ok(()),
@@ -112,33 +122,17 @@ impl Server {
         let is_ready = conditions
             .any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
         let budget_call = Call { served, name: budget.name().into(), ..call.clone() };
-        self.edit(&budget_call, |budget| take_disruption(budget, call, is_ready)).await
-    }
-
-    /// Changes the call's object without admission or validation.
-    pub(crate) async fn edit(
-        &self,
-        call: &Call,
-        change: impl Fn(&mut Value) -> Result<()>,
-    ) -> Result<()> {
-        loop {
-            let stored = self.load(call).await?.ok_or_else(|| call.not_found())?;
-            let old = call.served.view(&stored);
-            let mut new = old.clone();
-            change(&mut new)?;
-            call.normalize(&mut new).map_err(ApiError::internal)?;
-            if self.save(call, new, Some((&stored, &old)), None).await?.is_some() {
-                return Ok(());
-            }
-        }
+        self.store.edit(&budget_call, |budget| take_disruption(budget, call, is_ready)).await
     }
 }
 
 fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()> {
-    let (name, status) = (text(budget, "name"), &budget["status"]);
+    let name = metadata_text(budget, "name");
+    let status = &budget["status"];
     let number = |name: &str| status[name].as_i64().unwrap_or(0);
-    let (healthy, desired, allowed) =
-        (number("currentHealthy"), number("desiredHealthy"), number("disruptionsAllowed"));
+    let healthy = number("currentHealthy");
+    let desired = number("desiredHealthy");
+    let allowed = number("disruptionsAllowed");
     if !is_ready
         && (budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
             || (healthy >= desired && desired > 0))

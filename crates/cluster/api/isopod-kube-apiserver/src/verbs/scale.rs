@@ -3,17 +3,17 @@
 use isopod_kube_schema::FieldPath;
 use serde_json::{Value, json};
 
-use super::{Change, update};
+use super::{Change, Writer, update};
 use crate::admission::Operation;
 use crate::call::Call;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Result};
 
-impl Server {
+impl Writer {
     /// Changes an object's Scale and returns the new one.
     pub(super) async fn scale(&self, call: &Call, change: &Change) -> Result<Value> {
         let strategy = &call.served.strategy;
         loop {
-            let stored = self.load(call).await?.ok_or_else(|| call.not_found())?;
+            let stored = self.store.load(call).await?.ok_or_else(|| call.not_found())?;
             let old = call.served.view(&stored);
             let old_scale = strategy.scale(&old)?;
             let (mut scale, mut new) = match change {
@@ -22,7 +22,7 @@ impl Server {
                 }
                 _ => (self.changed(call, change, &old_scale).await?, old.clone()),
             };
-            self.mutate(call, Operation::Update, &mut scale, Some(&old_scale)).await?;
+            self.admission.mutate(call, Operation::Update, &mut scale, Some(&old_scale)).await?;
             update::check_preconditions(call, &scale, &old, false)?;
             let replicas = scale["spec"]["replicas"].as_i64().unwrap_or(0);
             if replicas < 0 {
@@ -32,12 +32,12 @@ impl Server {
             }
             strategy.set_replicas(&mut new, replicas);
             if !matches!(change, Change::Apply { .. }) {
-                self.record_ownership(call, &old, &mut new).await;
+                self.converter.record_ownership(call, &old, &mut new).await;
             }
             update::prepare(call, &mut new, &old);
             self.validate(call, &new, Some(&old))?;
-            self.admit(call, Operation::Update, &scale, Some(&old_scale)).await?;
-            if let Some(result) = self.save(call, new, Some((&stored, &old)), None).await? {
+            self.admission.admit(call, Operation::Update, &scale, Some(&old_scale)).await?;
+            if let Some(result) = self.store.save(call, new, Some((&stored, &old)), None).await? {
                 return strategy.scale(&call.served.view(&result));
             }
         }

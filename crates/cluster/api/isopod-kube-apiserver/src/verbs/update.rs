@@ -6,21 +6,21 @@ use isopod_kube_schema::FieldPath;
 use isopod_kube_storage::Object;
 use serde_json::Value;
 
-use super::Change;
+use super::{Change, Writer};
 use crate::admission::Operation;
 use crate::call::Call;
-use crate::decode::{set_metadata, text};
+use crate::decode::{metadata_text, set_metadata};
 use crate::request::RequestInfo;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Result};
 
 const MODIFIED: &str =
     "the object has been modified; please apply your changes to the latest version and try again";
 
-impl Server {
+impl Writer {
     /// Changes the call's object. Returns the result, and whether it was created.
     pub(crate) async fn update(&self, call: &Call, change: &Change) -> Result<(Arc<Object>, bool)> {
         loop {
-            let Some(stored) = self.load(call).await? else {
+            let Some(stored) = self.store.load(call).await? else {
                 match self.create_on_update(call, change).await {
                     Err(error) if error.reason == "AlreadyExists" => continue,
                     result => return Ok((result?, true)),
@@ -29,9 +29,11 @@ impl Server {
             let old = call.served.view(&stored);
             let mut new = self.changed(call, change, &old).await?;
             if !matches!(change, Change::Apply { .. }) {
-                self.record_ownership(call, &old, &mut new).await;
+                self.converter.record_ownership(call, &old, &mut new).await;
             }
-            if let Err(refusal) = self.mutate(call, Operation::Update, &mut new, Some(&old)).await {
+            if let Err(refusal) =
+                self.admission.mutate(call, Operation::Update, &mut new, Some(&old)).await
+            {
                 // A stale object seems to undo newer changes; its sender should read it again.
                 check_preconditions(call, &new, &old, false)?;
                 return Err(refusal);
@@ -70,9 +72,9 @@ impl Server {
             name: call.name.clone(),
             ..RequestInfo::default()
         };
-        self.authorize(&call.user, &creation)?;
+        self.authorizer.authorize(&call.user, &creation)?;
         let mut object = self.changed(call, change, &call.empty_object()).await?;
-        let uid = text(&object, "uid");
+        let uid = metadata_text(&object, "uid");
         if !uid.is_empty() {
             return Err(call.conflict(&format!(
                 "uid mismatch: the provided object specified UID {uid}, \
@@ -89,8 +91,8 @@ impl Server {
 
 /// In a patch, unlike in a replacement, another `uid` is an invalid change and no conflict.
 fn check_patched_uid(call: &Call, new: &Value, old: &Value) -> Result<()> {
-    let uid = text(new, "uid");
-    if uid.is_empty() || uid == text(old, "uid") {
+    let uid = metadata_text(new, "uid");
+    if uid.is_empty() || uid == metadata_text(old, "uid") {
         return Ok(());
     }
     let error = FieldPath::new("metadata.uid").invalid(uid, "field is immutable");
@@ -104,20 +106,21 @@ pub(super) fn check_preconditions(
     old: &Value,
     needs_version: bool,
 ) -> Result<()> {
-    let (uid, stored_uid) = (text(new, "uid"), text(old, "uid"));
+    let uid = metadata_text(new, "uid");
+    let stored_uid = metadata_text(old, "uid");
     if !uid.is_empty() && uid != stored_uid {
         return Err(call.conflict(&format!(
             "Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
         )));
     }
-    match text(new, "resourceVersion") {
+    match metadata_text(new, "resourceVersion") {
         "" | "0" if needs_version => {
             let error = FieldPath::new("metadata.resourceVersion")
                 .invalid(0, "must be specified for an update");
             Err(ApiError::invalid(&call.served.group, &call.served.plural, &call.name, &[error]))
         }
         "" | "0" => Ok(()),
-        version if version == text(old, "resourceVersion") => Ok(()),
+        version if version == metadata_text(old, "resourceVersion") => Ok(()),
         _ => Err(call.conflict(MODIFIED)),
     }
 }
@@ -138,30 +141,4 @@ pub(super) fn prepare(call: &Call, new: &mut Value, old: &Value) {
         );
     }
     call.served.strategy.prepare_update(&call.subresource, new, old);
-}
-
-/// Returns whether an update changes nothing but the times in `managedFields`, and undoes that.
-pub(super) fn keep_if_equivalent(new: &mut Value, old: &Value) -> bool {
-    const POINTER: &str = "/metadata/managedFields";
-    let timeless = |entries: &Value| {
-        let mut entries = entries.as_array().cloned().unwrap_or_default();
-        entries
-            .iter_mut()
-            .filter_map(Value::as_object_mut)
-            .for_each(|entry| drop(entry.remove("time")));
-        entries.sort_by_cached_key(|entry| {
-            ["manager", "operation", "subresource"].map(|name| entry[name].to_string())
-        });
-        entries
-    };
-    let (Some(entries), Some(old_entries)) = (new.pointer_mut(POINTER), old.pointer(POINTER))
-    else {
-        return new == old;
-    };
-    let entries = std::mem::replace(entries, old_entries.clone());
-    let is_equivalent = new == old && timeless(&entries) == timeless(old_entries);
-    if !is_equivalent {
-        new["metadata"]["managedFields"] = entries;
-    }
-    is_equivalent
 }

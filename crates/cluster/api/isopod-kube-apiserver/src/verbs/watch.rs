@@ -16,13 +16,13 @@ use isopod_kube_storage::{Event, Object, Range, Watch};
 use serde_json::json;
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::list::resource_version;
+use super::list::{Reader, resource_version};
 use crate::call::Call;
 use crate::encode::{Encoder, Response, respond};
 use crate::filter::Filter;
 use crate::registry::Served;
 use crate::request::Query;
-use crate::{ApiError, Result, Server, User};
+use crate::{ApiError, Result, User};
 
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval at which a watch of a custom resource checks that its CRD is unchanged.
@@ -33,7 +33,7 @@ const TIMEOUT_MAX_S: u64 = 365 * 24 * 3600;
 const CHUNK_BYTES: usize = 64 << 10;
 
 struct Watcher {
-    server: Arc<Server>,
+    reader: Arc<Reader>,
     served: Arc<Served>,
     /// The client, if it is a node, whose watch ends with its certificate.
     node: Option<User>,
@@ -55,33 +55,36 @@ struct Watcher {
     has_ended: bool,
 }
 
-impl Server {
+impl Reader {
     pub(super) async fn watch(
         self: &Arc<Self>,
         call: &Call,
         query: &Query,
         encoder: Encoder,
     ) -> Result<Response> {
-        let (filter, version) = (Filter::new(call, query)?, resource_version(query)?);
-        let (streams_list, start) = (check_options(query)?, version.filter(|version| *version > 0));
+        let filter = Filter::new(call, query)?;
+        let version = resource_version(query)?;
+        let streams_list = check_options(query)?;
+        let start = version.filter(|version| *version > 0);
         let sends_initial = streams_list.unwrap_or(start.is_none());
         if sends_initial || start.is_none() {
             self.reach(version).await?;
         }
-        let (mut initial, mut revision) =
-            (Vec::new(), start.unwrap_or_else(|| self.storage.revision()));
+        let mut initial = Vec::new();
+        let mut revision = start.unwrap_or_else(|| self.objects.storage.revision());
         if sends_initial {
-            let page = self.storage.list(Range {
+            let page = self.objects.storage.list(Range {
                 collection: &call.served.collection,
                 namespace: &call.namespace,
                 ..Range::default()
             })?;
-            (initial, revision) = (page.objects, page.revision);
+            initial = page.objects;
+            revision = page.revision;
             if filter.needs_conversion() {
-                self.convert_stored(&call.served, initial.iter_mut().collect()).await?;
+                self.converter.convert_stored(&call.served, initial.iter_mut().collect()).await?;
             }
             initial.retain(|object| filter.matches(object));
-            self.convert_stored(&call.served, initial.iter_mut().collect()).await?;
+            self.converter.convert_stored(&call.served, initial.iter_mut().collect()).await?;
         }
         let timeout_s = match query.integer("timeoutSeconds")? {
             Some(seconds @ 1..) => (seconds as u64).min(TIMEOUT_MAX_S),
@@ -93,15 +96,15 @@ impl Server {
         let allows_bookmarks = query.boolean("allowWatchBookmarks") == Some(true);
         let mut response = respond(200, encoder.watch_content_type(), "");
         self.metrics.watches.fetch_add(1, Ordering::Relaxed);
-        let server = Arc::clone(self);
+        let shutdown = self.shutdown.clone();
         let watcher = Watcher {
-            stopped: Box::pin(async move { server.stopped().await }),
-            server: Arc::clone(self),
+            stopped: Box::pin(async move { shutdown.wait().await }),
+            reader: Arc::clone(self),
             served: Arc::clone(&call.served),
             node: call.user.node().or(call.user.addons_node()).map(|_| call.user.clone()),
             filter,
             encoder,
-            cursor: self.storage.watch(&call.served.collection, revision),
+            cursor: self.objects.storage.watch(&call.served.collection, revision),
             initial: initial.into_iter(),
             events: Vec::new().into_iter(),
             owes_initial_bookmark: streams_list == Some(true) && allows_bookmarks,
@@ -138,7 +141,7 @@ impl Watcher {
     async fn next_chunk(&mut self) -> Option<Bytes> {
         let mut out = Vec::new();
         loop {
-            if self.node.as_ref().is_some_and(|node| self.server.was_revoked_since(node)) {
+            if self.node.as_ref().is_some_and(|node| self.reader.epochs.was_revoked_since(node)) {
                 return None;
             }
             self.write_pending(&mut out);
@@ -149,19 +152,20 @@ impl Watcher {
                 return None;
             }
             tokio::select! {
-                biased;
-                () = &mut self.timer => self.tick(&mut out).await,
-                events = self.cursor.next() => match events {
-                    Ok(events) => self.events = self.convert(events, &mut out).await.into_iter(),
-                    Err(_) => {
-                        let (version, current) = (self.cursor.revision(), self.server.storage.revision());
-                        let error = ApiError::expired(format!("too old resource version: {version} ({current})"));
-                        self.encoder.frame(&mut out, "ERROR", &error.status());
-                        self.has_ended = true;
-                    }
-                },
-                () = &mut self.stopped => self.has_ended = true,
-            }
+                            biased;
+                            () = &mut self.timer => self.tick(&mut out).await,
+                            events = self.cursor.next() => match events {
+                                Ok(events) => self.events = self.convert(events, &mut out).await.into_iter(),
+                                Err(_) => {
+            let version = self.cursor.revision();
+            let current = self.reader.objects.storage.revision();
+                                    let error = ApiError::expired(format!("too old resource version: {version} ({current})"));
+                                    self.encoder.frame(&mut out, "ERROR", &error.status());
+                                    self.has_ended = true;
+                                }
+                            },
+                            () = &mut self.stopped => self.has_ended = true,
+                        }
         }
     }
 
@@ -174,9 +178,13 @@ impl Watcher {
             .iter_mut()
             .flat_map(|event| event.previous.iter_mut().chain([&mut event.object]))
             .collect();
-        if let Err(error) = Box::pin(self.server.convert_stored(&self.served, objects)).await {
+        if let Err(error) =
+            Box::pin(self.reader.converter.convert_stored(&self.served, objects)).await
+        {
             self.encoder.frame(out, "ERROR", &error.status());
-            (self.has_ended, self.allows_bookmarks, events) = (true, false, Vec::new());
+            self.has_ended = true;
+            self.allows_bookmarks = false;
+            events = Vec::new();
         }
         events
     }
@@ -218,7 +226,8 @@ impl Watcher {
     /// Handles the timer: bookmarks, the deadline, and a CRD that changed.
     async fn tick(&mut self, out: &mut Vec<u8>) {
         let now = Instant::now();
-        self.has_ended = now >= self.deadline || !self.server.registry.contains(&self.served);
+        self.has_ended =
+            now >= self.deadline || !self.reader.objects.registry.contains(&self.served);
         if self.has_ended || now >= self.next_bookmark {
             self.next_bookmark = now + BOOKMARK_INTERVAL;
             // Polling moves the cursor past the revisions of other collections.
@@ -241,6 +250,6 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.server.metrics.watches.fetch_sub(1, Ordering::Relaxed);
+        self.reader.metrics.watches.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -4,14 +4,22 @@ use std::sync::Arc;
 
 use isopod_kube_auth::Cluster;
 use isopod_kube_kinds::LabelSelector;
+use isopod_yaml::lenient::items;
 use serde_json::Value;
 
 use super::Write;
-use crate::Server;
-use crate::access::items;
+use crate::objects::Objects;
 use crate::registry::Served;
+use crate::versions::Converter;
 
-impl Server {
+/// Matches writes against the rules and selectors of webhooks and policies.
+#[derive(Clone)]
+pub(crate) struct Matcher {
+    pub(crate) objects: Objects,
+    pub(crate) converter: Arc<Converter>,
+}
+
+impl Matcher {
     /// Returns the version of the resource in which a webhook sees a write, if it does.
     pub(super) fn match_webhook(
         &self,
@@ -31,15 +39,18 @@ impl Server {
         object: &Value,
     ) -> Option<Arc<Served>> {
         let call = write.call;
-        let mut equivalents = self.versions_of(&call.served);
+        let mut equivalents = self.converter.versions_of(&call.served);
         equivalents.retain(|other| {
             call.subresource.is_empty() || other.subresource(&call.subresource).is_some()
         });
         if hook["matchPolicy"] != "Equivalent" {
             equivalents.clear();
         }
-        let name =
-            if call.name.is_empty() { crate::decode::text(object, "name") } else { &call.name };
+        let name = if call.name.is_empty() {
+            crate::decode::metadata_text(object, "name")
+        } else {
+            &call.name
+        };
         let covers = |list: &str, served: &Served| {
             items(&hook[list]).iter().any(|rule| {
                 let names = items(&rule["resourceNames"]);
@@ -60,7 +71,7 @@ impl Server {
         };
         let mut versions =
             [object].into_iter().chain(write.old).filter(|object| !object.is_null()).peekable();
-        let is_in_namespace = match Cluster::get(self, "Namespace", "", &call.namespace) {
+        let is_in_namespace = match self.objects.get("Namespace", "", &call.namespace) {
             Some(namespace) => selects("namespaceSelector", &namespace),
             None if call.served.is("Namespace") => selects("namespaceSelector", versions.peek()?),
             None => true,

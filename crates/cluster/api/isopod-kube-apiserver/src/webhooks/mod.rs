@@ -8,14 +8,22 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use isopod_kube_storage::Object;
+use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
 
-use self::review::Answer;
-use crate::access::{User, items, string};
+pub(crate) use self::matching::Matcher;
+pub(crate) use self::review::admission_request;
+use self::review::{Answer, InvalidAnswer};
+use crate::access::{Authorizer, User};
 use crate::admission::Operation;
 use crate::call::Call;
+use crate::metrics::{Metrics, WEBHOOK_DURATION};
+use crate::objects::Objects;
+use crate::outbound::{OutboundError, ServiceResolver};
+use crate::policies::{Programs, meets_conditions};
 use crate::registry::Served;
-use crate::{ApiError, Result, Server};
+use crate::versions::Converter;
+use crate::{ApiError, Result};
 
 /// The reasons that are passed on from a webhook's refusal.
 const REASONS: [&str; 8] = [
@@ -43,17 +51,39 @@ pub(crate) struct Write<'a> {
     pub(crate) old: Option<&'a Value>,
 }
 
-impl Server {
+/// A call of a webhook that gave no valid answer.
+#[derive(Debug, thiserror::Error)]
+enum WebhookError {
+    #[error("failed to call webhook: {0}")]
+    Call(#[from] OutboundError),
+    #[error("received invalid webhook response: {0}")]
+    Answer(#[from] InvalidAnswer),
+}
+
+/// Calls the admission webhooks.
+pub(crate) struct Webhooks {
+    pub(crate) objects: Objects,
+    pub(crate) matcher: Matcher,
+    pub(crate) converter: Arc<Converter>,
+    pub(crate) resolver: ServiceResolver,
+    /// The compiled `matchConditions`, and the authorizer that they may ask.
+    pub(crate) programs: Arc<Programs>,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl Webhooks {
     /// Calls the mutating webhooks in turn. If one changed the object, `builtin` runs again, and so
     /// do the webhooks that ask for it and have not seen the result.
-    pub(crate) async fn call_mutating_webhooks(
+    pub(crate) async fn mutate(
         &self,
         write: Write<'_>,
         object: &mut Value,
         builtin: impl Fn(&mut Value) -> Result<()>,
     ) -> Result<()> {
         let configurations = self.configurations(write.call, Phase::Mutating);
-        let (mut repeats, mut is_changed) = (Vec::new(), false);
+        let mut repeats = Vec::new();
+        let mut is_changed = false;
         for hook in hooks(&configurations) {
             let Some(changed) = self.call_mutating(hook, write, object).await? else { continue };
             is_changed |= changed;
@@ -73,17 +103,14 @@ impl Server {
     }
 
     /// Calls the validating webhooks at once, and returns the first refusal.
-    pub(crate) async fn call_validating_webhooks(
-        &self,
-        write: Write<'_>,
-        object: &Value,
-    ) -> Result<()> {
+    pub(crate) async fn validate(&self, write: Write<'_>, object: &Value) -> Result<()> {
         let configurations = self.configurations(write.call, Phase::Validating);
         let mut calls = Vec::new();
         for hook in hooks(&configurations) {
-            if let Some(target) = self.match_webhook(hook, write, object) {
+            if let Some(target) = self.matcher.match_webhook(hook, write, object) {
                 calls.push(async move {
-                    let request = self.admission_request(&target, write, object).await?;
+                    let request =
+                        admission_request(&self.converter, &target, write, object).await?;
                     self.consult(hook, Phase::Validating, write.call, &request).await.map(drop)
                 });
             }
@@ -96,11 +123,10 @@ impl Server {
     fn configurations(&self, call: &Call, phase: Phase) -> Vec<Arc<Object>> {
         let is_exempt =
             call.served.group == "admissionregistration.k8s.io" || call.user == User::apiserver();
-        if is_exempt || !self.access.admission.runs(&format!("{phase:?}AdmissionWebhook")) {
+        if is_exempt {
             return Vec::new();
         }
-        self.storage
-            .all(&self.registry.builtin(&format!("{phase:?}WebhookConfiguration")).collection, "")
+        self.objects.all(&format!("{phase:?}WebhookConfiguration"), "")
     }
 
     /// Returns whether the webhook changed the object; `None` if it does not apply.
@@ -110,8 +136,8 @@ impl Server {
         write: Write<'_>,
         object: &mut Value,
     ) -> Result<Option<bool>> {
-        let Some(target) = self.match_webhook(hook, write, object) else { return Ok(None) };
-        let mut request = self.admission_request(&target, write, object).await?;
+        let Some(target) = self.matcher.match_webhook(hook, write, object) else { return Ok(None) };
+        let mut request = admission_request(&self.converter, &target, write, object).await?;
         let patch = self.consult(hook, Phase::Mutating, write.call, &request).await?;
         if patch.is_empty() {
             return Ok(Some(false));
@@ -153,7 +179,7 @@ impl Server {
             if call.served.builtin.is_some() || call.served.conversion.is_some() {
                 object = canonical;
             }
-            object = self.convert_body(call, object, &seen.served, &call.served).await?;
+            object = self.converter.convert_body(call, object, &seen.served, &call.served).await?;
         }
         call.canonicalize(&mut object).map_err(|error| broken(error.to_string()))?;
         Ok(object)
@@ -169,11 +195,16 @@ impl Server {
     ) -> Result<Vec<Value>> {
         let name = &hook["name"];
         let fails_open = hook["failurePolicy"] == "Ignore";
-        match self.meets_conditions(hook, &call.user, request) {
+        match meets_conditions(&self.programs, &self.authorizer, hook, &call.user, request) {
             Ok(true) => {}
             Err(cause) if !fails_open => {
                 let Served { group, plural, .. } = &*call.served;
-                return Err(ApiError::forbidden(group, plural, string(&request["name"]), &cause));
+                return Err(ApiError::forbidden(
+                    group,
+                    plural,
+                    text(&request["name"]),
+                    &cause.to_string(),
+                ));
             }
             _ => return Ok(Vec::new()),
         }
@@ -181,7 +212,7 @@ impl Server {
         let Answer { response, patch } = match self.send_review(hook, phase, request).await {
             Ok(answer) => answer,
             Err(cause) if fails_open => {
-                tracing::warn!(%name, cause, "ignoring a failed webhook");
+                tracing::warn!(%name, %cause, "ignoring a failed webhook");
                 return Ok(Vec::new());
             }
             Err(cause) => {
@@ -193,7 +224,7 @@ impl Server {
             call.warnings.add(warning);
         }
         for (key, value) in response["auditAnnotations"].as_object().into_iter().flatten() {
-            call.warnings.annotate(format!("{}/{key}", string(name)), string(value));
+            call.warnings.annotate(format!("{}/{key}", text(name)), text(value));
         }
         if response["allowed"] == true {
             Ok(patch)
@@ -202,26 +233,25 @@ impl Server {
         }
     }
 
-    /// Calls a webhook. The error is the cause for which there is no valid answer.
+    /// Calls a webhook.
     async fn send_review(
         &self,
         hook: &Value,
         phase: Phase,
         request: &Value,
-    ) -> std::result::Result<Answer, String> {
+    ) -> std::result::Result<Answer, WebhookError> {
         let review = review::envelope(hook, request);
         let limit = Duration::from_secs(hook["timeoutSeconds"].as_u64().unwrap_or(10));
         let started = Instant::now();
-        let answer = match self.post_to_webhook(&hook["clientConfig"], &review, limit).await {
-            Ok(answer) => Answer::read(answer, &review, phase)
-                .map_err(|cause| format!("received invalid webhook response: {cause}")),
-            Err(cause) => Err(format!("failed to call webhook: {cause}")),
-        };
+        let answer =
+            match self.resolver.post_to_webhook(&hook["clientConfig"], &review, limit).await {
+                Ok(answer) => Answer::read(answer, &review, phase).map_err(WebhookError::from),
+                Err(cause) => Err(cause.into()),
+            };
 
         let is_rejected = !answer.as_ref().is_ok_and(|answer| answer.response["allowed"] == true);
-        let labels =
-            [string(&hook["name"]), string(&request["operation"]), &is_rejected.to_string()];
-        self.metrics.observe(&crate::metrics::WEBHOOK_DURATION, &labels, started.elapsed());
+        let labels = [text(&hook["name"]), text(&request["operation"]), &is_rejected.to_string()];
+        self.metrics.observe(&WEBHOOK_DURATION, &labels, started.elapsed());
         answer
     }
 }

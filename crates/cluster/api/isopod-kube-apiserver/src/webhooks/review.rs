@@ -2,67 +2,52 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use isopod_base::uuid;
+use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
 
 use super::{Phase, Write};
-use crate::access::items;
+use crate::Result;
 use crate::admission::Operation;
 use crate::call::Call;
-use crate::decode::text;
+use crate::decode::metadata_text;
 use crate::registry::Served;
-use crate::{Result, Server};
+use crate::versions::Converter;
 
 const CURRENT_VERSION: &str = "admission.k8s.io/v1";
 
-impl Server {
-    /// Returns the AdmissionRequest for a write, with its objects in the version `target`.
-    pub(crate) async fn admission_request(
-        &self,
-        target: &Served,
-        write: Write<'_>,
-        object: &Value,
-    ) -> Result<Value> {
-        let Write { call, operation, old } = write;
-        let name = if call.name.is_empty() { text(object, "name") } else { &call.name };
-        let namespace = if call.served.is("Namespace") { name } else { &call.namespace };
-        let mut request = without_empty(json!({
-            "uid": crate::verbs::new_uid(),
-            "operation": format!("{operation:?}").to_uppercase(),
-            "dryRun": call.dry_run,
-            "kind": kind(target, &call.subresource),
-            "resource": resource(target),
-            "subResource": call.subresource,
-            "requestKind": kind(&call.served, &call.subresource),
-            "requestResource": resource(&call.served),
-            "requestSubResource": call.subresource,
-            "name": name,
-            "namespace": namespace,
-            "userInfo": without_empty(call.user.info()),
-        }));
+/// Returns the AdmissionRequest for a write, with its objects in the version `target`.
+pub(crate) async fn admission_request(
+    converter: &Converter,
+    target: &Served,
+    write: Write<'_>,
+    object: &Value,
+) -> Result<Value> {
+    let Write { call, operation, old } = write;
+    let name = if call.name.is_empty() { metadata_text(object, "name") } else { &call.name };
+    let namespace = if call.served.is("Namespace") { name } else { &call.namespace };
+    let mut request = without_empty(json!({
+        "uid": uuid::random(),
+        "operation": format!("{operation:?}").to_uppercase(),
+        "dryRun": call.dry_run,
+        "kind": kind(target, &call.subresource),
+        "resource": resource(target),
+        "subResource": call.subresource,
+        "requestKind": kind(&call.served, &call.subresource),
+        "requestResource": resource(&call.served),
+        "requestSubResource": call.subresource,
+        "name": name,
+        "namespace": namespace,
+        "userInfo": without_empty(call.user.info()),
+    }));
 
-        // These three are null where they do not apply.
-        request["options"] = options(call, operation);
-        for (field, object) in [("object", Some(object)), ("oldObject", old)] {
-            let object = object.cloned().unwrap_or_default();
-            request[field] = self.convert_body(call, object, &call.served, target).await?;
-        }
-        Ok(request)
+    // These three are null where they do not apply.
+    request["options"] = options(call, operation);
+    for (field, object) in [("object", Some(object)), ("oldObject", old)] {
+        let object = object.cloned().unwrap_or_default();
+        request[field] = converter.convert_body(call, object, &call.served, target).await?;
     }
-
-    /// Converts the object of a call. A subresource's own kind, such as Scale, has one version.
-    pub(super) async fn convert_body(
-        &self,
-        call: &Call,
-        object: Value,
-        from: &Served,
-        to: &Served,
-    ) -> Result<Value> {
-        if object.is_null() || from.body_kind(&call.subresource) == to.body_kind(&call.subresource)
-        {
-            return Ok(object);
-        }
-        self.convert(object, from, to).await
-    }
+    Ok(request)
 }
 
 fn kind(served: &Served, subresource: &str) -> Value {
@@ -108,6 +93,27 @@ pub(super) fn envelope(hook: &Value, request: &Value) -> Value {
     json!({"apiVersion": api_version, "kind": "AdmissionReview", "request": request})
 }
 
+/// A webhook's answer that breaks the rules of AdmissionReview.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidAnswer {
+    #[error("webhook response was absent")]
+    Absent,
+    #[error("expected response.uid={expected}, got {found}")]
+    Uid { expected: Value, found: Value },
+    #[error(
+        "expected webhook response of {CURRENT_VERSION}, Kind=AdmissionReview, got {api_version}, Kind={kind}"
+    )]
+    Kind { api_version: String, kind: String },
+    #[error("validating webhook may not return response.{0}")]
+    ValidatingPatch(&'static str),
+    #[error("webhook returned response.{present} but not response.{absent}")]
+    HalfPatch { present: &'static str, absent: &'static str },
+    #[error("webhook returned a response.patchType other than JSONPatch")]
+    PatchType,
+    #[error("response.patch is not a JSON patch in Base64")]
+    PatchEncoding,
+}
+
 /// A webhook's valid answer.
 pub(super) struct Answer {
     /// The AdmissionResponse.
@@ -117,35 +123,37 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// Checks the answer to `review`. The error is the cause for which it is invalid.
+    /// Checks the answer to `review`.
     pub(super) fn read(
         mut answer: Value,
         review: &Value,
         phase: Phase,
-    ) -> std::result::Result<Self, String> {
+    ) -> std::result::Result<Self, InvalidAnswer> {
         let response = answer.get_mut("response").filter(|response| response.is_object());
-        let response = response.ok_or("webhook response was absent")?.take();
+        let response = response.ok_or(InvalidAnswer::Absent)?.take();
         let encoded = response["patch"].as_str().unwrap_or_default();
 
         // Version v1beta1 had none of these rules.
         if review["apiVersion"] == CURRENT_VERSION {
             let uid = &review["request"]["uid"];
             if response["uid"] != *uid {
-                return Err(format!("expected response.uid={uid}, got {}", response["uid"]));
+                return Err(InvalidAnswer::Uid {
+                    expected: uid.clone(),
+                    found: response["uid"].clone(),
+                });
             }
             if answer["apiVersion"] != CURRENT_VERSION || answer["kind"] != "AdmissionReview" {
-                return Err(format!(
-                    "expected webhook response of {CURRENT_VERSION}, Kind=AdmissionReview, got {}, Kind={}",
-                    answer["apiVersion"].as_str().unwrap_or("/"),
-                    answer["kind"].as_str().unwrap_or_default(),
-                ));
+                return Err(InvalidAnswer::Kind {
+                    api_version: answer["apiVersion"].as_str().unwrap_or("/").into(),
+                    kind: answer["kind"].as_str().unwrap_or_default().into(),
+                });
             }
             check_patch_type(phase, !encoded.is_empty(), response["patchType"].as_str())?;
         }
 
         let patch = match encoded {
             "" => Vec::new(),
-            _ => decode_patch(encoded).ok_or("response.patch is not a JSON patch in Base64")?,
+            _ => decode_patch(encoded).ok_or(InvalidAnswer::PatchEncoding)?,
         };
         Ok(Self { response, patch })
     }
@@ -155,16 +163,18 @@ fn check_patch_type(
     phase: Phase,
     has_patch: bool,
     patch_type: Option<&str>,
-) -> std::result::Result<(), &'static str> {
+) -> std::result::Result<(), InvalidAnswer> {
     Err(match (phase, has_patch, patch_type) {
         (_, false, None) | (Phase::Mutating, true, Some("JSONPatch")) => return Ok(()),
-        (Phase::Validating, true, _) => "validating webhook may not return response.patch",
-        (Phase::Validating, false, _) => "validating webhook may not return response.patchType",
+        (Phase::Validating, true, _) => InvalidAnswer::ValidatingPatch("patch"),
+        (Phase::Validating, false, _) => InvalidAnswer::ValidatingPatch("patchType"),
         (Phase::Mutating, true, None) => {
-            "webhook returned response.patch but not response.patchType"
+            InvalidAnswer::HalfPatch { present: "patch", absent: "patchType" }
         }
-        (Phase::Mutating, false, _) => "webhook returned response.patchType but not response.patch",
-        (Phase::Mutating, true, _) => "webhook returned a response.patchType other than JSONPatch",
+        (Phase::Mutating, false, _) => {
+            InvalidAnswer::HalfPatch { present: "patchType", absent: "patch" }
+        }
+        (Phase::Mutating, true, _) => InvalidAnswer::PatchType,
     })
 }
 

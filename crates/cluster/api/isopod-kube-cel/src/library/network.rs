@@ -171,15 +171,9 @@ fn url_part<'a>(name: &str, url: &str) -> Result<Value<'a>> {
         "getHost" => host.into(),
         "getHostname" => split_host(host).0.trim_matches(['[', ']']).into(),
         "getPort" => split_host(host).1.into(),
+        // The path is still escaped, so only spaces and bytes outside ASCII are left to do.
         "getEscapedPath" => {
-            let escape = |byte: u8| {
-                if byte.is_ascii_graphic() {
-                    char::from(byte).into()
-                } else {
-                    format!("%{byte:02X}")
-                }
-            };
-            path.bytes().map(escape).collect()
+            isopod_base::percent::encode(path, br##"!"#$%&'()*+,/:;<=>?@[\]^`{|}"##)
         }
         "getQuery" => {
             let mut all: BTreeMap<Key, Vec<Value<'a>>> = BTreeMap::new();

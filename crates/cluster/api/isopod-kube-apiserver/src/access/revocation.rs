@@ -17,9 +17,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::call::Call;
-use crate::decode::text;
+use crate::decode::metadata_text;
+use crate::objects::Objects;
 use crate::tls::Subject;
-use crate::{ApiError, Result, Server};
+use crate::{ApiError, Result};
 
 /// The collection with a record for each name that has joined.
 #[doc(hidden)]
@@ -55,7 +56,7 @@ impl Epoch {
             return Some(Self { id: "unknown".into(), written_s });
         };
 
-        if node.is_some_and(|node| text(node.value(), "uid") == epoch) {
+        if node.is_some_and(|node| metadata_text(node.value(), "uid") == epoch) {
             previous
         } else {
             Some(Self { id: epoch, written_s })
@@ -67,40 +68,59 @@ impl Epoch {
     }
 }
 
-impl Server {
+/// The epochs of the nodes' names.
+#[derive(Clone)]
+pub(crate) struct NodeEpochs {
+    objects: Objects,
+}
+
+impl NodeEpochs {
+    pub(crate) fn new(objects: Objects) -> Self {
+        Self { objects }
+    }
+
     /// Returns the alternative name that new client certificates of a node need, if any.
-    #[doc(hidden)]
-    pub fn node_certificate_mark(&self, node: &str) -> Option<String> {
+    pub(crate) fn certificate_mark(&self, node: &str) -> Option<String> {
         self.node_epoch(node).as_ref().map(Epoch::mark)
     }
 
     fn node_epoch(&self, name: &str) -> Option<Epoch> {
-        let stored = self.storage.get(&Key::new(EPOCHS, "", name))?;
-        let node = self.storage.get(&self.registry.builtin("Node").key("", name));
+        let stored = self.objects.storage.get(&Key::new(EPOCHS, "", name))?;
+        let node = self.objects.find("Node", "", name);
         Epoch::current(&stored, node.as_deref())
     }
 
     /// Records the next epoch if the call is about to delete the Node of a joined machine.
     pub(crate) async fn revoke_if_node(&self, call: &Call, uid: &str) -> Result<()> {
         let name = &call.name;
-        let has_joined = || self.storage.get(&Key::new(NODE_PASSWORDS, "", name)).is_some();
+        let has_joined = || self.objects.storage.get(&Key::new(NODE_PASSWORDS, "", name)).is_some();
         if !call.served.is("Node") || !has_joined() {
             return Ok(());
         }
 
         let key = Key::new(EPOCHS, "", name);
         loop {
-            let revision = self.storage.get(&key).map_or(0, |stored| stored.revision);
+            let revision = self.objects.storage.get(&key).map_or(0, |stored| stored.revision);
             let previous = self.node_epoch(name);
             // Another request has deleted this Node. A later epoch must not be overwritten.
-            if self.storage.get(&call.key()).is_none_or(|node| text(&node.parse(), "uid") != uid) {
+            if self
+                .objects
+                .storage
+                .get(&call.key())
+                .is_none_or(|node| metadata_text(&node.parse(), "uid") != uid)
+            {
                 return Ok(());
             }
 
             let record = json!({"metadata": {"name": name}, "version": 1, "epoch": uid, "previous": previous});
-            match self.storage.put(Write::new(&key, revision, &call.user.name), &record).await {
+            match self
+                .objects
+                .storage
+                .put(Write::new(&key, revision, &call.user.name), &record)
+                .await
+            {
                 Ok(_) => break,
-                Err(StorageError::Conflict) => self.storage.sync().await?,
+                Err(StorageError::Conflict) => self.objects.storage.sync().await?,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -109,8 +129,7 @@ impl Server {
     }
 
     /// Returns whether the epoch with this mark had begun when a node's request was authenticated.
-    #[doc(hidden)]
-    pub fn was_checked_in_epoch(&self, user: &User, mark: Option<&str>) -> bool {
+    pub(crate) fn was_checked_in_epoch(&self, user: &User, mark: Option<&str>) -> bool {
         user.extra.get(EPOCH_KEY).and_then(|marks| marks.first()).map(String::as_str) == mark
     }
 
@@ -141,7 +160,7 @@ impl Server {
         // An impersonated node has no certificate.
         let has_certificate = user.extra.contains_key("authentication.kubernetes.io/credential-id");
         user.node().or(user.addons_node()).filter(|_| has_certificate).is_some_and(|node| {
-            !self.was_checked_in_epoch(user, self.node_certificate_mark(node).as_deref())
+            !self.was_checked_in_epoch(user, self.certificate_mark(node).as_deref())
         })
     }
 
@@ -149,8 +168,8 @@ impl Server {
     /// its certificate themselves, and then ask about its name.
     pub(crate) fn is_deleted_node(&self, user: &User) -> bool {
         user.node().or(user.addons_node()).is_some_and(|node| {
-            self.storage.get(&Key::new(EPOCHS, "", node)).is_some()
-                && self.storage.get(&self.registry.builtin("Node").key("", node)).is_none()
+            self.objects.storage.get(&Key::new(EPOCHS, "", node)).is_some()
+                && self.objects.find("Node", "", node).is_none()
         })
     }
 }

@@ -12,12 +12,14 @@ use std::time::{Duration, Instant};
 use isopod_base::times::Timestamp;
 use isopod_kube_schema::format_micro_time;
 use isopod_kube_storage::{Object, Revision, StorageError, Write};
+use isopod_yaml::lenient::text;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::access::string;
-use crate::verbs::Change;
-use crate::{ApiError, Result, Server};
+use crate::objects::Objects;
+use crate::shutdown::Shutdown;
+use crate::verbs::{Change, Writer};
+use crate::{ApiError, Config, Result};
 
 const NAMESPACE: &str = "kube-system";
 const NAME_LABEL: &str = "isopod.io/server";
@@ -30,21 +32,36 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The revision of each Lease, and when this server first saw it.
 type Observations = HashMap<String, (Revision, Instant)>;
 
-impl Server {
+/// This server's entry in the list of servers, and its view of the others.
+pub(crate) struct ServerList {
+    objects: Objects,
+    writer: Arc<Writer>,
+    /// The name of this server's Lease; `None` if it is the only server.
+    name: Option<String>,
+    address: SocketAddr,
+    urls: watch::Sender<Vec<String>>,
+}
+
+impl ServerList {
+    pub(crate) fn new(config: &Config, objects: Objects, writer: Arc<Writer>) -> Self {
+        let name = config.server_name.clone();
+        Self { objects, writer, name, address: config.address(), urls: watch::Sender::default() }
+    }
+
     /// Returns the URLs of all servers, sorted, now and whenever they change. It includes servers
     /// that are down.
-    pub fn server_urls(&self) -> watch::Receiver<Vec<String>> {
+    pub(crate) fn urls(&self) -> watch::Receiver<Vec<String>> {
         self.urls.subscribe()
     }
 
     /// Returns whether a server of this name is running.
-    pub fn is_server_up(&self, name: &str) -> bool {
+    pub(crate) fn is_up(&self, name: &str) -> bool {
         self.server_leases().iter().any(|lease| holder(lease) == name)
     }
 
     /// Enters this server in the list.
     pub(crate) async fn register(&self) -> Result<()> {
-        if let Some(name) = &self.config.server_name {
+        if let Some(name) = &self.name {
             self.renew_lease(name).await?;
         }
         self.publish_servers().await;
@@ -53,7 +70,7 @@ impl Server {
 
     /// Takes this server out of the endpoints, unless it is the only one in them.
     pub(crate) async fn deregister(&self) {
-        let Some(name) = &self.config.server_name else { return };
+        let Some(name) = &self.name else { return };
         let release = async {
             let leases = self.server_leases();
             let own = leases.iter().find(|lease| holder(lease) == name);
@@ -66,10 +83,11 @@ impl Server {
     }
 
     /// Keeps the Lease and the endpoints current until the server stops.
-    pub(crate) async fn follow_servers(self: Arc<Self>) {
-        let Some(name) = &self.config.server_name else { return };
-        let (mut seen, mut renewed) = (Observations::new(), Instant::now());
-        while self.pause(POLL_INTERVAL).await {
+    pub(crate) async fn run(self: Arc<Self>, shutdown: Shutdown) {
+        let Some(name) = &self.name else { return };
+        let mut seen = Observations::new();
+        let mut renewed = Instant::now();
+        while shutdown.pause(POLL_INTERVAL).await {
             let leases = self.server_leases();
             let is_due = match leases.iter().find(|lease| lease.name() == lease_name(name)) {
                 // This server is probably being removed, and must not undo that.
@@ -85,7 +103,7 @@ impl Server {
             }
             match result.and(self.expire_leases(name, &mut seen).await) {
                 Ok(()) => self.publish_servers().await,
-                Err(_) if *self.stopping.borrow() => {}
+                Err(_) if shutdown.has_begun() => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot update the list of servers");
                     // The others could not renew either.
@@ -96,7 +114,7 @@ impl Server {
     }
 
     fn server_leases(&self) -> Vec<Arc<Object>> {
-        let mut leases = self.storage.all(&self.registry.builtin("Lease").collection, NAMESPACE);
+        let mut leases = self.objects.all("Lease", NAMESPACE);
         leases.retain(|lease| lease.label(NAME_LABEL).is_some());
         leases
     }
@@ -104,7 +122,7 @@ impl Server {
     async fn renew_lease(&self, name: &str) -> Result<()> {
         let now = Timestamp::now();
         let now = format_micro_time(now.seconds(), now.nanos().rem_euclid(1_000_000_000) as u32);
-        let address = SocketAddr::new(self.config.advertise_address, self.config.port);
+        let address = self.address;
         let mut lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": lease_name(name), "namespace": NAMESPACE,
                 // A label's value is shorter than a host name may be.
@@ -113,12 +131,12 @@ impl Server {
                     "isopod.io/version": env!("CARGO_PKG_VERSION")}},
             "spec": {"holderIdentity": name, "leaseDurationSeconds": LEASE_DURATION.as_secs(),
                 "renewTime": now}});
-        let call = self.call_for(&lease);
-        if let Some(stored) = self.storage.get(&call.key()) {
+        let call = self.objects.call_for(&lease);
+        if let Some(stored) = self.objects.storage.get(&call.key()) {
             lease["metadata"]["resourceVersion"] = stored.revision.to_string().into();
         }
         call.canonicalize(&mut lease).map_err(ApiError::internal)?;
-        match self.update(&call, &Change::Replace(lease)).await {
+        match self.writer.update(&call, &Change::Replace(lease)).await {
             Err(error) if error.code != 409 => Err(error),
             _ => Ok(()),
         }
@@ -140,10 +158,14 @@ impl Server {
     }
 
     async fn clear_holder(&self, stored: &Object) -> Result<()> {
-        let (mut lease, key) =
-            (stored.parse(), self.registry.builtin("Lease").key(NAMESPACE, stored.name()));
+        let mut lease = stored.parse();
+        let key = self.objects.registry.builtin("Lease").key(NAMESPACE, stored.name());
         lease["spec"]["holderIdentity"] = "".into();
-        match self.storage.put(Write::new(&key, stored.revision, "system:apiserver"), &lease).await
+        match self
+            .objects
+            .storage
+            .put(Write::new(&key, stored.revision, "system:apiserver"), &lease)
+            .await
         {
             Ok(_) | Err(StorageError::Conflict) => Ok(()),
             Err(error) => Err(error.into()),
@@ -159,19 +181,19 @@ impl Server {
 
         let live = leases.iter().filter(|lease| !holder(lease).is_empty());
         let live = live.filter_map(|lease| url(lease).strip_prefix("https://")?.parse().ok());
-        let addresses = match self.config.server_name {
+        let addresses = match self.name {
             Some(_) => live.collect(),
-            None => vec![SocketAddr::new(self.config.advertise_address, self.config.port)],
+            None => vec![self.address],
         };
         for mut object in endpoints(addresses) {
-            let call = self.call_for(&object);
+            let call = self.objects.call_for(&object);
             let is_current = call.canonicalize(&mut object).is_ok()
-                && self.storage.get(&call.key()).is_some_and(|stored| {
+                && self.objects.storage.get(&call.key()).is_some_and(|stored| {
                     let fields = ["subsets", "endpoints", "ports"];
                     fields.iter().all(|field| stored.value()[field] == object[field])
                 });
             if !is_current {
-                self.replace(object).await.ok();
+                self.writer.replace(object).await.ok();
             }
         }
     }
@@ -182,11 +204,11 @@ fn lease_name(server: &str) -> String {
 }
 
 fn holder(lease: &Object) -> &str {
-    string(&lease.value()["spec"]["holderIdentity"])
+    text(&lease.value()["spec"]["holderIdentity"])
 }
 
 fn url(lease: &Object) -> &str {
-    string(&lease.value()["metadata"]["annotations"][URL_ANNOTATION])
+    text(&lease.value()["metadata"]["annotations"][URL_ANNOTATION])
 }
 
 fn has_other_holder(leases: &[Arc<Object>], own_name: &str) -> bool {

@@ -2,37 +2,98 @@
 //!
 //! The stored Services are the only record of what is in use, so nothing can leak or need repair.
 
+mod transitions;
+
 use std::collections::HashSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use isopod_kube_schema::{FieldError, FieldPath};
-use isopod_kube_storage::Object;
+use isopod_kube_storage::{Object, Revision};
+use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
+use tokio::sync::{Mutex, MutexGuard};
 
-use crate::decode::text;
-use crate::{ApiError, Config, Result, Server, ServiceRange};
+use self::transitions::{carry_over, drop_unneeded, has_health_check, has_node_ports, node_ports};
+use crate::decode::metadata_text;
+use crate::objects::Objects;
+use crate::{ApiError, Config, Result, ServiceRange};
 
 /// The first of the placeholders that a dry run gets for node ports, as upstream.
 const DRY_RUN_PORT_FIRST: u64 = 32_769;
 
-/// The cluster, as one allocation sees it.
-#[derive(Default, Clone, Copy)]
-pub(crate) struct State<'a> {
-    /// All stored Services.
-    pub(crate) services: &'a [Arc<Object>],
-    /// The ranges of ServiceCIDRs, which follow those of the flags.
-    pub(crate) added_ranges: &'a [ServiceRange],
-    pub(crate) is_dry_run: bool,
+/// Assigns cluster IPs and node ports.
+pub(crate) struct ServiceAllocator {
+    objects: Objects,
+    pools: Pools,
+    /// Held while a Service is allocated and stored, so that local writers do not conflict.
+    turn: Mutex<()>,
 }
 
-impl Server {
+/// The addresses and ports that the flags set aside for Services.
+struct Pools {
+    service_ranges: Vec<ServiceRange>,
+    node_ports: RangeInclusive<u16>,
+}
+
+/// An allocation that is not stored yet. No other begins on this server until it is dropped.
+pub(crate) struct Reservation<'a> {
+    /// The allocation is valid only if no Service has changed since this revision.
+    pub(crate) revision: Revision,
+    _turn: MutexGuard<'a, ()>,
+}
+
+/// The cluster, as one allocation sees it.
+#[derive(Default, Clone, Copy)]
+struct State<'a> {
+    /// All stored Services.
+    services: &'a [Arc<Object>],
+    /// The ranges of ServiceCIDRs, which follow those of the flags.
+    added_ranges: &'a [ServiceRange],
+    is_dry_run: bool,
+}
+
+impl ServiceAllocator {
+    pub(crate) fn new(config: &Config, objects: Objects) -> Self {
+        let pools = Pools {
+            service_ranges: config.service_ranges.clone(),
+            node_ports: config.node_ports.clone(),
+        };
+        Self { objects, pools, turn: Mutex::default() }
+    }
+
+    /// Fills in a Service's IP families, cluster IPs and node ports. Returns a reservation unless
+    /// it keeps those that it had.
+    pub(crate) async fn allocate(
+        &self,
+        service: &mut Value,
+        old: Option<&Value>,
+        is_dry_run: bool,
+    ) -> Result<Option<Reservation<'_>>> {
+        if old.is_some_and(|old| keep_allocation(&self.pools, service, old)) {
+            return Ok(None);
+        }
+
+        let turn = self.turn.lock().await;
+        self.objects.storage.sync().await?;
+        let reservation = Reservation { revision: self.objects.storage.revision(), _turn: turn };
+
+        let state = State {
+            services: &self.objects.all("Service", ""),
+            added_ranges: &self.added_ranges(),
+            is_dry_run,
+        };
+        allocate(&self.pools, state, service, old)?;
+        Ok(Some(reservation))
+    }
+
     /// Returns the ranges of the ServiceCIDRs that an administrator added and has not deleted.
-    pub(crate) fn added_service_ranges(&self) -> Vec<ServiceRange> {
-        let mut objects = self.storage.all(&self.registry.builtin("ServiceCIDR").collection, "");
+    fn added_ranges(&self) -> Vec<ServiceRange> {
+        let mut objects = self.objects.all("ServiceCIDR", "");
         objects.retain(|object| {
-            object.name() != "kubernetes" && text(object.value(), "deletionTimestamp").is_empty()
+            object.name() != "kubernetes"
+                && metadata_text(object.value(), "deletionTimestamp").is_empty()
         });
         let cidrs = objects.iter().flat_map(|object| items(&object.value()["spec"]["cidrs"]));
         cidrs.filter_map(|cidr| cidr.as_str()?.parse().ok()).collect()
@@ -40,16 +101,16 @@ impl Server {
 }
 
 /// Fills in a Service's IP families, cluster IPs and node ports.
-pub(crate) fn allocate(
-    config: &Config,
+fn allocate(
+    pools: &Pools,
     state: State<'_>,
     service: &mut Value,
     old: Option<&Value>,
 ) -> Result<()> {
-    let (namespace, name) =
-        (text(service, "namespace").to_owned(), text(service, "name").to_owned());
+    let namespace = metadata_text(service, "namespace").to_owned();
+    let name = metadata_text(service, "name").to_owned();
     let mut allocator =
-        Allocator { config, state, name: &name, ips: HashSet::new(), ports: HashSet::new() };
+        Allocator { pools, state, name: &name, ips: HashSet::new(), ports: HashSet::new() };
     for other in state
         .services
         .iter()
@@ -57,11 +118,12 @@ pub(crate) fn allocate(
     {
         let spec = &other.value()["spec"];
         allocator.ips.extend(
-            items(&spec["clusterIPs"]).filter_map(|ip| ip.as_str()?.parse::<IpAddr>().ok()),
+            items(&spec["clusterIPs"]).iter().filter_map(|ip| ip.as_str()?.parse::<IpAddr>().ok()),
         );
         allocator.ports.extend(node_ports(spec));
     }
-    let (spec, old) = (&mut service["spec"], old.map_or(&Value::Null, |old| &old["spec"]));
+    let spec = &mut service["spec"];
+    let old = old.map_or(&Value::Null, |old| &old["spec"]);
     if !old.is_null() {
         carry_over(spec, old);
         drop_unneeded(spec, old);
@@ -74,9 +136,9 @@ pub(crate) fn allocate(
 
 /// Does the same for an update that needs no new address or port, without reading other Services.
 /// Returns false, and leaves the Service as it is, for any other update.
-pub(crate) fn keep_allocation(config: &Config, service: &mut Value, old: &Value) -> bool {
+fn keep_allocation(pools: &Pools, service: &mut Value, old: &Value) -> bool {
     let mut filled = service.clone();
-    let is_kept = allocate(config, State::default(), &mut filled, Some(old)).is_ok()
+    let is_kept = allocate(pools, State::default(), &mut filled, Some(old)).is_ok()
         && filled["spec"]["clusterIPs"] == old["spec"]["clusterIPs"]
         && node_ports(&filled["spec"]).eq(node_ports(&old["spec"]));
     if is_kept {
@@ -85,109 +147,8 @@ pub(crate) fn keep_allocation(config: &Config, service: &mut Value, old: &Value)
     is_kept
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn node_ports(spec: &Value) -> impl Iterator<Item = u64> {
-    items(&spec["ports"])
-        .map(|port| &port["nodePort"])
-        .chain([&spec["healthCheckNodePort"]])
-        .filter_map(Value::as_u64)
-}
-
-fn has_node_ports(spec: &Value) -> bool {
-    spec["type"] == "NodePort" || spec["type"] == "LoadBalancer"
-}
-
-fn has_health_check(spec: &Value) -> bool {
-    spec["type"] == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local"
-}
-
-fn remove(object: &mut Value, name: &str) {
-    object.as_object_mut().map(|members| members.remove(name));
-}
-
-/// Keeps the allocated values that an update leaves out.
-fn carry_over(spec: &mut Value, old: &Value) {
-    let mut names = Vec::new();
-    if spec["type"] != "ExternalName" && old["type"] != "ExternalName" {
-        // A client that knows only `clusterIP` changes it without the list.
-        if spec["clusterIP"].is_string() && spec["clusterIP"] != old["clusterIP"] {
-            if spec["clusterIPs"] == old["clusterIPs"] {
-                remove(spec, "clusterIPs");
-            }
-        } else {
-            names.extend(["clusterIP", "clusterIPs"]);
-        }
-        names.extend(["ipFamilies", "ipFamilyPolicy"]);
-    }
-    names
-        .extend((has_health_check(spec) && has_health_check(old)).then_some("healthCheckNodePort"));
-    for name in names.into_iter().filter(|name| !old[name].is_null()) {
-        if spec[name].is_null() {
-            spec[name] = old[name].clone();
-        }
-    }
-    if has_node_ports(spec) && has_node_ports(old) {
-        let taken: HashSet<_> = node_ports(spec).collect();
-        for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
-            let before = items(&old["ports"]).find(|before| before["name"] == port["name"]);
-            let number = before
-                .and_then(|before| before["nodePort"].as_u64())
-                .filter(|number| !taken.contains(number));
-            if let Some(number) = number.filter(|_| port["nodePort"].is_null()) {
-                port["nodePort"] = number.into();
-            }
-        }
-    }
-}
-
-/// After a change of type, drops the unchanged fields that only the old type uses.
-fn drop_unneeded(spec: &mut Value, old: &Value) {
-    type Uses = fn(&Value) -> bool;
-    let rules: [(Uses, &[&str]); 4] = [
-        (
-            |spec| spec["type"] != "ExternalName",
-            &["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"],
-        ),
-        (has_health_check, &["healthCheckNodePort"]),
-        (
-            |spec| spec["type"] == "LoadBalancer",
-            &["allocateLoadBalancerNodePorts", "loadBalancerClass"],
-        ),
-        (
-            |spec| {
-                has_node_ports(spec)
-                    || (spec["type"] == "ClusterIP" && !spec["externalIPs"].is_null())
-            },
-            &["externalTrafficPolicy"],
-        ),
-    ];
-    for (uses, names) in rules {
-        if uses(old) && !uses(spec) {
-            for name in names {
-                if spec[name] == old[name] {
-                    remove(spec, name);
-                }
-            }
-        }
-    }
-    let before: HashSet<_> = node_ports(old).collect();
-    if has_node_ports(old)
-        && !has_node_ports(spec)
-        && node_ports(spec).all(|port| before.contains(&port))
-    {
-        spec.get_mut("ports")
-            .and_then(Value::as_array_mut)
-            .into_iter()
-            .flatten()
-            .for_each(|port| remove(port, "nodePort"));
-    }
-}
-
 struct Allocator<'a> {
-    config: &'a Config,
+    pools: &'a Pools,
     state: State<'a>,
     name: &'a str,
     ips: HashSet<IpAddr>,
@@ -200,7 +161,7 @@ impl Allocator<'_> {
     }
 
     fn cluster_ips(&self, spec: &mut Value, old: &Value) -> Result<()> {
-        let mut ips: Vec<Value> = items(&spec["clusterIPs"]).cloned().collect();
+        let mut ips: Vec<Value> = items(&spec["clusterIPs"]).to_vec();
         if ips.is_empty() && spec["clusterIP"].is_string() {
             ips.push(spec["clusterIP"].clone());
         }
@@ -236,14 +197,15 @@ impl Allocator<'_> {
         if spec["clusterIP"].is_null() && !ips.is_empty() {
             spec["clusterIP"] = ips[0].clone();
         }
-        (spec["clusterIPs"], spec["ipFamilies"]) = (ips.into(), families.into());
+        spec["clusterIPs"] = ips.into();
+        spec["ipFamilies"] = families.into();
         Ok(())
     }
 
     /// Returns the ranges of a family in the order of use; none unless the flags have that family.
     fn ranges(&self, family: &Value) -> Vec<&ServiceRange> {
         let is_of_family = |range: &&ServiceRange| family == range.family();
-        let mut ranges: Vec<_> = self.config.service_ranges.iter().filter(is_of_family).collect();
+        let mut ranges: Vec<_> = self.pools.service_ranges.iter().filter(is_of_family).collect();
         if !ranges.is_empty() {
             ranges.extend(self.state.added_ranges.iter().filter(is_of_family));
         }
@@ -257,8 +219,9 @@ impl Allocator<'_> {
         ips: &[IpAddr],
         is_unbound: bool,
     ) -> Result<Vec<Value>> {
-        let (policy, ranges) = (&spec["ipFamilyPolicy"], &self.config.service_ranges);
-        let mut families: Vec<Value> = items(&spec["ipFamilies"]).cloned().collect();
+        let policy = &spec["ipFamilyPolicy"];
+        let ranges = &self.pools.service_ranges;
+        let mut families: Vec<Value> = items(&spec["ipFamilies"]).to_vec();
         let implied = ips
             .iter()
             .skip(families.len())
@@ -336,7 +299,7 @@ impl Allocator<'_> {
             return Ok(());
         }
         let before: HashSet<_> = node_ports(old).collect();
-        let given = items(&spec["ports"]).enumerate().map(|(index, port)| {
+        let given = items(&spec["ports"]).iter().enumerate().map(|(index, port)| {
             (FieldPath::new("spec.ports").at(index).child("nodePort"), &port["nodePort"])
         });
         for (path, port) in given.chain(
@@ -374,7 +337,8 @@ impl Allocator<'_> {
     }
 
     fn check_port(&self, path: &FieldPath, port: u64) -> Result<()> {
-        let (first, last) = (*self.config.node_ports.start(), *self.config.node_ports.end());
+        let first = *self.pools.node_ports.start();
+        let last = *self.pools.node_ports.end();
         let detail = match () {
             // Upstream's dry run does not look at the range.
             () if !self.state.is_dry_run && !(first.into()..=last.into()).contains(&port) => {
@@ -395,10 +359,8 @@ impl Allocator<'_> {
                 return Ok(port);
             }
         }
-        let (first, last) = (
-            u128::from(*self.config.node_ports.start()),
-            u128::from(*self.config.node_ports.end()),
-        );
+        let first = u128::from(*self.pools.node_ports.start());
+        let last = u128::from(*self.pools.node_ports.end());
         let port = pick(first..=last, ((last - first + 1) / 32).clamp(16, 128), |port| {
             !self.ports.contains(&(port as u64))
         });

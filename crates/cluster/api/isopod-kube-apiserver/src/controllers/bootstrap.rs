@@ -1,19 +1,32 @@
 //! The objects that every cluster has.
 
+use std::sync::Arc;
+
 use futures_util::future::try_join_all;
 use isopod_kube_kinds::Resource;
 use serde_json::{Value, json};
 
 use crate::call::Call;
-use crate::decode::text;
-use crate::verbs::Change;
-use crate::{ApiError, Result, Server};
+use crate::objects::Objects;
+use crate::store::Store;
+use crate::verbs::Writer;
+use crate::{Config, Result};
 
 const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 
-impl Server {
-    pub(crate) async fn bootstrap(&self) -> Result<()> {
-        self.restore_system_objects().await?;
+/// Creates the system objects.
+pub(crate) struct SystemObjects {
+    /// The settings that the objects publish.
+    pub(crate) config: Config,
+    pub(crate) objects: Objects,
+    pub(crate) writer: Arc<Writer>,
+    pub(crate) store: Arc<Store>,
+}
+
+impl SystemObjects {
+    /// Creates all that are missing. It is safe to repeat.
+    pub(crate) async fn create(&self) -> Result<()> {
+        self.restore().await?;
         let priority_class = |name: &str, value: i64, description: &str| {
             json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
                 "value": value, "description": description})
@@ -33,20 +46,21 @@ impl Server {
             json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"},
                 "spec": {"cidrs": ranges}}),
         ];
-        try_join_all(objects.map(|object| self.ensure(object))).await?;
-        try_join_all(self.local_api_services().into_iter().map(|object| self.ensure(object)))
-            .await?;
+        try_join_all(objects.map(|object| self.writer.ensure(object))).await?;
+        try_join_all(
+            self.local_api_services().into_iter().map(|object| self.writer.ensure(object)),
+        )
+        .await?;
         self.mark_default_range_ready().await?;
         let settings = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
             "data": self.authentication_settings()});
-        self.replace(settings).await?;
-        self.register().await
+        self.writer.replace(settings).await
     }
 
     /// Returns an APIService for each built-in version, with priorities in the order of discovery.
     fn local_api_services(&self) -> Vec<Value> {
-        let all = self.registry.all();
+        let all = self.objects.registry.all();
         let mut versions: Vec<_> = all.iter().filter_map(|served| served.builtin).collect();
         versions.dedup_by_key(|resource| resource.api_version);
         versions.retain(|resource| resource.group != "apiregistration.k8s.io");
@@ -61,8 +75,8 @@ impl Server {
     }
 
     async fn mark_default_range_ready(&self) -> Result<()> {
-        let call = Call::internal(self.registry.builtin("ServiceCIDR"), "", "kubernetes");
-        self.edit(&call, |range| {
+        let call = Call::internal(self.objects.registry.builtin("ServiceCIDR"), "", "kubernetes");
+        self.store.edit(&call, |range| {
             if range["status"]["conditions"].is_null() {
                 range["status"]["conditions"] = json!([{"type": "Ready", "status": "True",
                     "message": "Kubernetes default Service CIDR is ready", "lastTransitionTime": call.now}]);
@@ -90,48 +104,15 @@ impl Server {
     }
 
     /// Creates the system namespaces and the Service `kubernetes`, if they are missing.
-    pub(crate) async fn restore_system_objects(&self) -> Result<()> {
+    pub(crate) async fn restore(&self) -> Result<()> {
         let namespace =
             |name| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-        try_join_all(NAMESPACES.map(|name| self.ensure(namespace(name)))).await?;
+        try_join_all(NAMESPACES.map(|name| self.writer.ensure(namespace(name)))).await?;
         let service = json!({"apiVersion": "v1", "kind": "Service",
             "metadata": {"name": "kubernetes", "namespace": "default",
                 "labels": {"component": "apiserver", "provider": "kubernetes"}},
             "spec": {"clusterIP": self.config.service_ranges[0].address(1).to_string(), "ipFamilyPolicy": "SingleStack",
                 "ports": [{"name": "https", "port": 443, "targetPort": self.config.port}]}});
-        self.ensure(service).await
-    }
-
-    pub(crate) fn call_for(&self, object: &Value) -> Call {
-        let served = self.registry.builtin(object["kind"].as_str().unwrap_or_default());
-        Call::internal(served, text(object, "namespace"), text(object, "name"))
-    }
-
-    /// Creates a built-in object as the server itself, unless it exists.
-    pub(crate) async fn ensure(&self, mut object: Value) -> Result<()> {
-        let call = self.call_for(&object);
-        if self.storage.get(&call.key()).is_some() {
-            return Ok(());
-        }
-        call.canonicalize(&mut object).map_err(ApiError::internal)?;
-        match self.create(&call, object).await {
-            Err(error) if error.reason != "AlreadyExists" => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    /// Creates or overwrites a built-in object. A refusal, as by a webhook that is down, must not
-    /// keep the server from starting, so it is only logged.
-    pub(crate) async fn replace(&self, mut object: Value) -> Result<()> {
-        let call = self.call_for(&object);
-        call.canonicalize(&mut object).map_err(ApiError::internal)?;
-        let result = match self.storage.get(&call.key()) {
-            Some(_) => self.update(&call, &Change::Replace(object)).await.map(drop),
-            None => self.ensure(object).await,
-        };
-        if let Err(error) = result {
-            tracing::warn!(%error, kind = call.served.kind, name = call.name, "cannot write a system object");
-        }
-        Ok(())
+        self.writer.ensure(service).await
     }
 }

@@ -4,28 +4,37 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use isopod_kube_storage::Event;
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use crate::access::{items, string};
+use crate::Result;
 use crate::call::Call;
-use crate::verbs::DeleteOptions;
-use crate::{Result, Server};
+use crate::objects::Objects;
+use crate::shutdown::Shutdown;
+use crate::verbs::{DeleteOptions, Writer};
 
 const MANAGER_LABEL: &str = "ipaddress.kubernetes.io/managed-by";
 const MANAGER: &str = "ipallocator.k8s.io";
 
-impl Server {
+/// Mirrors cluster IPs as IPAddress objects.
+pub(crate) struct IpAddressController {
+    pub(crate) objects: Objects,
+    pub(crate) writer: Arc<Writer>,
+}
+
+impl IpAddressController {
     /// Follows the Services until the server stops.
-    pub(crate) async fn follow_services(self: Arc<Self>) {
-        let services = self.registry.builtin("Service");
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        let services = self.objects.registry.builtin("Service");
         loop {
-            let mut changes = self.storage.watch(&services.collection, self.storage.revision());
+            let mut changes =
+                self.objects.storage.watch(&services.collection, self.objects.storage.revision());
             if let Err(error) = self.mirror_cluster_ips().await {
                 tracing::warn!(%error, "cannot update the IPAddress objects");
             }
             loop {
                 let events = tokio::select! {
-                    () = self.stopped() => return,
+                    () = shutdown.wait() => return,
                     events = changes.next() => events.unwrap_or_default(),
                 };
                 if events.is_empty() || !self.mirror_additions(&events).await {
@@ -45,8 +54,13 @@ impl Server {
                 Some(_) => return false,
                 None => {}
             }
-            for ip in items(ips).iter().map(string).filter(|ip| *ip != "None") {
-                if self.ensure(ip_address(ip, object.namespace(), object.name())).await.is_err() {
+            for ip in items(ips).iter().map(text).filter(|ip| *ip != "None") {
+                if self
+                    .writer
+                    .ensure(ip_address(ip, object.namespace(), object.name()))
+                    .await
+                    .is_err()
+                {
                     return false;
                 }
             }
@@ -55,25 +69,25 @@ impl Server {
     }
 
     async fn mirror_cluster_ips(&self) -> Result<()> {
-        let services = self.storage.all(&self.registry.builtin("Service").collection, "");
+        let services = self.objects.all("Service", "");
         let mut owners = HashMap::new();
         for service in &services {
-            let ips = items(&service.value()["spec"]["clusterIPs"]).iter().map(string);
+            let ips = items(&service.value()["spec"]["clusterIPs"]).iter().map(text);
             owners.extend(
                 ips.filter(|ip| *ip != "None")
                     .map(|ip| (ip, (service.namespace(), service.name()))),
             );
         }
-        let served = self.registry.builtin("IPAddress");
-        for address in self.storage.all(&served.collection, "") {
+        let served = self.objects.registry.builtin("IPAddress");
+        for address in self.objects.storage.all(&served.collection, "") {
             let parent = &address.value()["spec"]["parentRef"];
             if owners.get(address.name())
-                == Some(&(string(&parent["namespace"]), string(&parent["name"])))
+                == Some(&(text(&parent["namespace"]), text(&parent["name"])))
             {
                 owners.remove(address.name());
             } else if address.label(MANAGER_LABEL) == Some(MANAGER) {
                 let call = Call::internal(Arc::clone(&served), "", address.name());
-                match self.delete(&call, &DeleteOptions::default()).await {
+                match self.writer.delete(&call, &DeleteOptions::default()).await {
                     // Another server may have been faster.
                     Err(error) if error.code != 404 => return Err(error),
                     _ => {}
@@ -81,7 +95,7 @@ impl Server {
             }
         }
         for (ip, (namespace, name)) in owners {
-            self.ensure(ip_address(ip, namespace, name)).await?;
+            self.writer.ensure(ip_address(ip, namespace, name)).await?;
         }
         Ok(())
     }

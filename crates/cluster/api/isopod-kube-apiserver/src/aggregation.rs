@@ -1,24 +1,24 @@
 //! API aggregation: requests for the group and version of an APIService go to its Service.
 
-mod controller;
-
+use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use http::request::{Builder, Parts};
-use http::{HeaderName, StatusCode};
-use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
-use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
 use isopod_kube_storage::{Key, Object};
+use isopod_yaml::lenient::items;
 use serde_json::Value;
 
-use crate::Server;
-use crate::access::{User, items};
+use crate::FrontProxy;
+use crate::access::User;
 use crate::encode::{Response, respond};
-use crate::outbound::{Outcome, Target, bundle_roots};
+use crate::objects::Objects;
+use crate::outbound::{OutboundError, ServiceResolver, Target, bundle_roots, read_identity};
+use crate::relay::{is_private, pass_on};
 
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const COLLECTION: &str = "apiservices.apiregistration.k8s.io";
 
 /// The state of a group version that an extension server serves.
@@ -45,32 +45,43 @@ impl Extensions {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn set(&self, extensions: Vec<Extension>) {
+    pub(crate) fn set(&self, extensions: Vec<Extension>) {
         if *self.all() != *extensions {
             *self.0.write().unwrap_or_else(PoisonError::into_inner) = extensions.into();
         }
     }
 }
 
-impl Server {
+/// Passes requests on to extension servers.
+pub(crate) struct Aggregator {
+    pub(crate) objects: Objects,
+    pub(crate) resolver: ServiceResolver,
+    /// The files of the certificate and the key that extension servers trust.
+    pub(crate) client: Option<(PathBuf, PathBuf)>,
+    pub(crate) front_proxy: Option<FrontProxy>,
+}
+
+impl Aggregator {
     /// Returns the APIService whose server answers a path, if one does.
     pub(crate) fn extension_for(&self, path: &str) -> Option<Arc<Object>> {
         let mut segments =
             path.strip_prefix("/openapi/v3").unwrap_or(path).strip_prefix("/apis/")?.split('/');
-        let (group, version) = (segments.next()?, segments.next()?);
-        let service = self.storage.get(&Key::new(COLLECTION, "", &format!("{version}.{group}")))?;
+        let group = segments.next()?;
+        let version = segments.next()?;
+        let service =
+            self.objects.storage.get(&Key::new(COLLECTION, "", &format!("{version}.{group}")))?;
         self.is_extension(service.value()).then_some(service)
     }
 
     /// The server depends on the built-in groups, so no APIService can take one over.
-    fn is_extension(&self, service: &Value) -> bool {
+    pub(crate) fn is_extension(&self, service: &Value) -> bool {
         let spec = &service["spec"];
         let is_taken = |served: &Arc<crate::registry::Served>| {
             served.builtin.is_some()
                 && spec["group"] == served.group
                 && spec["version"] == served.version
         };
-        !spec["service"].is_null() && !self.registry.all().iter().any(is_taken)
+        !spec["service"].is_null() && !self.objects.registry.all().iter().any(is_taken)
     }
 
     /// Passes an authorized request on, and streams the answer back.
@@ -101,56 +112,34 @@ impl Server {
         user: &User,
         parts: &Parts,
         body: Bytes,
-    ) -> Outcome<Response> {
+    ) -> Result<Response, OutboundError> {
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
         let mut request = http::Request::builder().method(&parts.method).uri(path);
-        for (name, value) in parts.headers.iter().filter(|(name, _)| !self.is_private(name)) {
+        for (name, value) in
+            parts.headers.iter().filter(|(name, _)| !is_private(name, self.front_proxy.as_ref()))
+        {
             request = request.header(name, value);
         }
         let request = identify(request, user).body(Full::new(body))?;
         pass_on(self.extension_target(spec)?.send(request).await?, parts)
     }
 
-    /// Whether a header carries credentials or an identity, or concerns only this connection.
-    pub(crate) fn is_private(&self, name: &HeaderName) -> bool {
-        let name = name.as_str();
-        matches!(name, "authorization" | "host" | "content-length" | "transfer-encoding" | "expect")
-            || name.starts_with("impersonate-")
-            || name.starts_with("x-remote-")
-            || self.config.front_proxy.as_ref().is_some_and(|proxy| proxy.reads(name))
+    /// Asks an extension server for a JSON document, as the aggregator itself.
+    pub(crate) async fn fetch(&self, spec: &Value, path: &str) -> Result<Value, OutboundError> {
+        let user = User { name: "system:kube-aggregator".into(), ..User::apiserver() };
+        let target = self.extension_target(spec)?;
+        let request = identify(http::Request::get(format!("/{path}")), &user);
+        tokio::time::timeout(FETCH_TIMEOUT, target.json(request, Default::default())).await?
     }
 
-    fn extension_target(&self, spec: &Value) -> Outcome<Target> {
-        let files = self.config.proxy_client.as_ref();
-        let identity = files
-            .map(|(certificate, key)| isopod_tls::read_identity(certificate, key))
-            .transpose()?;
+    fn extension_target(&self, spec: &Value) -> Result<Target, OutboundError> {
+        let identity = read_identity(self.client.as_ref())?;
         let tls = match spec["insecureSkipTLSVerify"] == true {
             true => isopod_tls::client_of_any(identity)?,
             false => isopod_tls::client(bundle_roots(spec)?, identity)?,
         };
-        self.service_target(&spec["service"], tls)
+        self.resolver.service_target(&spec["service"], tls)
     }
-}
-
-/// Streams another server's answer to the client, and splices the connections after an upgrade.
-pub(crate) fn pass_on(
-    mut response: http::Response<hyper::body::Incoming>,
-    parts: &Parts,
-) -> Outcome<Response> {
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let client = parts.extensions.get::<OnUpgrade>().cloned().ok_or("unexpected upgrade")?;
-        tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
-    } else {
-        for name in ["connection", "keep-alive", "transfer-encoding"] {
-            response.headers_mut().remove(name);
-        }
-    }
-    Ok(response.map(|body| {
-        let frames =
-            BodyStream::new(body).scan((), |(), frame| std::future::ready(frame.ok().map(Ok)));
-        StreamBody::new(frames).boxed_unsync()
-    }))
 }
 
 /// Adds the headers of request-header authentication.
@@ -169,12 +158,4 @@ fn identify(mut request: Builder, user: &User) -> Builder {
         }
     }
     request
-}
-
-async fn splice(client: OnUpgrade, server: OnUpgrade) {
-    if let Ok((client, server)) = tokio::try_join!(client, server) {
-        tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server))
-            .await
-            .ok();
-    }
 }

@@ -5,39 +5,57 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
+use tracing::Instrument;
 
-use super::{COLLECTION, Extension, identify};
-use crate::access::{User, items, string};
+use crate::Result;
+use crate::aggregation::{Aggregator, Extension, Extensions};
 use crate::call::Call;
-use crate::decode::text;
-use crate::outbound::Outcome;
-use crate::verbs::DeleteOptions;
-use crate::{Result, Server};
+use crate::decode::metadata_text;
+use crate::metrics::{Metrics, UNAVAILABLE_EXTENSIONS};
+use crate::objects::Objects;
+use crate::shutdown::Shutdown;
+use crate::store::Store;
+use crate::verbs::{DeleteOptions, Writer};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval while a server is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The shortest time between two rounds, however often endpoints change.
 const SETTLE_DELAY: Duration = Duration::from_millis(200);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
 const MANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 
 /// The reason and the message of the condition `Available`.
 type Condition = (&'static str, String);
 
-impl Server {
+/// Keeps the availability of APIServices, and the list of extensions, current.
+pub(crate) struct ApiServiceController {
+    pub(crate) objects: Objects,
+    pub(crate) aggregator: Arc<Aggregator>,
+    pub(crate) extensions: Arc<Extensions>,
+    pub(crate) writer: Arc<Writer>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl ApiServiceController {
     /// Follows the APIServices until the server stops.
-    pub(crate) async fn follow_api_services(self: Arc<Self>) {
+    pub(crate) async fn run(self, shutdown: Shutdown) {
         loop {
-            let revision = self.storage.revision();
-            let services = self.storage.all(COLLECTION, "");
+            let revision = self.objects.storage.revision();
+            let services = self.objects.all("APIService", "");
             let (remote, local): (Vec<_>, Vec<_>) = services
                 .iter()
                 .map(|service| service.value())
-                .partition(|service| self.is_extension(service));
-            let extensions =
-                join_all(remote.iter().map(|service| self.check_extension(service))).await;
+                .partition(|service| self.aggregator.is_extension(service));
+            let checks = remote.iter().map(|service| {
+                let span =
+                    tracing::info_span!("api_service", name = metadata_text(service, "name"));
+                self.check_extension(service).instrument(span)
+            });
+            let extensions = join_all(checks).await;
             let is_settled = extensions.iter().all(|extension| extension.is_available);
             self.extensions.set(extensions);
             if let Err(error) = self.register_local(&local).await {
@@ -48,11 +66,14 @@ impl Server {
             if !is_settled {
                 kinds.extend(["Service", "EndpointSlice"]);
             }
-            let watch =
-                |kind| self.storage.watch(&self.registry.builtin(kind).collection, revision);
+            let watch = |kind| {
+                self.objects
+                    .storage
+                    .watch(&self.objects.registry.builtin(kind).collection, revision)
+            };
             let mut watches: Vec<_> = kinds.into_iter().map(watch).collect();
             tokio::select! {
-                () = self.stopped() => return,
+                () = shutdown.wait() => return,
                 _ = select_all(watches.iter_mut().map(|watch| Box::pin(watch.next()))) => {}
                 () = tokio::time::sleep(if is_settled { CHECK_INTERVAL } else { RETRY_INTERVAL }) => {}
             }
@@ -62,16 +83,18 @@ impl Server {
 
     async fn register_local(&self, local: &[&Value]) -> Result<()> {
         let mut wanted: BTreeMap<String, Value> = BTreeMap::new();
-        for served in self.registry.all().iter().filter(|served| served.builtin.is_none()) {
+        for served in self.objects.registry.all().iter().filter(|served| served.builtin.is_none()) {
             let spec = json!({"group": served.group, "version": served.version, "groupPriorityMinimum": 1000, "versionPriority": 100});
             wanted.insert(format!("{}.{}", served.version, served.group), spec);
         }
         for service in local {
-            let name = text(service, "name");
+            let name = metadata_text(service, "name");
             if wanted.remove(name).is_none()
                 && service["metadata"]["labels"][MANAGED_LABEL] == "true"
             {
-                self.delete(&self.call_for(service), &DeleteOptions::default()).await?;
+                self.writer
+                    .delete(&self.objects.call_for(service), &DeleteOptions::default())
+                    .await?;
             } else {
                 self.set_availability(
                     service,
@@ -81,7 +104,8 @@ impl Server {
             }
         }
         for (name, spec) in wanted {
-            self.ensure(json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
+            self.writer
+                .ensure(json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
                 "metadata": {"name": name, "labels": {MANAGED_LABEL: "true"}}, "spec": spec}))
                 .await?;
         }
@@ -91,7 +115,8 @@ impl Server {
     /// Checks a server, records the result in its APIService, and returns its state.
     async fn check_extension(&self, service: &Value) -> Extension {
         let spec = &service["spec"];
-        let (group, version) = (string(&spec["group"]), string(&spec["version"]));
+        let group = text(&spec["group"]);
+        let version = text(&spec["version"]);
         let known = self.extensions.all();
         let previous = known.iter().find(|other| other.group == group && other.version == version);
         let priority = |field: &str| spec[field].as_i64().unwrap_or(0);
@@ -103,7 +128,7 @@ impl Server {
         };
         let path = format!("apis/{group}/{version}");
         let discovery = match self.check_service(&spec["service"]) {
-            Ok(()) => self.fetch(spec, &path).await.map_err(|error| {
+            Ok(()) => self.aggregator.fetch(spec, &path).await.map_err(|error| {
                 (
                     "FailedDiscoveryCheck",
                     format!("failing or missing response from /{path}: {error}"),
@@ -115,8 +140,10 @@ impl Server {
         let condition = match discovery {
             Ok(resources) if was_available && resources == extension.resources => None,
             Ok(resources) => {
-                let (v2, v3) =
-                    tokio::join!(self.fetch(spec, "openapi/v2"), self.fetch(spec, "openapi/v3"));
+                let (v2, v3) = tokio::join!(
+                    self.aggregator.fetch(spec, "openapi/v2"),
+                    self.aggregator.fetch(spec, "openapi/v3")
+                );
                 extension.resources = resources;
                 extension.openapi_v2 =
                     v2.map(|document| document.to_string().into()).unwrap_or_default();
@@ -127,16 +154,17 @@ impl Server {
         };
         let condition = condition.unwrap_or(("Passed", "all checks passed".into()));
         if let Err(error) = self.set_availability(service, condition).await {
-            tracing::warn!(%error, name = text(service, "name"), "cannot write an APIService's status");
+            tracing::warn!(%error, "cannot write an APIService's status");
         }
         extension
     }
 
     fn check_service(&self, reference: &Value) -> std::result::Result<(), Condition> {
-        let (namespace, name) = (string(&reference["namespace"]), string(&reference["name"]));
-        let (subject, port) =
-            (format!("service/{name} in {namespace:?}"), reference["port"].as_u64().unwrap_or(443));
-        let service = self.storage.get(&self.registry.builtin("Service").key(namespace, name));
+        let namespace = text(&reference["namespace"]);
+        let name = text(&reference["name"]);
+        let subject = format!("service/{name} in {namespace:?}");
+        let port = reference["port"].as_u64().unwrap_or(443);
+        let service = self.objects.find("Service", namespace, name);
         let service =
             service.ok_or_else(|| ("ServiceNotFound", format!("{subject} is not present")))?;
         let spec = &service.value()["spec"];
@@ -147,8 +175,8 @@ impl Server {
         let own = own.ok_or_else(|| {
             ("ServicePortError", format!("{subject} is not listening on port {port}"))
         })?;
-        if self.ready_endpoints(service.value(), port).is_empty() {
-            let port_name = string(&own["name"]);
+        if self.aggregator.resolver.ready_endpoints(service.value(), port).is_empty() {
+            let port_name = text(&own["name"]);
             return Err((
                 "MissingEndpoints",
                 format!(
@@ -159,25 +187,22 @@ impl Server {
         Ok(())
     }
 
-    async fn fetch(&self, spec: &Value, path: &str) -> Outcome<Value> {
-        let user = User { name: "system:kube-aggregator".into(), ..User::apiserver() };
-        let (target, request) =
-            (self.extension_target(spec)?, identify(http::Request::get(format!("/{path}")), &user));
-        tokio::time::timeout(FETCH_TIMEOUT, target.json(request, Default::default())).await?
-    }
-
     async fn set_availability(&self, service: &Value, (reason, message): Condition) -> Result<()> {
         let current = &service["status"]["conditions"][0];
         if current["reason"] == reason && current["message"] == message {
             return Ok(());
         }
-        let call: Call = self.call_for(service);
+        let call: Call = self.objects.call_for(service);
         let status = if matches!(reason, "Local" | "Passed") { "True" } else { "False" };
+        if status == "False" && current["status"] != status {
+            self.metrics.count(&UNAVAILABLE_EXTENSIONS, &[&call.name, reason]);
+        }
+
         let since = current["lastTransitionTime"]
             .as_str()
             .filter(|_| current["status"] == status)
             .unwrap_or(&call.now);
-        self.edit(&call, |service| {
+        self.store.edit(&call, |service| {
             service["status"]["conditions"] = json!([{"type": "Available", "status": status, "reason": reason,
                 "message": message, "lastTransitionTime": since}]);
             Ok(())

@@ -1,0 +1,152 @@
+//! Authorization: asks the configured authorizers in turn.
+
+use isopod_kube_auth::{Attributes, Decision, NodeAuthorizer, Rbac, User};
+use isopod_yaml::lenient::{items, text};
+use serde_json::{Value, json};
+
+use super::NodeEpochs;
+use crate::objects::Objects;
+use crate::request::RequestInfo;
+use crate::{ApiError, Result};
+
+const MODES: [&str; 4] = ["AlwaysAllow", "AlwaysDeny", "Node", "RBAC"];
+
+/// Decides what a user may do.
+pub(crate) struct Authorizer {
+    pub(super) objects: Objects,
+    epochs: NodeEpochs,
+    pub(super) allows_all: bool,
+    authorizes_nodes: bool,
+    pub(crate) uses_rbac: bool,
+}
+
+impl Authorizer {
+    pub(crate) fn new(modes: &[String], objects: Objects, epochs: NodeEpochs) -> Result<Self> {
+        if let Some(mode) = modes.iter().find(|mode| !MODES.contains(&mode.as_str())) {
+            return Err(ApiError::bad_setting(format!(
+                "authorization mode {mode:?} is not supported; use {}",
+                MODES.join(", ")
+            )));
+        }
+
+        let has = |name: &str| modes.iter().any(|mode| mode == name);
+        Ok(Self {
+            objects,
+            epochs,
+            allows_all: has("AlwaysAllow"),
+            authorizes_nodes: has("Node"),
+            uses_rbac: has("RBAC"),
+        })
+    }
+
+    /// Decides whether a user may make a request. Returns the reason for allowing it.
+    pub(crate) fn authorize(&self, user: &User, info: &RequestInfo) -> Result<String> {
+        if is_public(info) { Ok(String::new()) } else { self.require(user, &info.attributes()) }
+    }
+
+    /// Asks the authorizers.
+    pub(crate) fn decide(&self, user: &User, action: &Attributes<'_>) -> Decision {
+        let allowed = user.is_privileged() || self.allows_all;
+        let mut decision = Decision { allowed, reason: String::new() };
+        if let Some(node) = user.node().filter(|_| !allowed && self.authorizes_nodes) {
+            decision = NodeAuthorizer::new(&self.objects, node).authorize(action);
+        }
+        if let Some(node) = user.addons_node() {
+            decision.allowed |= isopod_kube_auth::reads_ingress_secret(&self.objects, node, action);
+        }
+        if decision.allowed || !self.uses_rbac {
+            return decision;
+        }
+        match Rbac::new(&self.objects, user).authorize(action) {
+            Decision { allowed: false, reason } if reason.is_empty() => decision,
+            other => other,
+        }
+    }
+
+    /// Returns the status of an access review's spec.
+    pub(crate) fn answer_access(&self, user: &User, spec: &Value) -> Value {
+        let url = spec.get("nonResourceAttributes");
+        let resource = &spec["resourceAttributes"];
+        let requirements = items(&resource["fieldSelector"]["requirements"]);
+        let node = requirements.iter().find(|term| {
+            term["key"] == "spec.nodeName"
+                && term["operator"] == "In"
+                && items(&term["values"]).len() == 1
+        });
+        let action = Attributes {
+            selected_node: node.map_or("", |term| text(&term["values"][0])),
+            verb: text(&url.unwrap_or(resource)["verb"]),
+            namespace: text(&resource["namespace"]),
+            group: text(&resource["group"]),
+            resource: text(&resource["resource"]),
+            subresource: text(&resource["subresource"]),
+            name: text(&resource["name"]),
+            path: url.map(|url| text(&url["path"])),
+        };
+        if self.epochs.is_deleted_node(user) {
+            return json!({"allowed": false, "reason": "the node was deleted"});
+        }
+        let decision = self.decide(user, &action);
+        json!({"allowed": decision.allowed, "reason": decision.reason})
+    }
+
+    /// Answers a question of CEL's `authorizer`, which is about `requester` unless it names a user.
+    pub(crate) fn check_access(&self, requester: &User, review: &Value) -> Value {
+        let named = User::authenticated(text(&review["user"]), []);
+        let account =
+            named.account().map(|(namespace, name)| User::service_account(namespace, name));
+        self.answer_access(
+            if named.name.is_empty() { requester } else { account.as_ref().unwrap_or(&named) },
+            review,
+        )
+    }
+
+    /// Returns the rules that a user holds in a namespace, and the errors of resolving them.
+    pub(super) fn rules(&self, user: &User, namespace: &str) -> (Vec<Value>, String) {
+        let (mut rules, errors) = match self.uses_rbac {
+            true => Rbac::new(&self.objects, user).rules(namespace),
+            false => Default::default(),
+        };
+        if self.allows_all {
+            rules.push(every_permission());
+        }
+        (rules, errors)
+    }
+
+    /// Like [`Self::decide`], with the refusal as an error.
+    pub(super) fn require(&self, user: &User, action: &Attributes<'_>) -> Result<String> {
+        let Decision { allowed, reason } = self.decide(user, action);
+        if allowed {
+            return Ok(reason);
+        }
+        let resource = [action.resource, action.subresource].join("/");
+        let resource = format!(
+            "resource {:?} in API group {:?}",
+            resource.trim_end_matches('/'),
+            action.group
+        );
+        let target = match (action.path, action.namespace) {
+            (Some(path), _) => format!("path {path:?}"),
+            (None, "") => format!("{resource} at the cluster scope"),
+            (None, namespace) => format!("{resource} in the namespace {namespace:?}"),
+        };
+        let separator = if reason.is_empty() { "" } else { ": " };
+        let cause =
+            format!("User {:?} cannot {} {target}{separator}{reason}", user.name, action.verb);
+        Err(ApiError::forbidden(action.group, action.resource, action.name, &cause))
+    }
+}
+
+/// Whether a request needs no credentials: health, version and the CA certificate.
+pub(super) fn is_public(info: &RequestInfo) -> bool {
+    info.verb == "get"
+        && matches!(
+            info.path.as_str(),
+            "/cacerts" | "/healthz" | "/livez" | "/readyz" | "/version" | "/version/"
+        )
+}
+
+/// Returns the rule that covers all others.
+pub(super) fn every_permission() -> Value {
+    json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "nonResourceURLs": ["*"]})
+}

@@ -1,0 +1,98 @@
+//! Periodic work: restoring system objects, expiring Events and compacting the store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use isopod_base::times::Timestamp;
+use isopod_kube_storage::{Revision, Storage, StorageError, Write};
+
+use super::SystemObjects;
+use crate::Result;
+use crate::objects::Objects;
+use crate::shutdown::Shutdown;
+
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
+/// The revisions that an early compaction keeps.
+const KEPT_REVISIONS: Revision = 32_768;
+
+/// Restores deleted system objects, and deletes old Events.
+pub(crate) struct Maintenance {
+    pub(crate) objects: Objects,
+    pub(crate) system_objects: SystemObjects,
+    pub(crate) event_ttl: Duration,
+}
+
+/// Discards old revisions.
+pub(crate) struct Compactor {
+    pub(crate) storage: Arc<Storage>,
+    /// Zero disables compaction.
+    pub(crate) interval: Duration,
+}
+
+impl Maintenance {
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        while shutdown.pause(MAINTENANCE_INTERVAL).await {
+            if let Err(error) = self.system_objects.restore().await.and(self.expire_events().await)
+            {
+                tracing::warn!(%error, "periodic maintenance failed");
+            }
+        }
+    }
+
+    async fn expire_events(&self) -> Result<()> {
+        let oldest_s = Timestamp::now().seconds() - self.event_ttl.as_secs() as i64;
+        let events = self.objects.registry.builtin("Event");
+        for event in self
+            .objects
+            .storage
+            .all(&events.collection, "")
+            .iter()
+            .filter(|event| event.written_s < oldest_s)
+        {
+            let key = events.key(event.namespace(), event.name());
+            match self
+                .objects
+                .storage
+                .delete(Write::new(&key, event.revision, "system:apiserver"))
+                .await
+            {
+                Ok(_) | Err(StorageError::Conflict) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Compactor {
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        tokio::join!(self.compact(&shutdown), self.compact_early(&shutdown));
+    }
+
+    /// Compacts to the revision of one interval ago, so that at least that much stays watchable.
+    async fn compact(&self, shutdown: &Shutdown) {
+        let interval = self.interval;
+        let mut revision = self.storage.revision();
+        while !interval.is_zero() && shutdown.pause(interval).await {
+            let target = std::mem::replace(&mut revision, self.storage.revision());
+            if let Err(error) = self.storage.compact(target).await {
+                tracing::warn!(%error, "compaction failed");
+            }
+        }
+    }
+
+    /// Compacts between the intervals, so that a burst of writes cannot fill the store with old
+    /// versions. Watches are not affected, because the cache has its own window of events.
+    async fn compact_early(&self, shutdown: &Shutdown) {
+        let mut compacted = 0;
+        while !self.interval.is_zero() && shutdown.pause(MAINTENANCE_INTERVAL).await {
+            let target = self.storage.revision() - KEPT_REVISIONS;
+            if target - compacted >= KEPT_REVISIONS {
+                match self.storage.backend().compact(target).await {
+                    Ok(()) | Err(StorageError::Compacted) => compacted = target,
+                    Err(error) => tracing::warn!(%error, "compaction failed"),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The parts of a reverse proxy that aggregation and the streaming subresources share.
+
+use futures_util::StreamExt;
+use http::request::Parts;
+use http::{HeaderName, StatusCode};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+
+use crate::FrontProxy;
+use crate::encode::Response;
+use crate::outbound::OutboundError;
+
+/// Whether a header carries credentials or an identity, or concerns only this connection.
+pub(crate) fn is_private(name: &HeaderName, front_proxy: Option<&FrontProxy>) -> bool {
+    let name = name.as_str();
+    matches!(name, "authorization" | "host" | "content-length" | "transfer-encoding" | "expect")
+        || name.starts_with("impersonate-")
+        || name.starts_with("x-remote-")
+        || front_proxy.is_some_and(|proxy| proxy.reads(name))
+}
+
+/// Streams another server's answer to the client, and splices the connections after an upgrade.
+pub(crate) fn pass_on(
+    mut response: http::Response<hyper::body::Incoming>,
+    parts: &Parts,
+) -> Result<Response, OutboundError> {
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        let client =
+            parts.extensions.get::<OnUpgrade>().cloned().ok_or(OutboundError::UnexpectedUpgrade)?;
+        tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
+    } else {
+        for name in ["connection", "keep-alive", "transfer-encoding"] {
+            response.headers_mut().remove(name);
+        }
+    }
+    Ok(response.map(|body| {
+        let frames =
+            BodyStream::new(body).scan((), |(), frame| std::future::ready(frame.ok().map(Ok)));
+        StreamBody::new(frames).boxed_unsync()
+    }))
+}
+
+async fn splice(client: OnUpgrade, server: OnUpgrade) {
+    if let Ok((client, server)) = tokio::try_join!(client, server) {
+        tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server))
+            .await
+            .ok();
+    }
+}
