@@ -30,13 +30,15 @@ pub trait Json {
 pub struct DecodeError {
     /// The steps to the value, such as `.spec.containers[0]`.
     steps: String,
+    /// The same as member names and indexes, innermost first. A map's keys may contain dots.
+    pub(crate) trail: Vec<String>,
     expected: &'static str,
 }
 
 impl DecodeError {
     /// Returns the error for a value that is not `expected`, such as "a string".
     pub fn expected(expected: &'static str) -> Self {
-        Self { steps: String::new(), expected }
+        Self { steps: String::new(), trail: Vec::new(), expected }
     }
 
     /// Returns the place of the value: `spec.containers[0].name`.
@@ -44,11 +46,13 @@ impl DecodeError {
         if self.steps.is_empty() { "the value" } else { self.steps.trim_start_matches('.') }
     }
 
-    pub(crate) fn in_field(self, name: &str) -> Self {
+    pub(crate) fn in_field(mut self, name: &str) -> Self {
+        self.trail.push(name.to_owned());
         Self { steps: format!(".{name}{}", self.steps), ..self }
     }
 
-    fn in_item(self, index: usize) -> Self {
+    fn in_item(mut self, index: usize) -> Self {
+        self.trail.push(index.to_string());
         Self { steps: format!("[{index}]{}", self.steps), ..self }
     }
 }

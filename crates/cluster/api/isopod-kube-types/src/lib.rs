@@ -32,6 +32,7 @@
 mod conditions;
 mod generated;
 mod json;
+mod lossy;
 mod macros;
 mod map;
 mod object;
@@ -42,11 +43,12 @@ mod selectors;
 
 pub use conditions::{Condition, ConditionStatus, ConditionType, Conditions};
 pub use generated::{
-    admissionregistration, apiextensions, apps, authentication, autoscaling, batch, certificates,
-    coordination, core, discovery, lean, meta, networking, policy, storage,
+    admissionregistration, apiextensions, apps, authentication, authorization, autoscaling, batch,
+    certificates, coordination, core, discovery, lean, meta, networking, node, policy, storage,
 };
 pub use isopod_kube_schema::{IndexSet, Key, Quantity, Schedule};
 pub use json::{DecodeError, Json, OtherFields};
+pub use lossy::decode_lossy;
 pub use map::Map;
 pub use object::{HasStatus, Kind, Meta, PartialObject};
 pub use patch::merge_patch;

@@ -27,6 +27,16 @@ string_enum! {
 }
 
 message! {
+    /// The message `meta.v1.FieldSelectorRequirement`.
+    pub struct FieldSelectorRequirement {
+        key: String = always("key"),
+        operator: String = always("operator"),
+        values: Vec<String> = omit_empty("values"),
+        ..other
+    }
+}
+
+message! {
     /// The message `meta.v1.LabelSelector`.
     pub struct LabelSelector {
         match_labels: Map<String> = omit_empty("matchLabels"),

@@ -5,6 +5,15 @@
 use crate::{Conditions, IntOrString, Map, Time, message, meta, string_enum};
 
 message! {
+    /// The message `policy.v1.Eviction`.
+    pub struct Eviction is "policy/v1" "Eviction" {
+        metadata: meta::ObjectMeta = omit_empty("metadata"),
+        delete_options: Option<Box<meta::DeleteOptions>> = omit_empty("deleteOptions"),
+        ..other
+    }
+}
+
+message! {
     /// The message `policy.v1.PodDisruptionBudget`.
     pub struct PodDisruptionBudget is "policy/v1" "PodDisruptionBudget" {
         metadata: meta::ObjectMeta = omit_empty("metadata"),

@@ -6,8 +6,8 @@ use isopod_kube_schema::{Message, Shape, Type, normalize};
 use isopod_kube_types::core::{Taint, Toleration};
 use isopod_kube_types::meta::LabelSelector;
 use isopod_kube_types::{
-    Json, Kind, Map, Time, apps, autoscaling, batch, core, discovery, lean, merge_patch,
-    networking, storage,
+    Json, Kind, Map, Time, apps, autoscaling, batch, core, decode_lossy, discovery, lean,
+    merge_patch, networking, storage,
 };
 use serde_json::{Value, json};
 
@@ -94,6 +94,26 @@ fn an_error_names_the_field() {
     ] {
         assert_eq!(core::Pod::from_json(&json!({"spec": spec})).unwrap_err().to_string(), expected);
     }
+}
+
+#[test]
+fn a_lossy_read_leaves_out_only_what_does_not_fit() {
+    let limits = json!({"example.org/a.b": "1e40", "cpu": "1"});
+    let container = json!({"name": "c", "args": ["a", 7, "b"], "resources": {"limits": limits}});
+    let spec = json!({"priority": "high", "containers": [container]});
+    let (pod, errors) =
+        decode_lossy::<core::Pod>(&json!({"metadata": {"name": "p"}, "spec": spec}));
+
+    let kept = json!({"name": "c", "args": ["a", "b"], "resources": {"limits": {"cpu": "1"}}});
+    assert_eq!(pod.spec.to_json(), json!({"containers": [kept]}));
+    assert_eq!(errors.len(), 3);
+
+    // The work is bounded, and the other members of the object survive.
+    let spec = json!({"containers": vec![7; 100_000]});
+    let (pod, errors) =
+        decode_lossy::<core::Pod>(&json!({"metadata": {"name": "p"}, "spec": spec}));
+    assert_eq!((pod.metadata.name.as_str(), errors.len()), ("p", 101));
+    assert_eq!(decode_lossy::<core::Pod>(&json!(7)).0, core::Pod::default());
 }
 
 #[test]
