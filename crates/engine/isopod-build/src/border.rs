@@ -11,7 +11,7 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct BorderError {
-    /// What.
+    /// The message.
     pub message: String,
 }
 
@@ -36,7 +36,7 @@ pub struct Sandbox<'a> {
     pub env: Vec<String>,
     /// The user that runs it.
     pub user: String,
-    /// Where.
+    /// The working directory.
     pub cwd: String,
     /// Network.
     pub network: Network,

@@ -3,8 +3,8 @@
 //! The layers are in the image store, each held by a lease; this is the index over them, in a
 //! journal of its own. An entry whose layer is gone counts for nothing.
 
-use isopod_base::Digest;
 use isopod_base::times::Timestamp;
+use isopod_base::{Digest, lock};
 use isopod_images::{ContentError, Images};
 use isopod_journal::{Batch, Journal};
 use isopod_oci::image::Descriptor;
@@ -19,9 +19,9 @@ pub enum CacheError {
     /// Its journal.
     #[error("cannot access the cache index at {}", path.display())]
     Journal {
-        /// Where.
+        /// The path concerned.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: isopod_journal::Error,
     },
@@ -31,9 +31,9 @@ pub enum CacheError {
     /// A file.
     #[error("{}", path.display())]
     Io {
-        /// Which.
+        /// The path concerned.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
@@ -181,7 +181,7 @@ impl Cache {
     }
 
     fn uses(&self) -> MutexGuard<'_, BTreeMap<String, (Timestamp, u64)>> {
-        self.uses.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.uses)
     }
 
     /// A digest of files in an immutable tree that was found before.
@@ -344,7 +344,7 @@ impl Cache {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.mounts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.mounts)
     }
 }
 

@@ -55,7 +55,7 @@ pub enum BuildError {
         action: &'static str,
         /// With what.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },

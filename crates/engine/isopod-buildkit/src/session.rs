@@ -177,7 +177,7 @@ async fn in_time<T>(
 pub(crate) fn add(metadata: &mut MetadataMap, key: &'static str, values: &[String]) {
     let plain = values.iter().all(|value| value.bytes().all(|byte| matches!(byte, b' '..=b'~')));
     for value in values {
-        let text = if plain { value.clone() } else { encoded(value) };
+        let text = if plain { value.clone() } else { isopod_base::percent::encode(value, b"") };
         let text = MetadataValue::try_from(text).expect("printable ASCII");
         metadata.append(key, text);
     }
@@ -186,17 +186,6 @@ pub(crate) fn add(metadata: &mut MetadataMap, key: &'static str, values: &[Strin
         let key = MetadataKey::from_bytes(key.as_bytes()).expect("a plain name");
         metadata.insert(key, MetadataValue::from_static("1"));
     }
-}
-
-fn encoded(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut out, byte| {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-        out
-    })
 }
 
 #[cfg(test)]

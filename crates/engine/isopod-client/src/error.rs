@@ -42,7 +42,7 @@ pub enum ClientError {
     Tls {
         /// Where it listens.
         endpoint: Endpoint,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// The connection could not be set up.
@@ -53,7 +53,7 @@ pub enum ClientError {
     HungUp {
         /// Where it listens.
         endpoint: Endpoint,
-        /// Why.
+        /// The cause.
         source: hyper::Error,
     },
     /// The request cannot be put into bytes.
@@ -95,7 +95,7 @@ pub enum ClientError {
         path: String,
         /// HTTP status.
         status: u16,
-        /// Why.
+        /// The cause.
         source: hyper::Error,
     },
     /// The engine could not be started.
@@ -119,7 +119,7 @@ pub enum StartError {
     /// It ended at once.
     #[error("the engine did not start ({status}); the end of its log {}:\n{tail}", log.display())]
     Ended {
-        /// How.
+        /// The exit status.
         status: ExitStatus,
         /// Its log.
         log: PathBuf,

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use isopod_base::Backoff;
 use rustix::fs::FlockOperation;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -66,14 +67,15 @@ fn keep(socket: &Path) -> io::Result<i32> {
     // By its path, so that a binary that was replaced meanwhile is what is started next.
     let program = std::env::current_exe()?;
     let mut engine = spawn(&program, socket)?;
-    let mut pause = PAUSES.0;
+    let mut backoff = Backoff::without_jitter(PAUSES.0, PAUSES.1);
     let mut attempts = 0;
     loop {
         let started = Instant::now();
         let status = engine.wait()?;
         let Some(signal) = status.signal() else { return Ok(status.code().unwrap_or(1)) };
         if started.elapsed() >= STEADY {
-            (pause, attempts) = (PAUSES.0, 0);
+            backoff.reset();
+            attempts = 0;
         }
         attempts += 1;
         if attempts > ATTEMPTS {
@@ -83,8 +85,7 @@ fn keep(socket: &Path) -> io::Result<i32> {
             return Ok(128 + signal);
         }
         say(&format!("the engine was killed by signal {signal}: restarting it"));
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(PAUSES.1);
+        std::thread::sleep(backoff.next_wait());
 
         let lock = open_lock(&beside(socket, "start.lock"))?;
         rustix::fs::flock(&lock, FlockOperation::LockExclusive)?;

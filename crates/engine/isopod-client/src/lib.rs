@@ -30,15 +30,16 @@ mod start;
 mod systemd;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use isopod_base::{lock, percent};
+use isopod_http::http1::{self, SendRequest};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -244,7 +245,7 @@ impl Client {
     }
 
     fn idle(&self) -> MutexGuard<'_, Option<SendRequest<Payload>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.idle)
     }
 
     /// The connection of the request before, if it still stands.
@@ -268,7 +269,7 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<SendRequest<Payload>> {
-        handshake(self.dial().await?).await
+        http1::handshake(self.dial().await?).await.map_err(ClientError::Handshake)
     }
 
     /// Opens a connection to the engine, on which nothing has been sent.
@@ -321,16 +322,6 @@ fn server_name(address: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(host).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))
 }
 
-async fn handshake(stream: Box<dyn Transport>) -> Result<SendRequest<Payload>> {
-    let (sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(ClientError::Handshake)?;
-    tokio::spawn(async move {
-        // Errors reach the request that they concern.
-        let _ = connection.with_upgrades().await;
-    });
-    Ok(sender)
-}
-
 /// `?a=1&b=x%20y` of the pairs whose value is not empty.
 pub fn query(pairs: &[(&str, &str)]) -> String {
     let mut out = String::new();
@@ -338,38 +329,19 @@ pub fn query(pairs: &[(&str, &str)]) -> String {
         out.push(if out.is_empty() { '?' } else { '&' });
         out.push_str(key);
         out.push('=');
-        escape_into(value, false, &mut out);
+        out.push_str(&segment(value));
     }
     out
 }
 
 /// A path segment: everything but letters, digits and `-_.~` is escaped.
 pub fn segment(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    escape_into(text, false, &mut out);
-    out
+    percent::encode(text, b"")
 }
 
 /// An image name within a path: like [`segment`], but slashes, colons and `@` stay.
 pub fn image_path(name: &str) -> String {
-    let mut out = String::with_capacity(name.len());
-    escape_into(name, true, &mut out);
-    out
-}
-
-fn escape_into(text: &str, keep_separators: bool, out: &mut String) {
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                out.push(byte as char);
-            }
-            b'/' | b':' | b'@' if keep_separators => out.push(byte as char),
-            _ => {
-                out.push('%');
-                out.push_str(&format!("{byte:02X}"));
-            }
-        }
-    }
+    percent::encode(name, b"/:@")
 }
 
 /// `--filter` arguments as the API takes them: `{"name":{"web":true}}`.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use isopod_base::Backoff;
 use rustix::fs::FlockOperation;
 use tokio::net::UnixStream;
 
@@ -58,7 +59,7 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
         .map_err(io_error("open the engine's log", &log_path))?;
     let log_start = log.seek(SeekFrom::End(0)).unwrap_or(0);
     let mut child = spawn(socket, &log).map_err(io_error("start the engine for", socket))?;
-    let mut pause = Duration::from_millis(1);
+    let mut backoff = Backoff::without_jitter(Duration::from_millis(1), Duration::from_millis(20));
     loop {
         match UnixStream::connect(socket).await {
             Ok(stream) => return Ok(stream),
@@ -83,8 +84,7 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
                 log: log_path,
             });
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_millis(20));
+        tokio::time::sleep(backoff.next_wait()).await;
     }
 }
 

@@ -5,9 +5,10 @@
 //! standby name is thus always the one to discard, wherever an `up` was interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use isopod_base::lock;
 use isopod_client::api::{LogOptions, RemoveOptions, optional};
 use isopod_client::{Payload, segment};
 use isopod_compose::{Condition, Node, Service};
@@ -78,7 +79,7 @@ impl<'a> Rollouts<'a> {
 
     /// Reports whether a rollout has started this container already.
     pub(crate) fn has_started(&self, name: &str) -> bool {
-        self.started.lock().unwrap_or_else(PoisonError::into_inner).contains(name)
+        lock(&self.started).contains(name)
     }
 
     /// Replaces a container by starting its successor first. Returns `false`, having changed
@@ -106,7 +107,7 @@ impl<'a> Rollouts<'a> {
         }
 
         let _turn = turns.acquire().await.map_err(|_| Error::Canceled)?;
-        if self.begun.lock().unwrap_or_else(PoisonError::into_inner).contains(&service.name) {
+        if lock(&self.begun).contains(&service.name) {
             let delay = service.duration("deploy.update_config.delay").unwrap_or_default();
             tokio::time::timeout(delay, limits.canceled()).await.ok();
         }
@@ -143,8 +144,8 @@ impl<'a> Rollouts<'a> {
             }
         }
 
-        self.begun.lock().unwrap_or_else(PoisonError::into_inner).insert(service.name.clone());
-        self.started.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
+        lock(&self.begun).insert(service.name.clone());
+        lock(&self.started).insert(name.to_owned());
         // The proxy follows events, and must have let go of the old container before that stops.
         // It answers once it has. A limited socket may not ask, and relies on the proxy's retries.
         executor.client.proxy().status().await.ok();

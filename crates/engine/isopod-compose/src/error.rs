@@ -11,7 +11,7 @@ pub enum ComposeError {
     /// A file is not YAML.
     #[error("{place}: invalid YAML: {reason}")]
     Yaml {
-        /// Where.
+        /// The position in the source file.
         place: Place,
         /// The fault.
         reason: String,
@@ -19,7 +19,7 @@ pub enum ComposeError {
     /// A field is wrong.
     #[error("{place}: {field}: {reason}")]
     Field {
-        /// Where.
+        /// The position in the source file.
         place: Place,
         /// Which: `services.web.ports[0]`.
         field: String,
@@ -29,17 +29,17 @@ pub enum ComposeError {
     /// A file cannot be read.
     #[error("cannot read {}{}", path.display(), wanted.as_deref().map_or(String::new(), |w| format!(" ({w})")))]
     Read {
-        /// Which.
+        /// The path concerned.
         path: PathBuf,
         /// The object that needs it.
         wanted: Option<String>,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// An environment file is wrong.
     #[error("{}:{line}: {reason}", path.display())]
     EnvFile {
-        /// Which.
+        /// The path concerned.
         path: PathBuf,
         /// Line.
         line: usize,
@@ -64,7 +64,7 @@ pub(crate) type Result<T> = std::result::Result<T, ComposeError>;
 pub struct Warning {
     /// Where, if it is about a place.
     pub place: Option<Place>,
-    /// What.
+    /// The message.
     pub message: String,
 }
 

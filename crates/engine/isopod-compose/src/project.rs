@@ -60,7 +60,7 @@ pub enum Condition {
 /// A service that another one waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dependency {
-    /// Which.
+    /// The service's name.
     pub service: String,
     /// Until when.
     pub condition: Condition,

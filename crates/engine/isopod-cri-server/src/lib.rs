@@ -23,7 +23,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use isopod_engine::Engine;
 use tokio::net::{UnixListener, UnixStream};
@@ -60,15 +59,13 @@ fn bind(exec_root: &Path) -> io::Result<UnixListener> {
 
 async fn accept(listener: UnixListener, service: Service) {
     let service = Arc::new(service);
-    let is_root = |stream: &UnixStream| stream.peer_cred().is_ok_and(|peer| peer.uid() == 0);
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) if is_root(&stream) => {
-                tokio::spawn(isopod_cri::serve_connection(stream, Arc::clone(&service)));
+    let connection = |stream: UnixStream| {
+        let service = Arc::clone(&service);
+        async move {
+            if stream.peer_cred().is_ok_and(|peer| peer.uid() == 0) {
+                isopod_cri::serve_connection(stream, service).await.ok();
             }
-            Ok(_) => {}
-            // Descriptors may be free again soon.
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
         }
-    }
+    };
+    isopod_http::server::serve_forever(listener, usize::MAX, connection).await;
 }

@@ -1,15 +1,15 @@
 //! The streaming server: exec, attach and port-forward at single-use URLs on the loopback address.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use http::{Response, StatusCode};
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use isopod_cri::Status;
+use isopod_http::server::{self, Http};
 use isopod_streams::{Purpose, negotiate};
 use tokio::net::TcpListener;
 use tokio::sync::OnceCell;
@@ -48,20 +48,11 @@ impl Service {
     }
 
     async fn accept_streams(self, listener: TcpListener) {
-        loop {
-            let Ok((stream, _)) = listener.accept().await else {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            };
-            let _ = stream.set_nodelay(true);
+        let connection = |stream| {
             let service = self.clone();
-            let answer = hyper::service::service_fn(move |request| {
-                std::future::ready(Ok::<_, Infallible>(service.upgrade(request)))
-            });
-            let mut server = hyper::server::conn::http1::Builder::new();
-            server.timer(TokioTimer::new());
-            tokio::spawn(server.serve_connection(TokioIo::new(stream), answer).with_upgrades());
-        }
+            Http::new().serve(stream, move |request| std::future::ready(service.upgrade(request)))
+        };
+        server::serve_forever(listener, usize::MAX, connection).await;
     }
 
     fn upgrade(&self, request: http::Request<Incoming>) -> Response<String> {

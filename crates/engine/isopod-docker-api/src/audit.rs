@@ -1,12 +1,13 @@
 //! The audit log of a limited socket: a JSON document a line for every request, in a file that is
 //! replaced by another when it is large.
 
+use isopod_base::lock;
 use serde::Serialize;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// How large a file becomes; one older file is kept beside it, as `NAME.1`.
 const LIMIT_BYTES: u64 = 8 << 20;
@@ -48,7 +49,7 @@ impl Audit {
     }
 
     fn append(&self, line: &[u8]) -> io::Result<()> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         if open.as_ref().is_some_and(|(_, length)| *length + line.len() as u64 > LIMIT_BYTES) {
             *open = None;
             let mut older = self.path.clone().into_os_string();

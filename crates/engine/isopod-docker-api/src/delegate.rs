@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
-use hyper_util::rt::TokioIo;
 use isopod_base::Backoff;
 use tokio::net::UnixStream;
 use tokio::process::Command;
@@ -208,10 +207,7 @@ async fn keep_running(part: &str, mut command: Command, mut stopped: oneshot::Re
 
 /// Sends a request on. A response of known length is read whole, since its sender may end next.
 async fn forward(stream: UnixStream, request: Request<Incoming>) -> io::Result<Response<Body>> {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-    tokio::spawn(connection);
-    let response = sender.send_request(request).await.map_err(io::Error::other)?;
+    let response = isopod_http::http1::exchange(stream, request).await.map_err(io::Error::other)?;
     let (mut head, mut incoming) = response.into_parts();
     head.headers.remove(http::header::TRANSFER_ENCODING);
     let body = if incoming.size_hint().exact().is_some() {

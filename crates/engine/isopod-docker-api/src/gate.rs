@@ -8,13 +8,14 @@ use crate::error::{ApiError, ApiResult};
 use crate::listen::{ListenError, Listener, Owner};
 use crate::router::Rule;
 use http::{Method, StatusCode};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_docker_types::Filters;
 use isopod_engine::{Engine, Permission, Scope, Socket};
 use serde::Serialize;
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -67,7 +68,7 @@ pub(crate) struct Gates {
 
 impl Gates {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Gate>>> {
-        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.by_name)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::connection::Accepted;
 use isopod_http::listener::{self, ServerTls};
+use isopod_http::server::{self, Accept};
 use isopod_sys::activation;
 use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, chmodat, chownat};
 use rustix::net::{
@@ -43,7 +44,7 @@ pub enum ListenError {
         path: PathBuf,
         /// The operation that failed.
         action: &'static str,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// An address cannot be listened on.
@@ -51,7 +52,7 @@ pub enum ListenError {
     Address {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// No sockets were passed by the service manager.
@@ -62,7 +63,7 @@ pub enum ListenError {
     BadActivated {
         /// Which, counted from the first one passed.
         index: usize,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -170,10 +171,19 @@ impl Listener {
         own.is_some() && own == path.canonicalize().ok()
     }
 
-    pub(crate) async fn accept(&self) -> io::Result<Accepted> {
-        match &self.socket {
-            Socket::Unix(socket) => Ok(Accepted::Unix(socket.accept().await?.0)),
-            Socket::Tls(socket) => Ok(Accepted::Tcp(socket.accept().await?)),
+    /// Waits for the next client, however often accepting fails.
+    pub(crate) async fn next_client(&self) -> Accepted {
+        server::next_client(&self.socket).await
+    }
+}
+
+impl Accept for Socket {
+    type Client = Accepted;
+
+    async fn accept(&self) -> io::Result<Accepted> {
+        match self {
+            Self::Unix(socket) => Ok(Accepted::Unix(socket.accept().await?.0)),
+            Self::Tls(socket) => Ok(Accepted::Tcp(socket.accept().await?)),
         }
     }
 }

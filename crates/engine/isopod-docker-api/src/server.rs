@@ -14,11 +14,12 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use isopod_base::lock;
 use isopod_engine::Engine;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
@@ -97,7 +98,7 @@ impl Doors {
     }
 
     fn lock(&self) -> MutexGuard<'_, JoinSet<()>> {
-        self.accepting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.accepting)
     }
 }
 
@@ -119,30 +120,22 @@ impl Visitor {
     }
 }
 
+/// Accepts clients. Sockets that come and go share one limit, which `serve_until` cannot do.
 async fn accept(listener: Listener, visitor: Visitor, places: Arc<Semaphore>) {
     let mut stopped = visitor.stopped.clone();
     let mut shut = pin!(Visitor::shut_out(visitor.gate.clone()));
     loop {
         let place = places.clone().acquire_owned().await.expect("the semaphore is never closed");
         let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+            accepted = listener.next_client() => accepted,
             _ = stopped.changed() => return,
             () = &mut shut => return,
         };
-        match accepted {
-            Ok(stream) => {
-                let visitor = visitor.clone();
-                tokio::spawn(async move {
-                    connect(stream, visitor).await;
-                    drop(place);
-                });
-            }
-            Err(error) => {
-                // Out of file descriptors, mostly: give the others time to close some.
-                tracing::warn!(%error, "a connection could not be accepted");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        }
+        let visitor = visitor.clone();
+        tokio::spawn(async move {
+            connect(accepted, visitor).await;
+            drop(place);
+        });
     }
 }
 
@@ -161,6 +154,7 @@ async fn connect(accepted: Accepted, visitor: Visitor) {
     }
 }
 
+/// Speaks HTTP/1.1. A hijack takes the socket without an upgrade, which `Http` cannot do.
 async fn connection(stream: Connection, visitor: Visitor) {
     let Visitor { api, mut stopped, gate } = visitor;
     let peer = gate.is_some().then(|| Peer::of(&stream));

@@ -20,7 +20,7 @@ document! {
         pub kind: String,
         /// `create`, `start`, `die`, `exec_create: sh`, ...
         pub action: String,
-        /// Whom it happened to.
+        /// The object concerned.
         pub actor: EventActor,
         /// `local` or `swarm`.
         #[serde(rename = "scope", skip_serializing_if = "is_empty")]
@@ -33,7 +33,7 @@ document! {
         pub time_nano: i64,
     }
 
-    /// Whom an event happened to.
+    /// The object that an event concerns.
     pub struct EventActor {
         /// Id or name.
         #[serde(rename = "ID")]

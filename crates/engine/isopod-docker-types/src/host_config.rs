@@ -220,7 +220,7 @@ document! {
         pub driver: String,
         /// How many, -1 for all.
         pub count: i64,
-        /// Which.
+        /// The devices' ids.
         #[serde(rename = "DeviceIDs", serialize_with = "null_if_empty")]
         pub device_ids: Vec<String>,
         /// Any of these sets of capabilities.

@@ -39,7 +39,7 @@ document! {
 
     /// Processes and threads.
     pub struct PidsStats {
-        /// How many.
+        /// The current number of processes.
         #[serde(skip_serializing_if = "is_empty")]
         pub current: u64,
         /// Limit; 0 is none.

@@ -18,7 +18,7 @@ pub struct Place {
 /// A Dockerfile that cannot be understood. Shows the file, the line, and the text with a caret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ParseError {
-    /// Where.
+    /// The position in the source file.
     pub place: Place,
     /// The fault, and the expected input.
     pub message: String,

@@ -7,9 +7,9 @@ use crate::instruction::Heredoc;
 /// Something odd that is no error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// Where.
+    /// The position in the source file.
     pub place: Place,
-    /// What.
+    /// The message.
     pub message: String,
 }
 

@@ -9,10 +9,11 @@ use isopod_diagnosis::{
     Cause, LOG_LINES, Mount, Observation, Report, is_empty_directory, last_lines,
 };
 use isopod_docker_types::ContainerInspect;
+use isopod_yaml::lenient::text;
 use serde_json::Value;
 
 use crate::container::Container;
-use crate::{Entrance, Subject, text};
+use crate::{Entrance, Subject};
 
 const LOG_BYTES_MAX: usize = 1 << 20;
 const CHECKS: [&str; 6] =

@@ -10,6 +10,8 @@
 //! # Ok(()) }
 //! ```
 
+use isopod_yaml::lenient::text;
+
 mod connections;
 mod container;
 mod dependencies;
@@ -116,10 +118,6 @@ pub async fn explain(
         |Problem { object, problem, advice, log, .. }| Finding { object, problem, advice, log };
     let report = examine(client, subject).await?;
     Ok(report.map(|report| report.problems.into_iter().map(finding).collect()))
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 /// Returns the name of an entry of the engine's list of containers.

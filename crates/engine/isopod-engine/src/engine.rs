@@ -248,16 +248,7 @@ fn engine_id(data_root: &Path) -> Result<String> {
     match std::fs::read_to_string(&path) {
         Ok(id) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
         _ => {
-            let bytes: [u8; 16] = isopod_base::id::random_bytes();
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            let id = format!(
-                "{}-{}-{}-{}-{}",
-                &hex[..8],
-                &hex[8..12],
-                &hex[12..16],
-                &hex[16..20],
-                &hex[20..]
-            );
+            let id = isopod_base::uuid::random();
             isopod_base::files::replace(&path, id.as_bytes(), 0o600)
                 .map_err(|source| Error::internal("store the engine's id").because(source))?;
             Ok(id)

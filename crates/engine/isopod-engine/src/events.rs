@@ -2,9 +2,10 @@
 
 use crate::error::Result;
 use crate::{Engine, Event, EventType, SubscribeEvents};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::{broadcast, mpsc};
 
 /// How many events are remembered, and how many a listener may lag behind.
@@ -41,7 +42,7 @@ impl Events {
         actor_id: String,
         attributes: BTreeMap<String, String>,
     ) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = lock(&self.inner);
         let event = Arc::new(Event {
             kind,
             action,
@@ -61,13 +62,13 @@ impl Events {
     }
 
     pub(crate) fn listeners(&self) -> usize {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = lock(&self.inner);
         inner.sender.as_ref().map_or(0, broadcast::Sender::receiver_count)
     }
 
     /// Ends all listening.
     pub(crate) fn close(&self) {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner).sender = None;
+        lock(&self.inner).sender = None;
     }
 
     /// Returns the recorded events from `since` on, and a receiver of later ones, with no gap
@@ -76,7 +77,7 @@ impl Events {
         &self,
         since: Option<Timestamp>,
     ) -> (Vec<Arc<Event>>, Option<broadcast::Receiver<Arc<Event>>>) {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = lock(&self.inner);
         let past = match since {
             Some(since) => inner.past.iter().filter(|event| event.time >= since).cloned().collect(),
             None => Vec::new(),

@@ -4,10 +4,11 @@ use crate::engine::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::streams::Attached;
 use crate::{CreateExec, Engine, ExecDetails, StartExec, Status, spec};
+use isopod_base::lock;
 use isopod_supervisor::protocol::{Exec as ExecRequest, Reply, Request};
 use std::collections::HashMap;
 use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 use tokio::sync::watch;
 
@@ -41,7 +42,7 @@ struct SessionState {
 
 impl Session {
     fn state(&self) -> MutexGuard<'_, SessionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn end(&self, exit_code: i32) {
@@ -60,7 +61,7 @@ impl Session {
 
 impl Execs {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Session>>> {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.by_id)
     }
 
     fn find(&self, id: &str) -> Result<Arc<Session>> {

@@ -10,12 +10,13 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::{
     CreateVolume, Engine, EventType, Filters, MountPoint, Pruned, Volume, VolumeUsage, volume_files,
 };
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_journal::{Batch, Journal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 const PREFIX: &str = "volume/";
 /// Where removed volumes wait for their files to be removed.
@@ -56,7 +57,7 @@ impl Volumes {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Volume>> {
-        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.by_name)
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Volume> {
@@ -69,12 +70,12 @@ impl Volumes {
 
     /// For whom this engine keeps devices mounted: a volume's name, a user's id.
     pub(crate) fn users(&self) -> MutexGuard<'_, BTreeSet<(String, String)>> {
-        self.users.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.users)
     }
 
     /// Returns the lock that serialises creating and mounting the volume of this name.
     pub(crate) fn turn(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = lock(&self.turns);
         turns.retain(|_, turn| turn.strong_count() > 0);
         let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
         turns.insert(name.to_owned(), Arc::downgrade(&turn));

@@ -16,10 +16,11 @@ use crate::nft::Subnet;
 use crate::ports::{Ports, Publication};
 use crate::proxy::Proxy;
 use crate::sysctl;
+use isopod_base::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Largest packet of a bridge unless it is said.
 const USUAL_MTU: u32 = 1500;
@@ -207,7 +208,7 @@ impl Fabric {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// The networks that this machine has addresses in or routes to.
@@ -268,7 +269,7 @@ impl Fabric {
     /// Exempts our bridges from the default policy of the host's firewall.
     fn update_host_firewall(&self) {
         if self.home.is_none() {
-            let mut host = self.host_firewall.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut host = lock(&self.host_firewall);
             let zones = self.lock().zone_list();
             let cluster = self.lock().firewall.cluster.clone();
             host.update(&zones, cluster.as_deref(), self.forwarding.mode);
@@ -276,7 +277,7 @@ impl Fabric {
     }
 
     fn proxy(&self) -> MutexGuard<'_, Proxy> {
-        self.proxy.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.proxy)
     }
 
     /// Starts the user-space relays of ports that need one.

@@ -7,6 +7,7 @@
 use crate::error::{Error, Result};
 use crate::held;
 use crate::ports::{Protocol, Publication};
+use isopod_base::lock;
 use isopod_sys::clone;
 use rustix::net::sockopt;
 use std::collections::HashMap;
@@ -18,7 +19,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::signal::unix::{SignalKind, signal};
@@ -239,10 +240,6 @@ async fn forward_datagrams(socket: UdpSocket, target: SocketAddr) -> io::Result<
         };
         let _ = server.send(&datagram).await;
     }
-}
-
-fn lock(senders: &Senders) -> std::sync::MutexGuard<'_, HashMap<SocketAddr, Arc<UdpSocket>>> {
-    senders.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Until there are none for a while, or the container does not listen.

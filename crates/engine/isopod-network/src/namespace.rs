@@ -7,11 +7,12 @@
 use crate::error::{Error, Result};
 use crate::links::Links;
 use crate::sysctl;
+use isopod_base::lock;
 use isopod_sys::clone;
 use rustix::fs::{Mode, OFlags};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// A network namespace with its loopback interface up.
 #[derive(Debug)]
@@ -162,6 +163,6 @@ impl Pool {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Namespace>> {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ready)
     }
 }

@@ -5,6 +5,7 @@
 //! that a proxy serves.
 
 use crate::error::{Error, Result};
+use isopod_base::lock;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, sockopt};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::os::fd::OwnedFd;
 use std::str::FromStr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// A transport protocol with ports.
@@ -176,7 +177,7 @@ impl Ports {
     }
 
     fn take_now(&self, requests: &[PublishRequest]) -> Result<Vec<Publication>> {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = lock(&self.inner);
         let mut taken = Vec::new();
         for request in requests {
             match inner.take(request) {
@@ -197,7 +198,7 @@ impl Ports {
         published: &[Publication],
         is_served: impl Fn(&Publication) -> bool,
     ) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = lock(&self.inner);
         for one in published {
             let address = SocketAddr::new(one.host, one.host_port);
             let bound = if is_served(one) { Ok(None) } else { bind(one.protocol, address) };
@@ -211,7 +212,7 @@ impl Ports {
 
     /// The socket that a taken port is bound to, if we have it.
     pub(crate) fn socket(&self, one: &Publication) -> Result<Option<OwnedFd>> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = lock(&self.inner);
         let socket = inner.taken.get(&(one.protocol, one.host_port, one.host));
         let copy = socket.and_then(Option::as_ref).map(OwnedFd::try_clone).transpose();
         copy.map_err(Error::system("duplicate a published port's socket"))
@@ -219,7 +220,7 @@ impl Ports {
 
     /// Gives ports back.
     pub fn release(&self, published: &[Publication]) {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner).release(published);
+        lock(&self.inner).release(published);
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_engine::{Engine, Error, ErrorKind, Result};
 use isopod_journal::Batch;
@@ -286,7 +287,7 @@ impl Pods {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 use isopod_client::api::{ProxyRequest, ProxyStatus};
 use serde::Serialize;
@@ -46,11 +45,8 @@ pub(crate) fn remove(run: &Path) {
 
 pub(crate) async fn serve(listener: UnixListener, controller: mpsc::Sender<Question>) {
     loop {
-        match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(converse(stream, controller.clone()))),
-            // Out of file descriptors, most likely.
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
+        let stream = isopod_http::server::next_client(&listener).await;
+        tokio::spawn(converse(stream, controller.clone()));
     }
 }
 

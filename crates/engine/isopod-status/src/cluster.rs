@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isopod_command::Parsed;
+use isopod_yaml::lenient::{items, text};
 use serde_json::json;
 
-use crate::parts::{ask, ask_json, ask_within, daemon, items, text};
+use crate::parts::{ask, ask_json, ask_within, daemon};
 use crate::processes::Process;
 use crate::status::{Fault, Report, State, count};
 

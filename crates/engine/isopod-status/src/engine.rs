@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use isopod_client::{Client, Endpoint};
 use isopod_command::Parsed;
 use isopod_engine_diagnosis::{PROJECT_LABEL, name_of};
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
-use crate::parts::{TIMEOUT, items, text};
+use crate::parts::TIMEOUT;
 use crate::status::{Fault, Report, State, count};
 
 pub(crate) const CONTAINERS: &str = "/containers/json?all=1";

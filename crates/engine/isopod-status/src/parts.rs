@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
 use crate::cluster::kubeconfig_flag;
@@ -28,14 +29,6 @@ pub(crate) const PROBES: [Probe; 8] = [
     |_| Some(devbox()),
     |_| crate::outlook::backup(),
 ];
-
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
 
 /// Runs a command of this binary, and returns its output even if it reports a problem by its status.
 pub(crate) fn ask(words: &[&str]) -> Result<String> {

@@ -6,10 +6,11 @@ use anyhow::{Context, Result, bail};
 use isopod_base::chain;
 use isopod_base::units::human_size;
 use isopod_http::{Client, Method, Options, Request, RequestError, Timeouts, Url};
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
 use crate::block_on;
-use crate::parts::{TIMEOUT, ask_json, items, text};
+use crate::parts::{TIMEOUT, ask_json};
 use crate::processes::Process;
 use crate::status::{Fault, Report, State};
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use isopod_base::Backoff;
 use rustix::io::Errno;
 
 use crate::error::{Error, Result};
@@ -31,15 +32,14 @@ pub(crate) fn tree(group: &Group) -> Result<()> {
     for below in processes::children(group) {
         tree(&below)?;
     }
-    let mut wait = FIRST_WAIT;
+    let mut backoff = Backoff::without_jitter(FIRST_WAIT, Duration::MAX);
     for _ in 0..TRIES {
         match rustix::fs::rmdir(group.path()) {
             Ok(()) | Err(Errno::NOENT) => return Ok(()),
-            Err(Errno::BUSY) => std::thread::sleep(wait),
+            Err(Errno::BUSY) => std::thread::sleep(backoff.next_wait()),
             Err(Errno::INTR) => {}
             Err(errno) => return Err(failed(group, errno)),
         }
-        wait *= 2;
     }
     Err(failed(group, Errno::BUSY))
 }

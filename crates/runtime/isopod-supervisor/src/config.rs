@@ -87,7 +87,7 @@ pub enum LogFormat {
 /// A daemon for logs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OutletConfig {
-    /// Which.
+    /// The kind of log destination.
     pub kind: OutletKind,
     /// How many bytes wait in memory when it takes none; `None` holds the container up instead.
     pub buffer_bytes: Option<u64>,

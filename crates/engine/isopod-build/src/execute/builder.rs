@@ -15,6 +15,7 @@ use crate::event::{Event, Teller};
 use crate::export::Export;
 use crate::plan::{Plan, Wanted};
 use crate::request::Request;
+use isopod_base::lock;
 use isopod_images::snapshot::SnapshotKind;
 use isopod_images::{Image, Images, Transaction};
 use serde_json::Value;
@@ -330,7 +331,7 @@ impl Job<'_> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.board)
     }
 }
 

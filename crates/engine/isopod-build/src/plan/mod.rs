@@ -150,7 +150,7 @@ pub struct RunStep {
     pub hidden_env: Vec<String>,
     /// The user that runs it.
     pub user: String,
-    /// Where.
+    /// The working directory.
     pub cwd: String,
     /// Network.
     pub network: Network,

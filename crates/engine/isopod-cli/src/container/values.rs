@@ -54,18 +54,12 @@ pub(crate) mod check {
     }
 
     pub(crate) fn sysctl(text: &str) -> Result<(), String> {
-        const KERNEL: &[&str] = &[
-            "kernel.msgmax",
-            "kernel.msgmnb",
-            "kernel.msgmni",
-            "kernel.sem",
-            "kernel.shmall",
-            "kernel.shmmax",
-            "kernel.shmmni",
-            "kernel.shm_rmid_forced",
-        ];
+        use isopod_oci::defaults::IPC_SYSCTLS;
+
         let allowed = text.split_once('=').is_some_and(|(name, _)| {
-            KERNEL.contains(&name) || name.starts_with("net.") || name.starts_with("fs.mqueue.")
+            IPC_SYSCTLS.contains(&name)
+                || name.starts_with("net.")
+                || name.starts_with("fs.mqueue.")
         });
         if allowed { Ok(()) } else { Err(format!("sysctl '{text}' is not allowed")) }
     }

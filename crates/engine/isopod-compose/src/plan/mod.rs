@@ -155,7 +155,7 @@ pub enum Step {
         name: String,
         /// The old one.
         id: String,
-        /// Why.
+        /// The reason, as shown to the user.
         why: &'static str,
     },
     /// Start the container of that name.
@@ -177,7 +177,7 @@ pub enum Step {
     Remove {
         /// Name.
         name: String,
-        /// Why.
+        /// The reason, as shown to the user.
         why: &'static str,
     },
     /// Remove a network.

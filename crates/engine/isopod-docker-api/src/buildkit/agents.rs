@@ -56,18 +56,14 @@ impl Drop for Agents {
 }
 
 async fn forward(listener: UnixListener, session: Session, id: String) {
-    let mut connections = JoinSet::new();
-    while let Ok((stream, _)) = listener.accept().await {
-        while connections.try_join_next().is_some() {}
-        if connections.len() >= CONNECTIONS {
-            connections.join_next().await;
-        }
+    let connection = move |stream| {
         let session = session.clone();
         let id = id.clone();
-        connections.spawn(async move {
+        async move {
             if let Err(error) = session.forward_agent(&id, stream).await {
                 tracing::debug!(id, %error, "a connection to a client's ssh agent broke off");
             }
-        });
-    }
+        }
+    };
+    isopod_http::server::serve_forever(listener, CONNECTIONS, connection).await;
 }

@@ -12,6 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::BytesMut;
 use http::{HeaderValue, Response, StatusCode, header};
+use isopod_base::percent::encode_query;
 use isopod_docker_types as wire;
 use isopod_engine as domain;
 
@@ -144,7 +145,7 @@ fn write_line(
         let pairs: Vec<String> = line
             .attributes
             .iter()
-            .map(|(key, value)| format!("{}={}", escape(key), escape(value)))
+            .map(|(key, value)| format!("{}={}", encode_query(key), encode_query(value)))
             .collect();
         prefix.push_str(&pairs.join(","));
         prefix.push(' ');
@@ -159,19 +160,6 @@ fn write_line(
         bytes.extend_from_slice(prefix.as_bytes());
         bytes.extend_from_slice(&line.data);
     }
-}
-
-/// Query escaping, which keeps `,` and `=` out of details.
-fn escape(text: &str) -> String {
-    text.bytes()
-        .map(|byte| match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                char::from(byte).to_string()
-            }
-            b' ' => "+".to_owned(),
-            other => format!("%{other:02X}"),
-        })
-        .collect()
 }
 
 /// `GET /containers/{name}/stats`.

@@ -5,12 +5,13 @@ use super::Scope;
 use super::confine::check_labels;
 use crate::Engine;
 use crate::error::{Error, Result};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_journal::{Batch, Journal};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 const PREFIX: &str = "socket/";
 
@@ -69,7 +70,7 @@ impl Sockets {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Socket>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -4,8 +4,8 @@ use super::logs::Portion;
 use crate::error::{Error, Result};
 use crate::streams::{Attached, OutputStream, Pending};
 use crate::{AttachContainer, Engine, ReadLogs, Status};
+use isopod_base::lock;
 use isopod_supervisor::protocol::{Attach, Reply, Request};
-use std::sync::PoisonError;
 
 impl Engine {
     /// Attaches to the streams of a container. One that does not run yet may be attached to:
@@ -47,7 +47,7 @@ impl Engine {
             Attached::over(control, tty, with_input, record.config.stdin_once)
         } else {
             let (pending, output, input) = Pending::new(attach, record.config.stdin_once);
-            let mut waiting = container.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = lock(&container.waiting);
             waiting.retain(|pending| !pending.is_gone());
             waiting.push(pending);
             Attached { tty, output, input }

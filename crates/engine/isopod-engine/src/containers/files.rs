@@ -3,12 +3,13 @@
 use super::Record;
 use crate::error::{Error, Result};
 use crate::{Engine, NetworkMode};
+use isopod_base::lock;
 use rustix::fs::{FileType, Mode, OFlags, mknodat, symlinkat};
 use std::fmt::Write as _;
 use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The paths that the engine provides in every container, and leaves out of images made from one.
 pub(super) const PROVIDED: &[&str] =
@@ -196,7 +197,7 @@ impl Engine {
         let engine = Arc::clone(self);
         let target = Arc::clone(container);
         let written = crate::engine::blocking(move || {
-            let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+            let _alone = lock(&ONE_AT_A_TIME);
             let record = target.record();
             if matches!(record.host.network_mode, NetworkMode::Container(_)) {
                 return Ok(());

@@ -2,8 +2,9 @@
 
 use super::Container;
 use crate::{CreateExec, Engine, Health, HealthResult, HealthStatus, Healthcheck, StartExec};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
@@ -34,7 +35,7 @@ impl Drop for Monitor {
 
 impl Container {
     pub(crate) fn health_now(&self) -> Option<Health> {
-        let monitor = self.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let monitor = lock(&self.health);
         monitor.as_ref().map(|monitor| monitor.health.clone())
     }
 }
@@ -78,7 +79,7 @@ impl Engine {
             failing_streak: 0,
             log: Vec::new(),
         });
-        let mut monitor = container.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut monitor = lock(&container.health);
         let task = tokio::spawn(Arc::clone(self).check_health(Arc::clone(container), check, words));
         *monitor = Some(Monitor { health, task: Some(task.abort_handle()) });
     }
@@ -101,7 +102,7 @@ impl Engine {
 
     /// Ends the checks; their results stay to be seen, but what has ended is not healthy.
     pub(crate) fn end_health(&self, container: &Container) {
-        let mut monitor = container.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut monitor = lock(&container.health);
         let Some(monitor) = monitor.as_mut() else { return };
         monitor.health.status = HealthStatus::Unhealthy;
         if let Some(task) = monitor.task.take() {
@@ -192,7 +193,7 @@ impl Engine {
     ) {
         let retries = if check.retries > 0 { check.retries } else { RETRIES };
         let changed = {
-            let mut monitor = container.health.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut monitor = lock(&container.health);
             let Some(monitor) = monitor.as_mut() else {
                 return;
             };

@@ -42,6 +42,7 @@ use crate::{
     ContainerConfig, ContainerNetworks, ContainerState, EventType, HostConfig, MountKind,
     MountPoint, Status,
 };
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_journal::Journal;
 use serde::{Deserialize, Serialize};
@@ -228,11 +229,11 @@ impl Container {
     }
 
     pub(crate) fn link(&self) -> Option<Arc<Link>> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.link).clone()
     }
 
     pub(crate) fn set_link(&self, link: Option<Arc<Link>>) {
-        *self.link.lock().unwrap_or_else(PoisonError::into_inner) = link;
+        *lock(&self.link) = link;
     }
 
     /// The way to the supervisor of a container that must run.
@@ -252,7 +253,7 @@ impl Container {
     }
 
     fn lock(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.record)
     }
 }
 

@@ -3,7 +3,8 @@
 use super::Container;
 use crate::error::Result;
 use crate::{Engine, RestartPolicy, Status};
-use std::sync::{Arc, PoisonError};
+use isopod_base::{Backoff, lock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
@@ -18,17 +19,18 @@ const DEPENDENCY_POLL: Duration = Duration::from_millis(20);
 /// How the restarts of a container go on.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts {
-    last_wait: Option<Duration>,
+    /// The number of short runs in a row.
+    failures: u32,
     timer: Option<AbortHandle>,
 }
 
 impl Restarts {
     fn next_wait(&mut self, lived: Duration) -> Duration {
-        let wait = match self.last_wait {
-            Some(last) if lived < GOOD_RUN => (last * 2).min(LONGEST_WAIT),
-            _ => FIRST_WAIT,
-        };
-        self.last_wait = Some(wait);
+        if lived >= GOOD_RUN {
+            self.failures = 0;
+        }
+        let wait = Backoff::doubled(FIRST_WAIT, LONGEST_WAIT, self.failures);
+        self.failures = self.failures.saturating_add(1);
         wait
     }
 }
@@ -62,7 +64,7 @@ impl Engine {
     ) -> Option<Duration> {
         let record = container.record();
         let state = &record.state;
-        let mut restarts = container.restart.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut restarts = lock(&container.restart);
         if !self.is_host_stopping()
             && wants_restart(
                 record.host.restart_policy,
@@ -73,7 +75,7 @@ impl Engine {
         {
             Some(restarts.next_wait(lived))
         } else {
-            restarts.last_wait = None;
+            restarts.failures = 0;
             None
         }
     }
@@ -88,13 +90,12 @@ impl Engine {
                 return;
             }
             // From here on it is a start like any other and is not to be aborted half-way.
-            target.restart.lock().unwrap_or_else(PoisonError::into_inner).timer = None;
+            lock(&target.restart).timer = None;
             if let Err(error) = engine.start(&target, false).await {
                 tracing::warn!(container = %target.id, error = %error.full_message(), "restart failed");
             }
         });
-        container.restart.lock().unwrap_or_else(PoisonError::into_inner).timer =
-            Some(task.abort_handle());
+        lock(&container.restart).timer = Some(task.abort_handle());
     }
 
     /// Waits while a container that this one joins or links to is still restarting.
@@ -110,11 +111,11 @@ impl Engine {
 
     /// Ends a wait for a restart without changing the state.
     pub(crate) fn forget_restart(&self, container: &Container) {
-        let mut restarts = container.restart.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut restarts = lock(&container.restart);
         if let Some(timer) = restarts.timer.take() {
             timer.abort();
         }
-        restarts.last_wait = None;
+        restarts.failures = 0;
     }
 
     /// Ends a wait for a restart by the user's wish; `false` when there was none.

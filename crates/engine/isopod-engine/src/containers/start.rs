@@ -9,12 +9,13 @@ use crate::engine::{blocking, make_directory};
 use crate::error::{Error, ErrorKind, Result};
 use crate::supervision::{Control, Launched, Link};
 use crate::{Engine, Status, spec};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_supervisor::protocol::{Reply, Request, Running};
 use isopod_supervisor::{Mode, file};
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 /// A container whose process runs.
 #[derive(Debug)]
@@ -120,7 +121,7 @@ impl Engine {
             ErrorKind::CommandNotExecutable => 126,
             _ => 128,
         };
-        container.waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&container.waiting).clear();
         let record = container.change(|record| {
             if record.state.status == Status::Restarting {
                 record.state.status = Status::Exited;
@@ -262,9 +263,7 @@ impl Engine {
     ) -> Result<Started> {
         let link = Arc::new(Link::open(&self.exec_dir(&container.id))?);
         let outcome = async {
-            let waiting = std::mem::take(
-                &mut *container.waiting.lock().unwrap_or_else(PoisonError::into_inner),
-            );
+            let waiting = std::mem::take(&mut *lock(&container.waiting));
             for pending in waiting.into_iter().filter(|pending| !pending.is_gone()) {
                 let (control, _) = link.request(&Request::Attach(pending.attach.clone())).await?;
                 pending.connect(control);

@@ -8,11 +8,12 @@ use crate::byte_stream::{StreamReader, written_by};
 use crate::engine::blocking;
 use crate::error::{Error, Result};
 use crate::model::{ByteStream, ImportImage, Progress, ProgressStream};
+use isopod_base::lock;
 use isopod_images::{Image, Images, ImportOptions, LoadOptions, Progress as Step, SaveItem};
 use isopod_oci::image::Platform;
 use isopod_registry::Reference;
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 impl Engine {
     /// Loads the images of an archive. Nothing of it stays when it is broken.
@@ -54,7 +55,7 @@ impl Engine {
                 let options = LoadOptions { canonical: &canonical, platform: platform.as_ref() };
                 let teller = std::sync::Mutex::new(Teller::new(teller));
                 let tell = |step: Step<'_>| {
-                    teller.lock().unwrap_or_else(PoisonError::into_inner).tell(&step);
+                    lock(&teller).tell(&step);
                 };
                 Ok(store.load(&mut input, &options, &tell)?)
             })

@@ -345,7 +345,7 @@ pub enum ChangeKind {
 /// A path that differs from the image's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// How.
+    /// The kind of change.
     pub kind: ChangeKind,
     /// Path in the container, absolute.
     pub path: String,

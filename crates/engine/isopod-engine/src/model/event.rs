@@ -41,13 +41,13 @@ impl EventType {
 pub struct Event {
     /// To what kind of object.
     pub kind: EventType,
-    /// What, in Docker's words: `create`, `start`, `die`, `exec_create: ls`, ...
+    /// The action, in Docker's words: `create`, `start`, `die`, `exec_create: ls`, ...
     pub action: String,
     /// Id of the object (containers), its reference or id (images), its name (volumes).
     pub actor_id: String,
     /// Details: `name`, `image`, `exitCode`, the labels, ...
     pub attributes: BTreeMap<String, String>,
-    /// When.
+    /// The time of occurrence.
     pub time: Timestamp,
 }
 

@@ -123,7 +123,7 @@ pub struct ImageDetails {
 pub struct ImageHistory {
     /// Id of the image at that step, or `<missing>`.
     pub id: String,
-    /// When.
+    /// The time of creation.
     pub created: Option<Timestamp>,
     /// By which instruction.
     pub created_by: String,

@@ -58,7 +58,7 @@ pub struct ReadLogs {
 pub struct LogLine {
     /// Where it came from.
     pub stream: StreamKind,
-    /// When.
+    /// The time of occurrence.
     pub time: Timestamp,
     /// The bytes, with the line feed.
     pub data: Bytes,

@@ -6,8 +6,8 @@ use crate::error::{Error, Result};
 use crate::{
     CreateNetwork, Engine, EventType, Network, NetworkDriver, NetworkSubnet, SubnetRequest,
 };
-use isopod_base::Digest;
 use isopod_base::times::Timestamp;
+use isopod_base::{Digest, lock};
 use isopod_journal::Batch;
 use isopod_network::{BridgeOptions, Fabric, MacvlanOptions, Subnet, pools};
 use std::collections::BTreeMap;
@@ -367,7 +367,7 @@ impl Engine {
 
     fn make_network(&self, request: CreateNetwork) -> Result<Network> {
         // One at a time, so that two do not choose the same subnet.
-        let _turn = self.network_turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _turn = lock(&self.network_turn);
         if Network::is_predefined_name(&request.name) {
             return Err(Error::new(
                 crate::ErrorKind::Forbidden,

@@ -32,12 +32,13 @@ pub use take_over::TakeOver;
 use crate::config::Config;
 use crate::error::{Error, ErrorKind, Result};
 use crate::{Network, NetworkDriver};
+use isopod_base::lock;
 use isopod_journal::{Batch, Journal};
 use isopod_network::dns::Resolver;
 use isopod_network::{Addresses, Bridge, BridgeOptions, Fabric, Namespace, Zone};
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 const PREFIX: &str = "network/";
 /// Name of the default network's bridge, unless it is taken.
@@ -148,7 +149,7 @@ impl Networks {
     }
 
     fn lock(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.index)
     }
 
     /// The network of this name, id, or beginning of an id.
@@ -167,11 +168,11 @@ impl Networks {
     }
 
     fn sandboxes(&self) -> MutexGuard<'_, HashMap<String, Arc<Namespace>>> {
-        self.sandboxes.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sandboxes)
     }
 
     fn resolvers(&self) -> MutexGuard<'_, HashMap<String, Resolver>> {
-        self.resolvers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.resolvers)
     }
 
     /// Forgets a namespace: its container's process holds it from now on, or nobody.

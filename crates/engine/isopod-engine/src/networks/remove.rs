@@ -5,6 +5,7 @@ use crate::engine::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::volumes::{check_filters, labels_match};
 use crate::{Engine, Filters, Network, NetworkDriver};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_journal::Batch;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ impl Engine {
     }
 
     fn unmake_network(&self, network: &Network) -> Result<()> {
-        let _turn = self.network_turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _turn = lock(&self.network_turn);
         let active = self.network(&network.id)?.members.into_iter().filter_map(|member| {
             Some(format!("name:\"{}\" id:\"{}\"", member.name, &member.endpoint?.id[..12]))
         });

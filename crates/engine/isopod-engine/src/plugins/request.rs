@@ -5,8 +5,7 @@ use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use isopod_http::http1;
 use isopod_tls::SideFiles;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -146,10 +145,6 @@ impl Plugin {
 
     async fn exchange(&self, method: &str, body: Vec<u8>) -> io::Result<(StatusCode, Bytes)> {
         let stream = self.address.connect().await?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        // It ends with the answer, or with this call.
-        let driver = tokio::spawn(connection);
         let mut request = Request::new(Full::new(Bytes::from(body)));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = format!("/{method}").parse().map_err(io::Error::other)?;
@@ -157,14 +152,10 @@ impl Plugin {
         headers.insert(header::HOST, HeaderValue::from_static("plugin"));
         headers.insert(header::ACCEPT, HeaderValue::from_static(MEDIA_TYPE));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-        let outcome = async {
-            let response = sender.send_request(request).await.map_err(io::Error::other)?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), LIMIT_BYTES).collect().await;
-            Ok((status, body.map_err(io::Error::other)?.to_bytes()))
-        }
-        .await;
-        driver.abort();
-        outcome
+
+        let response = http1::exchange(stream, request).await.map_err(io::Error::other)?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), LIMIT_BYTES).collect().await;
+        Ok((status, body.map_err(io::Error::other)?.to_bytes()))
     }
 }

@@ -1,7 +1,8 @@
 //! The AppArmor profile of a container.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use isopod_base::lock;
 use isopod_runtime::host::apparmor::{self, DEFAULT_PROFILE, Support};
 
 use super::Security;
@@ -52,7 +53,7 @@ pub(super) fn prepare(security: &Security, privileged: bool) -> Result<Option<St
 
 fn default_profile() -> Result<Option<String>> {
     let Support::Available(parser) = apparmor::support() else { return Ok(None) };
-    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut loaded = lock(&LOADED);
     // `aa-remove-unknown` and `aa-teardown` unload it behind the engine's back.
     if !*loaded || !apparmor::is_loaded(DEFAULT_PROFILE) {
         apparmor::load_default(&parser).map_err(Error::io(format_args!(

@@ -31,27 +31,9 @@ pub(crate) use support::discard_unsupported;
 use crate::containers::Record;
 use crate::error::Result;
 use crate::{Engine, HostConfig, PidMode, Resources};
+use isopod_oci::defaults::{MASKED_PATHS, READONLY_PATHS};
 use isopod_oci::runtime::{Linux, LinuxPids, LinuxResources, Root, Spec, VERSION};
 use std::os::fd::{BorrowedFd, OwnedFd};
-
-/// The paths that show the host's internals, and are masked in containers.
-const MASKED_PATHS: [&str; 12] = [
-    "/proc/acpi",
-    "/proc/asound",
-    "/proc/interrupts",
-    "/proc/kcore",
-    "/proc/keys",
-    "/proc/latency_stats",
-    "/proc/sched_debug",
-    "/proc/scsi",
-    "/proc/timer_list",
-    "/proc/timer_stats",
-    "/sys/devices/virtual/powercap",
-    "/sys/firmware",
-];
-
-const READ_ONLY_PATHS: [&str; 5] =
-    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// Builds the configuration of a container that is about to start; `root` is its root file
 /// system, where its users are looked up.
@@ -121,7 +103,7 @@ fn hidden_paths(host: &HostConfig, security: &Security) -> (Vec<String>, Vec<Str
         None if unconfined => Vec::new(),
         None => usual.iter().map(|&path| path.to_owned()).collect(),
     };
-    (paths(&host.masked_paths, &MASKED_PATHS), paths(&host.readonly_paths, &READ_ONLY_PATHS))
+    (paths(&host.masked_paths, &MASKED_PATHS), paths(&host.readonly_paths, &READONLY_PATHS))
 }
 
 /// Writes into the configuration what it leaves to the engine, so that its user sees it.

@@ -1,21 +1,10 @@
 //! Kernel parameters: only those that the container has for itself may be set.
 
+use isopod_oci::defaults::IPC_SYSCTLS;
 use isopod_oci::runtime::{Linux, NamespaceKind, Spec};
 
 use super::{Joined, linux::is_own};
 use crate::error::{Error, Result};
-
-/// Parameters of the IPC namespace (`ipc/ipc_sysctl.c`), besides `fs.mqueue.`.
-const IPC: [&str; 8] = [
-    "kernel.msgmax",
-    "kernel.msgmnb",
-    "kernel.msgmni",
-    "kernel.sem",
-    "kernel.shmall",
-    "kernel.shmmax",
-    "kernel.shmmni",
-    "kernel.shm_rmid_forced",
-];
 
 /// A parameter to set.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +38,7 @@ pub(super) fn plan(
             }
         };
         match dotted.as_str() {
-            ipc if IPC.contains(&ipc) || ipc.starts_with("fs.mqueue.") => {
+            ipc if IPC_SYSCTLS.contains(&ipc) || ipc.starts_with("fs.mqueue.") => {
                 separate(NamespaceKind::Ipc)?;
             }
             net if net.starts_with("net.") => {
