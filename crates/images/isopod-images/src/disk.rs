@@ -12,8 +12,9 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use isopod_base::lock;
 use isopod_base::units::human_size;
 use isopod_sys::loop_device::LoopDevice;
 use isopod_sys::requests::{self, LOOP_RESIZE, RESIZE_EXT4};
@@ -112,7 +113,7 @@ impl Disk {
     /// By that device it is one file system; by a second there would be two, which overwrite each other.
     pub fn mount(&self) -> io::Result<()> {
         static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-        let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = lock(&ONE_AT_A_TIME);
         if self.is_mounted() {
             return Ok(());
         }

@@ -254,7 +254,7 @@ pub enum SnapshotError {
     Tree {
         /// The operation that failed.
         action: &'static str,
-        /// Where.
+        /// The path concerned.
         path: PathBuf,
         /// Why it failed.
         #[source]
@@ -339,7 +339,7 @@ pub enum ImageError {
         image: String,
         /// The layer's digest, or its file in the archive.
         layer: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: LayerError,
     },
@@ -377,7 +377,7 @@ pub enum ImageError {
     Name {
         /// As given.
         name: String,
-        /// Why.
+        /// The reason, as shown to the user.
         reason: String,
     },
     /// The content store failed.

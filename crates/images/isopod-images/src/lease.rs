@@ -4,11 +4,11 @@
 //! restart). What a running operation holds is kept in memory alone: it ends with the process.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use isopod_base::Digest;
 use isopod_base::times::Timestamp;
+use isopod_base::{Digest, lock};
 use isopod_journal::{Batch, Journal};
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +67,7 @@ impl Leases {
         purpose: &str,
         lifetime: Option<Duration>,
     ) -> Result<(), ContentError> {
-        let _change = self.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _change = lock(&self.change);
         let now = Timestamp::now();
         let expires =
             lifetime.map(|time| Timestamp::from_nanos(now.nanos() + time.as_nanos() as i128));
@@ -137,7 +137,7 @@ impl Leases {
     }
 
     fn update(&self, id: &str, change: impl FnOnce(&mut Lease)) -> Result<(), ContentError> {
-        let _change = self.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _change = lock(&self.change);
         let now = Timestamp::now();
         let mut lease = self
             .get(id)?
@@ -157,7 +157,7 @@ impl Leases {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Volatile> {
-        self.volatile.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.volatile)
     }
 }
 

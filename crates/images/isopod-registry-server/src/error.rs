@@ -217,15 +217,15 @@ pub enum ServeError {
     /// A file cannot be read.
     #[error("cannot read {}", path.display())]
     File {
-        /// Which.
+        /// The path concerned.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// A file says something wrong.
     #[error("{}: {reason}", path.display())]
     Contents {
-        /// Which.
+        /// The path concerned.
         path: PathBuf,
         /// The fault, and the expected input.
         reason: String,
@@ -235,7 +235,7 @@ pub enum ServeError {
     Listen {
         /// The address.
         address: String,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// Certificate and key cannot be used.

@@ -1,18 +1,13 @@
 //! Listens, speaks TLS and HTTP/1.1, and tidies up from time to time.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use isopod_http::listener::{Established, Incoming, Listener, ServerTls};
+use isopod_http::listener::{Incoming, Listener, ServerTls};
+use isopod_http::server::{self, Http, Shutdown};
 use isopod_images::{CollectPolicy, Images};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::api::Api;
@@ -69,97 +64,32 @@ impl Registry {
 
     /// Serves until `stop` is ready, then lets requests finish.
     pub async fn serve(self, stop: impl Future<Output = ()> + Send) {
-        let places = Arc::new(Semaphore::new(CONNECTIONS));
-        let (stopping, stopped) = watch::channel(false);
-        // Dropped with this future, and all tasks with it.
-        let mut tasks = JoinSet::new();
-        for listener in self.listeners {
-            let service = Service { api: self.api.clone(), stopped: stopped.clone() };
-            tasks.spawn(accept(listener, service, places.clone()));
-        }
+        // Dropped with this future, and its task with it.
         let mut tidying = JoinSet::new();
         tidying.spawn(tidy(self.api.clone(), self.images));
-        stop.await;
-        let _ = stopping.send(true);
-        let finished = async { while tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(GRACE, finished).await.is_err() {
+
+        let connection = |incoming, shutdown| connection(self.api.clone(), incoming, shutdown);
+        let open = server::serve_until(self.listeners, CONNECTIONS, stop, connection).await;
+        if !open.finish(GRACE).await {
             tracing::info!("shutting down with requests in flight");
         }
     }
 }
 
-#[derive(Clone)]
-struct Service {
-    api: Arc<Api>,
-    stopped: watch::Receiver<bool>,
-}
+async fn connection(api: Arc<Api>, incoming: Incoming, shutdown: Shutdown) {
+    let peer = incoming.peer;
+    let stream = match incoming.establish().await {
+        Ok(stream) => stream,
+        Err(error) => return tracing::debug!(%peer, %error, "TLS handshake failed"),
+    };
 
-async fn accept(listener: Listener, service: Service, places: Arc<Semaphore>) {
-    let mut connections = JoinSet::new();
-    let mut stopped = service.stopped.clone();
-    loop {
-        let place = places.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            _ = stopped.changed() => break,
-            Some(_) = connections.join_next() => continue,
-        };
-        match accepted {
-            Ok(incoming) => {
-                let service = service.clone();
-                connections.spawn(async move {
-                    service.connection(incoming).await;
-                    drop(place);
-                });
-            }
-            Err(error) => {
-                // Out of file descriptors, mostly: give the others time to close some.
-                tracing::warn!(%error, "a connection could not be accepted");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        }
-    }
-    drop(listener);
-    while connections.join_next().await.is_some() {}
-}
-
-impl Service {
-    async fn connection(self, incoming: Incoming) {
-        let peer = incoming.peer;
-        match incoming.establish().await {
-            Ok(Established::Plain(stream)) => self.speak(stream, peer, false).await,
-            Ok(Established::Tls(stream)) => self.speak(stream, peer, true).await,
-            Err(error) => tracing::debug!(%peer, %error, "TLS handshake failed"),
-        }
-    }
-
-    async fn speak<S>(mut self, stream: S, peer: SocketAddr, tls: bool)
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        let api = self.api;
-        let service = service_fn(move |request| {
-            let api = api.clone();
-            async move { Ok::<_, Infallible>(api.handle(request, peer, tls).await) }
-        });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .title_case_headers(true)
-            .header_read_timeout(HEAD_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), service);
-        let mut connection = std::pin::pin!(connection);
-        loop {
-            tokio::select! {
-                result = &mut connection => {
-                    if let Err(error) = result {
-                        tracing::debug!(%peer, error = %isopod_base::chain(&error), "connection ended early");
-                    }
-                    return;
-                }
-                Ok(()) = self.stopped.changed() => connection.as_mut().graceful_shutdown(),
-            }
-        }
-    }
+    let is_tls = stream.is_tls();
+    let handler = move |request| {
+        let api = api.clone();
+        async move { api.handle(request, peer, is_tls).await }
+    };
+    let http = Http::new().header_timeout(HEAD_TIMEOUT).title_case_headers().until(shutdown);
+    http.serve(stream, handler).await;
 }
 
 /// Closes resting uploads, drops what has had its time, gives space back.

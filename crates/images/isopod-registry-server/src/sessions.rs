@@ -2,11 +2,11 @@
 //! again from there.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use isopod_base::Digest;
 use isopod_base::id::random_bytes;
+use isopod_base::{Digest, lock};
 use isopod_images::{Images, Ingest};
 
 use crate::error::{ApiError, Code};
@@ -66,7 +66,7 @@ impl Sessions {
             return Err(unknown());
         }
         if let Some(session) = self.lock().get(id) {
-            *session.used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+            *lock(&session.used) = Instant::now();
             return Ok(session.clone());
         }
         self.make_room()?;
@@ -82,7 +82,7 @@ impl Sessions {
     /// Closes uploads that rest; they can be taken up again.
     pub(crate) fn rest(&self) {
         self.lock().retain(|_, session| {
-            let used = *session.used.lock().unwrap_or_else(PoisonError::into_inner);
+            let used = *lock(&session.used);
             used.elapsed() < REST || session.ingest.try_lock().is_err()
         });
     }
@@ -111,7 +111,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, Arc<Session>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

@@ -4,11 +4,11 @@
 //! not answer, what is here is served. Content is fetched once.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http::{Response, header};
-use isopod_base::Digest;
+use isopod_base::{Digest, lock};
 use isopod_images::{PutManifest, Repositories};
 use isopod_oci::image::Descriptor;
 use isopod_registry::{
@@ -228,7 +228,7 @@ impl Upstream {
     }
 
     fn turn(&self, digest: &Digest) -> Arc<tokio::sync::Mutex<()>> {
-        let mut fetching = self.fetching.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetching = lock(&self.fetching);
         // Those that nobody waits for any more go.
         fetching.retain(|_, turn| Arc::strong_count(turn) > 1);
         fetching.entry(digest.clone()).or_default().clone()

@@ -4,11 +4,12 @@
 //! for identity tokens).
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Method, StatusCode};
+use isopod_base::lock;
 use isopod_http::{
     Client as Transport, Downgrade, Payload, Request, RequestError, Scheme, Trust, Url,
     basic_authorization, encode,
@@ -111,7 +112,7 @@ impl Tokens {
         let service = request.challenge.parameter("service").unwrap_or_default();
         let who = request.credentials.map(Credentials::fingerprint).unwrap_or_default();
         let key = format!("{realm}\n{service}\n{}\n{who}", scope_texts(request).join("\n"));
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = lock(&self.slots);
         if slots.len() >= MAX_TOKENS {
             slots.clear();
         }

@@ -1,10 +1,11 @@
 //! A registry server's protocol and authentication scheme.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, Method, StatusCode};
+use isopod_base::lock;
 use isopod_http::{Request, RequestError, Scheme, Trust, Url};
 
 use crate::auth::Scope;
@@ -130,14 +131,14 @@ impl Server {
 
     /// How the server wants to be authenticated to; empty when it does not.
     pub(crate) fn challenges(&self) -> Arc<[Challenge]> {
-        self.challenges.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.challenges).clone()
     }
 
     /// Learns from an answer with status 401.
     pub(crate) fn learn(&self, headers: &HeaderMap) {
         let challenges = challenge::from_headers(headers);
         if !challenges.is_empty() {
-            *self.challenges.lock().unwrap_or_else(PoisonError::into_inner) = challenges.into();
+            *lock(&self.challenges) = challenges.into();
         }
     }
 }
@@ -196,7 +197,7 @@ impl Servers {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(String, Option<Scheme>), Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 }
 

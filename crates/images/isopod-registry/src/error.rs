@@ -58,7 +58,7 @@ pub enum Error {
         method: &'static str,
         /// The address, without the query of a storage provider.
         url: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: RequestError,
     },
@@ -126,7 +126,7 @@ pub enum Error {
     Credentials {
         /// The registry.
         registry: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: crate::docker_config::DockerConfigError,
     },
@@ -135,7 +135,7 @@ pub enum Error {
     Source {
         /// The blob.
         digest: Digest,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },

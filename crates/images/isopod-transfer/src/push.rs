@@ -3,12 +3,12 @@
 use crate::error::{Error, Result, blocking};
 use crate::progress::{Progress, Reporter, short};
 use crate::{Options, Transfer, canonical_name};
-use isopod_base::Digest;
+use isopod_base::{Digest, lock};
 use isopod_images::{Image, Images};
 use isopod_oci::image::{Descriptor, Index, Manifest, media_type};
 use isopod_registry::{BlobSource, Pushed, Reference, Repository};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -276,7 +276,7 @@ async fn push_blob(
     let shown = is_layer(blob);
     let observe = move |position| {
         if shown {
-            counter.lock().unwrap_or_else(PoisonError::into_inner).at(position);
+            lock(&counter).at(position);
         }
     };
     let source = Arc::new(Stored { store, digest: blob.digest.clone() });

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use isopod_etcd_client::Connection;
 use isopod_http::listener::{self, Established, Incoming, ServerTls, TlsStream};
+use isopod_http::server::Accept;
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::peer::Peer;
@@ -37,9 +38,13 @@ impl Listener {
         }
         Ok(vec![Self::Unix(UnixListener::bind(&path)?, path, tls.cloned())])
     }
+}
+
+impl Accept for Listener {
+    type Client = Arrival;
 
     /// Waits for the next client, whose handshake is still to be done.
-    pub(crate) async fn accept(&self) -> io::Result<Arrival> {
+    async fn accept(&self) -> io::Result<Arrival> {
         Ok(match self {
             Self::Tcp(listener) => Arrival::Tcp(listener.accept().await?),
             Self::Unix(listener, _, tls) => Arrival::Unix(listener.accept().await?.0, tls.clone()),

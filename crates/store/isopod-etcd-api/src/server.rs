@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use isopod_http::server::next_client;
 use tokio::sync::watch;
 
 use crate::api::Api;
@@ -27,8 +28,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Bytes that a client may send on one stream, and on all, before they are asked for.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
-/// After a failure to accept, most often for want of descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// How connections are kept.
 #[derive(Debug, Clone)]
@@ -58,18 +57,10 @@ pub(crate) async fn accept(
     loop {
         let thread = connections.loops.next();
         let arrival = tokio::select! {
-            arrival = thread.own(listener.accept()) => arrival,
+            arrival = thread.own(next_client(&listener)) => arrival,
             () = stopped(&mut stop) => return,
         };
-        match arrival {
-            Ok(arrival) => {
-                thread.spawn(connection(arrival, api.clone(), connections.clone(), stop.clone()));
-            }
-            Err(error) => {
-                tracing::warn!(error = %error, "failed to accept a client");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
+        thread.spawn(connection(arrival, api.clone(), connections.clone(), stop.clone()));
     }
 }
 

@@ -67,7 +67,7 @@ pub(crate) enum SettingsError {
     File {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },

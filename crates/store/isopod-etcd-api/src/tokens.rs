@@ -54,7 +54,7 @@ impl Tokens {
     /// Reads `simple`, or `jwt,pub-key=FILE,priv-key=FILE,sign-method=METHOD,ttl=DURATION`.
     ///
     /// # Errors
-    /// What is wrong with it, and what was expected.
+    /// Describes the invalid option, and the expected form.
     pub(crate) fn new(options: &str, simple_life: Duration) -> Result<Self, String> {
         let (kind, options) = options.split_once(',').unwrap_or((options, ""));
         match kind {

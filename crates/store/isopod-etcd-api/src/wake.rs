@@ -7,9 +7,10 @@
 use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Wake, Waker};
 
+use isopod_base::lock;
 use tokio::sync::Notify;
 
 thread_local! {
@@ -25,7 +26,7 @@ struct Post {
 
 impl Post {
     fn lock(&self) -> MutexGuard<'_, Vec<Waker>> {
-        self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.wakers)
     }
 }
 

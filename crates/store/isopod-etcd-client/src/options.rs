@@ -41,7 +41,7 @@ impl Options {
     }
 }
 
-/// Whom to trust, and what to show.
+/// The trusted CAs, and the client's certificate.
 #[derive(Debug, Clone, Default)]
 pub struct TlsOptions {
     /// A file of authorities to trust instead of the system's.

@@ -57,7 +57,7 @@ pub enum DecodeError {
     Truncated {
         /// The field that was being read.
         field: &'static str,
-        /// Where.
+        /// The offset in bytes.
         offset: usize,
     },
     /// Another version of isopod wrote them.
@@ -70,7 +70,7 @@ pub enum DecodeError {
         field: &'static str,
         /// Its value.
         value: u64,
-        /// Where.
+        /// The offset in bytes.
         offset: usize,
     },
     /// A number that is no number, or a name that is not UTF-8.
@@ -78,13 +78,13 @@ pub enum DecodeError {
     Malformed {
         /// The field that was being read.
         field: &'static str,
-        /// Where.
+        /// The offset in bytes.
         offset: usize,
     },
     /// Transactions nested deeper than [`crate::MAX_TXN_DEPTH`].
     #[error("transactions are nested too deeply at offset {offset}")]
     TooDeep {
-        /// Where.
+        /// The offset in bytes.
         offset: usize,
     },
     /// Something follows the command.
@@ -101,7 +101,7 @@ impl Command {
     /// Reads a command. Its keys and values share the memory of `bytes`.
     ///
     /// # Errors
-    /// What is not exactly one command of this version.
+    /// Fails unless the bytes are exactly one command of this version.
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         decode::command(bytes)
     }

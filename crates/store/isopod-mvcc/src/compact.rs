@@ -7,6 +7,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use isopod_base::lock;
+
 use crate::arena::Location;
 use crate::state::State;
 use crate::{Error, Revision};
@@ -22,7 +24,7 @@ pub(crate) struct Pin(Arc<()>);
 impl Pins {
     pub(crate) fn pin(&self, revision: Revision) -> Pin {
         let pin = Pin(Arc::new(()));
-        let mut pins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pins = lock(&self.0);
         pins.push((revision, Arc::downgrade(&pin.0)));
         pin
     }

@@ -1,16 +1,9 @@
 //! Numbers of seven bits a byte, least significant first, and strings with their length before them.
 
+pub(crate) use isopod_base::varint::put;
+
 /// The most bytes that a number takes.
 pub(crate) const MAX_LEN: usize = 10;
-
-/// Appends `value`.
-pub(crate) fn put(buffer: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        buffer.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    buffer.push(value as u8);
-}
 
 /// Appends a signed number. The store's are hardly ever negative: those take ten bytes.
 pub(crate) fn put_signed(buffer: &mut Vec<u8>, value: i64) {
@@ -25,6 +18,9 @@ pub(crate) fn put_bytes(buffer: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Reads a number from the start of `bytes`: the number and its length. None if `bytes` ends
 /// within it, or if it has more than 64 bits.
+///
+/// Unlike `isopod_base::varint::take`, which drops excess bits as Protocol Buffers do, this treats
+/// them as damage.
 #[inline]
 pub(crate) fn get(bytes: &[u8]) -> Option<(u64, usize)> {
     let first = *bytes.first()?;

@@ -58,7 +58,7 @@ pub enum Delivery {
     },
     /// The watch wants what is forgotten. It has ended.
     Compacted {
-        /// Which.
+        /// The watch's id.
         watch: WatchId,
         /// The oldest revision that there is.
         compact_revision: Revision,

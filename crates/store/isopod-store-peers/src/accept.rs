@@ -1,9 +1,10 @@
 //! Other members at the door.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use isopod_base::lock;
 use isopod_store::Store;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -87,7 +88,7 @@ async fn serve(
             reply(&mut stream, None).await?;
             let listening = tokio::spawn(listen(Arc::clone(inner), stream, store, hello.from));
             let newest = listening.abort_handle();
-            let mut speakers = speakers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut speakers = lock(speakers);
             if let Some(older) = speakers.insert(hello.from, newest) {
                 older.abort();
             }

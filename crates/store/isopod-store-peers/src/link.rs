@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use isopod_base::Backoff;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -73,13 +74,14 @@ impl Queue {
 }
 
 async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::without_jitter(FIRST_PAUSE, LONGEST_PAUSE);
     let mut was_reached = true;
     while !queue.messages.is_closed() {
         let error = match connect(&inner, id).await {
             Ok(stream) => {
                 tracing::info!(peer = format!("{id:x}"), "connected to a member");
-                (pause, was_reached) = (FIRST_PAUSE, true);
+                backoff.reset();
+                was_reached = true;
                 match speak(stream, &mut queue).await {
                     Ok(()) => return,
                     Err(error) => error,
@@ -99,8 +101,7 @@ async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
         }
         store.unreachable(id);
         drop(store);
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(backoff.next_wait()).await;
         // What waited is out of date.
         while queue.try_next().is_some() {}
     }

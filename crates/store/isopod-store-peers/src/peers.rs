@@ -1,9 +1,10 @@
 //! All other members, as one member reaches them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use isopod_base::lock;
 use isopod_store::{Membership, Network, Outgoing, Store};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -90,7 +91,7 @@ impl Peers {
 
 impl Inner {
     fn links(&self) -> MutexGuard<'_, Links> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.links)
     }
 
     pub(crate) fn store(&self) -> Option<Store> {

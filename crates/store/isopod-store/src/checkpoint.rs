@@ -54,7 +54,7 @@ pub enum CheckpointError {
     State {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: RestoreError,
     },

@@ -11,7 +11,7 @@ pub enum OpenError {
     /// A setting makes no sense.
     #[error("setting {name}: {reason}")]
     Setting {
-        /// Which.
+        /// The setting's name.
         name: &'static str,
         /// The fault, and the expected input.
         reason: String,
@@ -43,7 +43,7 @@ pub enum OpenError {
     Folder {
         /// The data folder.
         dir: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
@@ -75,7 +75,7 @@ pub enum OpenError {
         dir: PathBuf,
         /// Which entry.
         index: u64,
-        /// Why not.
+        /// The cause.
         #[source]
         source: isopod_mvcc::DecodeError,
     },
@@ -105,9 +105,9 @@ pub enum OpenError {
     /// The machine has no thread left.
     #[error("thread {name}")]
     Thread {
-        /// Which.
+        /// The thread's name.
         name: &'static str,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },

@@ -6,12 +6,13 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use isopod_base::lock;
 use isopod_mvcc::{Restore, State};
 
 use crate::checkpoint::{self, CheckpointError, Metadata, Writer};
@@ -79,7 +80,7 @@ impl Shared {
     /// Drops the first part of a state whose rest does not come.
     pub(crate) fn drop_old_part(&self) {
         let now = self.clock.now();
-        let mut part = self.part.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut part = lock(&self.part);
         part.take_if(|part| now.saturating_sub(part.since) > PATIENCE);
     }
 }
@@ -105,7 +106,7 @@ impl Incoming {
         if shared.receiving.swap(true, Ordering::AcqRel) {
             return None;
         }
-        let part = shared.part.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let part = lock(&shared.part).take();
         let begun = part.filter(|part| (part.from, part.id) == (from, id)).map(|part| part.begun);
         let turn = Some(Turn(shared));
         Some(Self { from, id, disk, path: dir.join(UNFINISHED), member, begun, turn })
@@ -171,7 +172,7 @@ impl Drop for Incoming {
     fn drop(&mut self) {
         if let (Some(begun), Some(Turn(shared))) = (self.begun.take(), &self.turn) {
             let part = Part { from: self.from, id: self.id, begun, since: shared.clock.now() };
-            *shared.part.lock().unwrap_or_else(PoisonError::into_inner) = Some(part);
+            *lock(&shared.part) = Some(part);
         }
     }
 }

@@ -1,8 +1,9 @@
 //! The leader's clock for leases, kept by the thread that applies and asked by everyone.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use isopod_base::lock;
 use isopod_mvcc::{
     Command, LeaseClock, LeaseGrant, LeaseId, Leases, Outcome, Renewal, Request, Response,
 };
@@ -40,7 +41,7 @@ impl LeaseTimer {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<LeaseClock>> {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.clock)
     }
 
     /// This member leads from now on. Nobody could keep a lease alive for `extend`.

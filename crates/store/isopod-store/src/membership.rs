@@ -48,14 +48,14 @@ pub enum MemberChange {
     Remove(u64),
     /// A member is reached elsewhere.
     Move {
-        /// Which.
+        /// The member's id.
         id: u64,
         /// Where the others reach it.
         peer_urls: Vec<String>,
     },
     /// A member that has started says who it is.
     Publish {
-        /// Which.
+        /// The member's id.
         id: u64,
         /// Its name.
         name: String,

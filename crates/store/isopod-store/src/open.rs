@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use isopod_mvcc::State;
@@ -62,7 +62,7 @@ pub(crate) fn open(config: StoreConfig, log_dir: Option<&Path>) -> Result<Store,
         spawn("store-apply", move || applier.run(&tasks))?,
         spawn("store-raft", move || member.run(&inputs))?,
     ];
-    *inner.threads.lock().unwrap_or_else(PoisonError::into_inner) = threads;
+    *isopod_base::lock(&inner.threads) = threads;
     Ok(Store::new(inner))
 }
 

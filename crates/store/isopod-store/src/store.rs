@@ -4,10 +4,11 @@ use std::fmt;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, TrySendError};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
+use isopod_base::lock;
 use isopod_mvcc::{
     Actor, AlarmKind, AlarmMember, AlarmRequest, Command, LeaseId, Request, Snapshot, State,
 };
@@ -453,7 +454,7 @@ impl Store {
 impl Inner {
     fn stop(&self) {
         self.shared.stopping.store(true, Ordering::Relaxed);
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = lock(&self.threads);
         if threads.is_empty() {
             return;
         }

@@ -4,9 +4,10 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
+use isopod_base::lock;
 use isopod_mvcc::{Delivery, EventBatch, Revision, State, WatchHub, WatchId, WatchRequest, Window};
 use tokio::sync::Notify;
 
@@ -32,7 +33,7 @@ pub enum WatchItem {
     },
     /// The watch wants what is forgotten. It has ended.
     Compacted {
-        /// Which.
+        /// The watch's id.
         watch: WatchId,
         /// The oldest revision that there is.
         compact_revision: Revision,
@@ -107,7 +108,7 @@ struct Stream {
 
 impl Stream {
     fn lock(&self) -> MutexGuard<'_, VecDeque<WatchItem>> {
-        self.items.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.items)
     }
 
     /// True if nothing else waits.
@@ -205,7 +206,7 @@ impl Watches {
 
     /// Where a lock of the state is wanted too, it is taken first.
     fn lock(&self) -> MutexGuard<'_, Routed> {
-        self.hub.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.hub)
     }
 
     /// Notes that the number of watches changed.
@@ -310,7 +311,7 @@ impl Watcher {
     }
 
     fn own(&self) -> MutexGuard<'_, Vec<WatchId>> {
-        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.watches)
     }
 
     /// Begins a watch.

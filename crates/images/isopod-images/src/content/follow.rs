@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use isopod_base::{Algorithm, Digest};
+use isopod_base::{Algorithm, Digest, lock};
 
 use crate::error::LayerError;
 
@@ -125,7 +125,7 @@ impl Arrival {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -6,10 +6,10 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use isopod_base::files::FileError;
-use isopod_base::{Algorithm, Digest, Hasher};
+use isopod_base::{Algorithm, Digest, Hasher, lock};
 
 use super::blob::compare;
 use super::follow::{Arrival, Follower};
@@ -60,7 +60,7 @@ impl Drop for Place {
             // Nothing to do about a failure; what remains goes when the store is opened.
             let _ = fs::remove_file(&self.path);
         }
-        self.busy.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.name);
+        lock(&self.busy).remove(&self.name);
     }
 }
 

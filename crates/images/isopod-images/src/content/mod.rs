@@ -13,12 +13,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
-use isopod_base::{Algorithm, Digest};
+use isopod_base::{Algorithm, Digest, lock};
 use isopod_journal::{Batch, Journal};
 use serde::{Deserialize, Serialize};
 
@@ -107,7 +107,7 @@ impl ContentStore {
     /// of it, that part is kept: see [`Ingest::offset`].
     pub fn ingest(&self, digest: &Digest, size: u64) -> Result<Ingest, ContentError> {
         let resumable = format!("{}-{}", digest.algorithm().name(), digest.hex());
-        let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut busy = lock(&self.busy);
         let name = if busy.contains(&resumable) {
             // Two operations fetch the same content: neither waits for the other, since each
             // might hold what the other one needs next.
@@ -124,7 +124,7 @@ impl ContentStore {
     /// Begins to write content that nobody has named yet.
     pub fn ingest_unnamed(&self) -> Result<Ingest, ContentError> {
         let name = self.anonymous_name();
-        self.busy.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
+        lock(&self.busy).insert(name.clone());
         Ingest::open(&self.ingest_dir(), name, Arc::clone(&self.busy), None, 0)
     }
 
@@ -132,7 +132,7 @@ impl ContentStore {
     /// `id` is letters, digits and dashes.
     pub fn begin_upload(&self, id: &str) -> Result<Ingest, ContentError> {
         let name = format!("upload-{id}");
-        self.busy.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
+        lock(&self.busy).insert(name.clone());
         Ingest::open(&self.ingest_dir(), name, Arc::clone(&self.busy), None, 0)
     }
 
@@ -142,7 +142,7 @@ impl ContentStore {
         if !self.ingest_dir().join(&name).exists() {
             return Ok(None);
         }
-        if !self.busy.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone()) {
+        if !lock(&self.busy).insert(name.clone()) {
             return Ok(None);
         }
         Ingest::open(&self.ingest_dir(), name, Arc::clone(&self.busy), None, u64::MAX).map(Some)
@@ -232,7 +232,7 @@ impl ContentStore {
 
     /// Removes partial downloads that nobody is writing.
     pub(crate) fn remove_partials(&self) -> Result<u64, ContentError> {
-        let busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+        let busy = lock(&self.busy);
         let mut freed = 0;
         for_each_file(&self.ingest_dir(), |name, path| {
             if busy.contains(name) {

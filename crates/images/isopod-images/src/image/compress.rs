@@ -6,9 +6,8 @@
 //! registry, and the disk holds one form only. Snapshots stay, since they are named by content.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
 
-use isopod_base::Digest;
+use isopod_base::{Digest, lock};
 use isopod_oci::image::{Descriptor, Index, Platform, media_type};
 use serde_json::Value;
 
@@ -24,7 +23,7 @@ impl Images {
     /// stay as they are: others made them, and may have signed them.
     pub fn compress(&self, name: &str, platform: Option<&Platform>) -> Result<Image, ImageError> {
         // Two at once would do the same work, and one remove what the other reads.
-        let _one = self.inner.compress.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = lock(&self.inner.compress);
         let image = self.resolve(name, platform)?;
         if image.target.digest != image.manifest.digest {
             return self.compress_index(name, platform, image);

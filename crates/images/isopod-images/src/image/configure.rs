@@ -20,7 +20,7 @@ impl Configuration<'_> {
     /// Applies an instruction and returns its arguments as the history shows them.
     ///
     /// # Errors
-    /// What is wrong with it. One that changes more than a configuration is refused.
+    /// Fails for an invalid instruction, and one that changes more than the configuration.
     pub fn apply(&mut self, kind: &Kind) -> Result<String, String> {
         match kind {
             Kind::Env(pairs) => self.env(pairs),

@@ -8,8 +8,8 @@
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use isopod_base::Digest;
 use isopod_base::files::FileError;
+use isopod_base::{Digest, lock};
 use isopod_journal::Batch;
 
 use super::{Images, chain};
@@ -37,7 +37,7 @@ struct State {
 
 impl Drop for TreeSync {
     fn drop(&mut self) {
-        self.state.0.lock().unwrap_or_else(PoisonError::into_inner).closed = true;
+        lock(&self.state.0).closed = true;
         self.state.1.notify_all();
     }
 }
@@ -45,7 +45,7 @@ impl Drop for TreeSync {
 impl TreeSync {
     /// Waits out the delay; false, if the store was closed meanwhile.
     fn wait(state: &(Mutex<State>, Condvar)) -> bool {
-        let guard = state.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = lock(&state.0);
         let (mut guard, _) = state
             .1
             .wait_timeout_while(guard, SYNC_DELAY, |state| !state.closed)
@@ -60,7 +60,7 @@ impl Images {
     /// Sees to it that new trees are synced some time from now.
     pub(super) fn sync_trees_later(&self) {
         let state = Arc::clone(&self.inner.tree_sync.state);
-        let mut guard = state.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = lock(&state.0);
         if guard.waiting {
             return;
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use flate2::write::GzEncoder;
-use isopod_base::Digest;
+use isopod_base::{Digest, lock};
 use isopod_oci::image::{Descriptor, media_type};
 
 use super::Transaction;
@@ -73,7 +73,7 @@ impl Transaction {
                 let index = next.fetch_add(1, Ordering::Relaxed);
                 let Some((layer, diff_id)) = layers.get(index) else { return Ok(()) };
                 let encoded = self.encode_layer(layer, diff_id, encoding)?;
-                done.lock().unwrap_or_else(PoisonError::into_inner).push((index, encoded));
+                lock(&done).push((index, encoded));
             }
         };
 

@@ -28,9 +28,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
-use isopod_base::Digest;
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
+use isopod_base::{Digest, lock};
 use isopod_journal::{Batch, Journal};
 use isopod_oci::image::{Descriptor, ImageConfig, Platform};
 use serde::{Deserialize, Serialize};
@@ -321,15 +321,15 @@ impl Images {
 
     /// Held while something is put into its place and recorded.
     pub(crate) fn publish_lock(&self) -> MutexGuard<'_, ()> {
-        self.inner.publish.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.publish)
     }
 
     fn naming_lock(&self) -> MutexGuard<'_, ()> {
-        self.inner.naming.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.naming)
     }
 
     fn replacements(&self) -> MutexGuard<'_, u64> {
-        self.inner.replacements.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.replacements)
     }
 
     /// Reads several records, and again if an image changed its form in between.

@@ -5,11 +5,11 @@
 //! commit is in `DESIGN.md`: blobs into place and synced, then one record for all.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use isopod_base::files::{FileError, sync_directory};
 use isopod_base::times::Timestamp;
-use isopod_base::{Algorithm, Digest};
+use isopod_base::{Algorithm, Digest, lock};
 use isopod_journal::Batch;
 use isopod_oci::image::{Descriptor, Platform};
 
@@ -594,16 +594,12 @@ impl Transaction {
     }
 
     pub(super) fn publish_lock(&self) -> MutexGuard<'_, ()> {
-        self.images.inner.publish.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.images.inner.publish)
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Pending> {
         lock(&self.pending)
     }
-}
-
-fn lock(pending: &Mutex<Pending>) -> MutexGuard<'_, Pending> {
-    pending.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reads a sealed document into memory; nothing happens if the blob is not among those.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use isopod_base::Digest;
+use isopod_base::{Digest, lock};
 
 use super::unpack::{Outcome, unpack_hashed};
 use crate::content::{Cancel, Follower};
@@ -30,7 +30,7 @@ impl Slots {
 
     /// Waits for a slot; nothing, if the job was cancelled meanwhile.
     fn take(self: &Arc<Self>, cancelled: &AtomicBool) -> Option<Slot> {
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = lock(&self.free);
         while !cancelled.load(Ordering::Relaxed) {
             if *free > 0 {
                 *free -= 1;
@@ -43,7 +43,7 @@ impl Slots {
 
     /// Lets cancelled jobs notice.
     fn wake(&self) {
-        drop(self.free.lock().unwrap_or_else(PoisonError::into_inner));
+        drop(lock(&self.free));
         self.freed.notify_all();
     }
 }
@@ -52,7 +52,7 @@ struct Slot(Arc<Slots>);
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        *self.0.free.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+        *lock(&self.0.free) += 1;
         self.0.freed.notify_one();
     }
 }

@@ -44,7 +44,7 @@ pub(super) enum Meaning {
 pub(crate) struct Flat {
     /// Directories and other things do not take each other's places.
     pub(crate) no_overwrite_dir_non_dir: bool,
-    /// Whom everything belongs to, instead of the owners in the archive.
+    /// The owner of every entry, instead of the owners in the archive.
     pub(crate) chown: Option<(u32, u32)>,
 }
 

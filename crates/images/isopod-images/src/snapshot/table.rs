@@ -9,11 +9,11 @@ use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use isopod_base::Digest;
 use isopod_base::files::{FileError, sync_directory};
 use isopod_base::times::Timestamp;
+use isopod_base::{Digest, lock};
 use isopod_journal::{Batch, Journal};
 use rustix::fs::{CWD, IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags, openat};
 use serde::{Deserialize, Serialize};
@@ -106,7 +106,7 @@ impl Table {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
-        self.change.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.change)
     }
 
     /// The directory of a snapshot.

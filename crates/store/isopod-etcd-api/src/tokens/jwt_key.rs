@@ -73,7 +73,7 @@ impl Key {
     /// A key for a method, from the contents of its files.
     ///
     /// # Errors
-    /// What is wrong with them, and what was expected.
+    /// Describes the invalid method or key, and the expected form.
     pub(crate) fn new(
         method: &str,
         private: Option<&[u8]>,

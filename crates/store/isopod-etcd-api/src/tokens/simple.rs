@@ -8,9 +8,10 @@
 //! ```
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use isopod_base::lock;
 use isopod_mvcc::Auth;
 use ring::digest::{SHA256, digest};
 
@@ -99,7 +100,7 @@ impl SimpleTokens {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Hash, Token>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 }
 

@@ -32,7 +32,7 @@ pub enum BoltError {
     Read {
         /// Which page.
         page: u64,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },

@@ -33,7 +33,7 @@ impl State {
     /// Whether the caller may read these keys.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if the actor is unknown or lacks the permission.
     pub fn check_range(&self, actor: Option<&Actor>, range: &KeyRange) -> Result<(), Error> {
         self.auth.caller(actor)?.check(&self.auth, Access::Read, range)
     }
@@ -41,7 +41,7 @@ impl State {
     /// Whether the caller may change users and roles, and see those of others.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if the actor is unknown or lacks the permission.
     pub fn check_admin(&self, actor: Option<&Actor>) -> Result<(), Error> {
         match self.auth.caller(actor)? {
             Caller::Unbounded => Ok(()),
@@ -60,7 +60,7 @@ impl State {
     /// Whether the caller may read all keys of a lease.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if the actor is unknown or lacks the permission.
     pub fn check_lease_keys(&self, actor: Option<&Actor>, lease: LeaseId) -> Result<(), Error> {
         let caller = self.auth.caller(actor)?;
         self.check_lease(&caller, Access::Read, lease)
@@ -69,7 +69,7 @@ impl State {
     /// Whether the caller may read all keys of all leases, and so see which leases there are.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if the actor is unknown or lacks the permission.
     pub fn check_all_leases(&self, actor: Option<&Actor>) -> Result<(), Error> {
         let caller = self.auth.caller(actor)?;
         self.leases.iter().try_for_each(|(id, _)| self.check_lease(&caller, Access::Read, id))
@@ -78,7 +78,7 @@ impl State {
     /// Whether the caller may keep a lease alive: whoever may write all of its keys.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if the actor is unknown or lacks the permission.
     pub fn check_renewal(&self, actor: Option<&Actor>, lease: LeaseId) -> Result<(), Error> {
         let caller = self.auth.caller(actor)?;
         self.check_lease(&caller, Access::Write, lease)
@@ -88,7 +88,7 @@ impl State {
     /// command checks it again: users may change before its turn comes.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if the actor is unknown or lacks the permission.
     pub fn check_command(&self, command: &Command) -> Result<(), Error> {
         let caller = self.auth.caller(command.actor.as_ref())?;
         match &command.request {

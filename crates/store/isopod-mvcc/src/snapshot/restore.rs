@@ -45,7 +45,7 @@ pub enum RestoreError {
     /// The last chunk is missing, or does not count what came.
     #[error("snapshot is incomplete: {records} records came")]
     Incomplete {
-        /// How many.
+        /// The number of records.
         records: u64,
     },
 }

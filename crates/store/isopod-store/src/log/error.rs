@@ -30,7 +30,7 @@ pub enum LogError {
     NoSpace {
         /// The file that could not be laid out.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
