@@ -3,11 +3,11 @@
 //! Cookies are not used, because browsers send them to every port of a host. The page holds the
 //! session key in its origin's storage and sends it with each request.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use http::header::{AUTHORIZATION, HOST, ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use http::{HeaderMap, StatusCode};
-use isopod_base::{Digest, id};
+use isopod_base::{Digest, id, lock};
 
 use crate::reply::Failure;
 
@@ -27,12 +27,12 @@ impl Access {
 
     /// Returns the one token that is valid now.
     pub(crate) fn token(&self) -> String {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.token).clone()
     }
 
     /// Exchanges the request's token for the session key, and replaces the token.
     pub(crate) fn redeem(&self, headers: &HeaderMap) -> Result<&str, Failure> {
-        let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut token = lock(&self.token);
         if !is_secret(credential(headers), &token) {
             return Err(unauthorized("this link was used already, or is from another run"));
         }

@@ -1,18 +1,16 @@
 //! The listener and the routes.
 
-use std::convert::Infallible;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use anyhow::Context;
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use isopod_command::output::{stderr, stdout};
+use isopod_http::server::{self, Http};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
@@ -29,8 +27,6 @@ use crate::{commands, deploy, files};
 const MAX_CONNECTIONS: usize = 512;
 const MAX_COMMANDS: usize = 8;
 const MAX_BODY_BYTES: usize = 1 << 20;
-const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state that all connections share.
 pub(crate) struct Dashboard {
@@ -66,39 +62,22 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     });
     let stop = isopod_daemon::signals::stop()?;
     dashboard.print_link("Open this link in a browser. It works once. Ctrl-C stops the dashboard.");
-    let result = tokio::select! {
-        _ = stop => Ok(()),
-        result = accept(listener, Arc::clone(&dashboard)) => result,
+    let stop = async {
+        stop.await;
     };
+    let connection = |stream, _| serve_connection(stream, Arc::clone(&dashboard));
+    // Open pages go on showing the jobs until those end.
+    let _connections = server::serve_until(listener, MAX_CONNECTIONS, stop, connection).await;
     dashboard.jobs.finish().await;
-    result
-}
-
-async fn accept(listener: TcpListener, dashboard: Arc<Dashboard>) -> anyhow::Result<()> {
-    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let slot = Arc::clone(&slots).acquire_owned().await?;
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-            continue;
-        };
-        let dashboard = Arc::clone(&dashboard);
-        tokio::spawn(async move {
-            serve_connection(stream, dashboard).await;
-            drop(slot);
-        });
-    }
+    Ok(())
 }
 
 async fn serve_connection(stream: TcpStream, dashboard: Arc<Dashboard>) {
-    stream.set_nodelay(true).ok();
-    let service = hyper::service::service_fn(move |request| {
+    let handler = move |request| {
         let routed = route(Arc::clone(&dashboard), request);
-        async { Ok::<_, Infallible>(routed.await.unwrap_or_else(Failure::into_response)) }
-    });
-    let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await.ok();
+        async { routed.await.unwrap_or_else(Failure::into_response) }
+    };
+    Http::new().serve(stream, handler).await;
 }
 
 async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, Failure> {

@@ -2,8 +2,9 @@
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard};
 
+use isopod_base::lock;
 use regex_lite::Regex;
 
 const MASK: &str = "*****";
@@ -13,7 +14,7 @@ pub(crate) static MACHINE_READABLE: AtomicBool = AtomicBool::new(false);
 /// Returns the values to mask, longest first, so that no part of a longer one remains.
 fn secrets() -> MutexGuard<'static, Vec<String>> {
     static SECRETS: Mutex<Vec<String>> = Mutex::new(Vec::new());
-    SECRETS.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&SECRETS)
 }
 
 /// Masks these values in all later messages and in the output of provisioners and triggers.

@@ -1,25 +1,25 @@
 //! A FleetLock server. Its state is in the store, so that several servers can run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use isopod_etcd_client::Client;
 use isopod_etcd_client::proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, compare, request_op,
 };
+use isopod_http::server::{Http, serve_forever};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::fleetlock::{ACQUIRE, HEADER, MAX_BODY_BYTES, RELEASE};
 
 /// Each group has one key below this prefix, with a JSON list of the slots' holders.
 const PREFIX: &str = "/isopod/fleetlock/v1/";
+const CONNECTIONS: usize = 4096;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A status, an error kind and a message.
@@ -37,21 +37,15 @@ impl LockServer {
     /// Answers requests for ever.
     pub async fn serve(self, listener: TcpListener) {
         let server = Arc::new(self);
-        loop {
-            let Ok((stream, _)) = listener.accept().await else {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            };
-            let server = server.clone();
-            let service = hyper::service::service_fn(move |request| {
-                let server = server.clone();
-                async move { Ok::<_, Infallible>(respond(server.handle(request).await)) }
-            });
-            let connection = hyper::server::conn::http1::Builder::new()
-                .keep_alive(false)
-                .serve_connection(TokioIo::new(stream), service);
-            tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, connection));
-        }
+        let connection = |stream| Arc::clone(&server).serve_connection(stream);
+        serve_forever(listener, CONNECTIONS, connection).await;
+    }
+
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
+        let handler = |request| async { respond(self.handle(request).await) };
+        let connection = Http::new().without_keep_alive().serve(stream, handler);
+        // This also bounds a body that trickles in.
+        tokio::time::timeout(CONNECTION_TIMEOUT, connection).await.ok();
     }
 
     async fn handle(&self, request: Request<Incoming>) -> Result<(), Refusal> {

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use isopod_yaml::Node;
+use isopod_yaml::lenient::items;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -143,10 +144,6 @@ impl Document {
         }
         self
     }
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Merges two objects that have the given fields.

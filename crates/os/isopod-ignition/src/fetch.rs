@@ -3,7 +3,7 @@
 use std::io::{Cursor, Read, Write};
 use std::time::{Duration, Instant};
 
-use isopod_base::{Algorithm, Hasher, chain};
+use isopod_base::{Algorithm, Backoff, Hasher, chain};
 use isopod_http::blocking::Client;
 use isopod_http::{Options, ProxySettings, Request};
 use isopod_ignition_config::{
@@ -143,7 +143,8 @@ impl Fetcher {
             request = request.header(&header.name, header.value.as_deref().unwrap_or_default())?;
         }
         let started = Instant::now();
-        let mut wait = Duration::from_millis(100);
+        let mut backoff =
+            Backoff::without_jitter(Duration::from_millis(100), Duration::from_secs(5));
         loop {
             let error = match self.client.send(request.clone()).and_then(|it| it.error_for_status())
             {
@@ -151,12 +152,12 @@ impl Fetcher {
                 Err(error) => error,
             };
             let is_final = error.status().is_some_and(|status| !status.is_server_error());
+            let wait = backoff.next_wait();
             if is_final || started.elapsed() + wait >= self.total {
                 return Err(error.into());
             }
             tracing::warn!("{}; trying again", chain(&error));
             std::thread::sleep(wait);
-            wait = (wait * 2).min(Duration::from_secs(5));
         }
     }
 }

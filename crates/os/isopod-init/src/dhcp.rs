@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::Backoff;
 use isopod_dhcp::frames::{End, Frames};
 use isopod_dhcp::packet::{self, Packet, code};
 use isopod_init_config::RESOLV_CONF;
@@ -136,7 +137,9 @@ impl Client {
 
     /// Sends a discovery, a request for an offer, or a rebinding request (RFC 2131, 4.3.2).
     fn send(&mut self) -> Result<()> {
-        self.next_send = Instant::now() + Duration::from_millis(250 << self.attempts.min(6));
+        let wait =
+            Backoff::doubled(Duration::from_millis(250), Duration::from_secs(16), self.attempts);
+        self.next_send = Instant::now() + wait;
         self.attempts += 1;
         self.lease.take_if(|(_, expiry)| *expiry <= Instant::now());
         self.offer.take_if(|_| self.attempts > 5);

@@ -1,7 +1,9 @@
 //! Decides which units start, stop and restart. It does no IO and reads no clock.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use isopod_base::Backoff;
 use isopod_init_config::extended::UnitFile;
 use isopod_init_config::{Kind, Restart, State, UnitStatus};
 
@@ -164,9 +166,10 @@ impl Scheduler {
             if now_ms - entry.time_ms >= STABLE_MS {
                 entry.quick_failures = 0;
             }
-            let initial = entry.unit.restart_delay_ms.max(1);
-            let delay = initial.saturating_mul(1 << entry.quick_failures.min(20));
-            entry.time_ms = now_ms.saturating_add(delay.min(MAX_RESTART_DELAY_MS.max(initial)));
+            let first = Duration::from_millis(entry.unit.restart_delay_ms.max(1));
+            let ceiling = Duration::from_millis(MAX_RESTART_DELAY_MS).max(first);
+            let delay = Backoff::doubled(first, ceiling, entry.quick_failures);
+            entry.time_ms = now_ms.saturating_add(delay.as_millis() as u64);
             entry.quick_failures += 1;
             entry.status.state = State::Restarting;
         }

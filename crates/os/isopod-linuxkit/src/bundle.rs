@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
 
 use crate::values::{self, virtual_mount};
@@ -72,7 +73,7 @@ impl Bundle {
                 ),
             ]
         };
-        mounts.extend(items(&self.runtime["mounts"]).cloned());
+        mounts.extend(items(&self.runtime["mounts"]).iter().cloned());
         let mut runtime = self.runtime.clone();
         runtime["mounts"] = mounts.into();
         runtime
@@ -87,10 +88,6 @@ fn overlay(base: &mut Value, upper: &Value) {
             _ => base[key] = value.clone(),
         }
     }
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 fn copy_keys(target: &mut Value, source: &Item, keys: &[&str]) {
@@ -131,8 +128,10 @@ fn process(config: &Config, container: &Item) -> Result<Value, String> {
     };
     let bounding = set(&["capabilities", "capabilities.add", "ambient"])?;
     let fields = &container.fields;
-    let groups =
-        items(&fields["additionalGids"]).map(|id| config.id(id)).collect::<Result<Vec<_>, _>>()?;
+    let groups = items(&fields["additionalGids"])
+        .iter()
+        .map(|id| config.id(id))
+        .collect::<Result<Vec<_>, _>>()?;
     let mut process = json!({
         "user": {"uid": config.id(&fields["uid"])?, "gid": config.id(&fields["gid"])?, "additionalGids": groups},
         "args": fields["command"],
@@ -167,7 +166,7 @@ fn namespaces(container: &Item) -> Vec<Value> {
 }
 
 fn add_devices(linux: &mut Value, container: &Item) -> Result<(), String> {
-    let mut rules: Vec<Value> = items(&linux["resources"]["devices"]).cloned().collect();
+    let mut rules = items(&linux["resources"]["devices"]).to_vec();
     let mut nodes = Vec::new();
     for device in items(&container.fields["devices"]) {
         let mut rule =
@@ -209,7 +208,7 @@ fn mounts(config: &Config, container: &Item) -> Result<Vec<Value>, String> {
         .into_iter()
         .map(values::tmpfs)
         .chain(binds.into_iter().map(values::bind));
-    for mount in parsed.chain(items(&container.fields["mounts"]).map(complete_mount)) {
+    for mount in parsed.chain(items(&container.fields["mounts"]).iter().map(complete_mount)) {
         all.push(resolve_volume(config, mount?)?);
     }
     let by_destination =
@@ -254,7 +253,7 @@ fn resolve_volume(config: &Config, mut mount: Value) -> Result<Value, String> {
     let volume = volume.ok_or_else(|| {
         format!("there is no volume named {name}; a path must start with a slash")
     })?;
-    if volume.flag("readonly") && !items(&mount["options"]).any(|option| option == "ro") {
+    if volume.flag("readonly") && !items(&mount["options"]).iter().any(|option| option == "ro") {
         return Err(format!("the volume {name} is read-only, so its mount needs the option ro"));
     }
     mount["source"] = format!("/containers/volumes/{name}/merged").into();
@@ -279,7 +278,7 @@ mod tests {
         assert_eq!(spec["process"]["capabilities"]["effective"], json!(["CAP_CHOWN", "CAP_KILL"]));
         assert_eq!(spec["linux"]["namespaces"], json!([{"type": "mount"}]));
         let binds: Vec<_> =
-            items(&spec["mounts"]).filter(|mount| mount["type"] == "bind").collect();
+            items(&spec["mounts"]).iter().filter(|mount| mount["type"] == "bind").collect();
         assert_eq!(binds, [&values::bind("/y:/y").unwrap()]);
     }
 }

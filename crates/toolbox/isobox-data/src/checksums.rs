@@ -147,16 +147,7 @@ fn sum(input: &mut Input<'_>, algorithm: Algorithm) -> Result<String> {
         let length = chunk.len();
         input.consume(length);
     }
-    Ok(hex(&digest.finalize()))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    bytes
-        .iter()
-        .flat_map(|byte| [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]])
-        .map(char::from)
-        .collect()
+    Ok(isopod_base::hex::encode(digest.finalize()))
 }
 
 fn print(

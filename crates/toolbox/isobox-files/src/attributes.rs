@@ -112,13 +112,7 @@ fn decoded(text: &[u8]) -> Result<Vec<u8>> {
     let bad = || Error::about("invalid value", OsStr::from_bytes(text));
     if let Some(digits) = text.strip_prefix(b"0x").or_else(|| text.strip_prefix(b"0X")) {
         let digits = std::str::from_utf8(digits).map_err(|_| bad())?;
-        if digits.len() % 2 == 1 || !digits.is_ascii() {
-            return Err(bad());
-        }
-        return (0..digits.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).map_err(|_| bad()))
-            .collect();
+        return isopod_base::hex::decode(digits).ok_or_else(bad);
     }
     if text.starts_with(b"0s") || text.starts_with(b"0S") {
         return Err(Error::message(
@@ -232,8 +226,7 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
 
 fn encoded(value: &[u8], hex: bool) -> Vec<u8> {
     if hex || !value.iter().all(|byte| matches!(byte, b' '..=b'~')) {
-        return format!("0x{}", value.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
-            .into_bytes();
+        return format!("0x{}", isopod_base::hex::encode(value)).into_bytes();
     }
     let mut text = b"\"".to_vec();
     for &byte in value {

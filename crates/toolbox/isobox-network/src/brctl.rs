@@ -194,7 +194,7 @@ fn show(cx: &mut Context<'_>, wanted: &[&str]) -> Result<()> {
         }
         let data = bridge.kind().1.unwrap_or_default();
         let id = Attributes::find(data, 0, attribute::BRIDGE_ID).unwrap_or_default();
-        let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = isopod_base::hex::encode(id);
         let (priority, address) = id.split_at_checked(4).unwrap_or((&id, ""));
         let stp = Attributes::find(data, 0, attribute::STP_STATE).and_then(isopod_netlink::number);
         let stp = if stp == Some(0) { "no" } else { "yes" };

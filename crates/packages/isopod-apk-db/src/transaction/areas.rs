@@ -5,7 +5,9 @@
 //! top of another file system, and the link `staging/area-NUMBER` holds its path in the root.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use isopod_base::lock;
 
 use super::STAGING;
 use crate::Directory;
@@ -100,7 +102,7 @@ impl Areas {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Area>>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.all)
     }
 }
 

@@ -112,7 +112,7 @@ impl<'a> Container<'a> {
         let resolver = Some("/etc/resolv.conf").filter(|path| Path::new(path).exists());
         mounts.extend(resolver.map(|path| json!({"destination": path, "type": "bind", "source": path, "options": ["rbind", "ro"]})));
         let mut namespaces = vec!["pid", "mount", "ipc", "uts"];
-        let mut linux = json!({"readonlyPaths": ["/proc/sys", "/proc/sysrq-trigger", "/proc/irq", "/proc/bus"]});
+        let mut linux = json!({"readonlyPaths": isopod_oci::defaults::READONLY_PATHS});
         let uid = rustix::process::geteuid();
         let gid = rustix::process::getegid();
         if !uid.is_root() {

@@ -248,7 +248,7 @@ impl Lease {
 
 fn variable(number: u16, value: &[u8]) -> (String, String) {
     let Some((_, name)) = NAMES.iter().find(|(known, _)| *known == number) else {
-        let text = value.iter().map(|byte| format!("{byte:02x}")).collect();
+        let text = isopod_base::hex::encode(value);
         return (format!("opt{number}"), text);
     };
     let text = match number {

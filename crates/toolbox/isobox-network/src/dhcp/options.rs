@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use isobox_applet::{Error, Result};
+use isopod_base::hex;
 
 /// The type of an option's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +96,7 @@ impl Options {
     pub(crate) fn variable(number: u8, value: &[u8]) -> (String, String) {
         match TABLE.iter().find(|row| row.0 == number) {
             Some(row) => (row.1.to_owned(), text(row.2, value)),
-            None => (format!("opt{number}"), hexadecimal(value)),
+            None => (format!("opt{number}"), hex::encode(value)),
         }
     }
 
@@ -154,16 +155,8 @@ fn routes_value(words: &str) -> Option<Vec<u8>> {
     (!bytes.is_empty()).then_some(bytes)
 }
 
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn from_hexadecimal(text: &str) -> Option<Vec<u8>> {
-    let text: String = text.chars().filter(|c| *c != ':').collect();
-    if !text.is_ascii() || text.is_empty() || !text.len().is_multiple_of(2) {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
+    hex::decode(&text.replace(':', "")).filter(|bytes| !bytes.is_empty())
 }
 
 fn text(kind: Kind, value: &[u8]) -> String {

@@ -66,7 +66,7 @@ struct Running {
     pid: i32,
     user: String,
     command: String,
-    /// Whom to tell, and what it has written.
+    /// The mail's recipient, and the job's output.
     mail: Option<(String, File)>,
 }
 
