@@ -4,9 +4,12 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use isopod_kube_client::{Client, Informer, Key, Query, Recorder, Resource};
-use isopod_kube_pods::Pod;
-use serde_json::{Value, json};
+use isopod_base::lock;
+use isopod_kube_client::{Client, Key, Query, Recorder, Resource, TypedInformer};
+use isopod_kube_pods::typed::Pod;
+use isopod_kube_types::core::{EventType, Node, Service};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, Meta, PartialObject};
 use tokio::sync::Notify;
 
 use crate::cgroups::Cgroups;
@@ -17,7 +20,7 @@ use crate::runtime::Runtime;
 use crate::sources::Sources;
 use crate::volumes::Drivers;
 use crate::worker::Worker;
-use crate::{Error, Options, lock};
+use crate::{Error, Options, api};
 
 pub(crate) struct Agent {
     pub(crate) options: Options,
@@ -36,9 +39,10 @@ pub(crate) struct Agent {
     /// The port of the node's API.
     pub(crate) port: u16,
     /// The pods that are bound to this node.
-    pub(crate) pods: Informer,
-    pub(crate) services: Informer,
-    pub(crate) nodes: Informer,
+    pub(crate) pods: TypedInformer<Pod>,
+    pub(crate) services: TypedInformer<Service>,
+    /// This node alone.
+    pub(crate) nodes: TypedInformer<Node>,
     /// The static pods, once their directory has been read.
     pub(crate) static_pods: Mutex<Option<Vec<Pod>>>,
     /// The workers by pod UID.
@@ -71,6 +75,7 @@ impl Agent {
         let own = Query::named(&Key::new("", &options.node_name));
         let http =
             isopod_http::Options { user_agent: "kube-probe/1.34".into(), ..Default::default() };
+
         let agent = Arc::new(Self {
             recorder: Recorder::start(&client, "kubelet", &options.node_name),
             http: isopod_http::Client::new(&http)?,
@@ -79,9 +84,14 @@ impl Agent {
             sources: Sources::default(),
             drivers: Drivers::default(),
             host_ips: options.node_ips.iter().map(ToString::to_string).collect(),
-            pods: Informer::start(&client, &Resource::PODS, on_node),
-            services: Informer::start(&client, &Resource::SERVICES, Query::default()),
-            nodes: Informer::start(&client, &Resource::NODES, own),
+            pods: TypedInformer::start(&client, &Resource::PODS, on_node, |it| Pod::decode(&it)),
+            services: TypedInformer::start(
+                &client,
+                &Resource::SERVICES,
+                Query::default(),
+                api::decode,
+            ),
+            nodes: TypedInformer::start(&client, &Resource::NODES, own, api::decode),
             static_pods: Mutex::default(),
             workers: Mutex::default(),
             pressure: Mutex::default(),
@@ -97,9 +107,12 @@ impl Agent {
             cgroups,
             port,
         });
-        let (pods_changed, node_changed) = (agent.pods_changed.clone(), agent.node_changed.clone());
-        agent.pods.on_change(move |_| pods_changed.notify_one());
+
         let pods_changed = agent.pods_changed.clone();
+        agent.pods.on_change(move |_| pods_changed.notify_one());
+
+        let pods_changed = agent.pods_changed.clone();
+        let node_changed = agent.node_changed.clone();
         agent.nodes.on_change(move |_| {
             node_changed.notify_one();
             // Mirror pods wait for the Node, their owner.
@@ -113,15 +126,40 @@ impl Agent {
     }
 
     /// Returns the last known Node object.
-    pub(crate) fn node(&self) -> Option<Arc<Value>> {
+    pub(crate) fn node(&self) -> Option<Arc<Node>> {
         self.nodes.get(&self.node_key())
     }
 
     /// Records an Event about the node. `kubectl describe` expects the name as the UID.
-    pub(crate) fn node_event(&self, kind: &str, reason: &str, message: &str) {
+    pub(crate) fn node_event(&self, kind: EventType, reason: &str, message: &str) {
         let name = &self.options.node_name;
-        let node = json!({"kind": "Node", "metadata": {"name": name, "uid": name}});
-        self.recorder.record(&node, "", kind, reason, message);
+        let metadata = ObjectMeta { uid: name.clone(), ..ObjectMeta::named("", name) };
+        let node = PartialObject { api_version: String::new(), kind: "Node".into(), metadata };
+        self.recorder.record(&node.to_json(), "", kind.as_str(), reason, message);
+    }
+
+    /// Records an Event about a pod or, if `container` names one, about that container.
+    pub(crate) fn pod_event(
+        &self,
+        pod: &Pod,
+        container: &str,
+        kind: EventType,
+        reason: &str,
+        message: &str,
+    ) {
+        // A pod that is known only from its leftovers has no object to refer to.
+        if pod.spec().containers.is_empty() && pod.meta().resource_version.is_empty() {
+            return;
+        }
+
+        let path = match pod.container(container) {
+            Some((role, _)) => format!("spec.{}{{{container}}}", role.spec_field()),
+            None => String::new(),
+        };
+        let metadata =
+            ObjectMeta { uid: pod.uid().into(), ..ObjectMeta::named(pod.namespace(), pod.name()) };
+        let object = PartialObject { api_version: "v1".into(), kind: "Pod".into(), metadata };
+        self.recorder.record(&object.to_json(), &path, kind.as_str(), reason, message);
     }
 
     pub(crate) fn worker(&self, uid: &str) -> Option<Arc<Worker>> {

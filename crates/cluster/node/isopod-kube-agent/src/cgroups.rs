@@ -8,11 +8,25 @@ use std::path::{Path, PathBuf};
 
 use isopod_base::files::FileError;
 use isopod_cgroups::{Hierarchy, Mode};
-use isopod_kube_pods::Pod;
 use isopod_kube_pods::resources::{Amounts, CPU_PERIOD_US, CgroupLimits, Qos};
+use isopod_kube_pods::typed::Pod;
+use isopod_kube_types::Meta;
 
 pub(crate) use self::group::Group;
-use crate::describe;
+
+/// A limit that could not be set.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("pod-max-pids needs the pids cgroup controller")]
+    NoPidsController,
+    #[error("run systemctl")]
+    Spawn(#[source] std::io::Error),
+    /// The program's complaint.
+    #[error("systemctl: {0}")]
+    Systemctl(String),
+}
 
 pub(crate) struct Cgroups {
     hierarchy: Hierarchy,
@@ -48,12 +62,12 @@ impl Cgroups {
 
     /// Returns a pod's `cgroup_parent`.
     pub(crate) fn parent(&self, pod: &Pod) -> String {
-        format!("/{}", self.path(&self.names(Qos::of(pod), Some(pod.uid()))).display())
+        format!("/{}", self.path(&self.names(pod.qos(), Some(pod.uid()))).display())
     }
 
     /// Returns a pod's group, for reading.
     pub(crate) fn of_pod(&self, pod: &Pod) -> Group {
-        Group::new(&self.hierarchy, self.path(&self.names(Qos::of(pod), Some(pod.uid()))))
+        Group::new(&self.hierarchy, self.path(&self.names(pod.qos(), Some(pod.uid()))))
     }
 
     /// Confines all pods to the allocatable resources, and weighs the classes by their requests.
@@ -61,7 +75,7 @@ impl Cgroups {
         &self,
         allocatable: &Amounts,
         burstable_millicores: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let weigh =
             |millicores| CgroupLimits::new(&[("cpu".into(), millicores)].into(), &Amounts::new());
         let all =
@@ -71,8 +85,8 @@ impl Cgroups {
         self.apply(&self.root, all).await
     }
 
-    pub(crate) async fn apply_pod(&self, pod: &Pod, limits: CgroupLimits) -> Result<(), String> {
-        let names = self.names(Qos::of(pod), Some(pod.uid()));
+    pub(crate) async fn apply_pod(&self, pod: &Pod, limits: CgroupLimits) -> Result<(), Error> {
+        let names = self.names(pod.qos(), Some(pod.uid()));
         self.apply(&names, limits).await?;
         match self.pids_max {
             Some(count) => self.limit_pids(&names, count).await,
@@ -82,7 +96,7 @@ impl Cgroups {
 
     /// Limits a group's processes. Unlike other limits, this one fails if the kernel lacks it,
     /// because no runtime would report that.
-    async fn limit_pids(&self, names: &[String], count: u64) -> Result<(), String> {
+    async fn limit_pids(&self, names: &[String], count: u64) -> Result<(), Error> {
         if self.systemd {
             let setting = format!("TasksMax={count}");
             return systemctl(&["set-property".into(), "--runtime".into(), slice(names), setting])
@@ -92,7 +106,7 @@ impl Cgroups {
         let is_v2 = self.hierarchy.mode() == Mode::V2;
         let v2 = self.hierarchy.v2().filter(|_| is_v2).map(|mount| &mount.mountpoint);
         let mount = v2.or(self.hierarchy.v1_mount("pids").map(|mount| &mount.mountpoint));
-        let mut group = mount.ok_or("pod-max-pids needs the pids cgroup controller")?.clone();
+        let mut group = mount.ok_or(Error::NoPidsController)?.clone();
         for name in &self.path(names) {
             if is_v2 {
                 fs::write(group.join("cgroup.subtree_control"), "+pids").ok();
@@ -102,7 +116,7 @@ impl Cgroups {
 
         let file = group.join("pids.max");
         let written = fs::create_dir_all(&group).and_then(|()| fs::write(&file, count.to_string()));
-        written.map_err(FileError::at("write", &file)).map_err(describe)
+        Ok(written.map_err(FileError::at("write", &file))?)
     }
 
     /// Removes a pod's group, which is empty by now, from whichever class has it.
@@ -137,7 +151,7 @@ impl Cgroups {
         }
     }
 
-    async fn apply(&self, names: &[String], limits: CgroupLimits) -> Result<(), String> {
+    async fn apply(&self, names: &[String], limits: CgroupLimits) -> Result<(), Error> {
         if self.systemd {
             let mut arguments =
                 vec!["set-property".to_owned(), "--runtime".to_owned(), slice(names)];
@@ -161,7 +175,7 @@ impl Cgroups {
             Some(mount) => write_v2(&mount.mountpoint, &self.path(names), limits),
             None => self.write_v1(&self.path(names), limits),
         }
-        .map_err(describe)
+        .map_err(Error::File)
     }
 
     fn write_v1(&self, path: &Path, limits: CgroupLimits) -> Result<(), FileError> {
@@ -216,9 +230,9 @@ fn slice(names: &[String]) -> String {
     names.iter().map(|name| name.replace('-', "_")).collect::<Vec<_>>().join("-") + ".slice"
 }
 
-async fn systemctl(arguments: &[String]) -> Result<(), String> {
+async fn systemctl(arguments: &[String]) -> Result<(), Error> {
     let output = tokio::process::Command::new("systemctl").args(arguments).output().await;
-    let output = output.map_err(|error| format!("run systemctl: {error}"))?;
-    let complaint = || format!("systemctl: {}", String::from_utf8_lossy(&output.stderr).trim());
+    let output = output.map_err(Error::Spawn)?;
+    let complaint = || Error::Systemctl(String::from_utf8_lossy(&output.stderr).trim().into());
     output.status.success().then_some(()).ok_or_else(complaint)
 }

@@ -1,5 +1,6 @@
 //! The translation of a pod's spec to CRI's configurations.
 
+pub(crate) mod annotations;
 mod container;
 pub(crate) mod docker;
 mod sandbox;
@@ -9,25 +10,50 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub(crate) use container::ContainerRequest;
+use isopod_base::files::FileError;
 use isopod_cri::v1;
-use isopod_kube_pods::Pod;
-use isopod_kube_pods::resources::{self, CPU_PERIOD_US, CgroupLimits};
+use isopod_kube_pods::names::HostnameTooLong;
+use isopod_kube_pods::resources::{CPU_PERIOD_US, CgroupLimits};
+use isopod_kube_pods::typed::{ContainerSpec, EnvironmentError, Pod};
+use isopod_kube_types::Meta;
 use isopod_kube_volumes::PodDirectory;
 pub(crate) use sandbox::sandbox;
-use serde_json::Value;
 
+use crate::FileWorkError;
 use crate::agent::Agent;
 use crate::runtime::POD_UID_LABEL;
 
-/// The annotations with which a container keeps what the agent needs after a restart.
-pub(crate) mod annotations {
-    pub(crate) const HASH: &str = "io.kubernetes.container.hash";
-    pub(crate) const RESTART_COUNT: &str = "io.kubernetes.container.restartCount";
-    /// This and the next are for the engine, which stops containers when the host shuts down.
-    pub(crate) const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
-    pub(crate) const PRE_STOP: &str = "io.kubernetes.container.preStopHandler";
-    pub(crate) const CRASHES: &str = "dev.isopod.container.crashes";
-    pub(crate) const RESOURCES: &str = "dev.isopod.container.resources";
+/// A spec that cannot be translated, or not yet. Most texts are the kubelet's.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Hostname(#[from] HostnameTooLong),
+    #[error("{violation} (pod: {pod:?}, container: {container})")]
+    Security { violation: security::Violation, pod: String, container: String },
+    #[error("unable to find target container {0}")]
+    NoTarget(String),
+    #[error("services have not yet been read at least once, cannot construct envvars")]
+    ServicesUnknown,
+    #[error(transparent)]
+    Source(#[from] isopod_kube_client::Error),
+    #[error(transparent)]
+    Environment(#[from] EnvironmentError),
+    #[error("cannot find volume {volume:?} to mount into container {container:?}")]
+    NoVolume { volume: String, container: String },
+    #[error("failed to prepare subPath for volumeMount {volume:?} of container {container:?}")]
+    Subpath { volume: String, container: String, source: Box<FileWorkError> },
+    #[error(
+        "volume {0:?} requested recursive read-only mode, but it is not supported by the runtime"
+    )]
+    NoRecursiveReadOnly(String),
+    #[error("volume {0:?} is not a block volume")]
+    NotBlock(String),
+    #[error("{annotation}: unknown signal {0:?}", annotation = docker::STOP_SIGNAL)]
+    UnknownSignal(String),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(transparent)]
+    MountPoint(#[from] isopod_kube_volumes::Error),
 }
 
 /// Returns the path of a container's log in its pod's log directory.
@@ -43,10 +69,10 @@ pub(crate) fn termination_log(directory: &PodDirectory, name: &str, attempt: u32
 pub(crate) fn container_resources(
     agent: &Agent,
     pod: &Pod,
-    spec: &Value,
+    spec: &ContainerSpec,
 ) -> v1::LinuxContainerResources {
-    let mut linux = linux_resources(CgroupLimits::of_container(pod, spec));
-    linux.oom_score_adj = resources::oom_score_adj(pod, spec, agent.machine.capacity["memory"]);
+    let mut linux = linux_resources(pod.container_limits(spec));
+    linux.oom_score_adj = pod.oom_score_adj(spec, agent.machine.memory_bytes());
     // Pods do not swap.
     linux.memory_swap_limit_in_bytes =
         if agent.machine.has_swap { linux.memory_limit_in_bytes } else { 0 };

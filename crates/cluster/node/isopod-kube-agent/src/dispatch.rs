@@ -6,20 +6,27 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use isopod_kube_client::{Object, Resource};
-use isopod_kube_pods::resources::{self, Qos};
-use isopod_kube_pods::{Admission, Pod, Reason, is_terminal};
+use isopod_base::lock;
+use isopod_base::times::Timestamp;
+use isopod_kube_client::Resource;
+use isopod_kube_pods::resources::{Qos, to_amounts};
+use isopod_kube_pods::typed::{Admission, Pod, Reason, is_terminal, to_time};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{self, EventType};
+use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_volumes::PodDirectory;
-use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
+use tracing::Instrument;
 
 use crate::agent::Agent;
-use crate::worker::Worker;
-use crate::{lock, node, static_pods};
+use crate::runtime::CallError;
+use crate::worker::{Worker, span_of};
+use crate::{describe, node, static_pods};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const MIRROR_PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const ORPHAN_GRACE_S: i64 = 2;
 
 pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
     // Static pods do not wait for the API, but an adopted one takes its status from its mirror.
@@ -34,13 +41,15 @@ pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
         if is_complete {
             static_pods::mirror(&agent).await;
         }
+
         let millicores = burstable_request(&agent);
         if burstable_millicores.replace(millicores) != Some(millicores)
             && let Err(error) =
                 agent.cgroups.apply_classes(&agent.machine.allocatable, millicores).await
         {
-            tracing::warn!("cannot set up the QoS cgroups: {error}");
+            tracing::warn!("cannot set up the QoS cgroups: {}", describe(&error));
         }
+
         if Instant::now() >= next_sweep {
             let swept = is_complete && adopt_orphans(&agent).await.is_ok();
             next_sweep = Instant::now() + if swept { SWEEP_INTERVAL } else { RETRY_PAUSE };
@@ -54,8 +63,9 @@ fn desired_pods(agent: &Agent) -> Vec<Pod> {
     if agent.is_revoked.load(Ordering::Relaxed) {
         return pods;
     }
-    let bound = agent.pods.list().into_iter();
-    pods.extend(bound.filter(|pod| pod.annotation(Pod::MIRROR_ANNOTATION).is_none()).map(Pod));
+
+    let bound = agent.pods.list().into_iter().map(Arc::unwrap_or_clone);
+    pods.extend(bound.filter(|pod| pod.annotation(Pod::MIRROR_ANNOTATION).is_none()));
     pods
 }
 
@@ -66,6 +76,7 @@ async fn dispatch(agent: &Arc<Agent>, is_complete: bool) {
     for worker in workers.iter().filter(|worker| is_complete && !uids.contains(worker.uid())) {
         worker.remove();
     }
+
     let mut new = Vec::new();
     for pod in &pods {
         match agent.worker(pod.uid()) {
@@ -73,28 +84,28 @@ async fn dispatch(agent: &Arc<Agent>, is_complete: bool) {
                 worker.update(pod, |pod| with_admission(agent, pod, |node| node.admit_resize(pod)))
             }
             // A changed static pod waits for its predecessor, which has the same name and ports.
-            None if pod.is_static() && workers.iter().any(|it| it.pod().0.key() == pod.0.key()) => {
-            }
+            None if pod.is_static() && workers.iter().any(|it| it.pod().key() == pod.key()) => {}
             None => new.push(pod),
         }
     }
+
     // Pods that have already started keep their resources; the others are served by age.
-    new.sort_by_key(|pod| {
-        (pod.status()["startTime"].is_null(), pod.metadata()["creationTimestamp"].text())
-    });
+    new.sort_by_key(|pod| (pod.status().start_time.is_none(), pod.meta().creation_timestamp));
     for pod in new {
-        let rejection = admit(agent, pod).await.err();
+        let rejection = admit(agent, pod).instrument(span_of(pod)).await.err();
         Worker::spawn(agent, pod.clone(), rejection);
     }
 }
 
 async fn admit(agent: &Agent, pod: &Pod) -> Result<(), Reason> {
-    if pod.status()["startTime"].is_string() || is_terminal(pod.status()) || pod.is_deleting() {
+    // A pod is judged once, so that neither a restart nor an upgrade fails one that has started.
+    if pod.status().start_time.is_some() || is_terminal(pod.status()) || pod.is_terminating() {
         return Ok(());
     }
     if agent.is_shutting_down.load(Ordering::Relaxed) {
         return Err(Reason::new("NodeShutdown", "Pod was rejected as the node is shutting down."));
     }
+
     let check = || with_admission(agent, pod, |node| node.admit(pod));
     let mut verdict = check();
     // The scheduler may have seen a newer Node than the informer has.
@@ -104,15 +115,16 @@ async fn admit(agent: &Agent, pod: &Pod) -> Result<(), Reason> {
         agent.nodes.observe(node);
         verdict = check();
     }
-    verdict.map_err(|why| {
-        agent.recorder.warning(&pod.0, &why.reason, &why.message);
-        Reason::new(why.reason, format!("Pod was rejected: {}", why.message))
-    })?;
+    if let Err(why) = verdict {
+        tracing::info!(reason = why.reason, "rejected: {}", why.message);
+        agent.pod_event(pod, "", EventType::Warning, &why.reason, &why.message);
+        return Err(Reason::new(why.reason, format!("Pod was rejected: {}", why.message)));
+    }
 
     let ignored = pod.unsupported().ignored;
     if !ignored.is_empty() {
         let message = format!("This node runs the pod without: {}", ignored.join(", "));
-        agent.recorder.warning(&pod.0, "IgnoredFields", &message);
+        agent.pod_event(pod, "", EventType::Warning, "IgnoredFields", &message);
     }
     Ok(())
 }
@@ -122,15 +134,16 @@ fn with_admission(
     pod: &Pod,
     check: impl FnOnce(&Admission<'_>) -> Result<(), Reason>,
 ) -> Result<(), Reason> {
-    let node = agent.node().unwrap_or_else(|| node::initial_node(agent).into());
-    let mut allocatable = resources::amounts(&node["status"]["capacity"]);
+    let node = node::known_or_initial(agent);
+    let mut allocatable = to_amounts(&node.status.capacity);
     allocatable.extend(agent.machine.allocatable.clone());
+
     let others = agent.all_workers().into_iter().filter(|worker| worker.uid() != pod.uid());
     let others: Vec<_> = others.filter_map(|worker| worker.allocation()).collect();
     let pressure = lock(&agent.pressure).clone();
     let unsafe_sysctls = &agent.options.unsafe_sysctls;
     check(&Admission {
-        node: &node,
+        node: &node.metadata,
         allocatable: &allocatable,
         others: &others,
         pressure: &pressure,
@@ -140,32 +153,33 @@ fn with_admission(
 
 fn burstable_request(agent: &Agent) -> i64 {
     let pods = agent.all_workers().into_iter().filter_map(|worker| worker.allocation());
-    let burstable = pods.filter(|pod| Qos::of(pod) == Qos::Burstable);
-    burstable
-        .filter_map(|pod| resources::pod_requests(&pod).remove("cpu"))
-        .fold(0, i64::saturating_add)
+    let burstable = pods.filter(|pod| pod.qos() == Qos::Burstable);
+    burstable.filter_map(|pod| pod.requests().remove("cpu")).fold(0, i64::saturating_add)
 }
 
 /// Starts workers that remove the sandboxes and directories of pods that no longer exist.
-async fn adopt_orphans(agent: &Arc<Agent>) -> Result<(), String> {
+async fn adopt_orphans(agent: &Arc<Agent>) -> Result<(), CallError> {
     let mut found = BTreeMap::new();
     for uid in PodDirectory::list(&agent.options.root_directory) {
-        found.insert(uid.clone(), json!({"uid": uid}));
+        found.insert(uid.clone(), ObjectMeta { uid, ..ObjectMeta::default() });
     }
     for pod in agent.runtime.sandboxes(None).await?.into_iter().filter_map(|it| it.metadata) {
-        let metadata = json!({"uid": pod.uid, "name": pod.name, "namespace": pod.namespace});
+        let metadata =
+            ObjectMeta { uid: pod.uid.clone(), ..ObjectMeta::named(&pod.namespace, &pod.name) };
         found.insert(pod.uid, metadata);
     }
     for pod in desired_pods(agent) {
         found.remove(pod.uid());
     }
+
     // A UID becomes a directory's name, and another client of the runtime may have chosen it.
     let is_name = |uid: &str| !uid.is_empty() && !uid.contains(['/', '.']);
     found.retain(|uid, _| is_name(uid) && agent.worker(uid).is_none());
+
     for metadata in found.into_values() {
-        let mut orphan: Value =
-            json!({"metadata": metadata, "spec": {"terminationGracePeriodSeconds": 2}});
-        orphan["metadata"]["deletionTimestamp"] = isopod_kube_client::now().into();
+        let mut orphan = core::Pod { metadata, ..core::Pod::default() };
+        orphan.metadata.deletion_timestamp = Some(to_time(Timestamp::now()));
+        orphan.spec.termination_grace_period_seconds = Some(ORPHAN_GRACE_S);
         Worker::spawn(agent, orphan.into(), None).remove();
     }
     Ok(())

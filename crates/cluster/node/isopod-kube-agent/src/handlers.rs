@@ -1,22 +1,20 @@
 //! The actions of probes and lifecycle hooks: exec, HTTP, TCP, gRPC and sleep.
 
+mod network;
+
 use std::time::Duration;
 
-use http::header::{ACCEPT, CONNECTION, HeaderName, HeaderValue, LOCATION};
-use http::uri::PathAndQuery;
 use isopod_cri::{Code, v1};
-use isopod_http::{Request, Url};
-use isopod_kube_client::Object;
-use isopod_kube_pods::{Environment, Fields};
-use serde_json::Value;
-use tokio::time::timeout;
+use isopod_kube_pods::typed::{ContainerSpec, Environment};
+use isopod_kube_types::IntOrString;
+use isopod_kube_types::core::{
+    ExecAction, GRPCAction, LifecycleHandler, Probe, SleepAction, TCPSocketAction,
+};
 
 use crate::describe;
 use crate::runtime::{CALL_TIMEOUT, call_within};
 use crate::worker::Worker;
 
-const REDIRECTS_MAX: usize = 10;
-const BODY_MAX_BYTES: usize = 10 << 10;
 /// Hooks have no time limit of their own.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
 
@@ -31,81 +29,103 @@ pub(crate) enum Outcome {
     Error(String),
 }
 
-#[derive(Clone, prost::Message)]
-struct HealthCheckRequest {
-    #[prost(string, tag = "1")]
-    service: String,
+/// An action that could not be made, or a hook that failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the pod has no IP address")]
+    NoAddress,
+    #[error("port {0:?} not found")]
+    UnknownPort(String),
+    #[error("the probe has no handler")]
+    NoProbeHandler,
+    #[error("invalid handler")]
+    NoHookHandler,
+    /// The output of a hook's command, or the reason for which it did not run.
+    #[error("{0}")]
+    Command(String),
+    #[error(transparent)]
+    Network(#[from] network::Error),
 }
 
-#[derive(Clone, prost::Message)]
-struct HealthCheckResponse {
-    #[prost(int32, tag = "1")]
-    status: i32,
-}
-
-pub(crate) async fn run_probe(worker: &Worker, id: &str, spec: &Value, probe: &Value) -> Outcome {
-    let limit = Duration::from_secs(probe["timeoutSeconds"].int().max(1).unsigned_abs());
-    if let Some(action) = probe.get("exec") {
-        // As upstream, only variables with a literal value are expanded.
-        let literal = spec["env"].items().iter().filter(|it| it["valueFrom"].is_null());
-        let variables = Environment(
-            literal.map(|it| (it["name"].text().into(), it["value"].text().into())).collect(),
-        );
-        let command = action.strings("command").iter().map(|word| variables.expand(word)).collect();
-        return exec(worker, id, command, Some(limit)).await;
+pub(crate) async fn run_probe(
+    worker: &Worker,
+    id: &str,
+    spec: &ContainerSpec,
+    probe: &Probe,
+) -> Outcome {
+    match try_probe(worker, id, spec, probe).await {
+        Ok(outcome) => outcome,
+        // The container did not answer, which is its own fault.
+        Err(Error::Network(error)) => Outcome::Failure(describe(&error)),
+        Err(error) => Outcome::Error(describe(&error)),
     }
-    let Some((kind, action)) =
-        ["httpGet", "tcpSocket", "grpc"].into_iter().find_map(|it| Some((it, probe.get(it)?)))
-    else {
-        return Outcome::Error("the probe has no handler".into());
-    };
-    let address = match address(worker, spec, action) {
-        Ok(address) => address,
-        Err(error) => return Outcome::Error(error),
-    };
-    let result = match kind {
-        "httpGet" => http_get(worker, &address, action, limit).await,
-        "tcpSocket" => tcp_connect(&address, limit).await,
-        _ => {
-            let expired =
-                format!("timeout: health rpc did not complete within {}s", limit.as_secs());
-            timeout(limit, grpc_check(&address, action["service"].text()))
-                .await
-                .unwrap_or(Err(expired))
-        }
-    };
-    result.unwrap_or_else(Outcome::Failure)
+}
+
+async fn try_probe(
+    worker: &Worker,
+    id: &str,
+    spec: &ContainerSpec,
+    probe: &Probe,
+) -> Result<Outcome, Error> {
+    let limit = Duration::from_secs(probe.timeout_seconds.max(1).unsigned_abs());
+
+    if let Some(ExecAction { command, other: _ }) = probe.exec.as_deref() {
+        // As upstream, only variables with a literal value are expanded.
+        let literal = spec.env.iter().filter(|it| it.value_from.is_none());
+        let variables =
+            Environment(literal.map(|it| (it.name.clone(), it.value.clone())).collect());
+        let command = command.iter().map(|word| variables.expand(word)).collect();
+        Ok(exec(worker, id, command, Some(limit)).await)
+    } else if let Some(action) = &probe.http_get {
+        let address = address(worker, spec, &action.host, &action.port)?;
+        Ok(network::http_get(&worker.agent.http, &address, action, limit).await?)
+    } else if let Some(TCPSocketAction { host, port, other: _ }) = probe.tcp_socket.as_deref() {
+        let address = address(worker, spec, host, port)?;
+        Ok(network::tcp_connect(&address, limit).await?)
+    } else if let Some(GRPCAction { port, service, other: _ }) = probe.grpc.as_deref() {
+        let address = address(worker, spec, "", &IntOrString::Int(*port))?;
+        Ok(network::grpc_check(&address, service.as_deref().unwrap_or_default(), limit).await?)
+    } else {
+        Err(Error::NoProbeHandler)
+    }
 }
 
 pub(crate) async fn run_hook(
     worker: &Worker,
     id: &str,
-    spec: &Value,
-    hook: &Value,
-) -> Result<(), String> {
-    if let Some(action) = hook.get("exec") {
-        match exec(worker, id, action.strings("command"), None).await {
-            Outcome::Failure(error) | Outcome::Error(error) => Err(error),
-            _ => Ok(()),
+    spec: &ContainerSpec,
+    hook: &LifecycleHandler,
+) -> Result<(), Error> {
+    // The API has `tcpSocket` only for compatibility, and the kubelet fails such a hook too.
+    let LifecycleHandler { exec: command, http_get, sleep, tcp_socket: _, other: _ } = hook;
+
+    if let Some(ExecAction { command, other: _ }) = command.as_deref() {
+        match exec(worker, id, command.clone(), None).await {
+            Outcome::Failure(text) | Outcome::Error(text) => Err(Error::Command(text)),
+            Outcome::Success | Outcome::Warning(_) => Ok(()),
         }
-    } else if let Some(action) = hook.get("httpGet") {
+    } else if let Some(action) = http_get {
+        let address = address(worker, spec, &action.host, &action.port)?;
         // Any response will do.
-        http_get(worker, &address(worker, spec, action)?, action, HOOK_TIMEOUT).await.map(drop)
-    } else if let Some(action) = hook.get("sleep") {
-        tokio::time::sleep(Duration::from_secs(action["seconds"].int().unsigned_abs())).await;
+        network::http_get(&worker.agent.http, &address, action, HOOK_TIMEOUT).await?;
+        Ok(())
+    } else if let Some(SleepAction { seconds, other: _ }) = sleep.as_deref() {
+        tokio::time::sleep(Duration::from_secs(seconds.unsigned_abs())).await;
         Ok(())
     } else {
-        Err("invalid handler".into())
+        Err(Error::NoHookHandler)
     }
 }
 
-/// Returns a hook, if there is one, in which an HTTP request has its host and its port's number.
-pub(crate) fn resolved_hook(worker: &Worker, spec: &Value, hook: &Value) -> Option<Value> {
-    let mut hook = Value::Object(hook.as_object()?.clone());
-    if let Some(action) = hook.get_mut("httpGet") {
-        let (host, port) = host_and_port(worker, spec, action).ok()?;
-        action["host"] = host.into();
-        action["port"] = port.into();
+/// Returns the preStop hook, in which an HTTP request has its host and its port's number.
+pub(crate) fn resolved_pre_stop(
+    spec: &ContainerSpec,
+    pod_ips: &[String],
+) -> Option<LifecycleHandler> {
+    let mut hook = spec.lifecycle.as_ref()?.pre_stop.as_deref()?.clone();
+    if let Some(action) = &mut hook.http_get {
+        action.host = host_or_pod(&action.host, pod_ips).ok()?;
+        action.port = IntOrString::Int(port_number(spec, &action.port).ok()?);
     }
     Some(hook)
 }
@@ -115,127 +135,39 @@ async fn exec(worker: &Worker, id: &str, cmd: Vec<String>, limit: Option<Duratio
     let expired = format!("command timed out: {:?} timed out after {seconds}s", cmd.join(" "));
     let request = v1::ExecSyncRequest { container_id: id.to_owned(), cmd, timeout: seconds };
     let limit = limit.map_or(HOOK_TIMEOUT, |limit| limit + CALL_TIMEOUT);
+
     match call_within(limit, worker.agent.runtime.pods().exec_sync(request)).await {
         Ok(result) if result.exit_code == 0 => Outcome::Success,
         Ok(result) => Outcome::Failure(
             String::from_utf8_lossy(&[result.stdout, result.stderr].concat()).into_owned(),
         ),
-        Err(status) if status.code() == Code::DeadlineExceeded => Outcome::Failure(expired),
-        Err(status) => Outcome::Error(status.message().to_owned()),
+        Err(error) if error.code() == Code::DeadlineExceeded => Outcome::Failure(expired),
+        Err(error) => Outcome::Error(error.to_string()),
     }
 }
 
 /// Returns the `HOST:PORT` of a network action.
-fn address(worker: &Worker, spec: &Value, action: &Value) -> Result<String, String> {
-    let (host, port) = host_and_port(worker, spec, action)?;
+fn address(
+    worker: &Worker,
+    spec: &ContainerSpec,
+    host: &str,
+    port: &IntOrString,
+) -> Result<String, Error> {
+    let host = host_or_pod(host, &worker.pod_ips())?;
+    let port = port_number(spec, port)?;
     Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-fn host_and_port(worker: &Worker, spec: &Value, action: &Value) -> Result<(String, i64), String> {
-    let own = || worker.pod_ips().into_iter().next();
-    let host = action["host"]
-        .as_str()
-        .map(str::to_owned)
-        .or_else(own)
-        .ok_or("the pod has no IP address")?;
-    let port = match &action["port"] {
-        Value::String(name) => {
-            let named =
-                spec.find("ports", "name", name).and_then(|port| port.number("containerPort"));
-            named.or(name.parse().ok()).ok_or(format!("port {name:?} not found"))?
-        }
-        number => number.int(),
-    };
-    Ok((host, port))
+fn host_or_pod(host: &str, pod_ips: &[String]) -> Result<String, Error> {
+    if host.is_empty() { pod_ips.first().cloned().ok_or(Error::NoAddress) } else { Ok(host.into()) }
 }
 
-async fn tcp_connect(address: &str, limit: Duration) -> Result<Outcome, String> {
-    let connect = async {
-        let (host, port) = isopod_http::split_authority(address).ok_or("invalid address")?;
-        let ips = match host.trim_matches(['[', ']']).parse() {
-            Ok(ip) => vec![ip],
-            Err(_) => isopod_http::lookup(&host).await.map_err(describe)?,
-        };
-        let targets: Vec<_> =
-            ips.into_iter().map(|ip| std::net::SocketAddr::new(ip, port.unwrap_or(0))).collect();
-        tokio::net::TcpStream::connect(&targets[..])
-            .await
-            .map_err(|error| format!("connect: {}", isopod_http::io_words(&error)))
-    };
-    let connected = timeout(limit, connect).await.unwrap_or(Err("i/o timeout".into()));
-    connected.map(|_| Outcome::Success).map_err(|error| format!("dial tcp {address}: {error}"))
-}
-
-/// Returns an error if there was no response.
-async fn http_get(
-    worker: &Worker,
-    address: &str,
-    action: &Value,
-    limit: Duration,
-) -> Result<Outcome, String> {
-    let scheme = if action["scheme"] == "HTTPS" { "https" } else { "http" };
-    let path = action["path"].text();
-    let url = format!("{scheme}://{address}/{}", path.strip_prefix('/').unwrap_or(path));
-    let mut request = Request::get(&url).map_err(describe)?.insecure(true);
-    for header in action["httpHeaders"].items() {
-        let name = HeaderName::try_from(header["name"].text()).map_err(describe)?;
-        request
-            .headers
-            .append(name, HeaderValue::try_from(header["value"].text()).map_err(describe)?);
-    }
-    if request.headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*")).is_empty() {
-        request.headers.remove(ACCEPT);
-    }
-    request.headers.insert(CONNECTION, HeaderValue::from_static("close"));
-    let expired = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)";
-    let outcome = timeout(limit, follow_redirects(&worker.agent.http, request)).await;
-    outcome.unwrap_or(Err(expired.into())).map_err(|error| format!("Get {url:?}: {error}"))
-}
-
-/// Follows redirects on the same host only.
-async fn follow_redirects(
-    client: &isopod_http::Client,
-    mut request: Request,
-) -> Result<Outcome, String> {
-    for _ in 0..REDIRECTS_MAX {
-        let mut response = client.send(&request).await.map_err(describe)?;
-        let location = response.header(LOCATION.as_str()).and_then(|it| request.url.join(it).ok());
-        let is_local = |url: &Url| url.host() == request.url.host();
-        match (response.status.as_u16(), location.filter(is_local)) {
-            (300..400, Some(next)) => request.url = next,
-            (status, _) => {
-                let body = response.body.read_beginning(BODY_MAX_BYTES).await;
-                return Ok(match status {
-                    200..300 => Outcome::Success,
-                    300..400 => Outcome::Warning(format!(
-                        "Probe terminated redirects, Response body: {}",
-                        String::from_utf8_lossy(&body)
-                    )),
-                    _ => Outcome::Failure(format!("HTTP probe failed with statuscode: {status}")),
-                });
-            }
+fn port_number(spec: &ContainerSpec, port: &IntOrString) -> Result<i64, Error> {
+    match port {
+        IntOrString::Int(number) => Ok(*number),
+        IntOrString::String(name) => {
+            let named = spec.ports.iter().find(|it| it.name == *name).map(|it| it.container_port);
+            named.or(name.parse().ok()).ok_or_else(|| Error::UnknownPort(name.clone()))
         }
     }
-    Err(format!("stopped after {REDIRECTS_MAX} redirects"))
-}
-
-async fn grpc_check(address: &str, service: &str) -> Result<Outcome, String> {
-    let unreachable = |error| format!("failed to connect service {address:?}: {}", describe(error));
-    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}"))
-        .map_err(unreachable)?;
-    let mut grpc = tonic::client::Grpc::new(endpoint.connect().await.map_err(unreachable)?);
-    grpc.ready().await.map_err(unreachable)?;
-    let request = tonic::Request::new(HealthCheckRequest { service: service.to_owned() });
-    let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
-    let response = grpc.unary(request, path, tonic_prost::ProstCodec::default()).await;
-    let HealthCheckResponse { status } = response
-        .map_err(|status| format!("error: health rpc probe failed: {}", status.message()))?
-        .into_inner();
-    let state = match status {
-        1 => return Ok(Outcome::Success),
-        2 => "NOT_SERVING",
-        3 => "SERVICE_UNKNOWN",
-        _ => "UNKNOWN",
-    };
-    Err(format!("service unhealthy (responded with {state:?})"))
 }

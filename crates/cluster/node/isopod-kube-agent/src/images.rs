@@ -1,7 +1,9 @@
 //! Pull policies, pull back-off, and the collection of unused images.
 
 mod credentials;
+mod error;
 mod markers;
+mod reference;
 mod sharing;
 
 use std::collections::{HashMap, HashSet};
@@ -9,17 +11,18 @@ use std::time::Duration;
 
 use isopod_base::units::go_duration;
 use isopod_cri::{Request, Status, v1};
-use isopod_kube_client::Object;
-use isopod_kube_pods::{Pod, Reason, backoff};
-use serde_json::Value;
+use isopod_kube_pods::typed::{ContainerSpec, Pod, Reason, backoff};
+use isopod_kube_types::core::PullPolicy;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 
+use self::error::Error;
 use self::markers::Markers;
+use self::reference::{is_local, repository, split, with_default_tag};
 use self::sharing::{Outcome, Sharing, Stage};
 use crate::agent::Agent;
-use crate::runtime::{Runtime, call};
+use crate::runtime::{CallError, Runtime, call};
 use crate::worker::Worker;
 use crate::{Options, describe};
 
@@ -54,7 +57,7 @@ struct Search<'a> {
     text: &'a str,
     /// That name with its tag.
     reference: String,
-    policy: &'a str,
+    policy: PullPolicy,
 }
 
 impl Images {
@@ -71,51 +74,60 @@ impl Images {
 pub(crate) async fn ensure(
     worker: &Worker,
     pod: &Pod,
-    spec: &Value,
+    spec: &ContainerSpec,
     sandbox: &v1::PodSandboxConfig,
     failures: &mut PullFailures,
 ) -> Result<v1::Image, Reason> {
-    let (container, text, policy) =
-        (spec["name"].text(), spec["image"].text(), spec["imagePullPolicy"].text());
+    let container = spec.name.as_str();
+    let text = spec.image.as_str();
+    let policy = spec.image_pull_policy.clone().unwrap_or(PullPolicy::IfNotPresent);
     let reference = with_default_tag(text).map_err(|error| {
         let message = format!("Failed to apply default image tag {text:?}: couldn't parse image name {text:?}: {error}");
-        worker.event(container, "Warning", "InspectFailed", &message);
+        worker.warning(container, "InspectFailed", &message);
         Reason::new("InvalidImageName", message)
     })?;
-    let search = Search { worker, pod, container, text, reference, policy };
+    let search = Search { worker, pod, container, text, reference, policy: policy.clone() };
+
     let waiting = failures.0.get(&search.reference).filter(|it| it.next_attempt > Instant::now());
     if let Some(failure) = waiting {
         let present = if failure.is_outdated { None } else { search.present(false).await? };
         let message = format!("Back-off pulling image {text:?}: ErrImagePull: {}", failure.error);
         return present.ok_or_else(|| Reason::new("ImagePullBackOff", message));
     }
-    let is_registry_first = policy == "Always" && !repository(text).starts_with("docker.io/");
-    let is_current_copy = match (policy, is_registry_first) {
-        ("Never", _) => Ok(false),
+
+    // Any name without a host counts as Docker Hub's, so there a build on a node comes first.
+    let is_registry_first =
+        policy == PullPolicy::Always && !repository(text).starts_with("docker.io/");
+    let is_current_copy = match (&policy, is_registry_first) {
+        (PullPolicy::Never, _) => Ok(false),
         (_, true) => search.ask_nodes(Stage::BeforeRegistry).await.map(|_| false),
         (_, false) => search.ask_nodes(Stage::First).await,
     };
-    let is_current_copy = is_current_copy.map_err(|error| search.fail(failures, error, true))?;
+    let is_current_copy = is_current_copy.map_err(|error| search.fail(failures, &error, true))?;
     if let Some(image) = search.present(is_current_copy).await? {
         return Ok(image);
     }
-    if policy == "Never" {
+
+    if policy == PullPolicy::Never {
         let message = format!("Container image {text:?} is not present with pull policy of Never");
-        worker.event(container, "Warning", "ErrImageNeverPull", &message);
+        worker.warning(container, "ErrImageNeverPull", &message);
         return Err(Reason::new("ErrImageNeverPull", message));
     }
-    let image = search.fetch(sandbox).await.map_err(|error| search.fail(failures, error, false))?;
+
+    let image =
+        search.fetch(sandbox).await.map_err(|error| search.fail(failures, &error, false))?;
     failures.0.remove(&search.reference);
     Ok(image)
 }
 
 impl Search<'_> {
-    fn event(&self, kind: &str, reason: &str, message: &str) {
-        self.worker.event(self.container, kind, reason, message);
-    }
-
-    fn fail(&self, failures: &mut PullFailures, error: String, is_outdated: bool) -> Reason {
-        self.event("Warning", "Failed", &format!("Failed to pull image {:?}: {error}", self.text));
+    fn fail(&self, failures: &mut PullFailures, error: &Error, is_outdated: bool) -> Reason {
+        let error = describe(error);
+        self.worker.warning(
+            self.container,
+            "Failed",
+            &format!("Failed to pull image {:?}: {error}", self.text),
+        );
         let count = failures.0.get(&self.reference).map_or(0, |failure| failure.count) + 1;
         let next_attempt = Instant::now() + backoff(count);
         let failure = Failure { count, next_attempt, error: error.clone(), is_outdated };
@@ -127,16 +139,21 @@ impl Search<'_> {
         credentials::for_image(self.worker, self.pod, &repository(&self.reference)).await
     }
 
-    async fn image(&self, name: &str) -> Result<Option<v1::Image>, String> {
-        status(&self.worker.agent, name).await.map_err(|reason| reason.message)
+    async fn image(&self, name: &str) -> Result<Option<v1::Image>, Error> {
+        let request = v1::ImageStatusRequest { image: Some(image_spec(name)), verbose: false };
+        match call(self.worker.agent.runtime.images().image_status(request)).await {
+            Ok(response) => Ok(response.image),
+            Err(source) => Err(Error::Inspect { name: name.to_owned(), source }),
+        }
     }
 
     /// Returns the image on this node, if the pod may run it without a pull.
     async fn present(&self, is_current_copy: bool) -> Result<Option<v1::Image>, Reason> {
         let markers = &self.worker.agent.images.markers;
-        let image = status(&self.worker.agent, &self.reference).await?;
+        let image = self.image(&self.reference).await;
+        let image = image.map_err(|error| Reason::new("ImageInspectError", describe(&error)))?;
         let Some(image) = image else { return Ok(None) };
-        let is_enough = self.policy != "Always"
+        let is_enough = self.policy != PullPolicy::Always
             || is_current_copy
             || is_local(&image, &self.reference)
             || repository(self.text).starts_with("docker.io/") && self.was_built_here().await;
@@ -148,7 +165,7 @@ impl Search<'_> {
         }
         markers.touch(&image.id);
         let message = format!("Container image {:?} already present on machine", self.text);
-        self.event("Normal", "Pulled", &message);
+        self.worker.normal(self.container, "Pulled", &message);
         Ok(Some(image))
     }
 
@@ -161,69 +178,83 @@ impl Search<'_> {
     }
 
     /// Takes a better image from another node. Returns whether the name is now a current copy.
-    async fn ask_nodes(&self, stage: Stage) -> Result<bool, String> {
-        let (agent, text) = (&self.worker.agent, self.text);
+    async fn ask_nodes(&self, stage: Stage) -> Result<bool, Error> {
+        let agent = &self.worker.agent;
+        let text = self.text;
         match Box::pin(sharing::update(agent, &self.reference, stage)).await? {
             Outcome::Unshared => Ok(false),
             Outcome::Current => Ok(true),
             Outcome::Copied(node) => {
-                self.event("Normal", "Copied", &format!("Copied image {text:?} from node {node}"));
-                let image = self.image(&self.reference).await?.ok_or("the copy was removed")?;
+                self.worker.normal(
+                    self.container,
+                    "Copied",
+                    &format!("Copied image {text:?} from node {node}"),
+                );
+                let image = self.image(&self.reference).await?.ok_or(Error::CopyRemoved)?;
                 if !agent.images.markers.is_private(&image.id) {
-                    agent.images.markers.record(&image.id, None, true).map_err(describe)?;
+                    agent.images.markers.record(&image.id, None, true)?;
                 }
                 Ok(true)
             }
             Outcome::Outranked(node) => {
-                let (own, label) = (&agent.options.node_name, sharing::BUILDER_LABEL);
+                let own = &agent.options.node_name;
+                let label = sharing::BUILDER_LABEL;
                 let message = format!(
                     "Other nodes run the older image {text:?} of node {node}. To share this one: kubectl label node {own} {label}=true"
                 );
-                self.event("Warning", "ImageNotShared", &message);
+                self.worker.warning(self.container, "ImageNotShared", &message);
                 Ok(false)
             }
         }
     }
 
     /// Pulls the image, or failing that copies it from any node.
-    async fn fetch(&self, sandbox: &v1::PodSandboxConfig) -> Result<v1::Image, String> {
+    async fn fetch(&self, sandbox: &v1::PodSandboxConfig) -> Result<v1::Image, Error> {
         let markers = &self.worker.agent.images.markers;
-        let (before, began) = (self.image(&self.reference).await?, Instant::now());
-        self.event("Normal", "Pulling", &format!("Pulling image {:?}", self.text));
+        let before = self.image(&self.reference).await?;
+        let began = Instant::now();
+
+        self.worker.normal(self.container, "Pulling", &format!("Pulling image {:?}", self.text));
         let (id, login, waited) = match self.pull(sandbox).await {
             Ok(pulled) => pulled,
             Err(error) => {
                 let is_copy = self.ask_nodes(Stage::AfterRegistry { has_image: before.is_some() });
-                let is_copy = is_copy.await.map_err(|other| format!("{error}; {other}"))?;
+                let is_copy = match is_copy.await {
+                    Ok(is_copy) => is_copy,
+                    Err(other) => return Err(Error::Nowhere(Box::new([error, other]))),
+                };
                 let copy = if is_copy { self.present(true).await.ok().flatten() } else { None };
                 return copy.ok_or(error);
             }
         };
-        let image = self.image(&id).await?.ok_or("the image was removed after its pull")?;
+
+        let image = self.image(&id).await?.ok_or(Error::PullRemoved)?;
         // The runtime also answers for a local image's ID, without asking a registry.
         if markers.is_private(&image.id) && is_local(&image, &self.reference) {
-            return Err("the image is private; name it as its registry does".into());
+            return Err(Error::Private);
         }
         if self.was_built_here().await {
             let message = format!(
                 "Container image {:?} already present on machine; the registry did not provide it",
                 self.text
             );
-            self.event("Normal", "Pulled", &message);
+            self.worker.normal(self.container, "Pulled", &message);
             return Ok(image);
         }
+
         let is_new = before.is_none_or(|old| old.id != image.id);
-        markers.record(&image.id, login.as_ref(), is_new).map_err(describe)?;
+        markers.record(&image.id, login.as_ref(), is_new)?;
+
         let millis = |time: Duration| {
             go_duration(Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000))
         };
-        let (own, total) =
-            (millis(began.elapsed().saturating_sub(waited)), millis(began.elapsed()));
+        let own = millis(began.elapsed().saturating_sub(waited));
+        let total = millis(began.elapsed());
         let message = format!(
             "Successfully pulled image {:?} in {own} ({total} including waiting). Image size: {} bytes.",
             self.text, image.size
         );
-        self.event("Normal", "Pulled", &message);
+        self.worker.normal(self.container, "Pulled", &message);
         Ok(image)
     }
 
@@ -231,14 +262,18 @@ impl Search<'_> {
     async fn pull(
         &self,
         sandbox: &v1::PodSandboxConfig,
-    ) -> Result<(String, Option<v1::AuthConfig>, Duration), String> {
+    ) -> Result<(String, Option<v1::AuthConfig>, Duration), Error> {
         let mut logins = Vec::from_iter(self.logins().await.into_iter().map(Some));
         if logins.is_empty() {
             logins.push(None);
         }
-        let (agent, began) = (&self.worker.agent, Instant::now());
+
+        let agent = &self.worker.agent;
+        let began = Instant::now();
         let _permit = agent.images.pulls.acquire().await;
-        let (waited, mut errors) = (began.elapsed(), Vec::new());
+        let waited = began.elapsed();
+
+        let mut errors = Vec::new();
         for login in logins {
             let request = v1::PullImageRequest {
                 image: Some(image_spec(&self.reference)),
@@ -247,10 +282,10 @@ impl Search<'_> {
             };
             match agent.runtime.images().pull_image(pull_request(&agent.options, request)).await {
                 Ok(response) => return Ok((response.into_inner().image_ref, login, waited)),
-                Err(status) => errors.push(status.message().to_owned()),
+                Err(status) => errors.push(status.into()),
             }
         }
-        Err(errors.join(", "))
+        Err(Error::Pull(errors))
     }
 }
 
@@ -269,7 +304,8 @@ fn pull_request(options: &Options, pull: v1::PullImageRequest) -> Request<v1::Pu
 
 /// Waits for the runtime, and pulls an image that it lacks. The agent never collects that image.
 pub async fn pull_unless_present(options: &Options, name: &str) -> Result<(), Status> {
-    let reference = with_default_tag(name).map_err(Status::invalid_argument)?;
+    let reference =
+        with_default_tag(name).map_err(|it| Status::invalid_argument(it.to_string()))?;
     let mut images = Runtime::connect(&options.runtime_endpoint).await.images();
 
     let image = Some(image_spec(&reference));
@@ -282,63 +318,13 @@ pub async fn pull_unless_present(options: &Options, name: &str) -> Result<(), St
     Ok(())
 }
 
-async fn status(agent: &Agent, reference: &str) -> Result<Option<v1::Image>, Reason> {
-    let request = v1::ImageStatusRequest { image: Some(image_spec(reference)), verbose: false };
-    let response = call(agent.runtime.images().image_status(request)).await;
-    let failed = |error| {
-        Reason::new("ImageInspectError", format!("Failed to inspect image {reference:?}: {error}"))
-    };
-    Ok(response.map_err(failed)?.image)
-}
-
 fn image_spec(reference: &str) -> v1::ImageSpec {
     v1::ImageSpec { image: reference.to_owned(), ..Default::default() }
 }
 
-/// Returns whether an image got this name on the node. One that was pulled from the repository,
-/// or pushed to it, has a digest there.
-fn is_local(image: &v1::Image, reference: &str) -> bool {
-    !image.repo_digests.iter().any(|digest| repository(digest) == repository(reference))
-}
-
-/// Splits a reference into its name and the rest: the tag and the digest with their separators.
-fn split(reference: &str) -> (&str, &str) {
-    let tagged = reference.split('@').next().unwrap_or_default();
-    let last = tagged.rfind('/').map_or(0, |slash| slash + 1);
-    reference.split_at(tagged[last..].find(':').map_or(tagged.len(), |colon| last + colon))
-}
-
-/// Returns a reference's repository in full, such as `docker.io/library/redis`.
-fn repository(reference: &str) -> String {
-    let (name, _) = split(reference);
-    let (host, path) = match name.split_once('/') {
-        Some(("index.docker.io", path)) => ("docker.io", path),
-        Some((host, path)) if host.contains(['.', ':']) || host == "localhost" => (host, path),
-        _ => ("docker.io", name),
-    };
-    let library = if host == "docker.io" && !path.contains('/') { "library/" } else { "" };
-    format!("{host}/{library}{path}")
-}
-
-fn with_default_tag(reference: &str) -> Result<String, &'static str> {
-    let repository = repository(reference);
-    let (_, path) = repository.split_once('/').unwrap_or_default();
-    let (_, suffix) = split(reference);
-    if path.contains(|c: char| c.is_ascii_uppercase()) {
-        return Err("invalid reference format: repository name must be lowercase");
-    }
-    let is_word = |word: &str| {
-        !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
-    };
-    if !path.split('/').chain(suffix.split([':', '@']).skip(1)).all(is_word) {
-        return Err("invalid reference format");
-    }
-    Ok(if suffix.is_empty() { format!("{reference}:latest") } else { reference.to_owned() })
-}
-
 /// Removes unused images that the agent has pulled, least recently used first, until `bytes` are
 /// freed. Other images may belong to the engine's other users. Returns the bytes freed.
-pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, String> {
+pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, CallError> {
     let containers = agent.runtime.containers(None).await?.into_iter();
     let used: HashSet<_> = containers
         .flat_map(|it| [it.image_ref, it.image_id, it.image.unwrap_or_default().image])
@@ -369,42 +355,4 @@ pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, String> {
         }
     }
     Ok(freed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn references_get_a_default_tag_or_an_error() {
-        for (text, expected) in [
-            ("redis", Some("redis:latest")),
-            ("localhost:5000/a/b", Some("localhost:5000/a/b:latest")),
-            ("a:V1", Some("a:V1")),
-            ("a@sha256:ab", Some("a@sha256:ab")),
-            ("Redis", None),
-            ("a b", None),
-            ("a:", None),
-            ("a//b", None),
-        ] {
-            assert_eq!(with_default_tag(text).ok().as_deref(), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn an_image_is_local_unless_its_repository_knows_it() {
-        for (digests, reference, expected) in [
-            (vec![], "web:latest", true),
-            (vec!["docker.io/library/web@sha256:ab"], "web:latest", false),
-            (vec!["web@sha256:ab"], "index.docker.io/library/web:1", false),
-            (vec!["docker.io/library/nginx@sha256:ab"], "web:latest", true),
-            (vec!["r.test:5000/web@sha256:ab"], "r.test:5000/web@sha256:ab", false),
-        ] {
-            let image = v1::Image {
-                repo_digests: digests.into_iter().map(Into::into).collect(),
-                ..Default::default()
-            };
-            assert_eq!(is_local(&image, reference), expected, "{reference}");
-        }
-    }
 }

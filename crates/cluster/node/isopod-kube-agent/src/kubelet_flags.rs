@@ -1,10 +1,10 @@
 //! The kubelet's flags, as `--kubelet-arg` passes them.
 
-use std::fmt::Display;
 use std::str::FromStr;
 
-use isopod_kube_schema::Quantity;
-use serde_json::{Value, json};
+use isopod_kube_pods::Threshold;
+use isopod_kube_types::core::{Taint, TaintEffect};
+use isopod_kube_types::{Json, Quantity};
 
 use crate::Options;
 
@@ -13,29 +13,47 @@ const KNOWN: &str = "address, allowed-unsafe-sysctls, cgroup-driver, cgroup-root
     node-labels, pod-logs-dir, pod-manifest-path, pod-max-pids, protect-kernel-defaults, register-with-taints, \
     resolv-conf, root-dir, seccomp-default, shutdown-grace-period, system-reserved";
 
+/// A flag that cannot be applied. The caller names the flag.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FlagError {
+    /// The name is not known.
+    #[error("this flag is not supported; those that are: {KNOWN}")]
+    Unsupported,
+    /// The value lacks this form.
+    #[error("expected {0}")]
+    Expected(&'static str),
+    /// The parser of the value's type refused it.
+    #[error(transparent)]
+    Value(Box<dyn std::error::Error + Send + Sync>),
+}
+
 impl Options {
     /// Applies one of the kubelet's flags, given as `NAME=VALUE`. Unknown flags are refused.
-    pub fn set_kubelet_flag(&mut self, flag: &str) -> Result<(), String> {
+    #[doc(hidden)]
+    pub fn apply_kubelet_flag(&mut self, flag: &str) -> Result<(), FlagError> {
         let flag = flag.trim_start_matches('-');
         let (name, value) = match flag {
             "protect-kernel-defaults" | "seccomp-default" => (flag, "true"),
-            _ => flag.split_once('=').ok_or("expected NAME=VALUE")?,
+            _ => flag.split_once('=').ok_or(FlagError::Expected("NAME=VALUE"))?,
         };
         let items = || value.split(',').map(str::trim).filter(|item| !item.is_empty());
+
         match name {
             "address" => self.listen.set_ip(parse(value)?),
             "allowed-unsafe-sysctls" => self.unsafe_sysctls.extend(items().map(str::to_owned)),
             "cgroup-driver" if matches!(value, "systemd" | "cgroupfs") => {
                 self.systemd_cgroups = value == "systemd"
             }
-            "cgroup-driver" => return Err("expected systemd or cgroupfs".into()),
+            "cgroup-driver" => return Err(FlagError::Expected("systemd or cgroupfs")),
             "cgroup-root" => value.clone_into(&mut self.cgroup_root),
             "container-log-max-files" => self.log_max_files = parse::<usize>(value)?.max(2),
             "container-log-max-size" => {
                 self.log_max_bytes = parse(&parse::<Quantity>(value)?.units().to_string())?
             }
             "eviction-hard" => {
-                self.eviction_thresholds = items().map(parse).collect::<Result<_, _>>()?
+                self.eviction_thresholds =
+                    items().map(Threshold::parse).collect::<Result<_, _>>().map_err(invalid)?
             }
             "image-gc-high-threshold" => self.image_gc_percent.0 = percent(value)?,
             "image-gc-low-threshold" => self.image_gc_percent.1 = percent(value)?,
@@ -58,48 +76,59 @@ impl Options {
             "resolv-conf" => self.resolv_conf = Some(value.into()),
             "seccomp-default" => self.seccomp_default = parse(value)?,
             "register-with-taints" => {
-                self.node_taints.extend(items().map(taint).collect::<Result<Vec<_>, _>>()?)
+                let taints = items().map(taint).collect::<Result<Vec<_>, _>>()?;
+                self.node_taints.extend(taints.iter().map(Taint::to_json));
             }
             "root-dir" => self.root_directory = value.into(),
             "shutdown-grace-period" => {
                 self.shutdown_grace_period =
-                    isopod_base::units::parse_duration(value).map_err(crate::describe)?;
+                    isopod_base::units::parse_duration(value).map_err(invalid)?;
             }
-            _ => return Err(format!("this flag is not supported; those that are: {KNOWN}")),
+            _ => return Err(FlagError::Unsupported),
         }
         Ok(())
     }
 
-    fn reserve(&mut self, item: &str) -> Result<(), String> {
+    fn reserve(&mut self, item: &str) -> Result<(), FlagError> {
         let Some((name @ ("cpu" | "memory" | "ephemeral-storage"), amount)) = item.split_once('=')
         else {
-            return Err("expected cpu=, memory= or ephemeral-storage= and a quantity".into());
+            return Err(FlagError::Expected("cpu=, memory= or ephemeral-storage= and a quantity"));
         };
-        let earlier = parse::<Quantity>(self.reserved[name].as_str().unwrap_or("0"))?;
-        self.reserved[name] = (earlier + parse(amount)?).to_string().into();
+
+        let mut reserved = self.reservations();
+        let earlier = reserved.get(name).copied().unwrap_or_default();
+        reserved.insert(name, earlier + parse(amount)?);
+        self.reserved = reserved.to_json();
         Ok(())
     }
 }
 
-fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|error: T::Err| error.to_string())
+fn parse<T>(text: &str) -> Result<T, FlagError>
+where
+    T: FromStr<Err: std::error::Error + Send + Sync + 'static>,
+{
+    text.parse().map_err(invalid)
 }
 
-fn percent(text: &str) -> Result<u8, String> {
+fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> FlagError {
+    FlagError::Value(Box::new(error))
+}
+
+fn percent(text: &str) -> Result<u8, FlagError> {
     text.parse()
         .ok()
         .filter(|percent| *percent <= 100)
-        .ok_or("expected a number from 0 to 100".into())
+        .ok_or(FlagError::Expected("a number from 0 to 100"))
 }
 
-fn taint(text: &str) -> Result<Value, String> {
-    let Some((pair, effect @ ("NoSchedule" | "PreferNoSchedule" | "NoExecute"))) =
-        text.rsplit_once(':')
-    else {
-        return Err(
-            "expected KEY[=VALUE]:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute".into()
-        );
-    };
+fn taint(text: &str) -> Result<Taint, FlagError> {
+    let (pair, effect) = text.rsplit_once(':').unwrap_or_default();
+    let effect = TaintEffect::from(effect);
+    if matches!(effect, TaintEffect::Other(_)) {
+        let form = "KEY[=VALUE]:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute";
+        return Err(FlagError::Expected(form));
+    }
+
     let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-    Ok(json!({"key": key, "value": value, "effect": effect}))
+    Ok(Taint { key: key.into(), value: value.into(), effect: Some(effect), ..Taint::default() })
 }

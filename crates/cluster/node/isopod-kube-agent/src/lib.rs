@@ -13,7 +13,9 @@
 //! ```
 
 mod agent;
+mod api;
 mod cgroups;
+mod compat;
 mod config;
 mod directory_watch;
 mod dispatch;
@@ -35,12 +37,13 @@ mod worker;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[doc(hidden)]
 pub use images::pull_unless_present;
 use isopod_kube_client::Client;
 pub use isopod_kube_pods::Threshold;
+#[doc(hidden)]
+pub use kubelet_flags::FlagError;
 pub use options::Options;
 
 use crate::agent::Agent;
@@ -97,18 +100,24 @@ pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Err
     Ok(dispatch::run(agent).await)
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+/// Returns an error with its causes, for an Event, a status or the log.
+fn describe(error: &(impl std::error::Error + 'static)) -> String {
+    isopod_base::chain(error).to_string()
 }
 
-/// Returns an error with its causes, for an Event or a status.
-fn describe(error: impl std::error::Error + 'static) -> String {
-    isopod_base::chain(&error).to_string()
+/// A failure of [`blocking`].
+#[derive(Debug, thiserror::Error)]
+enum FileWorkError {
+    #[error(transparent)]
+    Failed(#[from] isopod_kube_volumes::Error),
+    #[error(transparent)]
+    Panicked(#[from] tokio::task::JoinError),
 }
 
 /// Runs file system work that may take long on another thread.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, isopod_kube_volumes::Error> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(describe)?.map_err(describe)
+) -> Result<T, FileWorkError> {
+    let span = tracing::Span::current();
+    Ok(tokio::task::spawn_blocking(move || span.in_scope(work)).await??)
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
-use isopod_kube_pods::{Container, Pod, State};
+use isopod_kube_pods::typed::{Container, Pod, State};
+use isopod_kube_types::Meta;
 use tokio::fs::File;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncSeekExt, BufReader};
 use tokio::sync::mpsc;
@@ -66,7 +67,8 @@ impl Reader {
             follows().then(|| DirectoryWatch::new(self.path.parent().unwrap_or(&self.path)));
         while self.selection.limit_bytes != Some(0) && !output.is_closed() {
             // Both are checked before the read, so that the last lines are not lost.
-            let (goes_on, replacement) = (follows(), self.replacement().await);
+            let goes_on = follows();
+            let replacement = self.replacement().await;
             let chunk = self.next_chunk().await?;
             match (chunk.is_empty(), replacement, &watch) {
                 (false, ..) => drop(output.send(chunk).await),
@@ -80,8 +82,8 @@ impl Reader {
 
     /// Returns the new file, if the open one has been rotated away.
     async fn replacement(&self) -> Option<File> {
-        let (open, named) =
-            (self.file.get_ref().metadata().await.ok()?, std::fs::metadata(&self.path).ok()?);
+        let open = self.file.get_ref().metadata().await.ok()?;
+        let named = std::fs::metadata(&self.path).ok()?;
         if open.ino() == named.ino() { None } else { File::open(&self.path).await.ok() }
     }
 
@@ -133,7 +135,8 @@ impl Reader {
 
 /// Returns the offset of the last `lines` complete lines.
 async fn tail_offset(file: &mut File, lines: u64) -> io::Result<u64> {
-    let (mut end, mut newlines) = (file.metadata().await?.len(), 0);
+    let mut end = file.metadata().await?.len();
+    let mut newlines = 0;
     let mut block = vec![0; CHUNK_BYTES];
     while end > 0 {
         let start = end.saturating_sub(CHUNK_BYTES as u64);

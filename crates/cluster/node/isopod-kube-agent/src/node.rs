@@ -11,49 +11,71 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use isopod_kube_client::{Error, Key, Object, Patch, Resource};
+use isopod_base::Backoff;
+use isopod_base::times::Timestamp;
+use isopod_kube_client::{Error, Patch, Resource};
+use isopod_kube_types::coordination::{Lease, LeaseSpec};
+use isopod_kube_types::core::{EventType, Node};
+use isopod_kube_types::meta::{ObjectMeta, OwnerReference};
+use isopod_kube_types::{Json, Kind, Meta, MicroTime, PartialObject};
 pub(crate) use machine::{FileSystem, Machine, meminfo};
 pub(crate) use pressure::relieve_pressure;
 pub(crate) use revocation::follow_revocation;
-use serde_json::{Value, json};
 pub(crate) use shutdown::await_shutdown;
 use tokio::time::{sleep, timeout};
 
 use crate::agent::Agent;
+use crate::api;
 
-const LEASE_DURATION_S: u32 = 40;
+const LEASE_DURATION_S: i64 = 40;
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval at which the runtime's health is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-const RETRY_FIRST: Duration = Duration::from_millis(50);
+const RETRY_FIRST: Duration = Duration::from_millis(100);
 
 /// Returns the Node as it is registered, without its status.
-pub(crate) fn initial_node(agent: &Agent) -> Value {
-    let (options, architecture) = (&agent.options, machine::architecture());
-    let mut labels = json!({
-        "kubernetes.io/hostname": options.node_name,
-        "kubernetes.io/os": "linux",
-        "kubernetes.io/arch": architecture,
-        "beta.kubernetes.io/os": "linux",
-        "beta.kubernetes.io/arch": architecture,
-    });
-    options.node_labels.iter().for_each(|(key, value)| labels[key] = value.as_str().into());
-    let annotations = json!({"volumes.kubernetes.io/controller-managed-attach-detach": "true"});
-    json!({"apiVersion": "v1", "kind": "Node", "spec": {"taints": options.node_taints},
-        "metadata": {"name": options.node_name, "labels": labels, "annotations": annotations}})
+fn initial_node(agent: &Agent) -> Node {
+    let options = &agent.options;
+    let mut node = Node::default();
+    node.spec.taints = options.taints();
+
+    let metadata = &mut node.metadata;
+    metadata.name = options.node_name.clone();
+    metadata.labels.extend([
+        ("kubernetes.io/hostname", options.node_name.as_str()),
+        ("kubernetes.io/os", "linux"),
+        ("kubernetes.io/arch", machine::architecture()),
+        ("beta.kubernetes.io/os", "linux"),
+        ("beta.kubernetes.io/arch", machine::architecture()),
+    ]);
+    metadata.labels.extend(&options.node_labels);
+    metadata.annotations.insert("volumes.kubernetes.io/controller-managed-attach-detach", "true");
+    node
 }
 
-pub(crate) fn owner_reference(node: &Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Node", "name": node.name(), "uid": node.uid()})
+/// Returns the Node. Static pods start before it is registered, and get it as it will be.
+pub(crate) fn known_or_initial(agent: &Agent) -> Arc<Node> {
+    agent.node().unwrap_or_else(|| Arc::new(initial_node(agent)))
+}
+
+pub(crate) fn owner_reference(node: &Node) -> OwnerReference {
+    OwnerReference {
+        api_version: Node::API_VERSION.into(),
+        kind: Node::KIND.into(),
+        name: node.name().into(),
+        uid: node.uid().into(),
+        ..OwnerReference::default()
+    }
 }
 
 /// Registers the node, and keeps its status current.
 pub(crate) async fn report(agent: Arc<Agent>) {
     agent.nodes.synced().await;
-    agent.node_event("Normal", "Starting", "Starting kubelet.");
+    agent.node_event(EventType::Normal, "Starting", "Starting kubelet.");
+
     let mut reporter = status::Reporter::default();
     let mut is_registered = false;
-    let mut pause = RETRY_FIRST;
+    let mut backoff = Backoff::without_jitter(RETRY_FIRST, CHECK_INTERVAL / 5);
     loop {
         // Like the kubelet, the agent registers only when it starts. A Node that came back by itself
         // would have lost its cordon, and would get pods while its machine is being retired.
@@ -68,12 +90,12 @@ pub(crate) async fn report(agent: Arc<Agent>) {
 
         let result = async {
             let node = match agent.node() {
-                Some(node) if is_registered => Value::clone(&node),
+                Some(node) if is_registered => node,
                 None if is_registered => return Ok(false),
-                known => register(&agent, known.is_some()).await?,
+                known => Arc::new(register(&agent, known.is_some()).await?),
             };
             is_registered = true;
-            reporter.report(&agent, node).await
+            reporter.report(&agent, &node).await
         };
         let result: Result<bool, Error> = result.await;
         match &result {
@@ -82,53 +104,69 @@ pub(crate) async fn report(agent: Arc<Agent>) {
             }
             _ => {}
         }
-        let is_ready = matches!(result, Ok(true));
-        pause = if is_ready { RETRY_FIRST } else { (pause * 2).min(CHECK_INTERVAL / 5) };
-        timeout(if is_ready { CHECK_INTERVAL } else { pause }, agent.node_changed.notified())
-            .await
-            .ok();
+
+        let mut pause = backoff.next_wait();
+        if matches!(result, Ok(true)) {
+            backoff.reset();
+            pause = CHECK_INTERVAL;
+        }
+        timeout(pause, agent.node_changed.notified()).await.ok();
     }
 }
 
 /// Creates the Node, or gives the existing one the configured labels.
-async fn register(agent: &Arc<Agent>, exists: bool) -> Result<Value, Error> {
+async fn register(agent: &Arc<Agent>, exists: bool) -> Result<Node, Error> {
     let node = initial_node(agent);
-    let node = if exists {
-        let patch = json!({"metadata": node["metadata"]});
+    let written = if exists {
+        let patch = PartialObject { metadata: node.metadata, ..PartialObject::default() }.to_json();
         agent.client.patch(&Resource::NODES.path(&agent.node_key()), Patch::Merge, &patch).await?
     } else {
         let earlier = agent.runtime.sandboxes(None).await.unwrap_or_default();
-        let created = agent.client.create(&Resource::NODES, &node).await?;
+        let created = agent.client.create(&Resource::NODES, &node.to_json()).await?;
         for pod in earlier.into_iter().filter_map(|sandbox| sandbox.metadata) {
             tokio::spawn(replaced::evict_if_misaddressed(Arc::clone(agent), pod.uid));
         }
         created
     };
-    tracing::info!(node = node.name(), "registered");
-    agent.nodes.observe(node.clone());
-    Ok(node)
+
+    tracing::info!(node = agent.options.node_name, "registered");
+    agent.nodes.observe(written.clone());
+    Ok(api::decode(written))
 }
 
 /// Renews the Lease by which the control plane knows that the node is alive.
 pub(crate) async fn renew_lease(agent: Arc<Agent>) {
-    let (key, mut pause) = (Key::new("kube-node-lease", &agent.options.node_name), RETRY_FIRST);
+    let mut backoff = Backoff::without_jitter(RETRY_FIRST, RENEW_INTERVAL / 5);
     loop {
         let renew = async {
-            let owner = owner_reference(&*agent.node()?);
-            let spec = json!({"holderIdentity": key.name, "leaseDurationSeconds": LEASE_DURATION_S,
-                "renewTime": isopod_kube_client::now_micro()});
-            let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "spec": spec,
-                "metadata": {"name": key.name, "namespace": key.namespace, "ownerReferences": [owner]}});
-            match agent.client.patch(&Resource::LEASES.path(&key), Patch::Merge, &lease).await {
-                Err(error) if error.is_not_found() => {
-                    agent.client.create(&Resource::LEASES, &lease).await.ok()
-                }
-                renewed => renewed.ok(),
-            }
+            let lease = lease(&*agent.node()?);
+            api::merge_or_create(&agent.client, &Resource::LEASES, &lease).await.ok()
         };
-        let is_renewed = matches!(timeout(RENEW_INTERVAL, renew).await, Ok(Some(_)));
+        let is_renewed = matches!(timeout(RENEW_INTERVAL, renew).await, Ok(Some(())));
         agent.has_lease.store(is_renewed, Ordering::Relaxed);
-        pause = if is_renewed { RETRY_FIRST } else { (pause * 2).min(RENEW_INTERVAL / 5) };
-        sleep(if is_renewed { RENEW_INTERVAL } else { pause }).await;
+
+        if is_renewed {
+            backoff.reset();
+            sleep(RENEW_INTERVAL).await;
+        } else {
+            sleep(backoff.next_wait()).await;
+        }
+    }
+}
+
+fn lease(node: &Node) -> Lease {
+    let now_us = i64::try_from(Timestamp::now().nanos() / 1000).unwrap_or(i64::MAX);
+    Lease {
+        metadata: ObjectMeta {
+            owner_references: vec![owner_reference(node)],
+            ..ObjectMeta::named("kube-node-lease", node.name())
+        },
+        spec: LeaseSpec {
+            holder_identity: Some(node.name().into()),
+            lease_duration_seconds: Some(LEASE_DURATION_S),
+            renew_time: Some(MicroTime::from_micros(now_us)),
+            ..LeaseSpec::default()
+        },
+        ..Lease::default()
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use isopod_base::files::FileError;
 use isopod_kube_pods::Threshold;
+use isopod_kube_types::core::Taint;
+use isopod_kube_types::{Json, Map, Quantity, decode_lossy};
 use serde_json::Value;
 
 use crate::Error;
@@ -131,7 +133,10 @@ impl Options {
             systemd_cgroups: false,
             max_pods: 110,
             reserved: Value::Null,
-            eviction_thresholds: Self::EVICTION_DEFAULT.split(',').flat_map(str::parse).collect(),
+            eviction_thresholds: Self::EVICTION_DEFAULT
+                .split(',')
+                .flat_map(Threshold::parse)
+                .collect(),
             image_gc_percent: (85, 80),
             log_max_bytes: 10 << 20,
             log_max_files: 5,
@@ -156,6 +161,14 @@ impl Options {
         wanted.filter(is_missing).map(|(name, value)| format!("{name}={value}")).collect()
     }
 
+    pub(crate) fn taints(&self) -> Vec<Taint> {
+        self.node_taints.iter().map(|taint| decode_setting("node_taints", taint)).collect()
+    }
+
+    pub(crate) fn reservations(&self) -> Map<Quantity> {
+        decode_setting("reserved", &self.reserved)
+    }
+
     /// Creates the directories, makes their paths canonical, and locks the root directory.
     pub(crate) async fn claim_root_directory(&mut self) -> Result<File, Error> {
         let create = |path: &Path, mode| {
@@ -178,4 +191,11 @@ impl Options {
         }
         Err(Error::Locked(self.root_directory.clone()))
     }
+}
+
+/// Reads a setting that a user of the library has given as JSON.
+fn decode_setting<T: Json + Default>(setting: &str, json: &Value) -> T {
+    let (value, errors) = decode_lossy(json);
+    errors.iter().for_each(|error| tracing::warn!(setting, "ignoring a value: {error}"));
+    value
 }

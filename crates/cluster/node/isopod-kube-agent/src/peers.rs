@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use isopod_kube_client::{Client, Config, ConfigError, Informer, Object, Query, Resource};
-use isopod_kube_network::addresses_of;
-use serde_json::Value;
+use isopod_kube_client::{Client, Config, ConfigError, Query, Resource, TypedInformer};
+use isopod_kube_network::NodeView;
+use isopod_kube_types::core::{Node, NodeAddressType};
 
-use crate::describe;
+use crate::api;
 
 pub(crate) const SERVER_LABEL: &str = "node-role.kubernetes.io/control-plane";
 const USER_AGENT: &str = "isopod-peer";
@@ -20,38 +20,42 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Peers {
     kubeconfig: PathBuf,
-    nodes: Informer,
+    nodes: TypedInformer<Node>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectError {
+    #[error("the node has no address")]
+    NoAddress,
+    #[error(transparent)]
+    Config(#[from] ConfigError),
 }
 
 impl Peers {
     pub(crate) fn start(kubeconfig: &Path) -> Result<Self, ConfigError> {
         let client = Client::new(&Config::load(Some(kubeconfig), None)?, USER_AGENT)?;
-        let nodes = Informer::start(&client, &Resource::NODES, Query::default());
+        let nodes = TypedInformer::start(&client, &Resource::NODES, Query::default(), api::decode);
         Ok(Self { kubeconfig: kubeconfig.to_owned(), nodes })
     }
 
     /// Returns all nodes by name, this one too.
-    pub(crate) async fn nodes(&self) -> Vec<Arc<Value>> {
+    pub(crate) async fn nodes(&self) -> Vec<Arc<Node>> {
         tokio::time::timeout(SYNC_TIMEOUT, self.nodes.synced()).await.ok();
-        let mut nodes = self.nodes.list();
-        nodes.sort_by(|a, b| a.name().cmp(b.name()));
-        nodes
+        self.nodes.list()
     }
 
     /// Returns a client of a node's API. The credentials are read each time, since they are renewed.
-    pub(crate) fn connect(&self, node: &Value) -> Result<Client, String> {
-        let address = addresses_of(node, "InternalIP").first().copied();
-        let address =
-            SocketAddr::new(address.ok_or("the node has no address")?, kubelet_port(node));
-        let Config { ca, identity, .. } =
-            Config::load(Some(&self.kubeconfig), None).map_err(describe)?;
+    pub(crate) fn connect(&self, node: &Node) -> Result<Client, ConnectError> {
+        let address = NodeView::from(node).addresses(NodeAddressType::InternalIp).first().copied();
+        let address = SocketAddr::new(address.ok_or(ConnectError::NoAddress)?, kubelet_port(node));
+
+        let Config { ca, identity, .. } = Config::load(Some(&self.kubeconfig), None)?;
         let config =
             Config { server: format!("https://{address}"), ca, identity, ..Config::default() };
-        Client::new(&config, USER_AGENT).map_err(describe)
+        Ok(Client::new(&config, USER_AGENT)?)
     }
 }
 
-pub(crate) fn kubelet_port(node: &Value) -> u16 {
-    isopod_kube_network::port_number(&node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"])
-        .unwrap_or(10250)
+pub(crate) fn kubelet_port(node: &Node) -> u16 {
+    NodeView::from(node).kubelet_port().unwrap_or(10250)
 }

@@ -27,20 +27,48 @@ pub(crate) struct Runtime {
     pub(crate) network_problem: watch::Sender<Option<String>>,
 }
 
+/// A failed call to the runtime, in the runtime's words.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.message())]
+pub(crate) struct CallError(Box<Status>);
+
+impl From<Status> for CallError {
+    fn from(status: Status) -> Self {
+        Self(Box::new(status))
+    }
+}
+
+impl CallError {
+    pub(crate) fn code(&self) -> Code {
+        self.0.code()
+    }
+}
+
 /// Awaits a call within [`CALL_TIMEOUT`].
 pub(crate) async fn call<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, String> {
-    call_within(CALL_TIMEOUT, call).await.map_err(|status| status.message().to_owned())
+) -> Result<T, CallError> {
+    call_within(CALL_TIMEOUT, call).await
 }
 
 pub(crate) async fn call_within<T>(
     limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, Status> {
+) -> Result<T, CallError> {
     // Boxing keeps the futures of pod workers small.
     let expired = |_| Status::deadline_exceeded("context deadline exceeded");
-    timeout(limit, Box::pin(call)).await.map_err(expired)?.map(Response::into_inner)
+    Ok(timeout(limit, Box::pin(call)).await.map_err(expired)??.into_inner())
+}
+
+/// Awaits a call for which a missing object means success.
+async fn unless_gone<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<(), CallError> {
+    match call_within(limit, call).await {
+        Err(error) if error.code() != Code::NotFound => Err(error),
+        _ => Ok(()),
+    }
 }
 
 impl Runtime {
@@ -78,7 +106,7 @@ impl Runtime {
         Some(config.linux?.cgroup_driver() == v1::CgroupDriver::Systemd)
     }
 
-    pub(crate) async fn status(&self) -> Result<v1::StatusResponse, String> {
+    pub(crate) async fn status(&self) -> Result<v1::StatusResponse, CallError> {
         call(self.pods().status(v1::StatusRequest { verbose: false })).await
     }
 
@@ -91,14 +119,20 @@ impl Runtime {
     }
 
     /// Lists the sandboxes of one pod, or of all.
-    pub(crate) async fn sandboxes(&self, uid: Option<&str>) -> Result<Vec<v1::PodSandbox>, String> {
+    pub(crate) async fn sandboxes(
+        &self,
+        uid: Option<&str>,
+    ) -> Result<Vec<v1::PodSandbox>, CallError> {
         let filter =
             Some(v1::PodSandboxFilter { label_selector: selector(uid), ..Default::default() });
         Ok(call(self.pods().list_pod_sandbox(v1::ListPodSandboxRequest { filter })).await?.items)
     }
 
     /// Lists the containers of one pod, or of all.
-    pub(crate) async fn containers(&self, uid: Option<&str>) -> Result<Vec<v1::Container>, String> {
+    pub(crate) async fn containers(
+        &self,
+        uid: Option<&str>,
+    ) -> Result<Vec<v1::Container>, CallError> {
         let filter =
             Some(v1::ContainerFilter { label_selector: selector(uid), ..Default::default() });
         Ok(call(self.pods().list_containers(v1::ListContainersRequest { filter }))
@@ -106,19 +140,45 @@ impl Runtime {
             .containers)
     }
 
-    pub(crate) async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus, String> {
+    pub(crate) async fn container_status(
+        &self,
+        id: &str,
+    ) -> Result<v1::ContainerStatus, CallError> {
         let request = v1::ContainerStatusRequest { container_id: id.to_owned(), verbose: false };
         let response = call(self.pods().container_status(request)).await?;
-        response.status.ok_or_else(|| format!("the runtime has no status for container {id}"))
+        let missing = || Status::not_found(format!("the runtime has no status for container {id}"));
+        Ok(response.status.ok_or_else(missing)?)
     }
 
-    pub(crate) async fn container_stats(&self) -> Result<Vec<v1::ContainerStats>, String> {
+    /// Sends the stop signal, and SIGKILL after `timeout_s`.
+    pub(crate) async fn stop_container(&self, id: &str, timeout_s: i64) -> Result<(), CallError> {
+        let request = v1::StopContainerRequest { container_id: id.to_owned(), timeout: timeout_s };
+        let limit = CALL_TIMEOUT + Duration::from_secs(timeout_s.unsigned_abs());
+        unless_gone(limit, self.pods().stop_container(request)).await
+    }
+
+    pub(crate) async fn remove_container(&self, id: &str) -> Result<(), CallError> {
+        let request = v1::RemoveContainerRequest { container_id: id.to_owned() };
+        unless_gone(CALL_TIMEOUT, self.pods().remove_container(request)).await
+    }
+
+    pub(crate) async fn stop_sandbox(&self, id: &str) -> Result<(), CallError> {
+        let request = v1::StopPodSandboxRequest { pod_sandbox_id: id.to_owned() };
+        unless_gone(CALL_TIMEOUT, self.pods().stop_pod_sandbox(request)).await
+    }
+
+    pub(crate) async fn remove_sandbox(&self, id: &str) -> Result<(), CallError> {
+        let request = v1::RemovePodSandboxRequest { pod_sandbox_id: id.to_owned() };
+        unless_gone(CALL_TIMEOUT, self.pods().remove_pod_sandbox(request)).await
+    }
+
+    pub(crate) async fn container_stats(&self) -> Result<Vec<v1::ContainerStats>, CallError> {
         let request = v1::ListContainerStatsRequest { filter: Some(Default::default()) };
         Ok(call(self.pods().list_container_stats(request)).await?.stats)
     }
 
     /// Returns the pod's UID, the ID and the state of each sandbox and container.
-    async fn states(&self) -> Result<HashSet<(String, String, i32)>, String> {
+    async fn states(&self) -> Result<HashSet<(String, String, i32)>, CallError> {
         let sandboxes =
             self.sandboxes(None).await?.into_iter().map(|it| (it.labels, it.id, it.state));
         let containers =

@@ -16,23 +16,55 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use isopod_daemon::metrics;
-use isopod_http::listener::{self, Established, Listener};
-use serde_json::{Value, json};
+use isopod_http::listener::{self, Listener};
+use isopod_http::server::{Http, serve_forever};
+use isopod_kube_client::Key;
+use isopod_kube_pods::typed::merge_status;
+use isopod_kube_types::authentication::UserInfo;
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Meta, core};
+use serde::Serialize;
 
 use crate::agent::Agent;
 use crate::stats::{self, CpuRates, Summary};
 use crate::worker::Worker;
-use crate::{Error, Options};
+use crate::{Error, Options, describe};
 
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(90);
 
 type Request = http::Request<Incoming>;
 type Response = http::Response<UnsyncBoxBody<Bytes, Infallible>>;
+
 /// A status with a message in plain text, which the API server passes on to its client.
-type Refusal = (StatusCode, String);
+struct Refusal {
+    status: StatusCode,
+    message: String,
+}
+
+impl Refusal {
+    fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into() }
+    }
+
+    fn internal(error: impl std::error::Error + 'static) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, describe(&error))
+    }
+
+    fn bad_request(error: impl std::error::Error + 'static) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, describe(&error))
+    }
+}
+
+/// The answer to `/pods`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PodList {
+    kind: &'static str,
+    api_version: &'static str,
+    metadata: ObjectMeta,
+    items: Vec<core::Pod>,
+}
 
 /// A listening socket that is not yet served.
 pub(crate) struct Server(Listener);
@@ -80,65 +112,51 @@ impl Server {
             access: access::Access::default(),
             rates: CpuRates::default(),
         });
-        loop {
-            match self.0.accept().await {
-                Ok(incoming) => drop(tokio::spawn(service.clone().connection(incoming))),
-                Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
-            }
-        }
+        serve_forever(self.0, usize::MAX, |incoming| service.clone().connection(incoming)).await;
     }
 }
 
 impl Service {
     async fn connection(self: Arc<Self>, incoming: listener::Incoming) {
-        let Ok(Established::Tls(stream)) = incoming.establish().await else { return };
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let user = certificate.and_then(|certificate| tls::user(certificate));
-        let handler = hyper::service::service_fn(move |request: Request| {
-            let (service, user) = (self.clone(), user.clone());
-            async move {
-                let allowed = service
-                    .access
-                    .check(&service.agent, user, access::Attributes::of(&request))
-                    .await;
-                let result = match allowed {
-                    Ok(()) => Box::pin(service.route(request)).await,
-                    Err(refusal) => Err(refusal),
-                };
-                Ok::<_, Infallible>(
-                    result
-                        .unwrap_or_else(|(status, message)| respond(status, "text/plain", message)),
-                )
-            }
-        });
-        let mut builder = hyper::server::conn::http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-        builder.serve_connection(TokioIo::new(stream), handler).with_upgrades().await.ok();
+        let Ok(stream) = incoming.establish().await else { return };
+        let user = stream.peer_certificate().and_then(|certificate| tls::user(certificate));
+
+        let handler = move |request| self.clone().answer(user.clone(), request);
+        Http::new().header_timeout(HEADER_TIMEOUT).serve(stream, handler).await;
+    }
+
+    /// Answers a request. `user` comes from the client's certificate, if it has one.
+    async fn answer(self: Arc<Self>, user: Option<UserInfo>, request: Request) -> Response {
+        let attributes = access::Attributes::of(&request);
+        let result = match self.access.check(&self.agent, user, attributes).await {
+            Ok(()) => Box::pin(self.route(request)).await,
+            Err(refusal) => Err(refusal),
+        };
+        result.unwrap_or_else(|Refusal { status, message }| respond(status, "text/plain", message))
     }
 
     async fn route(&self, request: Request) -> Result<Response, Refusal> {
-        let (agent, path, parameters) =
-            (&self.agent, request.uri().path().to_owned(), Parameters::of(&request));
-        let json =
-            |document: Value| respond(StatusCode::OK, "application/json", document.to_string());
-        let summary =
-            async |is_full| Summary::measure(agent, &self.rates, is_full).await.map_err(internal);
+        let agent = &self.agent;
+        let path = request.uri().path().to_owned();
+        let parameters = Parameters::of(&request);
+        let summary = async |is_full| {
+            Summary::measure(agent, &self.rates, is_full).await.map_err(Refusal::internal)
+        };
         let metrics = |page: String| respond(StatusCode::OK, metrics::CONTENT_TYPE, page);
+
         match path.trim_matches('/').split('/').collect::<Vec<_>>()[..] {
             ["healthz"] | ["healthz", "ping"] => {
                 Ok(respond(StatusCode::OK, "text/plain", "ok".into()))
             }
-            ["pods"] => Ok(json(pod_list(agent))),
+            ["pods"] => json(&pod_list(agent)),
             ["images"] => peers::image(agent, &parameters).await,
-            ["paths"] => Ok(json(peers::paths(agent, &parameters).await?)),
-            ["stats", "summary"] => {
-                Ok(json(json!(summary(!parameters.flag("only_cpu_and_memory")).await?)))
-            }
+            ["paths"] => json(&peers::paths(agent, &parameters).await?),
+            ["stats", "summary"] => json(&summary(!parameters.flag("only_cpu_and_memory")).await?),
             ["metrics", "resource"] => Ok(metrics(summary(false).await?.resource_metrics())),
             ["metrics", "cadvisor"] => {
                 let agent = Arc::clone(agent);
                 let page = crate::blocking(move || Ok(stats::cadvisor_metrics(&agent))).await;
-                page.map(metrics).map_err(internal)
+                page.map(metrics).map_err(Refusal::internal)
             }
             ["metrics", "probes"] => Ok(metrics(stats::probe_metrics(agent))),
             ["metrics"] => Ok(metrics(stats::kubelet_metrics(agent).await)),
@@ -161,7 +179,7 @@ impl Service {
                 streams::splice(&streams::port_forward_url(&worker, &parameters).await?, request)
                     .await
             }
-            _ => Err((StatusCode::NOT_FOUND, "404 page not found".into())),
+            _ => Err(Refusal::new(StatusCode::NOT_FOUND, "404 page not found")),
         }
     }
 }
@@ -173,25 +191,35 @@ fn find(
     name: &str,
     uid: Option<&&str>,
 ) -> Result<Arc<Worker>, Refusal> {
-    let current = agent.pods.get(&isopod_kube_client::Key::new(namespace, name));
+    let current = agent.pods.get(&Key::new(namespace, name));
     let named = agent.all_workers().into_iter().filter(|worker| {
         let pod = worker.pod();
         (pod.namespace(), pod.name()) == (namespace, name)
             && uid.is_none_or(|uid| *uid == pod.uid() || pod.is_static())
     });
-    let worker = named.max_by_key(|worker| {
-        current.as_ref().is_some_and(|pod| pod["metadata"]["uid"] == worker.uid())
-    });
-    worker.ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod {name:?} does not exist")))
+    let worker =
+        named.max_by_key(|worker| current.as_ref().is_some_and(|pod| pod.uid() == worker.uid()));
+    worker
+        .ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, format!("pod {name:?} does not exist")))
 }
 
-fn pod_list(agent: &Agent) -> Value {
+fn pod_list(agent: &Agent) -> PodList {
     let pods = agent.all_workers().into_iter().map(|worker| {
-        let mut pod = Value::clone(&worker.pod().0);
-        pod["status"] = isopod_kube_pods::merge_status(&pod["status"], &worker.status());
+        let mut pod = worker.pod().object().clone();
+        pod.status = merge_status(&pod.status, &worker.status());
         pod
     });
-    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.collect::<Value>()})
+    PodList {
+        api_version: "v1",
+        kind: "PodList",
+        metadata: ObjectMeta::default(),
+        items: pods.collect(),
+    }
+}
+
+fn json(document: &impl Serialize) -> Result<Response, Refusal> {
+    let body = serde_json::to_string(document).map_err(Refusal::internal)?;
+    Ok(respond(StatusCode::OK, "application/json", body))
 }
 
 fn respond(status: StatusCode, content_type: &'static str, body: String) -> Response {
@@ -199,8 +227,4 @@ fn respond(status: StatusCode, content_type: &'static str, body: String) -> Resp
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
-}
-
-fn internal(message: String) -> Refusal {
-    (StatusCode::INTERNAL_SERVER_ERROR, message)
 }

@@ -5,14 +5,20 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use isopod_kube_client::{Informer, Key, Query, Resource};
-use isopod_kube_pods::{Fields, SourceKind};
+use isopod_base::lock;
+use isopod_kube_client::{Error, Key, Query, Resource, TypedInformer};
+use isopod_kube_pods::SourceKind;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{ConfigMap, Secret};
 use serde_json::Value;
 
+use crate::agent::Agent;
+use crate::api;
 use crate::worker::Worker;
-use crate::{describe, lock};
 
+/// The keys and values of a ConfigMap or a Secret.
+pub(crate) type Data = BTreeMap<String, Vec<u8>>;
+type Informer = TypedInformer<Data>;
 type Name = (SourceKind, Key);
 
 /// The watches of all pods.
@@ -36,56 +42,64 @@ fn resource(kind: SourceKind) -> Resource {
     }
 }
 
+fn decoder(kind: SourceKind) -> fn(Value) -> Data {
+    match kind {
+        SourceKind::ConfigMap => |json| {
+            let ConfigMap { data, binary_data, .. } = api::decode(json);
+            let texts = data.into_iter().map(|(key, text)| (key, text.into_bytes()));
+            texts.chain(binary_data.into_iter().map(|(key, bytes)| (key, bytes.0))).collect()
+        },
+        SourceKind::Secret => |json| {
+            let Secret { data, .. } = api::decode(json);
+            data.into_iter().map(|(key, bytes)| (key, bytes.0)).collect()
+        },
+    }
+}
+
 /// Returns the data of an object in the pod's namespace, and wakes the pod when that changes.
 pub(crate) async fn read(
     worker: &Worker,
     kind: SourceKind,
     name: &str,
-) -> Result<Option<BTreeMap<String, Vec<u8>>>, String> {
+) -> Result<Option<Data>, Error> {
     let key = Key::new(worker.pod().namespace(), name);
     let informer = subscribe(worker, (kind, key.clone()));
-    let is_synced = informer.is_synced();
-    let object = match informer.get(&key) {
-        None if !is_synced => {
-            worker.agent.client.find(&resource(kind), &key).await.map_err(describe)?.map(Arc::new)
-        }
-        cached => cached,
-    };
-    Ok(object.map(|object| data(kind, &object)))
-}
 
-/// Decodes the data of a ConfigMap or a Secret.
-pub(crate) fn data(kind: SourceKind, object: &Value) -> BTreeMap<String, Vec<u8>> {
-    let (plain, encoded) =
-        if kind == SourceKind::Secret { ("", "data") } else { ("data", "binaryData") };
-    let plain = object.string_map(plain).into_iter().map(|(key, text)| (key, text.into_bytes()));
-    let encoded = object.string_map(encoded).into_iter();
-    plain
-        .chain(encoded.map(|(key, text)| (key, BASE64_STANDARD.decode(text).unwrap_or_default())))
-        .collect()
+    let is_synced = informer.is_synced();
+    match informer.get(&key) {
+        None if !is_synced => {
+            Ok(worker.agent.client.find(&resource(kind), &key).await?.map(decoder(kind)))
+        }
+        cached => Ok(cached.map(Arc::unwrap_or_clone)),
+    }
 }
 
 fn subscribe(worker: &Worker, name: Name) -> Arc<Informer> {
     let mut shared = lock(&worker.agent.sources.0);
     let informer = shared.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
-        let informer = Arc::new(Informer::start(
-            &worker.agent.client,
-            &resource(name.0),
-            Query::named(&name.1),
-        ));
-        let (agent, watched) = (Arc::downgrade(&worker.agent), name.clone());
-        informer.on_change(move |_| {
-            let workers = agent.upgrade().into_iter().flat_map(|agent| agent.all_workers());
-            for worker in
-                workers.filter(|worker| lock(&worker.subscriptions.0).contains_key(&watched))
-            {
-                worker.refresh_inputs();
-            }
-        });
+        let informer = Arc::new(watch(&worker.agent, name.clone()));
         shared.retain(|_, informer| informer.strong_count() > 0);
         shared.insert(name.clone(), Arc::downgrade(&informer));
         informer
     });
+
     lock(&worker.subscriptions.0).insert(name, informer.clone());
+    informer
+}
+
+/// Watches one object, and wakes its subscribers after each change.
+fn watch(agent: &Arc<Agent>, name: Name) -> Informer {
+    let (kind, key) = &name;
+    let informer =
+        Informer::start(&agent.client, &resource(*kind), Query::named(key), decoder(*kind));
+
+    let agent = Arc::downgrade(agent);
+    informer.on_change(move |_| {
+        for worker in agent.upgrade().into_iter().flat_map(|agent| agent.all_workers()) {
+            if lock(&worker.subscriptions.0).contains_key(&name) {
+                worker.refresh_inputs();
+            }
+        }
+    });
     informer
 }

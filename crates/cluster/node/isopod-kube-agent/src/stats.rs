@@ -11,8 +11,7 @@ use std::path::PathBuf;
 
 pub(crate) use cadvisor::cadvisor_metrics;
 use isopod_cri::v1;
-use isopod_kube_client::Object;
-use isopod_kube_pods::{Container, Fields, State};
+use isopod_kube_pods::typed::{Container, State};
 use isopod_kube_volumes::{Usage, disk_usage};
 pub(crate) use kubelet::{kubelet_metrics, probe_metrics};
 pub(crate) use summary::{CpuRates, Summary};
@@ -42,16 +41,16 @@ impl PodUsage {
         let log_directory = worker.log_directory.clone();
         let measured = blocking(move || {
             let mut usage = Self::default();
-            for volume in pod.spec()["volumes"].items() {
-                if volume["emptyDir"].is_object() && volume["emptyDir"]["medium"].is_null() {
-                    let name = volume["name"].text();
+            for volume in &pod.spec().volumes {
+                if volume.empty_dir.as_ref().is_some_and(|source| source.medium.is_empty()) {
+                    let name = &volume.name;
                     usage
                         .volumes
                         .insert(name.into(), disk_usage(&directory.volume("empty-dir", name)));
                 }
             }
             for (_, container) in pod.containers() {
-                let name = container["name"].text();
+                let name = &container.name;
                 usage.logs.insert(name.into(), disk_usage(&log_directory.join(name)));
             }
             Ok(usage)
@@ -126,7 +125,7 @@ fn running<'a>(
 /// network has none: its counters would be the node's, and be summed up once for each such pod.
 fn pod_interfaces(worker: &Worker) -> Vec<network::Interface> {
     let pod = worker.pod();
-    if pod.spec().flag("hostNetwork") {
+    if pod.spec().host_network {
         return Vec::new();
     }
 

@@ -2,28 +2,31 @@
 
 mod csi;
 mod drivers;
+mod error;
 mod expansion;
 mod persistent;
 mod projection;
+mod tokens;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 pub(crate) use drivers::{Drivers, register_plugins};
+pub(crate) use error::Error;
 pub(crate) use expansion::{PublishedClaim, expand_volumes};
-use isopod_kube_client::{Key, Resource};
-use isopod_kube_pods::{Pod, resources};
-use isopod_kube_types::Json;
+use isopod_base::{Backoff, lock};
+use isopod_kube_client::Key;
+use isopod_kube_pods::typed::Pod;
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::{
-    self, EmptyDirVolumeSource, FsGroupChangePolicy, HostPathVolumeSource, PodSpec,
+    self, EmptyDirVolumeSource, FsGroupChangePolicy, HostPathVolumeSource,
 };
 use isopod_kube_volumes::{Medium, check_host_path, create_volume};
 use tokio::time::Instant;
 
 use self::persistent::ClaimUse;
 use self::projection::Projection;
-use crate::agent::Agent;
 use crate::stats::{Gauge, measure_volume};
 use crate::worker::Worker;
 use crate::{blocking, describe};
@@ -39,7 +42,7 @@ pub(crate) struct Volumes {
     /// The time at which to call [`Self::set_up`] again, for a retry or a new token.
     pub(crate) refresh_at: Option<Instant>,
     ready: HashMap<String, Volume>,
-    tokens: projection::Tokens,
+    tokens: tokens::Tokens,
     failures: u32,
 }
 
@@ -58,7 +61,6 @@ pub(crate) struct Volume {
 struct Consumer<'a> {
     worker: &'a Worker,
     pod: &'a Pod,
-    spec: &'a PodSpec,
 }
 
 impl Volumes {
@@ -74,29 +76,25 @@ impl Volumes {
 
     /// Sets up what is missing, and updates projected content. Failures become Events.
     pub(crate) async fn set_up(&mut self, worker: &Worker, pod: &Pod) {
-        let spec = match pod.typed_spec() {
-            Ok(spec) => spec,
-            Err(error) => {
-                let message = format!("cannot read the pod's spec: {error}");
-                return worker.event("", "Warning", "FailedMount", &message);
-            }
-        };
-        let consumer = Consumer { worker, pod, spec: &spec };
-        let used = Vec::from_iter(spec.volumes.iter().filter(|it| consumer.uses(&it.name)));
+        let consumer = Consumer { worker, pod };
+        let used = Vec::from_iter(pod.spec().volumes.iter().filter(|it| consumer.uses(&it.name)));
 
         let mut has_failed = false;
         for volume in &used {
             if let Err(error) = self.set_up_one(&consumer, volume).await {
                 has_failed = true;
-                let message =
-                    format!("MountVolume.SetUp failed for volume {:?} : {error}", volume.name);
-                worker.event("", "Warning", "FailedMount", &message);
+                let message = format!(
+                    "MountVolume.SetUp failed for volume {:?} : {}",
+                    volume.name,
+                    describe(&error)
+                );
+                worker.warning("", "FailedMount", &message);
             }
         }
 
         self.are_ready = used.iter().all(|volume| self.ready.contains_key(&volume.name));
         if has_failed {
-            let pause = (RETRY_FIRST * (1 << self.failures.min(8))).min(RETRY_MAX);
+            let pause = Backoff::doubled(RETRY_FIRST, RETRY_MAX, self.failures);
             self.refresh_at = Some(Instant::now() + pause);
             self.failures += 1;
         } else {
@@ -109,7 +107,7 @@ impl Volumes {
         &mut self,
         consumer: &Consumer<'_>,
         spec: &core::Volume,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let name = &spec.name;
         if let Some(projection) = Projection::of(consumer, spec) {
             let written = projection.write(&mut self.tokens).await;
@@ -130,19 +128,13 @@ impl Volumes {
 
 impl Consumer<'_> {
     fn uses(&self, volume: &str) -> bool {
-        let PodSpec { init_containers, containers, ephemeral_containers, .. } = self.spec;
-        let lasting = init_containers
-            .iter()
-            .chain(containers)
-            .map(|it| (&it.volume_mounts, &it.volume_devices));
-        let ephemeral =
-            ephemeral_containers.iter().map(|it| (&it.volume_mounts, &it.volume_devices));
-        lasting.chain(ephemeral).any(|(mounts, devices)| {
-            mounts.iter().any(|it| it.name == volume) || devices.iter().any(|it| it.name == volume)
+        self.pod.containers().any(|(_, spec)| {
+            spec.volume_mounts.iter().any(|it| it.name == volume)
+                || spec.volume_devices.iter().any(|it| it.name == volume)
         })
     }
 
-    async fn mount(&self, spec: &core::Volume) -> Result<Volume, String> {
+    async fn mount(&self, spec: &core::Volume) -> Result<Volume, Error> {
         let core::Volume {
             name,
             empty_dir,
@@ -180,12 +172,12 @@ impl Consumer<'_> {
             persistent::mount(self, claim(&format!("{}-{name}", self.pod.name()), false)).await
         } else {
             let kind = other.iter().next().map(|(kind, _)| kind.as_str());
-            let kind = image.as_ref().map(|_| "image").or(kind).ok_or("it has no source")?;
-            Err(format!("the volume type {kind} is not supported by this node"))
+            let kind = image.as_ref().map(|_| "image").or(kind).ok_or(Error::NoSource)?;
+            Err(Error::Unsupported(format!("volume type {kind}")))
         }
     }
 
-    async fn empty_dir(&self, name: &str, source: &EmptyDirVolumeSource) -> Result<Volume, String> {
+    async fn empty_dir(&self, name: &str, source: &EmptyDirVolumeSource) -> Result<Volume, Error> {
         // On disk, eviction enforces the limit.
         let EmptyDirVolumeSource { medium, size_limit, other: _ } = source;
         let limit_bytes = size_limit.map(|size| i64::try_from(size.units()).unwrap_or(i64::MAX));
@@ -196,19 +188,19 @@ impl Consumer<'_> {
                 measure_volume(self.worker, name, None, Gauge::Path(path.clone()));
                 self.in_memory(limit_bytes)
             }
-            other => return Err(format!("the medium {other:?} is not supported by this node")),
+            other => return Err(Error::Unsupported(format!("medium {other:?}"))),
         };
 
         let group = self.fs_group();
         let volume = Volume { path, is_owned: true, ..Volume::default() };
-        blocking(move || create_volume(&volume.path, medium, group).map(|()| volume)).await
+        Ok(blocking(move || create_volume(&volume.path, medium, group).map(|()| volume)).await?)
     }
 
     /// Returns a tmpfs no larger than the pod's memory limit or the node's allocatable memory.
     fn in_memory(&self, limit_bytes: Option<i64>) -> Medium {
         let limits = [
             limit_bytes,
-            resources::pod_limits(self.pod).remove("memory"),
+            self.pod.limits().remove("memory"),
             self.worker.agent.machine.allocatable.get("memory").copied(),
         ];
         let smallest = limits.into_iter().flatten().filter(|limit| *limit > 0).min();
@@ -216,43 +208,38 @@ impl Consumer<'_> {
     }
 
     fn fs_group(&self) -> Option<u32> {
-        self.spec.security_context.as_ref()?.fs_group?.try_into().ok()
+        self.pod.security_context()?.fs_group?.try_into().ok()
     }
 
     /// Gives a persistent volume to the pod's `fsGroup`, if it has one.
-    async fn apply_fs_group(&self, volume: &Volume) -> Result<(), String> {
+    async fn apply_fs_group(&self, volume: &Volume) -> Result<(), Error> {
         let Some(group) = self.fs_group().filter(|_| !volume.is_read_only) else { return Ok(()) };
-        let policy =
-            self.spec.security_context.as_ref().and_then(|it| it.fs_group_change_policy.as_ref());
+        let policy = self.pod.security_context().and_then(|it| it.fs_group_change_policy.as_ref());
         let is_lazy = policy == Some(&FsGroupChangePolicy::OnRootMismatch);
 
         let path = volume.path.clone();
-        blocking(move || isopod_kube_volumes::apply_fs_group(&path, group, is_lazy)).await
+        Ok(blocking(move || isopod_kube_volumes::apply_fs_group(&path, group, is_lazy)).await?)
     }
 }
 
-async fn host_path(source: &HostPathVolumeSource) -> Result<Volume, String> {
+async fn host_path(source: &HostPathVolumeSource) -> Result<Volume, Error> {
     let HostPathVolumeSource { path, r#type, other: _ } = source;
     let path = PathBuf::from(path);
     let kind = r#type.as_ref().map(ToString::to_string).unwrap_or_default();
-    blocking(move || check_host_path(&path, &kind).map(|()| Volume { path, ..Volume::default() }))
-        .await
-}
-
-/// Reads an object from the API.
-async fn get<T: Json>(agent: &Agent, resource: &Resource, key: &Key) -> Result<T, String> {
-    let object = agent.client.get(resource, key).await.map_err(describe)?;
-    T::from_json(&object).map_err(describe)
+    Ok(blocking(move || {
+        check_host_path(&path, &kind).map(|()| Volume { path, ..Volume::default() })
+    })
+    .await?)
 }
 
 /// Unmounts and deletes the volumes of a pod that has stopped.
-pub(crate) async fn tear_down(worker: &Worker) -> Result<(), String> {
-    crate::lock(&worker.meters).clear();
-    crate::lock(&worker.published_claims).clear();
+pub(crate) async fn tear_down(worker: &Worker) -> Result<(), Error> {
+    lock(&worker.meters).clear();
+    lock(&worker.published_claims).clear();
 
     let directory = worker.directory.clone();
     blocking(move || directory.unmount_subpaths()).await?;
     csi::unpublish_all(worker).await?;
     let directory = worker.directory.clone();
-    blocking(move || directory.remove_volumes()).await
+    Ok(blocking(move || directory.remove_volumes()).await?)
 }

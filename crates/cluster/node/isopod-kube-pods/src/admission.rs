@@ -1,32 +1,21 @@
 //! The checks with which a node accepts or rejects a pod that is bound to it.
 
-use isopod_kube_schema::Object;
-use serde_json::Value;
+use isopod_kube_types::core::{ContainerPort, Taint, TaintEffect};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_oci::defaults::is_safe_sysctl;
 
+use crate::pod::Pod;
 use crate::resources::{self, Amounts, Qos};
-use crate::{Fields, Pod, Reason};
+use crate::status::Reason;
 
-/// The sysctls that are namespaced and cannot harm other pods.
-const SAFE_SYSCTLS: [&str; 12] = [
-    "kernel.shm_rmid_forced",
-    "net.ipv4.ip_local_port_range",
-    "net.ipv4.ip_local_reserved_ports",
-    "net.ipv4.ip_unprivileged_port_start",
-    "net.ipv4.ping_group_range",
-    "net.ipv4.tcp_fin_timeout",
-    "net.ipv4.tcp_keepalive_intvl",
-    "net.ipv4.tcp_keepalive_probes",
-    "net.ipv4.tcp_keepalive_time",
-    "net.ipv4.tcp_rmem",
-    "net.ipv4.tcp_syncookies",
-    "net.ipv4.tcp_wmem",
-];
+/// The prefixes of the sysctls that belong to an IPC namespace.
+const IPC_PREFIXES: [&str; 4] = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
 
 /// The node, as admission sees it.
 #[derive(Debug, Clone, Copy)]
 pub struct Admission<'a> {
-    /// The Node object, for its name and labels.
-    pub node: &'a Value,
+    /// The Node's name and labels.
+    pub node: &'a ObjectMeta,
     /// The resources that pods may reserve.
     pub allocatable: &'a Amounts,
     /// The other pods that hold resources.
@@ -43,6 +32,7 @@ impl Admission<'_> {
         self.check_pressure(pod)?;
         self.check_sysctls(pod)?;
         check_support(pod)?;
+
         if let Some((name, message)) = self.shortage(pod, self.others) {
             let message = format!("Node didn't have enough resource: {name}, {message}");
             return Err(Reason::new(format!("OutOf{name}"), message));
@@ -52,6 +42,7 @@ impl Admission<'_> {
                 "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
             return Err(Reason::new("NodeAffinity", message));
         }
+
         let taken: Vec<_> = self.others.iter().flat_map(host_ports).collect();
         if host_ports(pod).any(|port| taken.iter().any(|other| ports_conflict(port, other))) {
             let message = "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
@@ -77,8 +68,9 @@ impl Admission<'_> {
 
     fn shortage(&self, pod: &Pod, others: &[Pod]) -> Option<(String, String)> {
         let mut used = Amounts::from([("pods".into(), i64::try_from(others.len()).ok()?)]);
-        others.iter().for_each(|other| resources::add(&mut used, &resources::pod_requests(other)));
-        let mut requests = [("pods".to_owned(), 1)].into_iter().chain(resources::pod_requests(pod));
+        others.iter().for_each(|other| resources::add(&mut used, &other.requests()));
+
+        let mut requests = [("pods".to_owned(), 1)].into_iter().chain(pod.requests());
         requests.find_map(|(name, requested)| {
             let used = used.get(&name).copied().unwrap_or(0);
             let capacity = match self.allocatable.get(&name) {
@@ -91,14 +83,20 @@ impl Admission<'_> {
         })
     }
 
+    /// A node under pressure takes only critical pods. If it lacks only memory, it also takes those
+    /// that request some or tolerate the shortage. The rule is that of the kubelet's eviction manager.
     fn check_pressure(&self, pod: &Pod) -> Result<(), Reason> {
-        let tolerates = pod.spec()["tolerations"].items().iter().any(|toleration| {
-            matches!(toleration["key"].text(), "" | "node.kubernetes.io/memory-pressure")
-        });
+        let taint = Taint {
+            key: "node.kubernetes.io/memory-pressure".into(),
+            effect: Some(TaintEffect::NoSchedule),
+            ..Taint::default()
+        };
+        let tolerates = pod.spec().tolerations.iter().any(|it| it.tolerates(&taint));
+
         let admitted = pod.is_critical()
             || match self.pressure {
                 [] => true,
-                ["MemoryPressure"] => Qos::of(pod) != Qos::BestEffort || tolerates,
+                ["MemoryPressure"] => pod.qos() != Qos::BestEffort || tolerates,
                 _ => false,
             };
         let message = format!("The node had condition: [{}]. ", self.pressure.join(" "));
@@ -106,30 +104,28 @@ impl Admission<'_> {
     }
 
     fn check_sysctls(&self, pod: &Pod) -> Result<(), Reason> {
-        for sysctl in pod.spec()["securityContext"]["sysctls"].items() {
-            let name = sysctl_name(sysctl["name"].text());
-            let listed = self.unsafe_sysctls.iter().any(|pattern| {
+        for sysctl in pod.security_context().iter().flat_map(|context| &context.sysctls) {
+            let name = sysctl_name(&sysctl.name);
+            let is_listed = self.unsafe_sysctls.iter().any(|pattern| {
                 pattern
                     .strip_suffix('*')
                     .map_or(*pattern == name, |prefix| name.starts_with(prefix))
             });
-            let ipc = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
-            let (is_net, is_ipc) =
-                (name.starts_with("net."), ipc.iter().any(|it| name.starts_with(it)));
-            let problem =
-                if !(SAFE_SYSCTLS.contains(&name.as_str()) || listed && (is_net || is_ipc)) {
-                    "not allowlisted"
-                } else if is_net && pod.spec().flag("hostNetwork") {
-                    "not allowed with host net enabled"
-                } else if is_ipc && pod.spec().flag("hostIPC") {
-                    "not allowed with host ipc enabled"
-                } else {
-                    continue;
-                };
-            return Err(Reason::new(
-                "SysctlForbidden",
-                format!("forbidden sysctl: {name:?} {problem}"),
-            ));
+            let is_net = name.starts_with("net.");
+            let is_ipc = IPC_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+
+            // A sysctl without a namespace would change the whole node, whatever the list says.
+            let problem = if !(is_safe_sysctl(&name) || is_listed && (is_net || is_ipc)) {
+                "not allowlisted"
+            } else if is_net && pod.spec().host_network {
+                "not allowed with host net enabled"
+            } else if is_ipc && pod.spec().host_ipc {
+                "not allowed with host ipc enabled"
+            } else {
+                continue;
+            };
+            let message = format!("forbidden sysctl: {name:?} {problem}");
+            return Err(Reason::new("SysctlForbidden", message));
         }
         Ok(())
     }
@@ -150,8 +146,7 @@ pub fn sysctl_name(name: &str) -> String {
 
 /// Refuses features that would be unsafe or misleading to ignore.
 fn check_support(pod: &Pod) -> Result<(), Reason> {
-    let spec = pod.spec();
-    if !matches!(spec["os"]["name"].text(), "" | "linux") {
+    if pod.spec().os.as_ref().is_some_and(|os| !matches!(os.name.as_str(), "" | "linux")) {
         let message = "Failed to admit pod as the OS field doesn't match node OS";
         return Err(Reason::new("PodOSNotSupported", message));
     }
@@ -164,43 +159,20 @@ fn check_support(pod: &Pod) -> Result<(), Reason> {
     Err(Reason::new("UnsupportedFeature", message))
 }
 
-fn host_ports(pod: &Pod) -> impl Iterator<Item = &Value> {
-    let ports = pod.containers().flat_map(|(_, spec)| spec["ports"].items());
-    ports.filter(|port| port.number("hostPort") > Some(0))
+fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+    pod.containers().flat_map(|(_, spec)| &spec.ports).filter(|port| port.host_port > 0)
 }
 
-fn ports_conflict(a: &Value, b: &Value) -> bool {
-    let is_wildcard = |port: &Value| matches!(port["hostIP"].text(), "" | "0.0.0.0");
-    a["hostPort"] == b["hostPort"]
-        && a["protocol"] == b["protocol"]
-        && (is_wildcard(a) || is_wildcard(b) || a["hostIP"] == b["hostIP"])
+fn ports_conflict(a: &ContainerPort, b: &ContainerPort) -> bool {
+    let is_wildcard = |port: &ContainerPort| matches!(port.host_ip.as_str(), "" | "0.0.0.0");
+    a.host_port == b.host_port
+        && a.protocol == b.protocol
+        && (is_wildcard(a) || is_wildcard(b) || a.host_ip == b.host_ip)
 }
 
-fn matches_node(pod: &Pod, node: &Value) -> bool {
-    let labels = &node["metadata"]["labels"];
-    let required =
-        &pod.spec()["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    let matches_term = |term: &Value| {
-        let (expressions, fields) = (term["matchExpressions"].items(), term["matchFields"].items());
-        expressions.len() + fields.len() > 0
-            && expressions.iter().all(|it| satisfies(it, labels[it["key"].text()].as_str()))
-            && fields.iter().all(|it| satisfies(it, node["metadata"]["name"].as_str()))
-    };
-    pod.spec().string_map("nodeSelector").iter().all(|(key, value)| labels[key] == *value)
-        && (required.is_null() || required["nodeSelectorTerms"].items().iter().any(matches_term))
-}
-
-fn satisfies(requirement: &Value, actual: Option<&str>) -> bool {
-    let values = requirement.strings("values");
-    let is_listed = actual.is_some_and(|actual| values.iter().any(|value| value == actual));
-    let order = || Some(actual?.parse::<i64>().ok()?.cmp(&values.first()?.parse().ok()?));
-    match requirement["operator"].text() {
-        "In" => is_listed,
-        "NotIn" => !is_listed,
-        "Exists" => actual.is_some(),
-        "DoesNotExist" => actual.is_none(),
-        "Gt" => order().is_some_and(std::cmp::Ordering::is_gt),
-        "Lt" => order().is_some_and(std::cmp::Ordering::is_lt),
-        _ => false,
-    }
+fn matches_node(pod: &Pod, node: &ObjectMeta) -> bool {
+    let affinity = pod.spec().affinity.as_ref().and_then(|it| it.node_affinity.as_ref());
+    let required = affinity.and_then(|it| it.required.as_ref());
+    node.labels.includes(&pod.spec().node_selector)
+        && required.is_none_or(|selector| selector.matches(node))
 }

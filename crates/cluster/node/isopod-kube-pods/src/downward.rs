@@ -2,11 +2,12 @@
 
 use std::fmt::Write;
 
-use isopod_kube_schema::Object;
-use serde_json::Value;
+use isopod_kube_types::core::{ObjectFieldSelector, ResourceFieldSelector};
+use isopod_kube_types::{Map, Meta};
 
-use crate::resources::{self, Amounts};
-use crate::{Fields, Pod};
+use crate::environment::EnvironmentError;
+use crate::pod::Pod;
+use crate::resources::{Amounts, to_amount};
 
 /// A pod and its place on the node.
 #[derive(Debug, Clone, Copy)]
@@ -22,57 +23,76 @@ pub struct Downward<'a> {
 }
 
 impl Downward<'_> {
-    /// Returns the value of a `fieldRef` or a `resourceFieldRef` in `source`. `container` is the
-    /// one meant by a `resourceFieldRef` that names none.
-    pub fn resolve(&self, source: &Value, container: &str) -> Result<String, String> {
-        match &source["resourceFieldRef"] {
-            Value::Null => self.field(source["fieldRef"]["fieldPath"].text()),
-            selector => self.resource(selector, container),
+    /// Returns the value of a `resourceFieldRef` or else of a `fieldRef`. `container` is the one
+    /// meant by a `resourceFieldRef` that names none.
+    pub fn resolve(
+        &self,
+        field: Option<&ObjectFieldSelector>,
+        resource: Option<&ResourceFieldSelector>,
+        container: &str,
+    ) -> Result<String, EnvironmentError> {
+        match resource {
+            Some(selector) => self.resource(selector, container),
+            None => self.field(field.map_or("", |selector| &selector.field_path)),
         }
     }
 
-    fn field(&self, path: &str) -> Result<String, String> {
-        let subscript = path.strip_suffix("']").and_then(|path| path.split_once("['"));
+    fn field(&self, path: &str) -> Result<String, EnvironmentError> {
+        let pod = self.pod;
         let first = |ips: &[String]| ips.first().cloned().unwrap_or_default();
-        let metadata = self.pod.metadata();
-        Ok(match subscript.map_or(path, |(map, _)| map).split_once('.').unwrap_or_default() {
-            ("metadata", map @ ("labels" | "annotations")) => match subscript {
-                Some((_, key)) => metadata[map][key].text().to_owned(),
-                None => {
-                    let entries = metadata.string_map(map).into_iter();
-                    let lines = entries.map(|(key, value)| format!("{key}={}", go_quote(&value)));
-                    lines.collect::<Vec<_>>().join("\n")
-                }
-            },
-            ("metadata", field @ ("name" | "namespace" | "uid")) => {
-                metadata[field].text().to_owned()
+        let subscript = path.strip_suffix("']").and_then(|path| path.split_once("['"));
+        let entries = |map: &Map| match subscript {
+            Some((_, key)) => map.get(key).cloned().unwrap_or_default(),
+            None => {
+                let lines = map.iter().map(|(key, value)| format!("{key}={}", go_quote(value)));
+                Vec::from_iter(lines).join("\n")
             }
-            ("spec", field @ ("nodeName" | "serviceAccountName")) => {
-                self.pod.spec()[field].text().to_owned()
-            }
-            ("status", "hostIP") => first(self.host_ips),
-            ("status", "hostIPs") => self.host_ips.join(","),
-            ("status", "podIP") => first(self.pod_ips),
-            ("status", "podIPs") => self.pod_ips.join(","),
-            _ => return Err(format!("unsupported fieldPath: {path}")),
+        };
+
+        Ok(match subscript.map_or(path, |(map, _)| map) {
+            "metadata.labels" => entries(&pod.meta().labels),
+            "metadata.annotations" => entries(&pod.meta().annotations),
+            "metadata.name" => pod.name().to_owned(),
+            "metadata.namespace" => pod.namespace().to_owned(),
+            "metadata.uid" => pod.uid().to_owned(),
+            "spec.nodeName" => pod.spec().node_name.clone(),
+            "spec.serviceAccountName" => pod.spec().service_account_name.clone(),
+            "status.hostIP" => first(self.host_ips),
+            "status.hostIPs" => self.host_ips.join(","),
+            "status.podIP" => first(self.pod_ips),
+            "status.podIPs" => self.pod_ips.join(","),
+            _ => return Err(EnvironmentError::FieldPath(path.to_owned())),
         })
     }
 
-    fn resource(&self, selector: &Value, container: &str) -> Result<String, String> {
-        let name =
-            Some(selector["containerName"].text()).filter(|it| !it.is_empty()).unwrap_or(container);
-        let (_, spec) = self.pod.container(name).ok_or(format!("container {name} not found"))?;
-        let path = selector["resource"].text();
-        let (side, resource) =
-            path.split_once('.').ok_or(format!("unsupported container resource : {path}"))?;
-        let of = |owner: &Value| {
-            resources::amount(&owner["resources"][side], resource).filter(|it| *it > 0)
+    /// Returns a request or limit in units of the divisor, rounded up.
+    fn resource(
+        &self,
+        selector: &ResourceFieldSelector,
+        container: &str,
+    ) -> Result<String, EnvironmentError> {
+        let ResourceFieldSelector { container_name, resource: path, divisor, other: _ } = selector;
+        let name = if container_name.is_empty() { container } else { container_name };
+        let (_, spec) =
+            self.pod.container(name).ok_or_else(|| EnvironmentError::Container(name.to_owned()))?;
+
+        let is_set = |amount: &i64| *amount > 0;
+        let (resource, amount) = match path.split_once('.') {
+            Some(("requests", resource)) => {
+                (resource, to_amount(&spec.resources.requests, resource).filter(is_set))
+            }
+            // Without a limit of its own, a container may use all that its pod or its node has.
+            Some(("limits", resource)) => {
+                let own = to_amount(&spec.resources.limits, resource).filter(is_set);
+                let shared = self.pod.pod_level_limits().remove(resource).filter(is_set);
+                (resource, own.or(shared).or(self.allocatable.get(resource).copied()))
+            }
+            _ => return Err(EnvironmentError::Resource(path.clone())),
         };
-        let fallback = || of(self.pod.spec()).or(self.allocatable.get(resource).copied());
-        let amount = of(spec).or_else(|| fallback().filter(|_| side == "limits")).unwrap_or(0);
-        let (amount, divisor) = (u128::from(amount.unsigned_abs()), selector.quantity("divisor"));
+
+        let amount = u128::from(amount.unwrap_or(0).unsigned_abs());
         let millis = if resource == "cpu" { amount } else { amount * 1000 };
-        let divisor = divisor.map(|it| it.millis().unsigned_abs()).filter(|it| *it > 0);
+        let divisor = Some(divisor.millis().unsigned_abs()).filter(|millis| *millis > 0);
         Ok(millis.div_ceil(divisor.unwrap_or(1000)).to_string())
     }
 }

@@ -2,10 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use isopod_kube_schema::Object;
-use serde_json::Value;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{
+    ConfigMapEnvSource, ConfigMapKeySelector, EnvFromSource, EnvVar, EnvVarSource, SecretEnvSource,
+    SecretKeySelector, Service, ServiceSpec,
+};
 
-use crate::{Downward, Fields, Pod};
+use crate::downward::Downward;
+use crate::pod::{ContainerSpec, Pod};
 
 /// The two kinds of objects that hold configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -30,115 +34,192 @@ pub type SourceData = HashMap<(SourceKind, String), BTreeMap<String, Vec<u8>>>;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Environment(pub Vec<(String, String)>);
 
-/// Returns the objects that a container's environment refers to.
-pub fn environment_sources(spec: &Value) -> Vec<(SourceKind, String)> {
-    let whole = spec["envFrom"].items().iter().filter_map(|from| reference(from, "Ref"));
-    let keys = spec["env"].items().iter().filter_map(|it| reference(&it["valueFrom"], "KeyRef"));
-    whole.chain(keys).map(|(kind, source)| (kind, source["name"].text().to_owned())).collect()
+/// A variable, or a file of the downward API, that has no value. The texts are the kubelet's.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)] // The messages say it all.
+pub enum EnvironmentError {
+    #[error("{}", .kind.not_found(.name))]
+    Object { kind: SourceKind, name: String },
+    #[error("couldn't find key {key} in {kind:?} {namespace}/{name}")]
+    Key { kind: SourceKind, namespace: String, name: String, key: String },
+    #[error("key {key} of {kind:?} {name} is not valid UTF-8; mount it as a file, or encode it")]
+    NotText { kind: SourceKind, name: String, key: String },
+    #[error("unsupported fieldPath: {0}")]
+    FieldPath(String),
+    #[error("container {0} not found")]
+    Container(String),
+    #[error("unsupported container resource : {0}")]
+    Resource(String),
+    #[error("missing value for {}", .0.join(", "))]
+    Undefined(Vec<String>),
 }
 
-fn reference<'a>(holder: &'a Value, suffix: &str) -> Option<(SourceKind, &'a Value)> {
-    [(SourceKind::ConfigMap, "configMap"), (SourceKind::Secret, "secret")]
-        .into_iter()
-        .find_map(|(kind, field)| Some((kind, holder.get(format!("{field}{suffix}"))?)))
+/// A reference to a ConfigMap or a Secret in the pod's namespace.
+#[derive(Clone, Copy)]
+struct Reference<'a> {
+    kind: SourceKind,
+    name: &'a str,
+    is_optional: bool,
 }
 
-/// Returns a key's value as that of a variable. CRI carries only UTF-8, and a program must never
-/// run with other bytes than the object's.
-fn as_text(value: &[u8], kind: SourceKind, source: &Value, key: &str) -> Result<String, String> {
-    let name = source["name"].text();
-    String::from_utf8(value.to_vec()).map_err(|_| {
-        format!("key {key} of {kind:?} {name} is not valid UTF-8; mount it as a file, or encode it")
-    })
-}
+impl<'a> Reference<'a> {
+    fn new(kind: SourceKind, name: &'a str, optional: Option<bool>) -> Self {
+        Self { kind, name, is_optional: optional == Some(true) }
+    }
 
-impl Environment {
-    /// Builds a container's environment on top of the variables for Services.
-    pub fn build(
-        downward: &Downward<'_>,
-        spec: &Value,
+    /// Returns the object of an `envFrom` entry.
+    fn whole(from: &'a EnvFromSource) -> Option<Self> {
+        let EnvFromSource { config_map_ref, secret_ref, prefix: _, other: _ } = from;
+        if let Some(ConfigMapEnvSource { name, optional, other: _ }) = config_map_ref.as_deref() {
+            return Some(Self::new(SourceKind::ConfigMap, name, *optional));
+        }
+        let SecretEnvSource { name, optional, other: _ } = secret_ref.as_deref()?;
+        Some(Self::new(SourceKind::Secret, name, *optional))
+    }
+
+    /// Returns the object and the key of a `valueFrom`.
+    fn with_key(source: &'a EnvVarSource) -> Option<(Self, &'a str)> {
+        if let Some(selector) = source.config_map_key_ref.as_deref() {
+            let ConfigMapKeySelector { name, key, optional, other: _ } = selector;
+            return Some((Self::new(SourceKind::ConfigMap, name, *optional), key));
+        }
+        let SecretKeySelector { name, key, optional, other: _ } =
+            source.secret_key_ref.as_deref()?;
+        Some((Self::new(SourceKind::Secret, name, *optional), key))
+    }
+
+    /// Returns the object's data, or `None` if an optional object is missing.
+    fn data(
+        self,
         sources: &SourceData,
-        services: Self,
-    ) -> Result<Self, String> {
-        let object = |kind: SourceKind, source: &Value| match sources
-            .get(&(kind, source["name"].text().to_owned()))
-        {
-            None if !source.flag("optional") => Err(kind.not_found(source["name"].text())),
+    ) -> Result<Option<&BTreeMap<String, Vec<u8>>>, EnvironmentError> {
+        let Self { kind, name, is_optional } = self;
+        match sources.get(&(kind, name.to_owned())) {
+            None if !is_optional => Err(EnvironmentError::Object { kind, name: name.to_owned() }),
             data => Ok(data),
-        };
+        }
+    }
+
+    /// Returns a key's value as that of a variable. CRI carries only UTF-8, and a program must
+    /// never run with other bytes than the object's.
+    fn text(self, key: &str, value: &[u8]) -> Result<String, EnvironmentError> {
+        String::from_utf8(value.to_vec()).map_err(|_| EnvironmentError::NotText {
+            kind: self.kind,
+            name: self.name.to_owned(),
+            key: key.to_owned(),
+        })
+    }
+}
+
+/// Returns the objects that a container's environment refers to.
+pub fn environment_sources(spec: &ContainerSpec) -> Vec<(SourceKind, String)> {
+    let whole = spec.env_from.iter().filter_map(Reference::whole);
+    let keys = spec.env.iter().filter_map(|it| Reference::with_key(it.value_from.as_deref()?));
+    let all = whole.chain(keys.map(|(object, _)| object));
+    all.map(|object| (object.kind, object.name.to_owned())).collect()
+}
+
+impl Downward<'_> {
+    /// Builds a container's environment: the variables for Services, then `envFrom`, then `env`.
+    /// A later variable replaces an earlier one, and can refer to it.
+    pub fn environment(
+        &self,
+        spec: &ContainerSpec,
+        sources: &SourceData,
+        services: Environment,
+    ) -> Result<Environment, EnvironmentError> {
         let mut environment = services;
-        for from in spec["envFrom"].items() {
-            let Some((kind, source)) = reference(from, "Ref") else { continue };
-            for (key, value) in object(kind, source)?.into_iter().flatten() {
+        for from in &spec.env_from {
+            let Some(object) = Reference::whole(from) else { continue };
+            for (key, value) in object.data(sources)?.into_iter().flatten() {
                 // Only `binaryData` can hold such bytes, and the kubelet takes no variables from it.
-                if kind == SourceKind::ConfigMap && std::str::from_utf8(value).is_err() {
+                if object.kind == SourceKind::ConfigMap && std::str::from_utf8(value).is_err() {
                     continue;
                 }
-
-                let value = as_text(value, kind, source, key)?;
-                environment.set(format!("{}{key}", from["prefix"].text()), value);
+                environment.set(format!("{}{key}", from.prefix), object.text(key, value)?);
             }
         }
-        for variable in spec["env"].items() {
-            let from = &variable["valueFrom"];
-            let value = match reference(from, "KeyRef") {
-                _ if from.is_null() => environment.expand(variable["value"].text()),
-                None => downward.resolve(from, spec["name"].text())?,
-                Some((kind, source)) => {
-                    let (key, name) = (source["key"].text(), source["name"].text());
-                    match object(kind, source)?.and_then(|data| data.get(key)) {
-                        Some(value) => as_text(value, kind, source, key)?,
-                        None if source.flag("optional") => continue,
-                        None => {
-                            let namespace = downward.pod.namespace();
-                            return Err(format!(
-                                "couldn't find key {key} in {kind:?} {namespace}/{name}"
-                            ));
-                        }
-                    }
-                }
+
+        for EnvVar { name, value, value_from, other: _ } in &spec.env {
+            let value = match value_from {
+                None => Some(environment.expand(value)),
+                Some(source) => self.value_from(source, &spec.name, sources)?,
             };
-            environment.set(variable["name"].text(), value);
+            if let Some(value) = value {
+                environment.set(name, value);
+            }
         }
         Ok(environment)
     }
 
+    /// Returns the value of a `valueFrom`, or `None` if an optional one is missing.
+    fn value_from(
+        &self,
+        source: &EnvVarSource,
+        container: &str,
+        sources: &SourceData,
+    ) -> Result<Option<String>, EnvironmentError> {
+        let Some((object, key)) = Reference::with_key(source) else {
+            let field = source.field_ref.as_deref();
+            return self.resolve(field, source.resource_field_ref.as_deref(), container).map(Some);
+        };
+
+        match object.data(sources)?.and_then(|data| data.get(key)) {
+            Some(value) => object.text(key, value).map(Some),
+            None if object.is_optional => Ok(None),
+            None => Err(EnvironmentError::Key {
+                kind: object.kind,
+                namespace: self.pod.namespace().to_owned(),
+                name: object.name.to_owned(),
+                key: key.to_owned(),
+            }),
+        }
+    }
+}
+
+impl Pod {
     /// Returns the variables for the API's Service and, unless the pod opts out, for the Services
     /// of its namespace.
-    pub fn of_services<'a>(pod: &Pod, services: impl Iterator<Item = &'a Value>) -> Self {
+    pub fn service_links<'a>(&self, services: impl Iterator<Item = &'a Service>) -> Environment {
+        let wants_links = self.spec().enable_service_links != Some(false);
+        let has_address = |it: &&Service| !matches!(it.spec.cluster_ip.as_str(), "" | "None");
+
         let mut linked = BTreeMap::new();
-        for service in services.filter(|it| !matches!(it["spec"]["clusterIP"].text(), "" | "None"))
-        {
-            let (namespace, name) =
-                (service["metadata"]["namespace"].text(), service["metadata"]["name"].text());
-            if namespace == pod.namespace() && pod.spec()["enableServiceLinks"] != false {
-                linked.insert(name, &service["spec"]);
-            } else if (namespace, name) == ("default", "kubernetes") {
-                linked.entry(name).or_insert(&service["spec"]);
+        for service in services.filter(has_address) {
+            if service.namespace() == self.namespace() && wants_links {
+                linked.insert(service.name(), &service.spec);
+            } else if service.namespace() == "default" && service.name() == "kubernetes" {
+                linked.entry(service.name()).or_insert(&service.spec);
             }
         }
-        let mut environment = Self::default();
+
+        let mut environment = Environment::default();
         linked.into_iter().for_each(|(name, spec)| environment.link(name, spec));
         environment
     }
+}
 
-    fn link(&mut self, name: &str, service: &Value) {
+impl Environment {
+    /// Adds a Service's variables, which include those of Docker's container links.
+    fn link(&mut self, name: &str, service: &ServiceSpec) {
         let upper = |name: &str| name.to_uppercase().replace('-', "_");
-        let (prefix, ip) = (upper(name), service["clusterIP"].text());
+        let prefix = upper(name);
+        let ip = service.cluster_ip.as_str();
         let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
         let mut push =
             |suffix: &str, value: &str| self.0.push((format!("{prefix}_{suffix}"), value.into()));
+
         push("SERVICE_HOST", ip);
-        for (index, port) in service["ports"].items().iter().enumerate() {
-            let (number, protocol) =
-                (port["port"].to_string(), port["protocol"].text().to_lowercase());
+        for (index, port) in service.ports.iter().enumerate() {
+            let number = port.port.to_string();
+            let protocol = port.protocol.as_ref().map_or("", |it| it.as_str()).to_lowercase();
             let url = format!("{protocol}://{host}:{number}");
             if index == 0 {
                 push("SERVICE_PORT", &number);
                 push("PORT", &url);
             }
-            if !port["name"].text().is_empty() {
-                push(&format!("SERVICE_PORT_{}", upper(port["name"].text())), &number);
+            if !port.name.is_empty() {
+                push(&format!("SERVICE_PORT_{}", upper(&port.name)), &number);
             }
             for (suffix, value) in
                 [("", &*url), ("_PROTO", &protocol), ("_PORT", &number), ("_ADDR", ip)]
@@ -160,13 +241,14 @@ impl Environment {
     }
 
     /// Expands a `subPathExpr`, in which every variable must have a value.
-    pub fn expand_strictly(&self, text: &str) -> Result<String, String> {
+    #[doc(hidden)]
+    pub fn expand_all(&self, text: &str) -> Result<String, EnvironmentError> {
         let mut missing = Vec::new();
         let expanded = self.expand_noting(text, &mut missing);
         if missing.is_empty() {
             Ok(expanded)
         } else {
-            Err(format!("missing value for {}", missing.join(", ")))
+            Err(EnvironmentError::Undefined(missing.into_iter().map(str::to_owned).collect()))
         }
     }
 

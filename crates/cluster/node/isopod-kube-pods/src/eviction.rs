@@ -1,11 +1,10 @@
 //! Eviction thresholds, and the choice of the pod to evict.
 
 use std::cmp::Reverse;
-use std::str::FromStr;
 
-use isopod_kube_schema::Quantity;
+use isopod_kube_types::Quantity;
 
-use crate::{Pod, resources};
+use crate::pod::Pod;
 
 /// A measure of what the node has left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +67,14 @@ enum Minimum {
     Percent(f64),
 }
 
+/// A text that is no [`Threshold`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid eviction threshold {0:?}: use SIGNAL<QUANTITY or SIGNAL<PERCENT%, with one of {signals}",
+    signals = SIGNALS.map(|(name, _)| name).join(", ")
+)]
+pub struct InvalidThreshold(String);
+
 impl Threshold {
     /// Returns the least that must be available of `capacity`.
     pub fn minimum(&self, capacity: u64) -> u64 {
@@ -78,21 +85,15 @@ impl Threshold {
             Minimum::Percent(percent) => (capacity as f64 * percent / 100.0) as u64,
         }
     }
-}
 
-impl FromStr for Threshold {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || {
-            let signals = SIGNALS.map(|(name, _)| name).join(", ");
-            format!(
-                "invalid eviction threshold {text:?}: use SIGNAL<QUANTITY or SIGNAL<PERCENT%, with one of {signals}"
-            )
-        };
+    /// Parses `SIGNAL<QUANTITY` or `SIGNAL<PERCENT%`.
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Result<Self, InvalidThreshold> {
+        let invalid = || InvalidThreshold(text.to_owned());
         let (name, amount) = text.trim().split_once('<').ok_or_else(invalid)?;
         let (_, signal) =
             SIGNALS.into_iter().find(|(known, _)| *known == name).ok_or_else(invalid)?;
+
         let minimum = match amount.strip_suffix('%') {
             Some(percent) => {
                 percent.parse().ok().filter(|it| (0.0..=100.0).contains(it)).map(Minimum::Percent)
@@ -112,7 +113,7 @@ impl FromStr for Threshold {
 pub fn eviction_victim(signal: Signal, usage: &[(Pod, u64)]) -> Option<&Pod> {
     let candidates = usage.iter().filter(|(pod, _)| !pod.is_critical());
     let victim = candidates.min_by_key(|(pod, used)| {
-        let request = resources::pod_requests(pod).get(signal.resource()).copied().unwrap_or(0);
+        let request = pod.requests().get(signal.resource()).copied().unwrap_or(0);
         let excess = i128::from(*used) - i128::from(request);
         (excess <= 0, pod.priority(), Reverse(excess))
     });

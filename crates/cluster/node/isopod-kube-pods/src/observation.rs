@@ -1,10 +1,12 @@
 //! The state of one pod in the container runtime, with the results of its probes.
 
 use isopod_base::times::Timestamp;
-use isopod_kube_schema::Object;
-use serde_json::Value;
+use isopod_kube_types::core::{
+    ContainerStatus, PodStatus, Probe, ResourceRequirements, RestartPolicy,
+};
 
-use crate::{Fields, Pod, Role, container_hash};
+use crate::pod::{ContainerSpec, Pod, Role, container_hash};
+use crate::status::{LOST_EXIT_CODE, LOST_MESSAGE, LOST_REASON, reported_status, to_timestamp};
 
 /// A pod's sandboxes and containers, each newest first.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -74,7 +76,7 @@ pub struct Container {
     /// The image's digest or ID.
     pub image_ref: String,
     /// The `resources` that are in force.
-    pub resources: Value,
+    pub resources: ResourceRequirements,
     /// The results of probes and hooks.
     pub health: Health,
 }
@@ -114,6 +116,16 @@ impl ProbeKind {
             Self::Readiness => "readinessProbe",
         }
     }
+
+    /// Returns a container's probe of this kind.
+    #[doc(hidden)]
+    pub fn of(self, spec: &ContainerSpec) -> Option<&Probe> {
+        match self {
+            Self::Startup => spec.startup_probe.as_deref(),
+            Self::Liveness => spec.liveness_probe.as_deref(),
+            Self::Readiness => spec.readiness_probe.as_deref(),
+        }
+    }
 }
 
 impl Container {
@@ -123,15 +135,15 @@ impl Container {
     }
 
     /// Returns whether it runs and has passed its postStart hook and startup probe.
-    pub fn has_started(&self, spec: &Value) -> bool {
+    pub fn has_started(&self, spec: &ContainerSpec) -> bool {
         self.state == State::Running
             && !self.health.in_post_start
-            && (self.health.started || spec["startupProbe"].is_null())
+            && (self.health.started || spec.startup_probe.is_none())
     }
 
     /// Returns whether it has started and passes its readiness probe.
-    pub fn is_ready(&self, spec: &Value) -> bool {
-        self.has_started(spec) && (self.health.ready || spec["readinessProbe"].is_null())
+    pub fn is_ready(&self, spec: &ContainerSpec) -> bool {
+        self.has_started(spec) && (self.health.ready || spec.readiness_probe.is_none())
     }
 
     /// Returns whether it exited with status 0.
@@ -145,8 +157,8 @@ impl Container {
             (Role::Ephemeral, _) => false,
             (Role::Sidecar, _) => true,
             _ if self.health.replace => true,
-            (_, "Never") => false,
-            (Role::Init, _) | (_, "OnFailure") => self.exit_code != 0,
+            (_, RestartPolicy::Never) => false,
+            (Role::Init, _) | (_, RestartPolicy::OnFailure) => self.exit_code != 0,
             _ => true,
         }
     }
@@ -176,37 +188,42 @@ impl Observation {
 
     /// Adds the containers that `status` reports and the runtime no longer has, so that a finished
     /// container does not run again and restart counts do not fall.
-    pub fn recall(&mut self, pod: &Pod, status: &Value) {
-        for (role, spec) in pod.containers() {
-            let name = spec["name"].text();
-            let Some(reported) = status.find(role.status_field(), "name", name) else { continue };
-            let Some((_, id)) = reported["containerID"].text().split_once("://") else { continue };
-            let attempt = u32::try_from(reported.number("restartCount").unwrap_or(0)).unwrap_or(0);
-            if self.runs(name).any(|run| run.attempt >= attempt) {
-                continue;
+    pub fn recall(&mut self, pod: &Pod, status: &PodStatus) {
+        for (_, spec) in pod.containers() {
+            let reported = reported_status(status, &spec.name);
+            let Some(lost) = reported.and_then(|it| as_lost(spec, it)) else { continue };
+            if self.runs(&spec.name).all(|run| run.attempt < lost.attempt) {
+                self.containers.insert(0, lost);
             }
-            let mut lost = Container {
-                id: id.to_owned(),
-                name: name.to_owned(),
-                attempt,
-                hash: container_hash(spec),
-                exit_code: 137,
-                reason: "ContainerStatusUnknown".into(),
-                message: "The container could not be located when the pod was terminated".into(),
-                image: reported["image"].text().to_owned(),
-                image_ref: reported["imageID"].text().to_owned(),
-                ..Container::default()
-            };
-            let state = if reported["state"]["waiting"].is_null() { "state" } else { "lastState" };
-            if let ended @ Value::Object(_) = &reported[state]["terminated"] {
-                lost.exit_code =
-                    i32::try_from(ended.number("exitCode").unwrap_or(0)).unwrap_or(137);
-                lost.reason = ended["reason"].text().to_owned();
-                lost.message = ended["message"].text().to_owned();
-                lost.started_at = ended.time("startedAt").unwrap_or_default();
-                lost.finished_at = ended.time("finishedAt").unwrap_or_default();
-            }
-            self.containers.insert(0, lost);
         }
     }
+}
+
+/// Returns the run that a status names, as it ended or else as killed.
+fn as_lost(spec: &ContainerSpec, reported: &ContainerStatus) -> Option<Container> {
+    let (_, id) = reported.container_id.split_once("://")?;
+    let mut lost = Container {
+        id: id.to_owned(),
+        name: spec.name.clone(),
+        attempt: u32::try_from(reported.restart_count).unwrap_or(0),
+        hash: container_hash(spec),
+        exit_code: LOST_EXIT_CODE,
+        reason: LOST_REASON.into(),
+        message: LOST_MESSAGE.into(),
+        image: reported.image.clone(),
+        image_ref: reported.image_id.clone(),
+        ..Container::default()
+    };
+
+    // While a container waits for its restart, the run that ended is in `lastState`.
+    let is_waiting = reported.state.waiting.is_some();
+    let state = if is_waiting { &reported.last_state } else { &reported.state };
+    if let Some(ended) = &state.terminated {
+        lost.exit_code = i32::try_from(ended.exit_code).unwrap_or(LOST_EXIT_CODE);
+        lost.reason = ended.reason.clone();
+        lost.message = ended.message.clone();
+        lost.started_at = ended.started_at.map(to_timestamp).unwrap_or_default();
+        lost.finished_at = ended.finished_at.map(to_timestamp).unwrap_or_default();
+    }
+    Some(lost)
 }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use isopod_base::Backoff;
 use isopod_base::times::Timestamp;
-use isopod_kube_schema::Object;
-use serde_json::Value;
+use isopod_kube_types::core::{PodPhase, RestartPolicy};
 
-use crate::{Container, Fields, Observation, Pod, ProbeKind, Role, State, container_hash};
+use crate::observation::{Container, Observation, ProbeKind, State};
+use crate::pod::{ContainerSpec, Pod, Role, container_hash};
+use crate::resources::differing;
 
 const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
@@ -79,18 +81,26 @@ pub enum StopCause {
 }
 
 /// Returns the steps for a pod that is meant to run.
+///
+/// The rules are those of the kubelet's `computePodActions`. A pod needs a ready sandbox first. Its
+/// containers are then taken in order: an init container holds up those after it until it has
+/// succeeded, and a sidecar until it has started. Ephemeral containers never wait, because they
+/// serve to debug a pod that is stuck.
 pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
     if outcome(pod, observed).is_some() {
         return vec![Step::Finish];
     }
+
     if observed.ready_sandbox().is_none() {
+        // A new sandbox would run the containers a second time.
         let has_run = observed.containers.iter().any(|run| run.state != State::Created);
-        if has_run && pod.restart_policy() == "Never" {
+        if has_run && pod.restart_policy() == RestartPolicy::Never {
             return vec![Step::Finish];
         }
         let attempt = observed.sandboxes.first().map_or(0, |sandbox| sandbox.attempt + 1);
         return [garbage(observed), vec![Step::RunSandbox { attempt }]].concat();
     }
+
     let mut steps = garbage(observed);
     let reached = progress(pod, observed);
     let mut blocked = false;
@@ -100,7 +110,8 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
             continue;
         }
         steps.extend(container_step(pod, role, spec, observed, now));
-        let current = observed.current(spec["name"].text());
+
+        let current = observed.current(&spec.name);
         blocked |= match role {
             Role::Init => !current.is_some_and(Container::has_succeeded),
             Role::Sidecar => !passed && !current.is_some_and(|run| run.has_started(spec)),
@@ -111,24 +122,29 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
 }
 
 /// Returns `Succeeded` or `Failed` if no init or regular container will run again.
-pub(crate) fn outcome(pod: &Pod, observed: &Observation) -> Option<&'static str> {
-    let ended = |role, spec: &Value| {
-        let run = observed.latest(spec["name"].text());
+pub(crate) fn outcome(pod: &Pod, observed: &Observation) -> Option<PodPhase> {
+    let ended = |role, spec: &ContainerSpec| {
+        let run = observed.latest(&spec.name);
         run.filter(|run| run.state == State::Exited && !run.will_restart(pod, role))
     };
     let of = |wanted| pod.containers().filter(move |(role, _)| *role == wanted);
     if of(Role::Init).any(|(role, spec)| ended(role, spec).is_some_and(|run| run.exit_code != 0)) {
-        return Some("Failed");
+        return Some(PodPhase::Failed);
     }
+
     let runs: Option<Vec<_>> = of(Role::Regular).map(|(role, spec)| ended(role, spec)).collect();
-    Some(if runs?.iter().all(|run| run.exit_code == 0) { "Succeeded" } else { "Failed" })
+    Some(if runs?.iter().all(|run| run.exit_code == 0) {
+        PodPhase::Succeeded
+    } else {
+        PodPhase::Failed
+    })
 }
 
 /// Returns the position of the last container that the newest sandbox has seen. Initialization
 /// does not go back behind it.
 fn progress(pod: &Pod, observed: &Observation) -> usize {
     let seen = pod.containers().enumerate().filter(|(_, (role, spec))| {
-        *role != Role::Ephemeral && observed.current(spec["name"].text()).is_some()
+        *role != Role::Ephemeral && observed.current(&spec.name).is_some()
     });
     seen.last().map_or(0, |(index, _)| index)
 }
@@ -136,16 +152,17 @@ fn progress(pod: &Pod, observed: &Observation) -> usize {
 fn container_step(
     pod: &Pod,
     role: Role,
-    spec: &Value,
+    spec: &ContainerSpec,
     observed: &Observation,
     now: Timestamp,
 ) -> Option<Step> {
-    let name = spec["name"].text();
+    let name = spec.name.as_str();
     let start = |attempt, crashes| Some(Step::Start { name: name.to_owned(), attempt, crashes });
     let Some(run) = observed.latest(name) else { return start(0, 0) };
     let stop = |cause| Some(Step::Stop { id: run.id.clone(), cause });
     let changed = run.hash != container_hash(spec);
     let in_old_sandbox = observed.current(name).is_none();
+
     match run.state {
         State::Created => start(run.attempt, run.crashes),
         State::Unknown => stop(StopCause::Unknown),
@@ -154,8 +171,10 @@ fn container_step(
             Some(kind) => stop(StopCause::Probe(kind)),
             None => resize_step(spec, run),
         },
+        // A new sandbox has lost whatever an init container set up in the old one.
         State::Exited if role == Role::Init && in_old_sandbox => start(run.attempt + 1, 0),
         State::Exited if !run.will_restart(pod, role) => None,
+        // A restart that the container did not cause needs no back-off.
         State::Exited if changed || (run.health.replace && run.health.failed.is_none()) => {
             start(run.attempt + 1, 0)
         }
@@ -176,16 +195,17 @@ fn container_step(
 pub fn backoff(failures: u32) -> Duration {
     match failures {
         0 => Duration::ZERO,
-        _ => (BACKOFF_FIRST * (1 << (failures - 1).min(8))).min(BACKOFF_MAX),
+        _ => Backoff::doubled(BACKOFF_FIRST, BACKOFF_MAX, failures - 1),
     }
 }
 
-fn resize_step(spec: &Value, run: &Container) -> Option<Step> {
-    let changed = crate::resources::resized(&run.resources, &spec["resources"]);
-    let restarts = changed.iter().any(|resource| {
-        let policy = spec.find("resizePolicy", "resourceName", resource);
-        policy.is_some_and(|policy| policy["restartPolicy"] == "RestartContainer")
+fn resize_step(spec: &ContainerSpec, run: &Container) -> Option<Step> {
+    let changed = differing(&run.resources, &spec.resources);
+    let restarts = spec.resize_policy.iter().any(|policy| {
+        changed.contains(&policy.resource_name.as_str())
+            && policy.restart_policy == "RestartContainer"
     });
+
     let id = run.id.clone();
     if restarts {
         return Some(Step::Stop { id, cause: StopCause::Resized });

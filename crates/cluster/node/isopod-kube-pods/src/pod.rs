@@ -3,17 +3,32 @@
 use std::sync::Arc;
 
 use isopod_base::Digest;
-use isopod_kube_schema::Object;
+use isopod_kube_types::core::{
+    self, EphemeralContainer, PodSecurityContext, PodSpec, PodStatus, RestartPolicy,
+};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{DecodeError, Meta, decode_lossy};
 use serde_json::Value;
-
-use crate::Fields;
 
 /// The priority from which a pod is critical, that of `system-cluster-critical`.
 const CRITICAL_PRIORITY: i64 = 2_000_000_000;
+const RESTART_POLICY_ANNOTATION: &str = "isopod.io/restart-policy";
+
+/// The spec of a container of any role.
+pub type ContainerSpec = core::Container;
 
 /// A defaulted and validated Pod. Clones share the object.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Pod(pub Arc<Value>);
+pub struct Pod(Arc<Decoded>);
+
+#[derive(Debug, Clone, PartialEq)]
+struct Decoded {
+    object: core::Pod,
+    /// `spec.ephemeralContainers`, in the type of the other containers.
+    ephemeral_containers: Vec<ContainerSpec>,
+    /// The values that did not fit their type, and are missing from `object`.
+    unreadable: Vec<DecodeError>,
+}
 
 /// The part that a container plays in its pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,9 +43,15 @@ pub enum Role {
     Ephemeral,
 }
 
-impl From<Value> for Pod {
-    fn from(object: Value) -> Self {
-        Self(Arc::new(object))
+impl From<core::Pod> for Pod {
+    fn from(object: core::Pod) -> Self {
+        Self::new(object, Vec::new())
+    }
+}
+
+impl Meta for Pod {
+    fn meta(&self) -> &ObjectMeta {
+        &self.0.object.metadata
     }
 }
 
@@ -40,34 +61,46 @@ impl Pod {
     /// The annotation of a mirror pod, which holds its static pod's UID.
     pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-    /// Returns `metadata`.
-    pub fn metadata(&self) -> &Value {
-        &self.0["metadata"]
+    /// Reads a pod without the values that do not fit their type, since a pod that could not be
+    /// read would look deleted. [`Self::unsupported`] refuses a spec that has such values.
+    pub fn decode(json: &Value) -> Self {
+        let (object, unreadable) = decode_lossy(json);
+        Self::new(object, unreadable)
+    }
+
+    fn new(object: core::Pod, unreadable: Vec<DecodeError>) -> Self {
+        let ephemeral_containers = object.spec.ephemeral_containers.iter().map(common).collect();
+        Self(Arc::new(Decoded { object, ephemeral_containers, unreadable }))
+    }
+
+    /// Returns the whole object.
+    pub fn object(&self) -> &core::Pod {
+        &self.0.object
     }
 
     /// Returns `spec`.
-    pub fn spec(&self) -> &Value {
-        &self.0["spec"]
+    pub fn spec(&self) -> &PodSpec {
+        &self.0.object.spec
     }
 
     /// Returns `status`.
-    pub fn status(&self) -> &Value {
-        &self.0["status"]
+    pub fn status(&self) -> &PodStatus {
+        &self.0.object.status
     }
 
-    /// Returns the name.
-    pub fn name(&self) -> &str {
-        self.metadata()["name"].text()
+    pub(crate) fn unreadable(&self) -> &[DecodeError] {
+        &self.0.unreadable
     }
 
-    /// Returns the namespace.
-    pub fn namespace(&self) -> &str {
-        self.metadata()["namespace"].text()
+    /// Returns the init containers and the regular ones for editing. Other clones do not change.
+    pub(crate) fn lasting_containers_mut(&mut self) -> impl Iterator<Item = &mut ContainerSpec> {
+        let spec = &mut Arc::make_mut(&mut self.0).object.spec;
+        spec.init_containers.iter_mut().chain(&mut spec.containers)
     }
 
-    /// Returns the UID.
-    pub fn uid(&self) -> &str {
-        self.metadata()["uid"].text()
+    /// Returns whether both are clones of one value, which is cheaper to tell than equality.
+    pub fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// Returns `NAME_NAMESPACE(UID)`, as upstream's messages name a pod.
@@ -75,15 +108,11 @@ impl Pod {
         format!("{}_{}({})", self.name(), self.namespace(), self.uid())
     }
 
-    /// Returns whether deletion was requested.
-    pub fn is_deleting(&self) -> bool {
-        self.metadata()["deletionTimestamp"].is_string()
-    }
-
-    /// Returns whether the pod comes from a file on the node.
+    /// Returns whether the pod comes from a file on the node. Anyone can set the annotation, but
+    /// an object from the API has a version.
     pub fn is_static(&self) -> bool {
-        self.metadata()["annotations"][Self::SOURCE_ANNOTATION].text() == "file"
-            && self.metadata()["resourceVersion"].is_null()
+        self.annotation(Self::SOURCE_ANNOTATION) == Some("file")
+            && self.meta().resource_version.is_empty()
     }
 
     /// Returns whether the pod is exempt from eviction.
@@ -93,45 +122,112 @@ impl Pod {
 
     /// Returns the restart policy. A workload's template can only say `Always`, so an annotation
     /// may override it: the pod then ends with its containers, and its controller replaces it.
-    pub fn restart_policy(&self) -> &str {
-        match self.metadata()["annotations"]["isopod.io/restart-policy"].text() {
-            "Never" => "Never",
-            _ => self.spec()["restartPolicy"].text(),
+    pub fn restart_policy(&self) -> RestartPolicy {
+        match self.annotation(RESTART_POLICY_ANNOTATION) {
+            Some("Never") => RestartPolicy::Never,
+            _ => self.spec().restart_policy.clone().unwrap_or(RestartPolicy::Always),
         }
     }
 
     /// Returns the scheduling priority.
     pub fn priority(&self) -> i64 {
-        self.spec().number("priority").unwrap_or(0)
+        self.spec().priority.unwrap_or(0)
     }
 
     /// Returns the seconds that containers get to stop.
     pub fn grace_period_s(&self) -> i64 {
-        let deletion = self.metadata().number("deletionGracePeriodSeconds");
-        deletion.or(self.spec().number("terminationGracePeriodSeconds")).unwrap_or(30)
+        let deletion = self.meta().deletion_grace_period_seconds;
+        deletion.or(self.spec().termination_grace_period_seconds).unwrap_or(30)
+    }
+
+    /// Returns the pod's own security context.
+    pub fn security_context(&self) -> Option<&PodSecurityContext> {
+        self.spec().security_context.as_deref()
     }
 
     /// Returns all containers in the order in which they start.
-    pub fn containers(&self) -> impl Iterator<Item = (Role, &Value)> {
-        let init = self.spec()["initContainers"].items().iter().map(|spec| {
-            (if spec["restartPolicy"] == "Always" { Role::Sidecar } else { Role::Init }, spec)
+    pub fn containers(&self) -> impl Iterator<Item = (Role, &ContainerSpec)> {
+        let init = self.spec().init_containers.iter().map(|spec| match spec.restart_policy {
+            Some(RestartPolicy::Always) => (Role::Sidecar, spec),
+            _ => (Role::Init, spec),
         });
-        let regular = self.spec()["containers"].items().iter().map(|spec| (Role::Regular, spec));
-        let ephemeral = self.spec()["ephemeralContainers"].items().iter();
-        init.chain(regular).chain(ephemeral.map(|spec| (Role::Ephemeral, spec)))
+        let regular = self.spec().containers.iter().map(|spec| (Role::Regular, spec));
+        let ephemeral = self.0.ephemeral_containers.iter().map(|spec| (Role::Ephemeral, spec));
+        init.chain(regular).chain(ephemeral)
     }
 
     /// Returns the container with this name.
-    pub fn container(&self, name: &str) -> Option<(Role, &Value)> {
-        self.containers().find(|(_, spec)| spec["name"].text() == name)
+    pub fn container(&self, name: &str) -> Option<(Role, &ContainerSpec)> {
+        self.containers().find(|(_, spec)| spec.name == name)
     }
 
-    /// Returns a field of a container's security context, or else of the pod's.
-    pub fn security<'a>(&'a self, container: &'a Value, field: &str) -> &'a Value {
-        match &container["securityContext"][field] {
-            Value::Null => &self.spec()["securityContext"][field],
-            own => own,
-        }
+    /// Returns the container whose processes an ephemeral container is to see.
+    pub fn target_of(&self, name: &str) -> Option<&str> {
+        let ephemeral = self.spec().ephemeral_containers.iter().find(|spec| spec.name == name)?;
+        Some(ephemeral.target_container_name.as_str()).filter(|target| !target.is_empty())
+    }
+}
+
+/// Returns the fields that an ephemeral container shares with the others.
+fn common(container: &EphemeralContainer) -> ContainerSpec {
+    let EphemeralContainer {
+        name,
+        image,
+        command,
+        args,
+        working_dir,
+        ports,
+        env_from,
+        env,
+        resources,
+        resize_policy,
+        restart_policy,
+        restart_policy_rules,
+        volume_mounts,
+        volume_devices,
+        liveness_probe,
+        readiness_probe,
+        startup_probe,
+        lifecycle,
+        termination_message_path,
+        termination_message_policy,
+        image_pull_policy,
+        security_context,
+        stdin,
+        stdin_once,
+        tty,
+        other,
+        // `Pod::target_of` has it.
+        target_container_name: _,
+    } = container.clone();
+
+    ContainerSpec {
+        name,
+        image,
+        command,
+        args,
+        working_dir,
+        ports,
+        env_from,
+        env,
+        resources,
+        resize_policy,
+        restart_policy,
+        restart_policy_rules,
+        volume_mounts,
+        volume_devices,
+        liveness_probe,
+        readiness_probe,
+        startup_probe,
+        lifecycle,
+        termination_message_path,
+        termination_message_policy,
+        image_pull_policy,
+        security_context,
+        stdin,
+        stdin_once,
+        tty,
+        other,
     }
 }
 
@@ -156,7 +252,9 @@ impl Role {
 }
 
 /// Returns a hash of the fields whose change replaces a running container.
-pub fn container_hash(spec: &Value) -> String {
-    let identity = format!("{}\0{}", spec["name"].text(), spec["image"].text());
+///
+/// Each container carries it in an annotation, so another formula would restart them all.
+pub fn container_hash(spec: &ContainerSpec) -> String {
+    let identity = format!("{}\0{}", spec.name, spec.image);
     Digest::sha256(identity.as_bytes()).hex()[..8].to_owned()
 }

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use isopod_kube_schema::Object;
-use serde_json::Value;
+use isopod_kube_types::core::{QosClass, ResourceRequirements};
+use isopod_kube_types::{Map, Quantity};
 
-use crate::{Fields, Pod, Role};
+#[allow(deprecated)]
+pub use crate::compat::{
+    amount, amounts, oom_score_adj, pod_limits, pod_requests, resized, with_resources,
+};
+use crate::pod::{ContainerSpec, Pod, Role};
 
 /// The CFS period of every CPU limit.
 pub const CPU_PERIOD_US: i64 = 100_000;
@@ -46,76 +50,23 @@ impl CgroupLimits {
             memory_bytes: limit("memory"),
         }
     }
-
-    /// Returns a container's settings. Pod-level limits apply where it has none.
-    pub fn of_container(pod: &Pod, spec: &Value) -> Self {
-        let mut limits = amounts(&pod.spec()["resources"]["limits"]);
-        limits.extend(amounts(&spec["resources"]["limits"]));
-
-        // Without a request, the limit sets the weight.
-        let mut requests = limits.clone();
-        requests.extend(amounts(&spec["resources"]["requests"]));
-        Self::new(&requests, &limits)
-    }
-
-    /// Returns a pod's settings.
-    pub fn of_pod(pod: &Pod) -> Self {
-        Self::new(&pod_requests(pod), &pod_limits(pod))
-    }
 }
 
-/// Parses a resource list.
-pub fn amounts(list: &Value) -> Amounts {
-    let names = list.as_object().into_iter().flat_map(|list| list.keys());
-    names.filter_map(|name| Some((name.clone(), amount(list, name)?))).collect()
+/// Selects the requests or the limits.
+type Side = fn(&ResourceRequirements) -> &Map<Quantity>;
+
+/// Converts a resource list.
+#[doc(hidden)]
+pub fn to_amounts(list: &Map<Quantity>) -> Amounts {
+    list.keys().filter_map(|name| Some((name.to_owned(), to_amount(list, name)?))).collect()
 }
 
-/// Returns one entry of a resource list.
-pub fn amount(list: &Value, name: &str) -> Option<i64> {
-    let quantity = list.quantity(name)?;
+/// Converts one entry of a resource list.
+#[doc(hidden)]
+pub fn to_amount(list: &Map<Quantity>, name: &str) -> Option<i64> {
+    let quantity = list.get(name)?;
     let amount = if name == "cpu" { quantity.millis() } else { quantity.units() };
     Some(i64::try_from(amount).unwrap_or(i64::MAX))
-}
-
-/// Returns the resources that a pod reserves, with its overhead.
-pub fn pod_requests(pod: &Pod) -> Amounts {
-    let mut requests = peak(pod, "requests");
-    add(&mut requests, &amounts(&pod.spec()["overhead"]));
-    requests
-}
-
-/// Returns the limits of a whole pod. CPU and memory are limited only if the pod or each of its
-/// containers has a limit.
-pub fn pod_limits(pod: &Pod) -> Amounts {
-    let mut limits = peak(pod, "limits");
-    limits.retain(|name, _| {
-        let has_limit = |spec: &Value| amount(&spec["resources"]["limits"], name) > Some(0);
-        !matches!(name.as_str(), "cpu" | "memory")
-            || has_limit(pod.spec())
-            || pod.containers().all(|(role, spec)| role == Role::Ephemeral || has_limit(spec))
-    });
-    let mut overhead = amounts(&pod.spec()["overhead"]);
-    overhead.retain(|name, _| limits.contains_key(name));
-    add(&mut limits, &overhead);
-    limits
-}
-
-/// Returns the most that containers running at one time have together.
-fn peak(pod: &Pod, side: &str) -> Amounts {
-    let (mut running, mut peak) = (Amounts::new(), Amounts::new());
-    for (role, spec) in pod.containers() {
-        let mut total = amounts(&spec["resources"][side]);
-        add(&mut total, &running);
-        for (name, amount) in &total {
-            let highest = peak.entry(name.clone()).or_default();
-            *highest = (*highest).max(*amount);
-        }
-        if role != Role::Init {
-            running = total;
-        }
-    }
-    peak.extend(amounts(&pod.spec()["resources"][side]));
-    peak
 }
 
 /// Adds `more` to `total`.
@@ -126,53 +77,131 @@ pub fn add(total: &mut Amounts, more: &Amounts) {
     }
 }
 
-/// Returns the resizable resources whose request or limit differs between two `resources`.
-pub fn resized(old: &Value, new: &Value) -> Vec<&'static str> {
+/// Returns the resizable resources whose request or limit differs.
+#[doc(hidden)]
+pub fn differing(old: &ResourceRequirements, new: &ResourceRequirements) -> Vec<&'static str> {
     let differs = |name: &&str| {
-        ["requests", "limits"]
-            .iter()
-            .any(|side| amount(&old[side], name) != amount(&new[side], name))
+        to_amount(&old.requests, name) != to_amount(&new.requests, name)
+            || to_amount(&old.limits, name) != to_amount(&new.limits, name)
     };
     ["cpu", "memory"].into_iter().filter(differs).collect()
 }
 
-/// Returns `pod` with each container's resources replaced by those that `allocated` returns.
-pub fn with_resources<'a>(pod: &Pod, allocated: impl Fn(Role, &str) -> Option<&'a Value>) -> Pod {
-    let mut copy = pod.clone();
-    for (role, spec) in pod.containers() {
-        let Some(resources) = allocated(role, spec["name"].text()) else { continue };
-        if resized(resources, &spec["resources"]).is_empty() {
-            continue;
-        }
-        let list = &mut std::sync::Arc::make_mut(&mut copy.0)["spec"][role.spec_field()];
-        let mut members = list.as_array_mut().into_iter().flatten();
-        if let Some(member) = members.find(|member| member["name"] == spec["name"]) {
-            member["resources"] = resources.clone();
-        }
-    }
-    copy
-}
-
-impl Qos {
+impl Pod {
     /// Returns the class that the API server has assigned.
-    pub fn of(pod: &Pod) -> Self {
-        match pod.status()["qosClass"].text() {
-            "Guaranteed" => Self::Guaranteed,
-            "Burstable" => Self::Burstable,
-            _ => Self::BestEffort,
+    pub fn qos(&self) -> Qos {
+        match self.status().qos_class {
+            Some(QosClass::Guaranteed) => Qos::Guaranteed,
+            Some(QosClass::Burstable) => Qos::Burstable,
+            Some(QosClass::BestEffort | QosClass::Other(_)) | None => Qos::BestEffort,
         }
     }
-}
 
-/// Returns a container's `oom_score_adj`: the less memory it requests, the sooner it is killed.
-pub fn oom_score_adj(pod: &Pod, spec: &Value, node_memory_bytes: i64) -> i64 {
-    let request = amount(&spec["resources"]["requests"], "memory").unwrap_or(0);
-    match Qos::of(pod) {
-        _ if pod.spec()["priorityClassName"] == "system-node-critical" => -997,
-        Qos::Guaranteed => -997,
-        Qos::BestEffort => 1000,
-        Qos::Burstable => {
-            (1000 - request.saturating_mul(1000) / node_memory_bytes.max(1)).clamp(3, 999)
+    /// Returns the resources that the pod reserves, with its overhead.
+    pub fn requests(&self) -> Amounts {
+        let mut requests = self.peak(|resources| &resources.requests);
+        add(&mut requests, &to_amounts(&self.spec().overhead));
+        requests
+    }
+
+    /// Returns the limits of the whole pod. CPU and memory are limited only if the pod or each of
+    /// its containers has a limit.
+    pub fn limits(&self) -> Amounts {
+        let mut limits = self.peak(|resources| &resources.limits);
+        limits.retain(|name, _| {
+            let has_limit = |it: &ResourceRequirements| to_amount(&it.limits, name) > Some(0);
+            let mut lasting = self.containers().filter(|(role, _)| *role != Role::Ephemeral);
+            !matches!(name.as_str(), "cpu" | "memory")
+                || self.spec().resources.as_deref().is_some_and(has_limit)
+                || lasting.all(|(_, spec)| has_limit(&spec.resources))
+        });
+
+        let mut overhead = to_amounts(&self.spec().overhead);
+        overhead.retain(|name, _| limits.contains_key(name));
+        add(&mut limits, &overhead);
+        limits
+    }
+
+    /// Returns the limits in `spec.resources`, which apply to all containers together.
+    pub fn pod_level_limits(&self) -> Amounts {
+        self.pod_level(|resources| &resources.limits)
+    }
+
+    fn pod_level(&self, side: Side) -> Amounts {
+        self.spec().resources.as_deref().map(side).map(to_amounts).unwrap_or_default()
+    }
+
+    /// Returns the most that containers running at one time have together.
+    ///
+    /// An init container runs beside the sidecars before it, and ends before the next container
+    /// starts. All others add up. An amount at the pod's level replaces the result.
+    fn peak(&self, side: Side) -> Amounts {
+        let mut running = Amounts::new();
+        let mut peak = Amounts::new();
+        for (role, spec) in self.containers() {
+            let mut total = to_amounts(side(&spec.resources));
+            add(&mut total, &running);
+            for (name, amount) in &total {
+                let highest = peak.entry(name.clone()).or_default();
+                *highest = (*highest).max(*amount);
+            }
+            if role != Role::Init {
+                running = total;
+            }
+        }
+
+        peak.extend(self.pod_level(side));
+        peak
+    }
+
+    /// Returns the settings of the pod's cgroup.
+    pub fn cgroup_limits(&self) -> CgroupLimits {
+        CgroupLimits::new(&self.requests(), &self.limits())
+    }
+
+    /// Returns the settings of a container's cgroup. Pod-level limits apply where it has none.
+    pub fn container_limits(&self, spec: &ContainerSpec) -> CgroupLimits {
+        let mut limits = self.pod_level_limits();
+        limits.extend(to_amounts(&spec.resources.limits));
+
+        // Without a request, the limit sets the weight.
+        let mut requests = limits.clone();
+        requests.extend(to_amounts(&spec.resources.requests));
+        CgroupLimits::new(&requests, &limits)
+    }
+
+    /// Returns the pod with each container's resources replaced by those that `allocated` returns
+    /// for its name. If none differ, the result [is a clone](Self::is_clone_of).
+    #[must_use]
+    pub fn with_resources<'a>(
+        &self,
+        allocated: impl Fn(&str) -> Option<&'a ResourceRequirements>,
+    ) -> Self {
+        let replacement = |spec: &ContainerSpec| {
+            allocated(&spec.name).filter(|it| !differing(it, &spec.resources).is_empty())
+        };
+
+        let mut copy = self.clone();
+        if self.containers().any(|(_, spec)| replacement(spec).is_some()) {
+            for spec in copy.lasting_containers_mut() {
+                if let Some(resources) = replacement(spec) {
+                    spec.resources = resources.clone();
+                }
+            }
+        }
+        copy
+    }
+
+    /// Returns a container's `oom_score_adj`: the less memory it requests, the sooner it is killed.
+    pub fn oom_score_adj(&self, spec: &ContainerSpec, node_memory_bytes: i64) -> i64 {
+        let request = to_amount(&spec.resources.requests, "memory").unwrap_or(0);
+        match self.qos() {
+            _ if self.spec().priority_class_name == "system-node-critical" => -997,
+            Qos::Guaranteed => -997,
+            Qos::BestEffort => 1000,
+            Qos::Burstable => {
+                (1000 - request.saturating_mul(1000) / node_memory_bytes.max(1)).clamp(3, 999)
+            }
         }
     }
 }

@@ -3,11 +3,23 @@
 use std::collections::HashMap;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_schema::Object;
-use serde_json::{Value, json};
+use isopod_kube_types::core::{
+    ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
+    ContainerStatus, HostIP, PodIP, PodPhase, PodStatus, RecursiveReadOnly, VolumeMount,
+    VolumeMountStatus,
+};
+use isopod_kube_types::{Conditions, Map, Meta, Time};
 
-use crate::fields::set_nonempty;
-use crate::{Container, Fields, Observation, Pod, Role, State, api_time, conditions, plan};
+use crate::conditions;
+use crate::observation::{Container, Observation, State};
+use crate::plan::outcome;
+use crate::pod::{ContainerSpec, Pod, Role};
+
+/// The kubelet's account of a container that the runtime no longer has.
+pub(crate) const LOST_EXIT_CODE: i32 = 137;
+pub(crate) const LOST_REASON: &str = "ContainerStatusUnknown";
+pub(crate) const LOST_MESSAGE: &str =
+    "The container could not be located when the pod was terminated";
 
 /// A machine-readable reason with a message for people.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -56,7 +68,7 @@ pub struct StatusInput<'a> {
     /// The agent's state.
     pub progress: &'a Progress,
     /// The last status.
-    pub previous: &'a Value,
+    pub previous: &'a PodStatus,
     /// The runtime's name, the scheme of container IDs.
     pub runtime: &'a str,
     /// The node's addresses.
@@ -65,153 +77,208 @@ pub struct StatusInput<'a> {
     pub now: Timestamp,
 }
 
+/// Formats a time as the API stores it, in whole seconds.
+pub fn api_time(time: Timestamp) -> String {
+    Timestamp::from_nanos(i128::from(time.seconds()) * 1_000_000_000).rfc3339()
+}
+
+/// Rounds a time down to the API's precision.
+pub fn to_time(time: Timestamp) -> Time {
+    Time::from_seconds(time.seconds())
+}
+
+/// Converts a time of the API.
+pub fn to_timestamp(time: Time) -> Timestamp {
+    Timestamp::from_nanos(i128::from(time.seconds()) * 1_000_000_000)
+}
+
 /// Returns whether a status has the phase `Succeeded` or `Failed`.
-pub fn is_terminal(status: &Value) -> bool {
-    matches!(status["phase"].text(), "Succeeded" | "Failed")
+pub fn is_terminal(status: &PodStatus) -> bool {
+    matches!(status.phase, Some(PodPhase::Succeeded | PodPhase::Failed))
+}
+
+/// Returns the status of a container of any role. Names are unique in a pod.
+pub fn reported_status<'a>(status: &'a PodStatus, name: &str) -> Option<&'a ContainerStatus> {
+    let lasting = status.init_container_statuses.iter().chain(&status.container_statuses);
+    lasting.chain(&status.ephemeral_container_statuses).find(|it| it.name == name)
 }
 
 /// Returns the fields of `status` that the node owns.
-pub fn pod_status(input: &StatusInput<'_>) -> Value {
-    let StatusInput { pod, observed, progress, previous, .. } = *input;
-    let mut status = json!({"phase": phase(input)});
-    status["startTime"] =
-        previous["startTime"].as_str().map_or(api_time(input.now), Into::into).into();
-    set_nonempty(&mut status, "observedGeneration", pod.metadata()["generation"].clone());
+pub fn pod_status(input: &StatusInput<'_>) -> PodStatus {
+    let StatusInput { pod, progress, previous, host_ips, now, .. } = *input;
+    let mut status = PodStatus {
+        phase: Some(phase(input)),
+        start_time: previous.start_time.or(Some(to_time(now))),
+        observed_generation: pod.meta().generation,
+        ..PodStatus::default()
+    };
     if let Some(failure) = progress.failure.as_ref().filter(|_| progress.stopped) {
-        set_nonempty(&mut status, "reason", failure.reason.as_str());
-        set_nonempty(&mut status, "message", failure.message.as_str());
+        status.reason = failure.reason.clone();
+        status.message = failure.message.clone();
     } else if is_terminal(previous) {
-        set_nonempty(&mut status, "reason", previous["reason"].text());
-        set_nonempty(&mut status, "message", previous["message"].text());
+        status.reason = previous.reason.clone();
+        status.message = previous.message.clone();
     }
+
     // A rejected pod has no container statuses, so that kubectl shows the reason.
-    if progress.rejected || (is_terminal(previous) && previous["containerStatuses"].is_null()) {
+    if progress.rejected || (is_terminal(previous) && previous.container_statuses.is_empty()) {
         return status;
     }
-    set_addresses(&mut status, "hostIP", input.host_ips);
-    let mut ips = observed.sandboxes.first().map(|sandbox| sandbox.ips.clone()).unwrap_or_default();
-    if pod.spec().flag("hostNetwork") {
-        ips = input.host_ips.to_vec();
-    } else if ips.is_empty() && progress.stopping {
-        ips = previous["podIPs"].items().iter().map(|ip| ip["ip"].text().to_owned()).collect();
-    }
-    set_addresses(&mut status, "podIP", &ips);
-    for list in [Role::Init, Role::Regular, Role::Ephemeral] {
-        let members = pod.containers().filter(|(role, _)| role.spec_field() == list.spec_field());
-        let mut statuses: Vec<_> =
-            members.map(|(role, spec)| container_status(input, role, spec)).collect();
-        if list != Role::Init {
-            statuses.sort_by(|a, b| a["name"].text().cmp(b["name"].text()));
-        }
-        set_nonempty(&mut status, list.status_field(), statuses);
-    }
-    status["conditions"] = conditions::owned(input, &status).into();
+
+    let pod_ips = pod_ips(input);
+    status.host_ip = host_ips.first().cloned().unwrap_or_default();
+    status.host_ips =
+        host_ips.iter().map(|ip| HostIP { ip: ip.clone(), ..HostIP::default() }).collect();
+    status.pod_ip = pod_ips.first().cloned().unwrap_or_default();
+    status.pod_ips = pod_ips.into_iter().map(|ip| PodIP { ip, ..PodIP::default() }).collect();
+
+    status.init_container_statuses = container_statuses(input, &[Role::Init, Role::Sidecar]);
+    status.container_statuses = container_statuses(input, &[Role::Regular]);
+    status.ephemeral_container_statuses = container_statuses(input, &[Role::Ephemeral]);
+    // As upstream, only init containers keep the order of the spec.
+    status.container_statuses.sort_by(|a, b| a.name.cmp(&b.name));
+    status.ephemeral_container_statuses.sort_by(|a, b| a.name.cmp(&b.name));
+
+    status.conditions = conditions::owned(input, &status);
     status
 }
 
 /// Returns `current` with the node's fields replaced by those of `owned`. Conditions and fields
 /// that belong to others are kept.
-pub fn merge_status(current: &Value, owned: &Value) -> Value {
-    let mut merged = owned.clone();
-    for field in ["qosClass", "resourceClaimStatuses", "extendedResourceClaimStatus"] {
-        set_nonempty(&mut merged, field, current[field].clone());
-    }
-    let foreign = current["conditions"].items().iter().filter(|condition| {
-        let kind = condition["type"].text();
-        !conditions::OWNED.contains(&kind) && owned.find("conditions", "type", kind).is_none()
+pub fn merge_status(current: &PodStatus, owned: &PodStatus) -> PodStatus {
+    let foreign = current.conditions.iter().filter(|condition| {
+        !conditions::OWNED.contains(&condition.r#type)
+            && owned.conditions.get(condition.r#type.clone()).is_none()
     });
-    set_nonempty(
-        &mut merged,
-        "conditions",
-        foreign.chain(owned["conditions"].items()).cloned().collect::<Value>(),
-    );
-    merged
+    PodStatus {
+        conditions: Conditions(foreign.chain(owned.conditions.iter()).cloned().collect()),
+        qos_class: current.qos_class.clone(),
+        resource_claim_statuses: current.resource_claim_statuses.clone(),
+        extended_resource_claim_status: current.extended_resource_claim_status.clone(),
+        other: current.other.clone(),
+        ..owned.clone()
+    }
 }
 
-fn set_addresses(status: &mut Value, field: &str, ips: &[String]) {
-    if let Some(first) = ips.first() {
-        status[field] = first.as_str().into();
-        status[format!("{field}s")] = ips.iter().map(|ip| json!({"ip": ip})).collect();
+/// Returns whether the API has this status already. An older server drops the fields that it does
+/// not know, and their absence must not cause a write after each write.
+pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
+    let mut expected = ours.clone();
+    if stored.observed_generation == 0 {
+        expected.observed_generation = 0;
     }
+    for (condition, stored) in expected.conditions.0.iter_mut().zip(stored.conditions.iter()) {
+        if stored.observed_generation == 0 {
+            condition.observed_generation = 0;
+        }
+    }
+
+    let init = expected.init_container_statuses.iter_mut().zip(&stored.init_container_statuses);
+    let regular = expected.container_statuses.iter_mut().zip(&stored.container_statuses);
+    for (container, stored) in init.chain(regular) {
+        if stored.volume_mounts.is_empty() {
+            container.volume_mounts.clear();
+        }
+        if stored.allocated_resources.is_empty() {
+            container.allocated_resources = Map::new();
+        }
+    }
+    expected == *stored
+}
+
+fn pod_ips(input: &StatusInput<'_>) -> Vec<String> {
+    if input.pod.spec().host_network {
+        return input.host_ips.to_vec();
+    }
+
+    let ips = input.observed.sandboxes.first().map(|it| it.ips.clone()).unwrap_or_default();
+    // A stopped sandbox has given its addresses back, but the pod goes on showing them.
+    if ips.is_empty() && input.progress.stopping {
+        return input.previous.pod_ips.iter().map(|it| it.ip.clone()).collect();
+    }
+    ips
 }
 
 /// A terminal phase is reported only once nothing runs, because it frees the pod's resources.
-fn phase<'a>(input: &StatusInput<'a>) -> &'a str {
+fn phase(input: &StatusInput<'_>) -> PodPhase {
     let StatusInput { pod, observed, progress, previous, .. } = *input;
-    if is_terminal(previous) {
-        return previous["phase"].text();
+    if let Some(phase) = previous.phase.as_ref().filter(|_| is_terminal(previous)) {
+        return phase.clone();
     }
-    let mut runs =
-        pod.spec()["containers"].items().iter().map(|spec| observed.latest(spec["name"].text()));
+
+    let mut runs = pod.spec().containers.iter().map(|spec| observed.latest(&spec.name));
     if progress.stopped {
         let succeeded = progress.failure.is_none()
-            && plan::outcome(pod, observed) != Some("Failed")
+            && outcome(pod, observed) != Some(PodPhase::Failed)
             && runs.all(|run| run.is_some_and(|run| run.exit_code == 0));
-        return if succeeded { "Succeeded" } else { "Failed" };
+        return if succeeded { PodPhase::Succeeded } else { PodPhase::Failed };
     }
+
     let has_run = |run: &Container| {
         run.attempt > 0 || (run.state != State::Created && !run.health.in_post_start)
     };
-    if runs.all(|run| run.is_some_and(has_run)) { "Running" } else { "Pending" }
+    if runs.all(|run| run.is_some_and(has_run)) { PodPhase::Running } else { PodPhase::Pending }
 }
 
-fn container_status(input: &StatusInput<'_>, role: Role, spec: &Value) -> Value {
-    let StatusInput { pod, observed, progress, previous, runtime, .. } = *input;
-    let name = spec["name"].text();
-    let mut runs = observed.runs(name).filter(|run| run.state != State::Created);
-    let (latest, earlier) = (runs.next(), runs.next());
-    let ready = latest.is_some_and(|run| match role {
-        Role::Init => run.has_succeeded(),
-        Role::Ephemeral => false,
-        Role::Sidecar | Role::Regular => run.is_ready(spec),
-    });
-    let mut status = json!({
-        "name": name,
-        "image": latest.map_or(spec["image"].text(), |run| &run.image),
-        "imageID": latest.map_or("", |run| &run.image_ref),
-        "ready": ready,
-        "restartCount": latest.map_or(0, |run| run.attempt),
-        "lastState": {},
-    });
+fn container_statuses(input: &StatusInput<'_>, roles: &[Role]) -> Vec<ContainerStatus> {
+    let members = input.pod.containers().filter(|(role, _)| roles.contains(role));
+    let mut statuses =
+        Vec::from_iter(members.map(|(role, spec)| container_status(input, role, spec)));
+    // The status lives as long as the pod, and a list begins with room for four large entries.
+    statuses.shrink_to_fit();
+    statuses
+}
+
+fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -> ContainerStatus {
+    let StatusInput { observed, progress, previous, runtime, .. } = *input;
+    let mut runs = observed.runs(&spec.name).filter(|run| run.state != State::Created);
+    let latest = runs.next();
+    let earlier = runs.next();
+
+    let mut status = ContainerStatus {
+        name: spec.name.clone(),
+        image: latest.map_or(&spec.image, |run| &run.image).clone(),
+        image_id: latest.map(|run| run.image_ref.clone()).unwrap_or_default(),
+        container_id: latest.map(|run| container_id(run, runtime)).unwrap_or_default(),
+        restart_count: latest.map_or(0, |run| run.attempt.into()),
+        ready: latest.is_some_and(|run| match role {
+            Role::Init => run.has_succeeded(),
+            Role::Ephemeral => false,
+            Role::Sidecar | Role::Regular => run.is_ready(spec),
+        }),
+        ..ContainerStatus::default()
+    };
     if role != Role::Ephemeral {
-        status["started"] = latest.is_some_and(|run| run.has_started(spec)).into();
-        let running = latest.filter(|run| run.state == State::Running);
-        if let Some(resources) =
-            latest.map(|_| running.map_or(&spec["resources"], |run| &run.resources))
-        {
-            status["resources"] = if resources.is_null() { json!({}) } else { resources.clone() };
-            set_nonempty(&mut status, "allocatedResources", spec["resources"]["requests"].clone());
+        status.started = Some(latest.is_some_and(|run| run.has_started(spec)));
+        status.volume_mounts = spec.volume_mounts.iter().map(mount_status).collect();
+        if let Some(run) = latest {
+            let in_force =
+                if run.state == State::Running { &run.resources } else { &spec.resources };
+            status.resources = Some(Box::new(in_force.clone()));
+            status.allocated_resources = spec.resources.requests.clone();
         }
-        let mounts: Vec<_> = spec["volumeMounts"].items().iter().map(mount_status).collect();
-        set_nonempty(&mut status, "volumeMounts", mounts);
     }
-    if let Some(run) = latest {
-        status["containerID"] = format!("{runtime}://{}", run.id).into();
-    }
+
+    // If the runtime no longer has the run before the latest, the last status may still show it.
     if let Some(run) = earlier.filter(|run| run.state == State::Exited) {
-        status["lastState"] = terminated(run, runtime);
-    } else if let Some(reported) = previous.find(role.status_field(), "name", name)
-        && reported["lastState"]["terminated"]["containerID"] != status["containerID"]
+        status.last_state = terminated(run, runtime);
+    } else if let Some(ContainerStatus { last_state, .. }) = reported_status(previous, &spec.name)
+        && last_state.terminated.as_ref().map_or("", |it| &it.container_id) != status.container_id
     {
-        set_nonempty(&mut status, "lastState", reported["lastState"].clone());
+        status.last_state = last_state.clone();
     }
-    let obstacle = progress.waiting.get(name).filter(|_| !progress.stopping);
-    status["state"] = match (latest, obstacle) {
-        (Some(run), _) if run.state == State::Running && !run.health.in_post_start => {
-            json!({"running": {"startedAt": api_time(run.started_at)}})
-        }
+
+    let obstacle = progress.waiting.get(&spec.name).filter(|_| !progress.stopping);
+    status.state = match (latest, obstacle) {
+        (Some(run), _) if run.state == State::Running && !run.health.in_post_start => running(run),
         (Some(run), Some(obstacle)) if run.state == State::Exited => {
-            status["lastState"] = terminated(run, runtime);
+            status.last_state = terminated(run, runtime);
             waiting(&obstacle.reason, &obstacle.message)
         }
         (Some(run), None) if run.state == State::Exited => terminated(run, runtime),
         (_, Some(obstacle)) => waiting(&obstacle.reason, &obstacle.message),
-        _ if progress.stopped && is_initialized_up_to(input, name) => json!({"terminated": {
-            "exitCode": 137,
-            "reason": "ContainerStatusUnknown",
-            "message": "The container could not be located when the pod was terminated",
-        }}),
-        _ if pod.spec()["initContainers"].items().is_empty() => waiting("ContainerCreating", ""),
+        _ if progress.stopped && is_initialized_up_to(input, &spec.name) => lost(),
+        _ if input.pod.spec().init_containers.is_empty() => waiting("ContainerCreating", ""),
         _ => waiting("PodInitializing", ""),
     };
     status
@@ -219,35 +286,65 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &Value) -> Value 
 
 /// Returns whether all init containers before this container have succeeded.
 fn is_initialized_up_to(input: &StatusInput<'_>, name: &str) -> bool {
-    let before = input.pod.containers().take_while(|(_, spec)| spec["name"].text() != name);
-    before.filter(|(role, _)| *role == Role::Init).all(|(_, spec)| {
-        input.observed.latest(spec["name"].text()).is_some_and(Container::has_succeeded)
-    })
+    let before = input.pod.containers().take_while(|(_, spec)| spec.name != name);
+    before
+        .filter(|(role, _)| *role == Role::Init)
+        .all(|(_, spec)| input.observed.latest(&spec.name).is_some_and(Container::has_succeeded))
 }
 
-fn mount_status(mount: &Value) -> Value {
-    let mut status = json!({"name": mount["name"], "mountPath": mount["mountPath"]});
-    if mount.flag("readOnly") {
-        status["readOnly"] = true.into();
-        let recursive = mount["recursiveReadOnly"] == "Enabled";
-        status["recursiveReadOnly"] = if recursive { "Enabled" } else { "Disabled" }.into();
+fn mount_status(mount: &VolumeMount) -> VolumeMountStatus {
+    let recursive = match mount.recursive_read_only {
+        Some(RecursiveReadOnly::Enabled) => RecursiveReadOnly::Enabled,
+        _ => RecursiveReadOnly::Disabled,
+    };
+    VolumeMountStatus {
+        name: mount.name.clone(),
+        mount_path: mount.mount_path.clone(),
+        read_only: mount.read_only,
+        recursive_read_only: mount.read_only.then_some(recursive),
+        ..VolumeMountStatus::default()
     }
-    status
 }
 
-fn waiting(reason: &str, message: &str) -> Value {
-    let mut state = json!({"reason": reason});
-    set_nonempty(&mut state, "message", message);
-    json!({"waiting": state})
+fn container_id(run: &Container, runtime: &str) -> String {
+    format!("{runtime}://{}", run.id)
 }
 
-fn terminated(run: &Container, runtime: &str) -> Value {
-    let mut state =
-        json!({"exitCode": run.exit_code, "containerID": format!("{runtime}://{}", run.id)});
+fn waiting(reason: &str, message: &str) -> ContainerState {
+    let waiting = ContainerStateWaiting {
+        reason: reason.to_owned(),
+        message: message.to_owned(),
+        ..ContainerStateWaiting::default()
+    };
+    ContainerState { waiting: Some(Box::new(waiting)), ..ContainerState::default() }
+}
+
+fn running(run: &Container) -> ContainerState {
+    let started_at = Some(to_time(run.started_at));
+    let running = ContainerStateRunning { started_at, ..ContainerStateRunning::default() };
+    ContainerState { running: Some(Box::new(running)), ..ContainerState::default() }
+}
+
+fn terminated(run: &Container, runtime: &str) -> ContainerState {
     let fallback = if run.exit_code == 0 { "Completed" } else { "Error" };
-    state["reason"] = if run.reason.is_empty() { fallback } else { &run.reason }.into();
-    set_nonempty(&mut state, "message", run.message.as_str());
-    state["startedAt"] = api_time(run.started_at).into();
-    state["finishedAt"] = api_time(run.finished_at).into();
-    json!({"terminated": state})
+    let terminated = ContainerStateTerminated {
+        exit_code: run.exit_code.into(),
+        reason: if run.reason.is_empty() { fallback } else { &run.reason }.to_owned(),
+        message: run.message.clone(),
+        started_at: Some(to_time(run.started_at)),
+        finished_at: Some(to_time(run.finished_at)),
+        container_id: container_id(run, runtime),
+        ..ContainerStateTerminated::default()
+    };
+    ContainerState { terminated: Some(Box::new(terminated)), ..ContainerState::default() }
+}
+
+fn lost() -> ContainerState {
+    let terminated = ContainerStateTerminated {
+        exit_code: LOST_EXIT_CODE.into(),
+        reason: LOST_REASON.to_owned(),
+        message: LOST_MESSAGE.to_owned(),
+        ..ContainerStateTerminated::default()
+    };
+    ContainerState { terminated: Some(Box::new(terminated)), ..ContainerState::default() }
 }

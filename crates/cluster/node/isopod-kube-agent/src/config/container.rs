@@ -1,6 +1,5 @@
 //! A container's configuration, and the files on the node that it refers to.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -8,19 +7,20 @@ use std::time::Duration;
 
 use isopod_base::files::FileError;
 use isopod_cri::v1;
-use isopod_kube_pods::{
-    ContainerSpec, Downward, Environment, Observation, Pod, SourceData, container_hash,
-    environment_sources, names,
+use isopod_kube_client::Key;
+use isopod_kube_pods::typed::{
+    ContainerSpec, Downward, Environment, Observation, Pod, SourceData, environment_sources,
 };
-use isopod_kube_types::Json;
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::{MountPropagation, RecursiveReadOnly, VolumeDevice, VolumeMount};
 use isopod_kube_volumes::bind_subpath;
-use serde_json::Value;
 
-use super::{annotations, container_resources, log_path, pod_labels, security, termination_log};
+use super::{
+    Error, annotations, container_resources, log_path, pod_labels, security, termination_log,
+};
 use crate::volumes::Volumes;
 use crate::worker::Worker;
-use crate::{blocking, describe, handlers, sources};
+use crate::{blocking, sources};
 
 const SERVICES_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -28,7 +28,7 @@ const SERVICES_PATIENCE: Duration = Duration::from_secs(5);
 pub(crate) struct ContainerRequest<'a> {
     pub(crate) worker: &'a Worker,
     pub(crate) pod: &'a Pod,
-    pub(crate) spec: &'a Value,
+    pub(crate) spec: &'a ContainerSpec,
     pub(crate) observed: &'a Observation,
     pub(crate) volumes: &'a Volumes,
     pub(crate) image: &'a v1::Image,
@@ -37,9 +37,8 @@ pub(crate) struct ContainerRequest<'a> {
 }
 
 impl ContainerRequest<'_> {
-    pub(crate) async fn build(&self) -> Result<v1::ContainerConfig, String> {
-        let Self { worker, pod, spec, image, attempt, .. } = *self;
-        let container = ContainerSpec::from_json(spec).map_err(describe)?;
+    pub(crate) async fn build(&self) -> Result<v1::ContainerConfig, Error> {
+        let Self { worker, pod, spec, image, attempt, crashes, .. } = *self;
         let ContainerSpec {
             name,
             image: image_name,
@@ -57,7 +56,6 @@ impl ContainerRequest<'_> {
             env_from: _,
             resources: _,
             security_context: _,
-            target_container_name: _,
             lifecycle: _,
             // The sandbox has the ports, and the worker acts on the rest.
             ports: _,
@@ -71,9 +69,9 @@ impl ContainerRequest<'_> {
             // `Pod::unsupported` has decided on these.
             restart_policy_rules: _,
             other: _,
-        } = &container;
+        } = spec;
 
-        let security = self.security(&container)?;
+        let security = self.security()?;
         let environment = self.environment().await?;
         let expand = |words: &[String]| words.iter().map(|word| environment.expand(word)).collect();
 
@@ -82,10 +80,8 @@ impl ContainerRequest<'_> {
             mounts.push(self.volume_mount(name, index, request, &environment).await?);
         }
         let has_own_hosts = volume_mounts.iter().any(|it| it.mount_path == "/etc/hosts");
-        mounts.extend(
-            self.managed_mounts(name, has_own_hosts, termination_message_path).map_err(describe)?,
-        );
-        self.create_nested_mount_points(&mounts).map_err(describe)?;
+        mounts.extend(self.managed_mounts(name, has_own_hosts, termination_message_path)?);
+        self.create_nested_mount_points(&mounts)?;
 
         let mut labels = pod_labels(pod);
         labels.insert("io.kubernetes.container.name".into(), name.clone());
@@ -107,7 +103,7 @@ impl ContainerRequest<'_> {
             mounts,
             devices: volume_devices.iter().map(|it| self.device(it)).collect::<Result<_, _>>()?,
             labels,
-            annotations: self.annotations(),
+            annotations: annotations::of_run(pod, spec, &worker.pod_ips(), attempt, crashes),
             log_path: log_path(name, attempt),
             stdin: *stdin,
             stdin_once: *stdin_once,
@@ -122,27 +118,8 @@ impl ContainerRequest<'_> {
         Ok(config)
     }
 
-    /// Returns the annotations from which a later agent recovers the container's state. They are
-    /// made from the JSON as it is stored, so that they compare equal across releases.
-    fn annotations(&self) -> BTreeMap<String, String> {
-        let Self { worker, pod, spec, attempt, crashes, .. } = *self;
-        let pre_stop = handlers::resolved_hook(worker, spec, &spec["lifecycle"]["preStop"]);
-        let entries = [
-            (annotations::HASH, container_hash(spec)),
-            (annotations::RESTART_COUNT, attempt.to_string()),
-            (annotations::GRACE_PERIOD, pod.grace_period_s().to_string()),
-            (annotations::CRASHES, crashes.to_string()),
-            (annotations::RESOURCES, spec["resources"].to_string()),
-        ];
-        let entries =
-            entries.into_iter().chain(pre_stop.map(|it| (annotations::PRE_STOP, it.to_string())));
-        entries.map(|(key, value)| (key.to_owned(), value)).collect()
-    }
-
-    fn security(
-        &self,
-        container: &ContainerSpec,
-    ) -> Result<v1::LinuxContainerSecurityContext, String> {
+    fn security(&self) -> Result<v1::LinuxContainerSecurityContext, Error> {
+        let Self { pod, spec, image, .. } = *self;
         let options = &self.worker.agent.options;
         let app_armor = fs::read("/sys/module/apparmor/parameters/enabled").unwrap_or_default();
         let host = security::Host {
@@ -150,21 +127,17 @@ impl ContainerRequest<'_> {
             seccomp_default: options.seccomp_default,
             has_app_armor: app_armor.starts_with(b"Y"),
         };
-        let pod = self.pod.typed_spec().map_err(describe)?;
         let mut context =
-            security::of_container(&pod, container, self.image, &host).map_err(|violation| {
-                format!(
-                    "{violation} (pod: {:?}, container: {})",
-                    self.pod.describe(),
-                    container.name
-                )
+            security::of_container(pod.spec(), spec, image, &host).map_err(|violation| {
+                Error::Security { violation, pod: pod.describe(), container: spec.name.clone() }
             })?;
 
-        let target = &container.target_container_name;
-        if let Some(namespaces) = context.namespace_options.as_mut().filter(|_| !target.is_empty())
+        // An ephemeral container joins its target, unless the pod shares its processes anyway.
+        if let Some(target) = pod.target_of(&spec.name)
+            && let Some(namespaces) = &mut context.namespace_options
         {
-            let run = self.observed.current(target);
-            let run = run.ok_or_else(|| format!("unable to find target container {target}"))?;
+            let run =
+                self.observed.current(target).ok_or_else(|| Error::NoTarget(target.into()))?;
             if namespaces.pid() == v1::NamespaceMode::Container {
                 namespaces.set_pid(v1::NamespaceMode::Target);
                 namespaces.target_id = run.id.clone();
@@ -173,23 +146,25 @@ impl ContainerRequest<'_> {
         Ok(context)
     }
 
-    async fn environment(&self) -> Result<Environment, String> {
-        let (agent, mut data) = (&self.worker.agent, SourceData::new());
+    async fn environment(&self) -> Result<Environment, Error> {
+        let agent = &self.worker.agent;
         // A static pod may be the API server itself.
         if !self.pod.is_static()
             && tokio::time::timeout(SERVICES_PATIENCE, agent.services.synced()).await.is_err()
         {
-            return Err(
-                "services have not yet been read at least once, cannot construct envvars".into()
-            );
+            return Err(Error::ServicesUnknown);
         }
+
+        let mut data = SourceData::new();
         for (kind, name) in environment_sources(self.spec) {
             let object = sources::read(self.worker, kind, &name).await?;
             data.extend(object.map(|object| ((kind, name), object)));
         }
+
         let mut services = agent.services.list_in(self.pod.namespace());
-        services.extend(agent.services.get(&isopod_kube_client::Key::new("default", "kubernetes")));
-        let linked = Environment::of_services(self.pod, services.iter().map(|service| &**service));
+        services.extend(agent.services.get(&Key::new("default", "kubernetes")));
+        let linked = self.pod.service_links(services.iter().map(|service| &**service));
+
         let pod_ips = self.worker.pod_ips();
         let downward = Downward {
             pod: self.pod,
@@ -197,7 +172,7 @@ impl ContainerRequest<'_> {
             host_ips: &agent.host_ips,
             allocatable: &agent.machine.allocatable,
         };
-        Environment::build(&downward, self.spec, &data, linked)
+        Ok(downward.environment(self.spec, &data, linked)?)
     }
 
     async fn volume_mount(
@@ -206,7 +181,7 @@ impl ContainerRequest<'_> {
         index: usize,
         request: &VolumeMount,
         environment: &Environment,
-    ) -> Result<v1::Mount, String> {
+    ) -> Result<v1::Mount, Error> {
         let VolumeMount {
             name,
             mount_path,
@@ -219,20 +194,23 @@ impl ContainerRequest<'_> {
             other: _,
         } = request;
         let volume = self.volumes.get(name).filter(|volume| !volume.is_block);
-        let volume = volume.ok_or_else(|| {
-            format!("cannot find volume {name:?} to mount into container {container:?}")
+        let volume = volume.ok_or_else(|| Error::NoVolume {
+            volume: name.clone(),
+            container: container.to_owned(),
         })?;
 
         let subpath = match sub_path_expr.as_str() {
             "" => sub_path.clone(),
-            expression => environment.expand_strictly(expression)?,
+            expression => environment.expand_all(expression)?,
         };
         let mut source = volume.path.clone();
         if !subpath.is_empty() {
             let target = self.worker.directory.subpath(name, container, index);
             let bind = move || bind_subpath(&source, subpath.as_ref(), &target).map(|()| target);
-            source = blocking(bind).await.map_err(|error| {
-                format!("failed to prepare subPath for volumeMount {name:?} of container {container:?}: {error}")
+            source = blocking(bind).await.map_err(|error| Error::Subpath {
+                volume: name.clone(),
+                container: container.to_owned(),
+                source: Box::new(error),
             })?;
         }
 
@@ -250,11 +228,7 @@ impl ContainerRequest<'_> {
             None | Some(RecursiveReadOnly::Disabled) => false,
             Some(RecursiveReadOnly::IfPossible) => is_possible().await,
             Some(_) if is_possible().await => true,
-            Some(_) => {
-                return Err(format!(
-                    "volume {name:?} requested recursive read-only mode, but it is not supported by the runtime"
-                ));
-            }
+            Some(_) => return Err(Error::NoRecursiveReadOnly(name.clone())),
         };
 
         Ok(v1::Mount {
@@ -292,10 +266,10 @@ impl ContainerRequest<'_> {
         Ok(())
     }
 
-    fn device(&self, request: &VolumeDevice) -> Result<v1::Device, String> {
+    fn device(&self, request: &VolumeDevice) -> Result<v1::Device, Error> {
         let VolumeDevice { name, device_path, other: _ } = request;
         let volume = self.volumes.get(name).filter(|volume| volume.is_block);
-        let volume = volume.ok_or_else(|| format!("volume {name:?} is not a block volume"))?;
+        let volume = volume.ok_or_else(|| Error::NotBlock(name.clone()))?;
         Ok(v1::Device {
             container_path: device_path.clone(),
             host_path: volume.path.display().to_string(),
@@ -318,7 +292,7 @@ impl ContainerRequest<'_> {
         if !has_own_hosts {
             let node_hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
             let domain = &worker.agent.options.cluster_domain;
-            let hosts = names::hosts_file(self.pod, &worker.pod_ips(), domain, &node_hosts);
+            let hosts = self.pod.hosts_file(&worker.pod_ips(), domain, &node_hosts);
             let file = write(worker.directory.path().join("etc-hosts"), &hosts, 0o644)?;
             mounts.push(mount(&file, "/etc/hosts"));
         }

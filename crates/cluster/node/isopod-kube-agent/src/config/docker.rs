@@ -5,39 +5,44 @@
 use std::path::{Path, PathBuf};
 
 use isopod_cri::v1;
-use isopod_kube_pods::Pod;
-use serde_json::Value;
+use isopod_kube_pods::typed::{ContainerSpec, Pod};
+use isopod_kube_types::Meta;
+
+use super::Error;
 
 const USER: &str = "isopod.io/user";
-const STOP_SIGNAL: &str = "isopod.io/stop-signal";
+pub(super) const STOP_SIGNAL: &str = "isopod.io/stop-signal";
 const FILE_OWNERS: &str = "isopod.io/file-owners";
 /// The engine reads this one from the container.
 const POPULATE: &str = "isopod.io/populate";
 
-fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
-    pod.metadata()["annotations"][name].as_str()
-}
-
 /// Adds the user's name, the stop signal and the mounts to populate.
 pub(super) fn apply(
     pod: &Pod,
-    spec: &Value,
+    spec: &ContainerSpec,
     config: &mut v1::ContainerConfig,
-) -> Result<(), String> {
+) -> Result<(), Error> {
+    let context = spec.security_context.as_deref();
+    let shared = pod.security_context();
+    let user_id = context.and_then(|it| it.run_as_user).or(shared.and_then(|it| it.run_as_user));
+    let non_root =
+        context.and_then(|it| it.run_as_non_root).or(shared.and_then(|it| it.run_as_non_root));
     // A name cannot be checked against `runAsNonRoot`.
-    let is_free =
-        pod.security(spec, "runAsUser").is_null() && *pod.security(spec, "runAsNonRoot") != true;
-    let own = annotation(pod, &format!("{USER}.{}", spec["name"].as_str().unwrap_or_default()));
-    if let Some(user) = own.or(annotation(pod, USER)).filter(|user| is_free && !user.is_empty())
+    let is_free = user_id.is_none() && non_root != Some(true);
+
+    let own = pod.annotation(&format!("{USER}.{}", spec.name));
+    if let Some(user) = own.or(pod.annotation(USER)).filter(|user| is_free && !user.is_empty())
         && let Some(security) = config.linux.as_mut().and_then(|it| it.security_context.as_mut())
     {
-        (security.run_as_user, security.run_as_username) = (None, user.to_owned());
+        security.run_as_user = None;
+        security.run_as_username = user.to_owned();
     }
-    if let Some(name) = annotation(pod, STOP_SIGNAL) {
-        let signal = signal(name).ok_or(format!("{STOP_SIGNAL}: unknown signal {name:?}"))?;
+
+    if let Some(name) = pod.annotation(STOP_SIGNAL) {
+        let signal = signal(name).ok_or_else(|| Error::UnknownSignal(name.to_owned()))?;
         config.set_stop_signal(signal);
     }
-    if let Some(paths) = annotation(pod, POPULATE) {
+    if let Some(paths) = pod.annotation(POPULATE) {
         config.annotations.insert(POPULATE.to_owned(), paths.to_owned());
     }
     Ok(())
@@ -56,7 +61,7 @@ fn signal(name: &str) -> Option<v1::Signal> {
 /// Returns the owner and group of a projected volume's files, if the pod names them.
 fn file_owner(pod: &Pod, volume: &Path) -> Option<(u32, u32)> {
     let name = volume.file_name()?.to_str()?;
-    let mut entries = annotation(pod, FILE_OWNERS)?.split_whitespace();
+    let mut entries = pod.annotation(FILE_OWNERS)?.split_whitespace();
     let owner = entries.find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))?;
     let (uid, gid) = owner.split_once(':')?;
     Some((uid.parse().ok()?, gid.parse().ok()?))

@@ -1,16 +1,18 @@
 //! A pod's sandbox configuration.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use isopod_cri::v1;
-use isopod_kube_pods::names::{self, Resolver};
-use isopod_kube_pods::resources::{self, CgroupLimits};
-use isopod_kube_pods::{Fields, Pod, sysctl_name};
+use isopod_kube_pods::names::Resolver;
+use isopod_kube_pods::resources::{CgroupLimits, to_amounts};
+use isopod_kube_pods::typed::{Pod, sysctl_name};
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::{ContainerPort, Protocol, Sysctl};
 
-use super::{linux_resources, pod_labels, security};
+use super::{Error, linux_resources, pod_labels, security};
+use crate::Options;
 use crate::worker::Worker;
-use crate::{Options, describe};
 
 /// The file in which systemd-resolved lists the servers behind its loopback stub.
 const RESOLVED_UPSTREAMS: &str = "/run/systemd/resolve/resolv.conf";
@@ -19,22 +21,22 @@ pub(crate) fn sandbox(
     worker: &Worker,
     pod: &Pod,
     attempt: u32,
-) -> Result<v1::PodSandboxConfig, String> {
+) -> Result<v1::PodSandboxConfig, Error> {
     let agent = &worker.agent;
-    let spec = pod.typed_spec().map_err(describe)?;
+    let spec = pod.spec();
     let domain = &agent.options.cluster_domain;
     let cluster_dns: Vec<_> = agent.options.cluster_dns.iter().map(ToString::to_string).collect();
     let Resolver { servers, searches, options } =
-        host_resolver(&agent.options, spec.host_network).for_pod(pod, &cluster_dns, domain);
+        pod.resolver(host_resolver(&agent.options, spec.host_network), &cluster_dns, domain);
 
-    let mut labels = pod.metadata().string_map("labels");
+    let mut labels = BTreeMap::from_iter(pod.meta().labels.clone());
     labels.extend(pod_labels(pod));
     let sysctls = spec.security_context.iter().flat_map(|context| &context.sysctls);
     let sysctls =
         sysctls.map(|Sysctl { name, value, other: _ }| (sysctl_name(name), value.clone()));
     let ports = spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.ports);
     // A runtime that puts the pod into a virtual machine sizes that with the overhead.
-    let overhead = resources::amounts(&pod.spec()["overhead"]);
+    let overhead = to_amounts(&spec.overhead);
     let overhead = (!overhead.is_empty()).then(|| CgroupLimits::new(&overhead, &overhead));
 
     Ok(v1::PodSandboxConfig {
@@ -44,18 +46,18 @@ pub(crate) fn sandbox(
             namespace: pod.namespace().to_owned(),
             attempt,
         }),
-        hostname: if spec.host_network { String::new() } else { names::hostname(pod, domain)? },
+        hostname: if spec.host_network { String::new() } else { pod.hostname(domain)? },
         log_directory: worker.log_directory.display().to_string(),
         dns_config: Some(v1::DnsConfig { servers, searches, options }),
         port_mappings: ports.filter_map(port_mapping).collect(),
         labels,
-        annotations: pod.metadata().string_map("annotations"),
+        annotations: BTreeMap::from_iter(pod.meta().annotations.clone()),
         linux: Some(v1::LinuxPodSandboxConfig {
             cgroup_parent: agent.cgroups.parent(pod),
-            security_context: Some(security::of_sandbox(&spec)),
+            security_context: Some(security::of_sandbox(spec)),
             sysctls: sysctls.collect(),
             overhead: overhead.map(linux_resources),
-            resources: Some(linux_resources(CgroupLimits::of_pod(pod))),
+            resources: Some(linux_resources(pod.cgroup_limits())),
         }),
     })
 }

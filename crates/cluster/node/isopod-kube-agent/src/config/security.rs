@@ -4,32 +4,16 @@ use std::path::Path;
 
 use isopod_cri::v1::security_profile::ProfileType;
 use isopod_cri::v1::{self, Int64Value, NamespaceMode};
-use isopod_kube_pods::ContainerSpec;
+use isopod_kube_pods::typed::ContainerSpec;
 use isopod_kube_types::core::{
     AppArmorProfile, AppArmorProfileType, PodSecurityContext, PodSpec, ProcMount, SELinuxOptions,
     SeccompProfile, SeccompProfileType, SecurityContext, SupplementalGroupsPolicy,
 };
-
-const MASKED_PATHS: [&str; 12] = [
-    "/proc/acpi",
-    "/proc/asound",
-    "/proc/interrupts",
-    "/proc/kcore",
-    "/proc/keys",
-    "/proc/latency_stats",
-    "/proc/sched_debug",
-    "/proc/scsi",
-    "/proc/timer_list",
-    "/proc/timer_stats",
-    "/sys/devices/virtual/powercap",
-    "/sys/firmware",
-];
-const READONLY_PATHS: [&str; 5] =
-    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
+use isopod_oci::defaults::{MASKED_PATHS, READONLY_PATHS};
 
 /// A reason not to start a container. The texts are the kubelet's.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Violation {
+pub(crate) enum Violation {
     #[error("container's runAsUser breaks non-root policy")]
     RootUser,
     #[error("container has runAsNonRoot and image will run as root")]

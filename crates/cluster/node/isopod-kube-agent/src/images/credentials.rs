@@ -2,52 +2,84 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_cri::v1;
-use isopod_kube_client::Object;
-use isopod_kube_pods::{Pod, SourceKind};
-use serde_json::Value;
+use isopod_kube_pods::typed::{Pod, SourceKind};
+use isopod_kube_types::{Map, decode_lossy, message};
 
-use crate::sources;
+use crate::sources::{self, Data};
 use crate::worker::Worker;
+
+message! {
+    /// Docker's `config.json`.
+    struct DockerConfig {
+        auths: Map<Entry> = always("auths"),
+    }
+}
+
+message! {
+    /// The login for one registry.
+    struct Entry {
+        auth: String = omit_empty("auth"),
+        username: String = omit_empty("username"),
+        password: String = omit_empty("password"),
+        identity_token: String = omit_empty("identitytoken"),
+        registry_token: String = omit_empty("registrytoken"),
+    }
+}
 
 /// Returns the logins that apply to a repository, the most specific first.
 pub(super) async fn for_image(worker: &Worker, pod: &Pod, repository: &str) -> Vec<v1::AuthConfig> {
-    let (mut logins, mut missing) = (Vec::new(), Vec::new());
-    for name in
-        pod.spec()["imagePullSecrets"].items().iter().filter_map(|secret| secret["name"].as_str())
-    {
-        let Ok(Some(data)) = sources::read(worker, SourceKind::Secret, name).await else {
+    let mut logins = Vec::new();
+    let mut missing = Vec::new();
+    let names = pod.spec().image_pull_secrets.iter().map(|secret| secret.name.as_str());
+    for name in Vec::from_iter(names.filter(|name| !name.is_empty())) {
+        let data = sources::read(worker, SourceKind::Secret, name).await.ok().flatten();
+        let Some(entries) = data.as_ref().and_then(entries) else {
             missing.push(name);
             continue;
         };
-        let parse = |key| serde_json::from_slice::<Value>(data.get(key)?).ok();
-        let entries = parse(".dockerconfigjson")
-            .map(|config| config["auths"].clone())
-            .or_else(|| parse(".dockercfg"));
-        for (pattern, entry) in entries.iter().filter_map(Value::as_object).flatten() {
-            logins.extend(matches(pattern, repository).then(|| (pattern.len(), login(entry))));
+        for (pattern, entry) in entries {
+            logins.extend(matches(&pattern, repository).then(|| (pattern.len(), login(entry))));
         }
     }
+
     if !missing.is_empty() {
         let message = format!(
             "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
             missing.join(", ")
         );
-        worker.event("", "Warning", "FailedToRetrieveImagePullSecret", &message);
+        worker.warning("", "FailedToRetrieveImagePullSecret", &message);
     }
+
     logins.sort_by_key(|(length, _)| std::cmp::Reverse(*length));
     logins.into_iter().map(|(_, login)| login).collect()
 }
 
-fn login(entry: &Value) -> v1::AuthConfig {
-    let pair = String::from_utf8(BASE64_STANDARD.decode(entry["auth"].text()).unwrap_or_default())
-        .unwrap_or_default();
-    let (username, password) =
-        pair.split_once(':').unwrap_or((entry["username"].text(), entry["password"].text()));
-    v1::AuthConfig {
+/// Returns a Secret's logins by registry, or `None` if it holds no Docker configuration.
+fn entries(data: &Data) -> Option<Map<Entry>> {
+    let parse = |key| serde_json::from_slice(data.get(key)?).ok();
+    match parse(".dockerconfigjson") {
+        Some(json) => Some(decode_lossy::<DockerConfig>(&json).0.auths),
+        None => Some(decode_lossy(&parse(".dockercfg")?).0),
+    }
+}
+
+fn login(entry: Entry) -> v1::AuthConfig {
+    let Entry { auth, username, password, identity_token, registry_token } = entry;
+    let pair =
+        String::from_utf8(BASE64_STANDARD.decode(auth).unwrap_or_default()).unwrap_or_default();
+    let (username, password) = pair.split_once(':').unwrap_or((&username, &password));
+
+    let mut login = v1::AuthConfig {
         username: username.to_owned(),
         password: password.to_owned(),
         ..Default::default()
+    };
+    // The kubelet knows no tokens, so a stale one must not spoil a password that works there.
+    if password.is_empty() {
+        login.identity_token = identity_token;
+        login.registry_token = registry_token;
     }
+    login
 }
 
 /// Returns whether a key of a Docker configuration covers a repository. A `*` matches within one
@@ -59,11 +91,10 @@ fn matches(pattern: &str, repository: &str) -> bool {
         if matches!(host, "index.docker.io" | "registry-1.docker.io") { "docker.io" } else { host };
     let mut segments = path.split('/').filter(|segment| !segment.is_empty()).peekable();
     segments.next_if(|segment| matches!(*segment, "v1" | "v2"));
+
     let mut actual = repository.split('/');
-    let (wanted, labels): (Vec<_>, Vec<_>) = (
-        host.split(['.', ':']).collect(),
-        actual.next().unwrap_or_default().split(['.', ':']).collect(),
-    );
+    let wanted = Vec::from_iter(host.split(['.', ':']));
+    let labels = Vec::from_iter(actual.next().unwrap_or_default().split(['.', ':']));
     let label_matches = |(wanted, label): (&&str, &&str)| match wanted.split_once('*') {
         Some((prefix, suffix)) => {
             label.strip_prefix(prefix).is_some_and(|rest| rest.ends_with(suffix))
@@ -77,6 +108,27 @@ fn matches(pattern: &str, repository: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_are_read_from_both_formats() {
+        for (key, text, expected) in [
+            (".dockerconfigjson", r#"{"auths": {"r": {"auth": "dTpw"}}}"#, Some("u:p::")),
+            (".dockercfg", r#"{"odd": 7, "r": {"username": "u", "password": "p"}}"#, Some("u:p::")),
+            (".dockercfg", r#"{"r": {"auth": "dTo=", "identitytoken": "i"}}"#, Some("u::i:")),
+            (".dockercfg", r#"{"r": {"auth": "dTpw", "identitytoken": "i"}}"#, Some("u:p::")),
+            (".dockercfg", r#"{"r": {"registrytoken": "t"}}"#, Some(":::t")),
+            (".dockerconfigjson", "{", None),
+            ("password", "p", None),
+        ] {
+            let entries = entries(&[(key.to_owned(), text.into())].into());
+            let found = entries.map(|mut it| login(it.remove("r").unwrap())).map(|it| {
+                [it.username, it.password, it.identity_token, it.registry_token].join(":")
+            });
+            assert_eq!(found.as_deref(), expected, "{text}");
+        }
+    }
+
     #[test]
     fn a_login_goes_only_to_the_registry_that_it_names() {
         for (pattern, repository, expected) in [
@@ -89,7 +141,7 @@ mod tests {
             ("r.test/team", "r.test/team/a", true),
             ("r.test/team", "r.test/other/a", false),
         ] {
-            assert_eq!(super::matches(pattern, repository), expected, "{pattern} {repository}");
+            assert_eq!(matches(pattern, repository), expected, "{pattern} {repository}");
         }
     }
 }

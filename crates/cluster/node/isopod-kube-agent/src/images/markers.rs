@@ -40,7 +40,8 @@ impl Markers {
         login: Option<&AuthConfig>,
         is_new: bool,
     ) -> io::Result<()> {
-        let (known, exists) = (self.logins(id), self.last_use(id).is_some());
+        let known = self.logins(id);
+        let exists = self.last_use(id).is_some();
         let is_public = known.is_empty() && (exists || !is_new);
         if is_public || login.is_some_and(|login| known.contains(&hash(id, login))) {
             self.touch(id);
@@ -72,5 +73,28 @@ impl Markers {
 }
 
 fn hash(id: &str, login: &AuthConfig) -> String {
-    Digest::sha256(format!("{id}\0{}\0{}", login.username, login.password).as_bytes()).to_string()
+    let mut identity = format!("{id}\0{}\0{}", login.username, login.password);
+    // A login without tokens keeps the hash that earlier releases stored.
+    if !login.identity_token.is_empty() || !login.registry_token.is_empty() {
+        identity += &format!("\0{}\0{}", login.identity_token, login.registry_token);
+    }
+    Digest::sha256(identity.as_bytes()).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_is_known_by_its_password_or_its_token() {
+        let directory = tempfile::tempdir().unwrap();
+        let markers = Markers(directory.path().into());
+        let token = |text: &str| AuthConfig { identity_token: text.into(), ..Default::default() };
+        markers.record("a", Some(&token("secret")), true).unwrap();
+        assert!(markers.admits("a", &[token("secret")]));
+        assert!(!markers.admits("a", &[token("guess"), token("")]));
+
+        let login = AuthConfig { username: "u".into(), password: "p".into(), ..Default::default() };
+        assert_eq!(hash("a", &login), Digest::sha256(b"a\0u\0p").to_string());
+    }
 }

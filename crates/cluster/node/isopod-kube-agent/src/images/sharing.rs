@@ -10,17 +10,20 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use http::Method;
+use isopod_base::lock;
 use isopod_cri::v1;
-use isopod_kube_client::{Body, Client, Error, Object};
+use isopod_kube_client::{Body, Client};
+use isopod_kube_types::core::Node;
+use isopod_kube_types::{ConditionStatus, ConditionType, Meta};
 use prost::Message;
-use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::error::{CopyError, Error, PeerError};
 use crate::agent::Agent;
+use crate::describe;
 use crate::peers::{Peers, SERVER_LABEL};
 use crate::runtime::call;
-use crate::{describe, lock};
 
 /// A kubelet cannot set a label with this prefix.
 pub(super) const BUILDER_LABEL: &str = "node-restriction.kubernetes.io/image-builder";
@@ -66,13 +69,13 @@ pub(super) enum Outcome {
 /// An image that this node or another has under the name.
 #[derive(Clone)]
 struct Offer {
-    node: Arc<Value>,
+    node: Arc<Node>,
     image: v1::SharedImage,
     is_trusted: bool,
 }
 
 impl Offer {
-    fn new(node: &Arc<Value>, image: v1::SharedImage) -> Self {
+    fn new(node: &Arc<Node>, image: v1::SharedImage) -> Self {
         let is_trusted = is_trusted(node) && image.origin.as_ref().is_none_or(|it| it.is_trusted);
         Self { node: Arc::clone(node), image, is_trusted }
     }
@@ -94,16 +97,12 @@ impl Offer {
     }
 }
 
-fn is_trusted(node: &Value) -> bool {
+fn is_trusted(node: &Node) -> bool {
     node.label(SERVER_LABEL).is_some() || node.label(BUILDER_LABEL) == Some("true")
 }
 
 /// Gives a name the best image that the cluster's nodes have under it.
-pub(super) async fn update(
-    agent: &Agent,
-    reference: &str,
-    stage: Stage,
-) -> Result<Outcome, String> {
+pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Result<Outcome, Error> {
     let (Some(peers), Some(own_node)) = (&agent.peers, agent.node()) else {
         return Ok(Outcome::Unshared);
     };
@@ -111,6 +110,7 @@ pub(super) async fn update(
     if reference.contains('@') || (own.is_none() && stage == Stage::BeforeRegistry) {
         return Ok(Outcome::Unshared);
     }
+
     let accepts_untrusted = match &own {
         Some(own) => !own.is_trusted,
         None => stage == Stage::AfterRegistry { has_image: false },
@@ -123,7 +123,9 @@ pub(super) async fn update(
         silent.retain(|_, since| since.elapsed() < SILENCE);
         nodes.retain(|node| !silent.contains_key(node.name()));
     }
+
     let (mut offers, lacking) = ask_all(agent, peers, &nodes, reference).await;
+
     // Removing the original is the way back to the registry's image.
     let is_withdrawn = |offer: &Offer| {
         let is_ours = offer.origin() == own_node.name();
@@ -134,6 +136,7 @@ pub(super) async fn update(
             && (offer.is_trusted || accepts_untrusted)
             && !is_withdrawn(offer)
     });
+
     offers.sort_by_key(|offer| std::cmp::Reverse((offer.is_trusted, offer.image.named_at)));
     let own = own.as_ref().filter(|own| !is_withdrawn(own));
     match (offers.first(), own) {
@@ -151,7 +154,7 @@ pub(super) async fn update(
     }
 }
 
-async fn own_offer(agent: &Agent, node: &Arc<Value>, reference: &str) -> Option<Offer> {
+async fn own_offer(agent: &Agent, node: &Arc<Node>, reference: &str) -> Option<Offer> {
     let spec = super::image_spec(reference);
     let image = call(agent.runtime.images().isopod_describe_image(spec)).await.ok()?;
     let mut offer = Offer::new(node, image);
@@ -161,16 +164,17 @@ async fn own_offer(agent: &Agent, node: &Arc<Value>, reference: &str) -> Option<
 
 /// Returns the nodes to ask: the trusted ones, and of the others those likeliest to have the image.
 fn candidates(
-    nodes: &[Arc<Value>],
+    nodes: &[Arc<Node>],
     agent: &Agent,
     reference: &str,
     own: Option<&Offer>,
     accepts_untrusted: bool,
-) -> Vec<Arc<Value>> {
-    let can_share = |node: &&Arc<Value>| {
-        let runtime = node["status"]["nodeInfo"]["containerRuntimeVersion"].text();
+) -> Vec<Arc<Node>> {
+    let can_share = |node: &&Arc<Node>| {
+        let runtime = &node.status.node_info.container_runtime_version;
         let is_other = node.name() != agent.options.node_name;
-        let is_lost = node.condition("Ready").is_none_or(|ready| ready["status"] == "Unknown");
+        let ready = node.status.conditions.get(ConditionType::Ready);
+        let is_lost = ready.is_none_or(|ready| ready.status == ConditionStatus::Unknown);
         is_other && !is_lost && runtime.starts_with("isopod://")
     };
     if !agent.runtime.version.runtime_name.starts_with("isopod") {
@@ -181,8 +185,7 @@ fn candidates(
     if accepts_untrusted {
         let name = super::repository(reference) + super::split(reference).1;
         others.sort_by_cached_key(|node| {
-            let mut names =
-                node["status"]["images"].items().iter().flat_map(|it| it["names"].items());
+            let mut names = node.status.images.iter().flat_map(|it| &it.names);
             (own.is_none_or(|own| own.origin() != node.name()), !names.any(|it| *it == name))
         });
         trusted.extend(others.into_iter().take(UNTRUSTED_MAX));
@@ -194,13 +197,15 @@ fn candidates(
 async fn ask_all<'a>(
     agent: &Agent,
     peers: &Peers,
-    nodes: &'a [Arc<Value>],
+    nodes: &'a [Arc<Node>],
     reference: &str,
 ) -> (Vec<Offer>, Vec<&'a str>) {
-    let answers = nodes.iter().map(|node| async move {
-        timeout(ASK_TIMEOUT, ask(peers, node, reference)).await.map_err(describe)?
-    });
-    let (mut offers, mut lacking) = (Vec::new(), Vec::new());
+    let answers = nodes
+        .iter()
+        .map(|node| async move { timeout(ASK_TIMEOUT, ask(peers, node, reference)).await? });
+
+    let mut offers = Vec::new();
+    let mut lacking = Vec::new();
     for (node, answer) in nodes.iter().zip(join_all(answers).await) {
         match answer {
             Ok(Some(image)) => offers.push(Offer::new(node, image)),
@@ -209,7 +214,8 @@ async fn ask_all<'a>(
                 tracing::warn!(
                     node = node.name(),
                     image = reference,
-                    "cannot ask for an image: {error}"
+                    "cannot ask for an image: {}",
+                    describe(&error)
                 );
                 lock(&agent.images.sharing.silent_since).insert(node.name().into(), Instant::now());
             }
@@ -218,22 +224,22 @@ async fn ask_all<'a>(
     (offers, lacking)
 }
 
-async fn ask(peers: &Peers, node: &Value, name: &str) -> Result<Option<v1::SharedImage>, String> {
+async fn ask(peers: &Peers, node: &Node, name: &str) -> Result<Option<v1::SharedImage>, PeerError> {
     let mut body = match get(&peers.connect(node)?, &[("name", name)]).await {
         Err(error) if error.is_not_found() => return Ok(None),
-        body => body.map_err(describe)?,
+        body => body?,
     };
     let mut bytes = Vec::new();
-    while let Some(chunk) = body.chunk().await.map_err(describe)? {
+    while let Some(chunk) = body.chunk().await? {
         bytes.extend_from_slice(&chunk);
         if bytes.len() > OFFER_BYTES_MAX {
-            return Err("the answer is too large".into());
+            return Err(PeerError::TooLarge);
         }
     }
-    v1::SharedImage::decode(&*bytes).map(Some).map_err(describe)
+    Ok(Some(v1::SharedImage::decode(&*bytes)?))
 }
 
-async fn get(client: &Client, query: &[(&str, &str)]) -> Result<Body, Error> {
+async fn get(client: &Client, query: &[(&str, &str)]) -> Result<Body, isopod_kube_client::Error> {
     let query = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
     let path = format!("/images?{query}");
     Ok(client
@@ -248,8 +254,8 @@ async fn copy(
     peers: &Peers,
     reference: &str,
     offer: &Offer,
-    holders: Vec<&Arc<Value>>,
-) -> Result<Outcome, String> {
+    holders: Vec<&Arc<Node>>,
+) -> Result<Outcome, Error> {
     let origin =
         Some(v1::ImageOrigin { node: offer.origin().into(), is_trusted: offer.is_trusted });
     // The name is ours, whatever the other node says.
@@ -257,34 +263,42 @@ async fn copy(
     let _copying = agent.images.sharing.copying.lock().await;
     let mut errors = Vec::new();
     for node in holders {
-        match copy_from(agent, &peers.connect(node)?, &image).await {
+        match copy_from(agent, peers, node, &image).await {
             Ok(()) => return Ok(Outcome::Copied(node.name().to_owned())),
-            Err(error) => errors.push(format!("cannot copy it from node {}: {error}", node.name())),
+            Err(source) => errors.push(CopyError { node: node.name().to_owned(), source }),
         }
     }
-    Err(errors.join(", "))
+    Err(Error::Copy(errors))
 }
 
-async fn copy_from(agent: &Agent, client: &Client, image: &v1::SharedImage) -> Result<(), String> {
+async fn copy_from(
+    agent: &Agent,
+    peers: &Peers,
+    node: &Node,
+    image: &v1::SharedImage,
+) -> Result<(), PeerError> {
+    let client = &peers.connect(node)?;
     let missing = call(agent.runtime.images().isopod_missing_blobs(image.clone())).await?.digests;
+
     let (sender, mut receiver) = mpsc::channel(16);
     let download = async move {
         // If the engine stops reading, its own error says why.
         sender.send(v1::BlobChunk { image: Some(image.clone()), ..Default::default() }).await.ok();
         for digest in missing {
             let query = [("name", &*image.name), ("blob", &*digest)];
-            let mut body = get(client, &query).await.map_err(describe)?;
+            let mut body = get(client, &query).await?;
             let mut chunk = v1::BlobChunk { digest, ..Default::default() };
             while sender.send(chunk).await.is_ok() {
-                let next = timeout(CHUNK_TIMEOUT, body.chunk()).await.map_err(describe)?;
-                let Some(data) = next.map_err(describe)? else { break };
+                let next = timeout(CHUNK_TIMEOUT, body.chunk()).await?;
+                let Some(data) = next? else { break };
                 chunk = v1::BlobChunk { data: data.into(), ..Default::default() };
             }
         }
-        Ok::<(), String>(())
+        Ok::<(), PeerError>(())
     };
+
     let chunks = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
     let mut images = agent.runtime.images();
     let (downloaded, stored) = tokio::join!(download, images.isopod_copy_image(chunks));
-    downloaded.and(stored.map(drop).map_err(|status| status.message().to_owned()))
+    downloaded.and(stored.map(drop).map_err(|status| PeerError::Runtime(status.into())))
 }

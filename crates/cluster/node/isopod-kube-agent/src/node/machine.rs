@@ -4,8 +4,8 @@ use std::path::Path;
 
 use isopod_base::times::Timestamp;
 use isopod_kube_pods::Signal;
-use isopod_kube_pods::resources::{self, Amounts};
-use serde_json::{Value, json};
+use isopod_kube_pods::resources::{Amounts, to_amounts};
+use isopod_kube_types::core::NodeSystemInfo;
 
 use crate::{KUBELET_VERSION, Options};
 
@@ -52,7 +52,8 @@ impl Machine {
             ("ephemeral-storage", disk_bytes),
             ("pods", options.max_pods.into()),
         ];
-        let reserved = resources::amounts(&options.reserved);
+
+        let reserved = to_amounts(&options.reservations());
         let allocatable = capacity.map(|(name, capacity)| {
             let thresholds =
                 options.eviction_thresholds.iter().filter(|it| it.signal != Signal::ImageFs);
@@ -67,6 +68,7 @@ impl Machine {
                     .saturating_sub(reserved.get(name).map_or(0, |it| it.unsigned_abs())),
             )
         });
+
         let amounts = |list: [(&str, u64); 4]| {
             list.map(|(name, amount)| (name.to_owned(), amount.cast_signed())).into()
         };
@@ -78,6 +80,10 @@ impl Machine {
             has_swap: swap_bytes > 0,
             booted_at: Timestamp::from_nanos(booted_s.unwrap_or(0) * 1_000_000_000),
         }
+    }
+
+    pub(crate) fn memory_bytes(&self) -> i64 {
+        self.capacity.get("memory").copied().unwrap_or(0)
     }
 }
 
@@ -110,22 +116,24 @@ pub(super) fn architecture() -> &'static str {
 }
 
 /// Returns the Node's `status.nodeInfo`.
-pub(super) fn node_info(runtime: &isopod_cri::v1::VersionResponse) -> Value {
+pub(super) fn node_info(runtime: &isopod_cri::v1::VersionResponse) -> NodeSystemInfo {
     let release = read("/etc/os-release");
     let system =
         release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");
-    json!({
-        "architecture": architecture(),
-        "bootID": read("/proc/sys/kernel/random/boot_id"),
-        "containerRuntimeVersion": format!("{}://{}", runtime.runtime_name, runtime.runtime_version.trim_start_matches('v')),
-        "kernelVersion": read("/proc/sys/kernel/osrelease"),
-        "kubeProxyVersion": "",
-        "kubeletVersion": KUBELET_VERSION,
-        "machineID": read("/etc/machine-id"),
-        "operatingSystem": "linux",
-        "osImage": system.trim_matches('"'),
-        "systemUUID": read("/sys/class/dmi/id/product_uuid"),
-    })
+    let version = runtime.runtime_version.trim_start_matches('v');
+
+    NodeSystemInfo {
+        architecture: architecture().into(),
+        boot_id: read("/proc/sys/kernel/random/boot_id"),
+        container_runtime_version: format!("{}://{version}", runtime.runtime_name),
+        kernel_version: read("/proc/sys/kernel/osrelease"),
+        kubelet_version: KUBELET_VERSION.into(),
+        machine_id: read("/etc/machine-id"),
+        operating_system: "linux".into(),
+        os_image: system.trim_matches('"').into(),
+        system_uuid: read("/sys/class/dmi/id/product_uuid"),
+        ..NodeSystemInfo::default()
+    }
 }
 
 fn read(path: &str) -> String {

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use isopod_kube_client::Object;
-use isopod_kube_pods::{Pod, Reason, Signal, eviction_victim, resources};
-use serde_json::Value;
+use isopod_base::lock;
+use isopod_kube_pods::typed::{ContainerSpec, Pod, Reason, Signal, eviction_victim};
+use isopod_kube_types::core::{EventType, Volume};
+use isopod_kube_types::{Meta, Quantity};
 use tokio::time::{Instant, sleep};
 
 use super::{FileSystem, machine, meminfo};
 use crate::agent::Agent;
 use crate::stats::{self, PodUsage};
 use crate::worker::Worker;
-use crate::{images, lock, logs};
+use crate::{describe, images, logs};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const IMAGE_GC_INTERVAL: Duration = Duration::from_secs(300);
@@ -29,12 +30,15 @@ struct Shortage {
 }
 
 pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
-    let (mut last_crossed, mut collected_at) = (BTreeMap::new(), Instant::now());
+    let mut last_crossed = BTreeMap::new();
+    let mut collected_at = Instant::now();
     let mut image_directory = None;
     loop {
         if image_directory.is_none() {
             image_directory = stats::image_directory(&agent).await;
         }
+
+        // Unused images go before any pod does.
         let image_fs = || image_directory.as_deref().and_then(FileSystem::at);
         let mut shortages = shortages(&agent, image_fs());
         if shortages.iter().any(|it| it.signal.condition() == "DiskPressure")
@@ -42,12 +46,14 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
         {
             shortages = self::shortages(&agent, image_fs());
         }
+
         last_crossed.extend(shortages.iter().map(|it| (it.signal.condition(), Instant::now())));
         last_crossed.retain(|_, time| time.elapsed() < TRANSITION_PERIOD);
         let conditions: Vec<_> = last_crossed.keys().copied().collect();
         if std::mem::replace(&mut *lock(&agent.pressure), conditions.clone()) != conditions {
             agent.node_changed.notify_one();
         }
+
         if let Some(shortage) = shortages.first() {
             evict_one(&agent, shortage).await;
         }
@@ -90,7 +96,7 @@ async fn collect_images(agent: &Agent, disk: FileSystem) {
         && used > share(high)
         && let Err(error) = images::collect(agent, used.saturating_sub(share(low))).await
     {
-        agent.node_event("Warning", "ImageGCFailed", &error);
+        agent.node_event(EventType::Warning, "ImageGCFailed", &describe(&error));
     }
 }
 
@@ -98,12 +104,13 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
     let Shortage { signal, minimum, available } = *shortage;
     let resource = signal.resource();
     agent.node_event(
-        "Warning",
+        EventType::Warning,
         "EvictionThresholdMet",
         &format!("Attempting to reclaim {resource}"),
     );
-    let (containers, mut usage) =
-        (agent.runtime.container_stats().await.unwrap_or_default(), Vec::new());
+
+    let containers = agent.runtime.container_stats().await.unwrap_or_default();
+    let mut usage = Vec::new();
     for worker in agent.all_workers() {
         let Some(pod) = worker.allocation() else { continue };
         let used = match signal {
@@ -116,6 +123,7 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
         };
         usage.push((pod, used));
     }
+
     if let Some(worker) = eviction_victim(signal, &usage).and_then(|pod| agent.worker(pod.uid())) {
         let message = format!(
             "The node was low on resource: {resource}. Threshold quantity: {minimum}, available: {available}. "
@@ -125,7 +133,7 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
 }
 
 async fn evict(worker: &Worker, message: String, disrupted: bool) {
-    worker.event("", "Warning", "Evicted", &message);
+    worker.warning("", "Evicted", &message);
     let evicted = worker.evict(Reason::new("Evicted", message), EVICTION_GRACE_S, disrupted);
     tokio::time::timeout(INTERVAL * 3, evicted).await.ok();
 }
@@ -134,7 +142,7 @@ async fn evict(worker: &Worker, message: String, disrupted: bool) {
 async fn enforce_storage_limits(agent: &Agent) {
     let has_limit = |pod: &Pod| {
         pod.containers().any(|(_, spec)| storage_limit(spec).is_some())
-            || pod.spec()["volumes"].items().iter().any(|volume| size_limit(volume).is_some())
+            || pod.spec().volumes.iter().any(|volume| size_limit(volume).is_some())
     };
     let mut workers = agent.all_workers();
     workers.retain(|worker| {
@@ -143,6 +151,7 @@ async fn enforce_storage_limits(agent: &Agent) {
     if workers.is_empty() {
         return;
     }
+
     let containers = agent.runtime.container_stats().await.unwrap_or_default();
     for worker in workers {
         if let Some(message) = excess(&worker.pod(), &PodUsage::measure(&worker, &containers).await)
@@ -152,37 +161,39 @@ async fn enforce_storage_limits(agent: &Agent) {
     }
 }
 
-fn storage_limit(container: &Value) -> Option<u64> {
-    resources::amount(&container["resources"]["limits"], "ephemeral-storage")?.try_into().ok()
+fn storage_limit(container: &ContainerSpec) -> Option<Quantity> {
+    container.resources.limits.get("ephemeral-storage").copied().filter(|it| it.units() >= 0)
 }
 
 /// A tmpfs enforces its size by itself.
-fn size_limit(volume: &Value) -> Option<u64> {
-    let limit = resources::amount(&volume["emptyDir"], "sizeLimit").filter(|limit| *limit > 0)?;
-    volume["emptyDir"]["medium"].is_null().then_some(limit.unsigned_abs())
+fn size_limit(volume: &Volume) -> Option<Quantity> {
+    let on_disk = volume.empty_dir.as_ref().filter(|source| source.medium.is_empty())?;
+    on_disk.size_limit.filter(|limit| limit.units() > 0)
 }
 
+/// Returns the message for the first limit that a pod exceeds.
 fn excess(pod: &Pod, usage: &PodUsage) -> Option<String> {
-    for volume in pod.spec()["volumes"].items() {
-        let used = usage.volumes.get(volume["name"].text()).map_or(0, |usage| usage.bytes);
-        if size_limit(volume).is_some_and(|limit| used > limit) {
+    for volume in &pod.spec().volumes {
+        let name = &volume.name;
+        let used = usage.volumes.get(name).map_or(0, |usage| usage.bytes);
+        if let Some(limit) = size_limit(volume).filter(|limit| i128::from(used) > limit.units()) {
             return Some(format!(
-                "Usage of EmptyDir volume {} exceeds the limit {}. ",
-                volume["name"], volume["emptyDir"]["sizeLimit"]
+                "Usage of EmptyDir volume {name:?} exceeds the limit \"{limit}\". "
             ));
         }
     }
+
     for (_, spec) in pod.containers() {
-        let used = usage.containers.get(spec["name"].text()).map_or(0, |usage| usage.bytes);
-        if storage_limit(spec).is_some_and(|limit| used > limit) {
-            let limit = &spec["resources"]["limits"]["ephemeral-storage"];
+        let name = &spec.name;
+        let used = usage.containers.get(name).map_or(0, |usage| usage.bytes);
+        if let Some(limit) = storage_limit(spec).filter(|limit| i128::from(used) > limit.units()) {
             return Some(format!(
-                "Container {} exceeded its local ephemeral storage limit {limit}. ",
-                spec["name"].text()
+                "Container {name} exceeded its local ephemeral storage limit \"{limit}\". "
             ));
         }
     }
-    let limit = resources::pod_limits(pod).remove("ephemeral-storage")?;
+
+    let limit = pod.limits().remove("ephemeral-storage")?;
     (usage.total().bytes > limit.unsigned_abs()).then(|| {
         format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. ")
     })

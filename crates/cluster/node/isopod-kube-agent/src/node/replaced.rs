@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use isopod_kube_network::Node;
-use isopod_kube_pods::{Fields, Reason};
+use isopod_kube_network::NodeView;
+use isopod_kube_pods::Reason;
 
 use crate::agent::Agent;
 
@@ -22,11 +22,11 @@ pub(super) async fn evict_if_misaddressed(agent: Arc<Agent>, uid: String) {
         let Some((worker, node)) = agent.worker(&uid).zip(agent.node()) else { continue };
         let pod = worker.pod();
         // Nothing would replace a static pod.
-        if pod.is_static() || pod.spec().flag("hostNetwork") {
+        if pod.is_static() || pod.spec().host_network {
             return;
         }
 
-        let ranges = Node::read("", &node).pod_cidrs;
+        let ranges = NodeView::from(&*node).pod_cidrs();
         let address = worker.pod_ips().first().and_then(|address| address.parse().ok());
         let Some(address) = address.filter(|_| !ranges.is_empty()) else { continue };
         if !ranges.iter().any(|range| range.contains(address)) {

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use isopod_kube_pods::Reason;
-use serde_json::Value;
+use isopod_kube_types::core::EventType;
+use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
@@ -19,38 +20,68 @@ use crate::describe;
 const SIGNAL: &str = "type='signal',sender='org.freedesktop.login1',member='PrepareForShutdown'";
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("run {program}")]
+    Spawn { program: &'static str, source: std::io::Error },
+    #[error("busctl monitor has ended")]
+    MonitorEnded,
+    #[error(transparent)]
+    Read(#[from] std::io::Error),
+}
+
+/// A line of `busctl --json=short monitor`, for a signal with one boolean argument.
+#[derive(Deserialize)]
+struct BusMessage {
+    member: String,
+    payload: Payload,
+}
+
+#[derive(Deserialize)]
+struct Payload {
+    data: [bool; 1],
+}
+
+/// Returns whether a shutdown begins or is cancelled, if the line says either.
+fn shutdown_begins(line: &str) -> Option<bool> {
+    let BusMessage { member, payload: Payload { data: [begins] } } =
+        serde_json::from_str(line).ok()?;
+    (member == "PrepareForShutdown").then_some(begins)
+}
+
 pub(crate) async fn await_shutdown(agent: Arc<Agent>) {
     while !agent.options.shutdown_grace_period.is_zero() {
         let Err(error) = follow_logind(&agent).await;
-        let message = format!("Graceful node shutdown is unavailable: {error}");
+        let message = format!("Graceful node shutdown is unavailable: {}", describe(&error));
         tracing::warn!("{message}");
-        agent.node_event("Warning", "KubeletSetupFailed", &message);
+        agent.node_event(EventType::Warning, "KubeletSetupFailed", &message);
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn follow_logind(agent: &Agent) -> Result<std::convert::Infallible, String> {
+async fn follow_logind(agent: &Agent) -> Result<std::convert::Infallible, Error> {
     let mut monitor = spawn("busctl", &["--system", "--json=short", "--match", SIGNAL, "monitor"])?;
-    let mut lines = BufReader::new(monitor.stdout.take().ok_or("busctl has no output")?).lines();
+    let mut lines = BufReader::new(monitor.stdout.take().ok_or(Error::MonitorEnded)?).lines();
     let inhibit = || {
         spawn(
             "systemd-inhibit",
             &["--what=shutdown", "--mode=delay", "--who=isopod", "--why=Stopping pods", "cat"],
         )
     };
+
     let mut inhibitor = Some(inhibit()?);
     loop {
-        let line = lines.next_line().await.map_err(describe)?.ok_or("busctl monitor has ended")?;
-        let message: Value = serde_json::from_str(&line).unwrap_or_default();
-        let (true, Some(begins)) =
-            (message["member"] == "PrepareForShutdown", message["payload"]["data"][0].as_bool())
-        else {
-            continue;
-        };
+        let line = lines.next_line().await?.ok_or(Error::MonitorEnded)?;
+        let Some(begins) = shutdown_begins(&line) else { continue };
+
         agent.is_shutting_down.store(begins, Ordering::Relaxed);
         agent.node_changed.notify_one();
         if begins {
-            agent.node_event("Normal", "Shutdown", "Shutdown manager detected shutdown event");
+            agent.node_event(
+                EventType::Normal,
+                "Shutdown",
+                "Shutdown manager detected shutdown event",
+            );
             stop_pods(agent).await;
             drop(inhibitor.take());
         } else if inhibitor.is_none() {
@@ -59,10 +90,10 @@ async fn follow_logind(agent: &Agent) -> Result<std::convert::Infallible, String
     }
 }
 
-fn spawn(program: &str, arguments: &[&str]) -> Result<Child, String> {
+fn spawn(program: &'static str, arguments: &[&str]) -> Result<Child, Error> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-    command.spawn().map_err(|error| format!("run {program}: {error}"))
+    command.spawn().map_err(|source| Error::Spawn { program, source })
 }
 
 /// Stops the ordinary pods in two thirds of the grace period, and the critical ones in the rest.
@@ -72,6 +103,7 @@ async fn stop_pods(agent: &Agent) {
     workers.retain(|worker| worker.allocation().is_some());
     let (critical, ordinary): (Vec<_>, Vec<_>) =
         workers.into_iter().partition(|worker| worker.pod().is_critical());
+
     let reserve = if critical.is_empty() { Duration::ZERO } else { period / 3 };
     for (group, share) in [(ordinary, period - reserve), (critical, reserve)] {
         let stops = group.iter().map(|worker| {
@@ -86,5 +118,23 @@ async fn stop_pods(agent: &Agent) {
             )
         });
         tokio::time::timeout(share + Duration::from_secs(1), join_all(stops)).await.ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_loginds_signal_counts() {
+        for (member, data, expected) in [
+            ("PrepareForShutdown", "[true]", Some(true)),
+            ("PrepareForShutdown", "[false]", Some(false)),
+            ("PrepareForSleep", "[true]", None),
+            ("NameLost", r#"[":1.7"]"#, None),
+        ] {
+            let line = format!(
+                r#"{{"type":"signal","member":"{member}","payload":{{"type":"b","data":{data}}}}}"#
+            );
+            assert_eq!(super::shutdown_begins(&line), expected, "{line}");
+        }
     }
 }

@@ -3,20 +3,22 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use isopod_base::lock;
+use isopod_base::times::Timestamp;
 use isopod_cri::v1;
-use isopod_kube_client::{Error, Object, Patch, Resource};
-use isopod_kube_pods::Fields;
+use isopod_kube_client::{Error, Resource};
 use isopod_kube_pods::resources::Amounts;
-use isopod_kube_schema::Quantity;
-use isopod_kube_types::Json;
-use isopod_kube_types::core::{NodeAddress, NodeAddressType};
-use serde_json::{Value, json};
+use isopod_kube_pods::typed::to_time;
+use isopod_kube_types::core::{
+    ContainerImage, EventType, Node, NodeAddress, NodeAddressType, NodeStatus,
+};
+use isopod_kube_types::{Condition, ConditionType, Map, Meta, Quantity};
 use tokio::time::Instant;
 
 use super::machine;
 use crate::agent::Agent;
-use crate::lock;
-use crate::runtime::{call, call_within};
+use crate::api;
+use crate::runtime::{CallError, call, call_within};
 use crate::volumes::Drivers;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(300);
@@ -25,23 +27,23 @@ const RUNTIME_PATIENCE: Duration = Duration::from_secs(30);
 const IMAGES_MAX: usize = 50;
 
 /// Each pressure condition, with its reason and message when it is false and when it is true.
-const PRESSURES: [(&str, [(&str, &str); 2]); 3] = [
+const PRESSURES: [(ConditionType, [(&str, &str); 2]); 3] = [
     (
-        "MemoryPressure",
+        ConditionType::MemoryPressure,
         [
             ("KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
             ("KubeletHasInsufficientMemory", "kubelet has insufficient memory available"),
         ],
     ),
     (
-        "DiskPressure",
+        ConditionType::DiskPressure,
         [
             ("KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
             ("KubeletHasDiskPressure", "kubelet has disk pressure"),
         ],
     ),
     (
-        "PIDPressure",
+        ConditionType::PidPressure,
         [
             ("KubeletHasSufficientPID", "kubelet has sufficient PID available"),
             ("KubeletHasInsufficientPID", "kubelet has insufficient PID available"),
@@ -59,8 +61,8 @@ pub(super) struct Reporter {
 
 impl Reporter {
     /// Updates the status if necessary, and returns whether the node is ready.
-    pub(super) async fn report(&mut self, agent: &Agent, node: Value) -> Result<bool, Error> {
-        let mut problem = match self.check_runtime(agent, &node).await {
+    pub(super) async fn report(&mut self, agent: &Agent, node: &Node) -> Result<bool, Error> {
+        let mut problem = match self.check_runtime(agent, node).await {
             Ok(problem) => problem,
             Err(_)
                 if self.runtime_down_since.get_or_insert_with(Instant::now).elapsed()
@@ -73,48 +75,44 @@ impl Reporter {
         if agent.is_shutting_down.load(Ordering::Relaxed) {
             problem = Some("node is shutting down".into());
         }
-        let mut status = node["status"].clone();
-        set_facts(agent, &mut status);
-        let pressure = lock(&agent.pressure).clone();
-        let mut conditions = Vec::from(PRESSURES.map(|(kind, texts)| {
-            let holds = pressure.contains(&kind);
-            (kind, holds, texts[usize::from(holds)])
-        }));
-        let not_ready = problem.as_deref().map(|problem| ("KubeletNotReady", problem));
-        conditions.push((
-            "Ready",
-            problem.is_none(),
-            not_ready.unwrap_or(("KubeletReady", "kubelet is posting ready status")),
-        ));
-        let changed: Vec<_> = conditions
-            .iter()
-            .filter(|(kind, holds, text)| set_condition(&mut status, kind, *holds, *text))
-            .collect();
-        if status != node["status"]
-            || self.written_at.is_none_or(|time| time.elapsed() >= HEARTBEAT_INTERVAL)
-        {
-            let own = status["conditions"].as_array_mut().into_iter().flatten();
-            for condition in
-                own.filter(|it| conditions.iter().any(|(kind, ..)| it["type"] == *kind))
-            {
-                condition["lastHeartbeatTime"] = isopod_kube_client::now().into();
+
+        let now = to_time(Timestamp::now());
+        let own = conditions(&lock(&agent.pressure), problem.as_deref());
+        let mut updated = node.clone();
+        set_facts(agent, &mut updated.status);
+        for condition in &own {
+            let old = node.status.conditions.get(condition.r#type.clone());
+            let last_heartbeat_time = old.and_then(|old| old.last_heartbeat_time);
+            updated
+                .status
+                .conditions
+                .set(Condition { last_heartbeat_time, ..condition.clone() }, now);
+        }
+
+        let is_due = self.written_at.is_none_or(|time| time.elapsed() >= HEARTBEAT_INTERVAL);
+        if updated.status != node.status || is_due {
+            // These two change all the time, and so are written only together with something else.
+            updated.status.images = images(agent).await;
+            for condition in &mut updated.status.conditions.0 {
+                if own.iter().any(|it| it.r#type == condition.r#type) {
+                    condition.last_heartbeat_time = Some(now);
+                }
             }
-            status["images"] = images(agent).await;
+
             // An update from a stale Node would be refused for its labels, and not as a conflict.
-            let version = &node["metadata"]["resourceVersion"];
-            let patch = json!([{"op": "add", "path": "/metadata/resourceVersion", "value": version},
-                {"op": "add", "path": "/status", "value": status}]);
-            let path = Resource::NODES.path(&node.key()) + "/status";
-            agent.nodes.observe(agent.client.patch(&path, Patch::Json, &patch).await?);
+            let written =
+                api::patch_status(&agent.client, &Resource::NODES, node, &updated).await?;
+            agent.nodes.observe(written);
             self.written_at = Some(Instant::now());
         }
-        for (_, _, (reason, _)) in changed {
-            let reason = reason.replace("Kubelet", "Node");
-            agent.node_event(
-                "Normal",
-                &reason,
-                &format!("Node {} status is now: {reason}", node.name()),
-            );
+
+        for condition in own {
+            let old = node.status.conditions.get(condition.r#type);
+            if old.is_none_or(|old| old.status != condition.status) {
+                let reason = condition.reason.replace("Kubelet", "Node");
+                let message = format!("Node {} status is now: {reason}", node.name());
+                agent.node_event(EventType::Normal, &reason, &message);
+            }
         }
         Ok(problem.is_none())
     }
@@ -123,15 +121,17 @@ impl Reporter {
     async fn check_runtime(
         &mut self,
         agent: &Agent,
-        node: &Value,
-    ) -> Result<Option<String>, String> {
-        let (runtime, cidrs) = (&agent.runtime, node["spec"].strings("podCIDRs").join(","));
+        node: &Node,
+    ) -> Result<Option<String>, CallError> {
+        let runtime = &agent.runtime;
+        let cidrs = node.spec.pod_cidrs.join(",");
         // A restarted runtime may have forgotten them.
         let is_forgotten =
             runtime.network_problem.borrow().is_some() || self.runtime_down_since.is_some();
         let backend = agent.options.network_backend;
         let mtu =
             backend.and_then(|backend| backend.pod_mtu(*agent.options.node_ips.first()?).ok());
+
         if !cidrs.is_empty() && (is_forgotten || (cidrs.clone(), mtu) != self.configured) {
             let network_config = Some(v1::NetworkConfig { pod_cidr: cidrs.clone() });
             let runtime_config = Some(v1::RuntimeConfig { network_config });
@@ -148,12 +148,13 @@ impl Reporter {
             match call_within(RUNTIME_PATIENCE, runtime.pods().update_runtime_config(request)).await
             {
                 Ok(_) => self.configured = (cidrs, mtu),
-                Err(status) if status.code() == isopod_cri::Code::Unavailable => {}
-                Err(status) => {
-                    tracing::warn!("the runtime refuses the pod CIDR {cidrs}: {}", status.message())
+                Err(error) if error.code() == isopod_cri::Code::Unavailable => {}
+                Err(error) => {
+                    tracing::warn!("the runtime refuses the pod CIDR {cidrs}: {error}")
                 }
             }
         }
+
         let conditions = runtime.status().await?.status.unwrap_or_default().conditions;
         self.runtime_down_since = None;
         let failed = |kind: &str, what: &str| {
@@ -169,23 +170,37 @@ impl Reporter {
     }
 }
 
-fn set_facts(agent: &Agent, status: &mut Value) {
+/// Returns the conditions that the node owns, without times. `problem` keeps it from being ready.
+fn conditions(pressure: &[&str], problem: Option<&str>) -> Vec<Condition> {
+    let mut conditions = Vec::from(PRESSURES.map(|(kind, texts)| {
+        let holds = pressure.contains(&kind.as_str());
+        let (reason, message) = texts[usize::from(holds)];
+        Condition::new(kind, holds, reason, message)
+    }));
+
+    let (reason, message) = match problem {
+        Some(problem) => ("KubeletNotReady", problem),
+        None => ("KubeletReady", "kubelet is posting ready status"),
+    };
+    conditions.push(Condition::new(ConditionType::Ready, problem.is_none(), reason, message));
+    conditions
+}
+
+fn set_facts(agent: &Agent, status: &mut NodeStatus) {
     // Extended resources are added to the capacity by others, and are allocatable in full.
-    let mut extended = status.string_map("capacity");
+    let mut extended = std::mem::take(&mut status.capacity);
     extended.retain(|name, _| name.contains('/'));
-    let list = |amounts: &Amounts| -> Value {
+    let list = |amounts: &Amounts| -> Map<Quantity> {
         let own = amounts.iter().map(|(name, amount)| (name.clone(), quantity(name, *amount)));
         own.chain(extended.clone()).collect()
     };
-    status["capacity"] = list(&agent.machine.capacity);
-    status["allocatable"] = list(&agent.machine.allocatable);
-    status["addresses"] = addresses(agent).to_json();
-    status["daemonEndpoints"] = json!({"kubeletEndpoint": {"Port": agent.port}});
-    status["nodeInfo"] = machine::node_info(&agent.runtime.version);
-    let in_use = Vec::from_iter(Drivers::volumes_in_use(&agent.options.root_directory));
-    if status.strings("volumesInUse") != in_use {
-        status["volumesInUse"] = in_use.into();
-    }
+
+    status.capacity = list(&agent.machine.capacity);
+    status.allocatable = list(&agent.machine.allocatable);
+    status.addresses = addresses(agent);
+    status.daemon_endpoints.kubelet_endpoint.port = agent.port.into();
+    status.node_info = machine::node_info(&agent.runtime.version);
+    status.volumes_in_use = Vec::from_iter(Drivers::volumes_in_use(&agent.options.root_directory));
 }
 
 fn addresses(agent: &Agent) -> Vec<NodeAddress> {
@@ -210,49 +225,27 @@ fn addresses(agent: &Agent) -> Vec<NodeAddress> {
     addresses
 }
 
-/// Formats an amount as the API stores it.
-fn quantity(name: &str, amount: i64) -> String {
+/// Converts an amount, in the units that the kubelet reports.
+fn quantity(name: &str, amount: i64) -> Quantity {
     let text = match name {
         "cpu" => format!("{amount}m"),
         "pods" => amount.to_string(),
         _ => format!("{}Ki", amount / 1024),
     };
-    text.parse::<Quantity>().map_or(text, |quantity| quantity.to_string())
-}
-
-/// Sets a condition, and returns whether its status changed.
-fn set_condition(
-    status: &mut Value,
-    kind: &str,
-    holds: bool,
-    (reason, message): (&str, &str),
-) -> bool {
-    let mut conditions = status["conditions"].items().to_vec();
-    let index = conditions.iter().position(|it| it["type"] == kind).unwrap_or(conditions.len());
-    if index == conditions.len() {
-        conditions.push(json!({"type": kind}));
-    }
-    let (condition, truth) = (&mut conditions[index], if holds { "True" } else { "False" });
-    let changed = condition["status"] != truth;
-    if changed {
-        condition["status"] = truth.into();
-        condition["lastTransitionTime"] = isopod_kube_client::now().into();
-    }
-    condition["reason"] = reason.into();
-    condition["message"] = message.into();
-    status["conditions"] = conditions.into();
-    changed
+    text.parse().unwrap_or_default()
 }
 
 /// Returns the largest images, for the scheduler's locality score.
-async fn images(agent: &Agent) -> Value {
+async fn images(agent: &Agent) -> Vec<ContainerImage> {
     let listed = call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await;
     let mut images = listed.unwrap_or_default().images;
     images.retain(|image| !image.repo_tags.is_empty() || !image.repo_digests.is_empty());
     images.sort_by_key(|image| std::cmp::Reverse(image.size));
-    let entry = |image: &v1::Image| {
-        let names: Vec<_> = image.repo_digests.iter().chain(&image.repo_tags).take(5).collect();
-        json!({"names": names, "sizeBytes": image.size})
+
+    let entry = |image: &v1::Image| ContainerImage {
+        names: image.repo_digests.iter().chain(&image.repo_tags).take(5).cloned().collect(),
+        size_bytes: i64::try_from(image.size).unwrap_or(i64::MAX),
+        ..ContainerImage::default()
     };
     images.iter().take(IMAGES_MAX).map(entry).collect()
 }

@@ -6,22 +6,30 @@ use std::time::{Duration, Instant};
 
 use http::header::AUTHORIZATION;
 use http::{Method, StatusCode};
-use isopod_base::Digest;
-use isopod_kube_client::{Object, Resource};
-use isopod_kube_pods::Fields;
-use serde_json::{Value, json};
+use isopod_base::{Digest, lock};
+use isopod_kube_client::Resource;
+use isopod_kube_types::Kind;
+use isopod_kube_types::authentication::{TokenReview, UserInfo};
+use isopod_kube_types::authorization::{
+    ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
+};
 
-use super::{Refusal, Request, internal};
+use super::{Refusal, Request};
 use crate::agent::Agent;
-use crate::{describe, lock};
 
 /// The time for which a positive review is reused, and so the delay of a revocation.
 const CACHE_LIFETIME: Duration = Duration::from_secs(60);
 const CACHE_ENTRIES_MAX: usize = 1024;
 
-/// The statuses of positive reviews, by a hash of the question.
 #[derive(Default)]
-pub(super) struct Access(Mutex<HashMap<Digest, (Instant, Value)>>);
+pub(super) struct Access {
+    tokens: Reviews<TokenReview>,
+    permissions: Reviews<SubjectAccessReview>,
+}
+
+/// The positive answers, by a hash of the question.
+#[derive(Default)]
+struct Reviews<T>(Mutex<HashMap<Digest, (Instant, T)>>);
 
 /// The parts of a request that decide on access.
 pub(super) struct Attributes {
@@ -60,70 +68,105 @@ impl Access {
     pub(super) async fn check(
         &self,
         agent: &Agent,
-        mut user: Option<Value>,
+        user: Option<UserInfo>,
         request: Attributes,
     ) -> Result<(), Refusal> {
-        if let (None, Some(token)) = (&user, request.token) {
-            let review = self
-                .review(agent, &Resource::TOKEN_REVIEWS, json!({"token": token}), "authenticated")
-                .await?;
-            user = review.map(|mut status| status["user"].take());
-        }
-        let user = user.ok_or((StatusCode::UNAUTHORIZED, "Unauthorized".to_owned()))?;
-        for subresource in request.subresources {
-            let attributes = json!({"verb": request.verb, "version": "v1", "resource": "nodes",
-                "subresource": subresource, "name": agent.options.node_name});
-            let spec = json!({"user": user["username"], "uid": user["uid"], "groups": user["groups"],
-                "extra": user["extra"], "resourceAttributes": attributes});
-            if self
-                .review(agent, &Resource::SUBJECT_ACCESS_REVIEWS, spec, "allowed")
-                .await?
-                .is_some()
-            {
+        let Attributes { token, verb, subresources } = request;
+        let user = match (user, token) {
+            (None, Some(token)) => self.authenticate(agent, token).await?,
+            (user, _) => user,
+        };
+        let user = user.ok_or_else(|| Refusal::new(StatusCode::UNAUTHORIZED, "Unauthorized"))?;
+
+        for subresource in subresources {
+            if self.authorize(agent, user.clone(), verb, subresource).await? {
                 return Ok(());
             }
         }
-        let (name, verb, subresources) =
-            (user["username"].text(), request.verb, request.subresources.join(" "));
-        Err((
-            StatusCode::FORBIDDEN,
-            format!(
-                "Forbidden (user={name}, verb={verb}, resource=nodes, subresource(s)=[{subresources}])"
-            ),
-        ))
+        let message = format!(
+            "Forbidden (user={}, verb={verb}, resource=nodes, subresource(s)=[{}])",
+            user.username,
+            subresources.join(" ")
+        );
+        Err(Refusal::new(StatusCode::FORBIDDEN, message))
     }
 
-    /// Returns a review's status if its field `verdict` is true.
-    async fn review(
+    async fn authenticate(
+        &self,
+        agent: &Agent,
+        token: String,
+    ) -> Result<Option<UserInfo>, Refusal> {
+        let mut review = TokenReview::default();
+        review.spec.token = token;
+
+        let resource = &Resource::TOKEN_REVIEWS;
+        let answer = self.tokens.ask(agent, resource, review, |answer| {
+            // The server repeats the token, which the cache must not keep.
+            answer.spec.token.clear();
+            answer.status.authenticated
+        });
+        Ok(answer.await?.map(|review| review.status.user))
+    }
+
+    async fn authorize(
+        &self,
+        agent: &Agent,
+        user: UserInfo,
+        verb: &str,
+        subresource: &str,
+    ) -> Result<bool, Refusal> {
+        let UserInfo { username, uid, groups, extra, other: _ } = user;
+        let attributes = ResourceAttributes {
+            verb: verb.into(),
+            version: "v1".into(),
+            resource: "nodes".into(),
+            subresource: subresource.into(),
+            name: agent.options.node_name.clone(),
+            ..ResourceAttributes::default()
+        };
+        let spec = SubjectAccessReviewSpec {
+            user: username,
+            uid,
+            groups,
+            extra,
+            resource_attributes: Some(Box::new(attributes)),
+            ..SubjectAccessReviewSpec::default()
+        };
+
+        let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
+        let resource = &Resource::SUBJECT_ACCESS_REVIEWS;
+        Ok(self.permissions.ask(agent, resource, review, |it| it.status.allowed).await?.is_some())
+    }
+}
+
+impl<T: Kind> Reviews<T> {
+    /// Returns the server's answer if `is_positive` says so, which may also trim it for the cache.
+    async fn ask(
         &self,
         agent: &Agent,
         resource: &Resource,
-        spec: Value,
-        verdict: &str,
-    ) -> Result<Option<Value>, Refusal> {
-        let key = Digest::sha256(spec.to_string().as_bytes());
-        if let Some((_, status)) =
-            lock(&self.0).get(&key).filter(|(time, _)| time.elapsed() < CACHE_LIFETIME)
+        question: T,
+        is_positive: fn(&mut T) -> bool,
+    ) -> Result<Option<T>, Refusal> {
+        let question = question.to_json();
+        let key = Digest::sha256(question.to_string().as_bytes());
+        if let Some((time, answer)) = lock(&self.0).get(&key)
+            && time.elapsed() < CACHE_LIFETIME
         {
-            return Ok(Some(status.clone()));
+            return Ok(Some(answer.clone()));
         }
-        let review =
-            json!({"apiVersion": resource.api_version, "kind": resource.kind, "spec": spec});
-        let status = agent
-            .client
-            .create(resource, &review)
-            .await
-            .map_err(describe)
-            .map_err(internal)?["status"]
-            .take();
-        if !status.flag(verdict) {
+
+        let answer = agent.client.create(resource, &question).await.map_err(Refusal::internal)?;
+        let mut answer = T::from_json(&answer).map_err(Refusal::internal)?;
+        if !is_positive(&mut answer) {
             return Ok(None);
         }
+
         let mut cache = lock(&self.0);
         if cache.len() >= CACHE_ENTRIES_MAX {
             cache.clear();
         }
-        cache.insert(key, (Instant::now(), status.clone()));
-        Ok(Some(status))
+        cache.insert(key, (Instant::now(), answer.clone()));
+        Ok(Some(answer))
     }
 }

@@ -9,11 +9,13 @@ use http::StatusCode;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use isopod_cri::{Code, Status, v1};
-use isopod_kube_client::Object;
+use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
-use isopod_kube_overlay::probe::probe;
+use isopod_kube_overlay::probe::{Path, probe};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::Node;
 use prost::Message;
-use serde_json::Value;
+use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -26,11 +28,19 @@ const PROBES_MAX: usize = 64;
 const RAFT_PORT: u16 = 2380;
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The answer to `/paths`.
+#[derive(Serialize)]
+pub(super) struct Paths {
+    paths: Vec<Path>,
+}
+
 /// Serves `/images?name=NAME`, an image's description, and with `&blob=DIGEST` one of its blobs.
 pub(super) async fn image(agent: &Agent, parameters: &Parameters) -> Result<Response, Refusal> {
     let refuse = |status: Status| match status.code() {
-        Code::NotFound | Code::Unimplemented => (StatusCode::NOT_FOUND, status.message().into()),
-        _ => super::internal(status.message().into()),
+        Code::NotFound | Code::Unimplemented => {
+            Refusal::new(StatusCode::NOT_FOUND, status.message())
+        }
+        _ => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, status.message()),
     };
     let name = parameters.all("name").next().unwrap_or_default().to_owned();
     let mut images = agent.runtime.images();
@@ -39,6 +49,7 @@ pub(super) async fn image(agent: &Agent, parameters: &Parameters) -> Result<Resp
         let image = images.isopod_describe_image(spec).await.map_err(refuse)?.into_inner();
         return Ok(Response::new(Full::from(image.encode_to_vec()).boxed_unsync()));
     };
+
     let request = v1::SharedBlobRequest { name, digest: digest.to_owned() };
     let chunks = images.isopod_read_blob(request).await.map_err(refuse)?.into_inner();
     // A failure cuts the blob short, which the receiver notices by its digest.
@@ -51,21 +62,26 @@ pub(super) async fn image(agent: &Agent, parameters: &Parameters) -> Result<Resp
 
 /// Serves `/paths`: the probes of the nodes that follow this one by name. `api-port` is also tried
 /// on servers, and so is the Raft port if this node serves it.
-pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Value, Refusal> {
-    let unavailable = |reason: &str| (StatusCode::CONFLICT, reason.to_owned());
+pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Paths, Refusal> {
+    let unavailable = |reason: &str| Refusal::new(StatusCode::CONFLICT, reason);
+    let member = |node: &Node| Member::of(&NodeView::from(node));
     let peers =
         agent.peers.as_ref().ok_or_else(|| unavailable("the node has no --peer-kubeconfig"))?;
+
     let mut nodes = peers.nodes().await;
-    nodes.retain(|node| Member::read(node).is_some());
+    nodes.retain(|node| member(node).is_some());
     let position = nodes.iter().position(|node| node.name() == agent.options.node_name);
     nodes.rotate_left(position.ok_or_else(|| unavailable("the node has no address or pod range"))?);
+
     let api_port = parameters.all("api-port").next().and_then(|text| text.parse::<u16>().ok());
-    let is_server = |node: &Value| node.label(SERVER_LABEL).is_some();
+    let is_server = |node: &Node| node.label(SERVER_LABEL).is_some();
     let backend = agent.options.network_backend.unwrap_or(isopod_kube_overlay::Backend::None);
     let raft = TcpStream::connect((agent.options.node_ips[0], RAFT_PORT));
     let has_raft = is_server(&nodes[0]) && matches!(timeout(LOCAL_TIMEOUT, raft).await, Ok(Ok(_)));
-    let start = |node: &Arc<Value>| {
-        let (own, peer) = (Member::read(&nodes[0])?, Member::read(node)?);
+
+    let start = |node: &Arc<Node>| {
+        let own = member(&nodes[0])?;
+        let peer = member(node)?;
         let mut ports = vec![kubelet_port(node)];
         ports.extend(api_port.filter(|_| is_server(node)));
         ports.extend((has_raft && is_server(node)).then_some(RAFT_PORT));
@@ -74,5 +90,5 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Valu
     let probes = Vec::from_iter(nodes[1..].iter().take(PROBES_MAX).filter_map(start));
     let paths: Vec<_> =
         stream::iter(probes).filter_map(|it| async { it.await.ok() }).collect().await;
-    Ok(serde_json::json!({"paths": paths}))
+    Ok(Paths { paths })
 }

@@ -3,24 +3,26 @@
 use std::sync::Arc;
 
 use isopod_http::listener::ServerTls;
+use isopod_kube_types::authentication::UserInfo;
 use isopod_tls::{Identity, TlsError};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use serde_json::{Value, json};
 
 use crate::Options;
 
 /// Returns settings that are read again when their files change. A client's certificate is
 /// optional, because a token will do, but one that is presented must be valid.
 pub(super) fn settings(options: &Options) -> Result<ServerTls, TlsError> {
-    let (identity, client_ca, name) =
-        (options.tls_identity.clone(), options.client_ca.clone(), options.node_name.clone());
+    let identity = options.tls_identity.clone();
+    let client_ca = options.client_ca.clone();
+    let name = options.node_name.clone();
     let files = identity
         .iter()
         .flat_map(|(certificate, key)| [certificate, key])
         .chain(&client_ca)
         .cloned()
         .collect();
+
     ServerTls::reloading(files, move || {
         let verifier = match &client_ca {
             None => WebPkiClientVerifier::no_client_auth(),
@@ -55,12 +57,13 @@ fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> TlsError {
 }
 
 /// Returns the UserInfo for a verified certificate.
-pub(super) fn user(der: &[u8]) -> Option<Value> {
+pub(super) fn user(der: &[u8]) -> Option<UserInfo> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
     let organizations =
         certificate.subject().iter_organization().filter_map(|name| name.as_str().ok());
-    let groups: Vec<_> = organizations.chain(["system:authenticated"]).collect();
-    Some(
-        json!({"username": isopod_tls::common_name(der).filter(|name| !name.is_empty())?, "groups": groups}),
-    )
+    Some(UserInfo {
+        username: isopod_tls::common_name(der).filter(|name| !name.is_empty())?,
+        groups: organizations.chain(["system:authenticated"]).map(str::to_owned).collect(),
+        ..UserInfo::default()
+    })
 }

@@ -9,6 +9,7 @@ use isopod_cgroups::{BlkioEntry, Stats};
 use isopod_daemon::metrics::Text;
 use isopod_kube_pods::State;
 use isopod_kube_pods::resources::{CPU_PERIOD_US, CgroupLimits};
+use isopod_kube_types::Meta;
 
 use super::network::{self, Interface, Traffic};
 use super::{NodeMemory, node_cpu_ns, pod_interfaces};
@@ -156,7 +157,7 @@ impl Samples {
         let group = cgroups.of_pod(&pod);
         let of_pod =
             |id| Subject { id, namespace: pod.namespace(), pod: pod.name(), ..Subject::default() };
-        self.add_group(&of_pod(group.id()), &group, CgroupLimits::of_pod(&pod));
+        self.add_group(&of_pod(group.id()), &group, pod.cgroup_limits());
         self.add_traffic(&of_pod(group.id()), &pod_interfaces(worker));
 
         for run in observed.containers.iter().filter(|run| run.state == State::Running) {
@@ -168,7 +169,7 @@ impl Samples {
                 name: &run.id,
                 ..of_pod(own.id())
             };
-            self.add_group(&subject, &own, CgroupLimits::of_container(&pod, spec));
+            self.add_group(&subject, &own, pod.container_limits(spec));
             self.add(family::START, &subject, &[], run.started_at.seconds() as f64);
         }
     }

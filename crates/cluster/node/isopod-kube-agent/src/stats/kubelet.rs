@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use isopod_daemon::metrics::Text;
 use isopod_kube_pods::State;
+use isopod_kube_types::Meta;
 
 use super::volumes::{self, FsStats};
 use crate::agent::Agent;
@@ -71,7 +72,7 @@ pub(crate) fn probe_metrics(agent: &Agent) -> String {
     page.family("prober_probe_total", "counter", "Probes of a container by result.");
     for worker in agent.all_workers() {
         let pod = worker.pod();
-        for ([container, kind, result], count) in crate::lock(&worker.probe_counts).iter() {
+        for ([container, kind, result], count) in &worker.probe_counts.read() {
             let labels = [
                 ("container", container.as_str()),
                 ("namespace", pod.namespace()),

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
 use isopod_daemon::metrics::Text;
-use isopod_kube_client::Object;
-use isopod_kube_pods::{Container, api_time};
+use isopod_kube_pods::typed::{Container, api_time};
+use isopod_kube_types::{Meta, Time};
 use isopod_kube_volumes::Usage;
 use serde::Serialize;
 
@@ -16,7 +17,7 @@ use super::network::{self, Interface};
 use super::volumes::{self, FsStats};
 use super::{NodeMemory, PodUsage, image_directory, node_cpu_ns, pod_interfaces, running, value};
 use crate::agent::Agent;
-use crate::lock;
+use crate::runtime::CallError;
 use crate::worker::Worker;
 
 /// The shortest interval over which a CPU rate is computed.
@@ -56,7 +57,7 @@ struct RuntimeStats {
 #[serde(rename_all = "camelCase")]
 struct PodStats {
     pod_ref: Reference,
-    start_time: Option<String>,
+    start_time: Option<Time>,
     cpu: CpuStats,
     memory: MemoryStats,
     containers: Vec<ContainerStats>,
@@ -170,7 +171,7 @@ impl Summary {
         agent: &Agent,
         rates: &CpuRates,
         is_full: bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, CallError> {
         let stats = agent.runtime.container_stats().await?;
         let is_listed = |id: &str| stats.iter().flat_map(|it| &it.attributes).any(|it| it.id == id);
         lock(&rates.0).retain(|id, _| id == NODE_RATE || is_listed(id));
@@ -276,8 +277,7 @@ impl PodStats {
                 namespace: pod.namespace().to_owned(),
                 uid: pod.uid().to_owned(),
             },
-            start_time: Some(worker.status()["startTime"].text().to_owned())
-                .filter(|it| !it.is_empty()),
+            start_time: worker.status().start_time,
             cpu: CpuStats {
                 time: time.clone(),
                 usage_nano_cores: sum(|it| it.cpu.usage_nano_cores),

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_client::Key;
 use isopod_kube_pods::api_time;
@@ -14,9 +15,9 @@ use isopod_kube_volumes::csi::{Record, Rpc};
 use isopod_kube_volumes::{Usage, disk_usage, is_mount_point};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
+use tracing::Instrument;
 
 use crate::agent::Agent;
-use crate::lock;
 use crate::node::FileSystem;
 use crate::worker::Worker;
 
@@ -104,24 +105,24 @@ pub(super) async fn read(
     let meters = lock(&worker.meters).clone();
     let readings =
         meters.into_iter().filter(|(_, meter)| select(meter)).map(|(name, meter)| async move {
-            let stats = meter.read(&worker.agent, max_age).await?;
+            let stats = meter.read(worker, max_age).await?;
             Some(Reading { name, claim: meter.claim.clone(), stats })
         });
     join_all(readings).await.into_iter().flatten().collect()
 }
 
 impl Meter {
-    async fn read(self: &Arc<Self>, agent: &Arc<Agent>, max_age: Duration) -> Option<FsStats> {
+    async fn read(self: &Arc<Self>, worker: &Worker, max_age: Duration) -> Option<FsStats> {
         let is_fresh = lock(&self.last).as_ref().is_some_and(|(time, _)| time.elapsed() < max_age);
         if !is_fresh && !self.is_measuring.swap(true, Ordering::AcqRel) {
             let meter = Arc::clone(self);
-            let agent = Arc::clone(agent);
-            let measurement = tokio::spawn(async move {
+            let agent = Arc::clone(&worker.agent);
+            let measurement = async move {
                 let stats = meter.gauge.measure(&agent).await;
                 *lock(&meter.last) = stats.map(|stats| (Instant::now(), stats));
                 meter.is_measuring.store(false, Ordering::Release);
-            });
-            timeout(PATIENCE, measurement).await.ok();
+            };
+            timeout(PATIENCE, tokio::spawn(measurement.instrument(worker.span.clone()))).await.ok();
         }
         lock(&self.last).as_ref().map(|(_, stats)| stats.clone())
     }

@@ -5,26 +5,23 @@ use std::time::Duration;
 
 use isopod_base::Digest;
 use isopod_kube_client::{Key, Resource};
-use isopod_kube_pods::{Fields, SourceKind, api_time};
 use isopod_kube_types::core::{
     AccessMode, CSIPersistentVolumeSource, CSIVolumeSource, PersistentVolume, PersistentVolumeSpec,
-    SecretReference, VolumeMode,
+    Secret, SecretReference, VolumeMode,
 };
 use isopod_kube_types::storage::{CSIDriver, CSIDriverSpec, FsGroupPolicy, VolumeAttachment};
-use isopod_kube_types::{Json, Map, Meta};
+use isopod_kube_types::{Json, Map, Meta, Time, message};
 use isopod_kube_volumes::csi::messages::{
     MountVolume, NodePublishVolume, NodeStageVolume, VolumeCapability,
 };
 use isopod_kube_volumes::csi::{Capabilities, Record};
 use isopod_kube_volumes::is_mount_point;
-use serde_json::json;
 
 use super::drivers::records;
-use super::projection::Tokens;
-use super::{Consumer, Volume, get};
+use super::{Consumer, Error, Volume, tokens};
 use crate::agent::Agent;
+use crate::api;
 use crate::worker::Worker;
-use crate::{describe, sources};
 
 type Strings = BTreeMap<String, String>;
 
@@ -32,6 +29,14 @@ type Strings = BTreeMap<String, String>;
 const IN_USE_PATIENCE: Duration = Duration::from_secs(5);
 /// The annotation that the controller sets on a VolumeAttachment before it checks `volumesInUse`.
 const DETACHING: &str = "isopod.io/detaching";
+
+message! {
+    /// An entry of the volume attribute `csi.storage.k8s.io/serviceAccount.tokens`.
+    struct DriverToken {
+        token: String = always("token"),
+        expiration_timestamp: Option<Time> = always("expirationTimestamp"),
+    }
+}
 
 /// A volume to publish for a pod, be it persistent or inline.
 struct Request<'a> {
@@ -50,7 +55,7 @@ pub(super) async fn publish_persistent(
     volume: &PersistentVolume,
     source: &CSIPersistentVolumeSource,
     is_read_only: bool,
-) -> Result<(Volume, Record), String> {
+) -> Result<(Volume, Record), Error> {
     let CSIPersistentVolumeSource {
         driver,
         volume_handle,
@@ -66,7 +71,7 @@ pub(super) async fn publish_persistent(
         other: _,
     } = source;
     if volume.spec.volume_mode == Some(VolumeMode::Block) {
-        return Err("raw block volumes of CSI drivers are not supported by this node".into());
+        return Err(Error::RawBlock);
     }
 
     let key = |secret: &SecretReference| Key::new(&secret.namespace, &secret.name);
@@ -91,7 +96,7 @@ pub(super) async fn publish_inline(
     consumer: &Consumer<'_>,
     name: &str,
     source: &CSIVolumeSource,
-) -> Result<Volume, String> {
+) -> Result<Volume, Error> {
     let CSIVolumeSource {
         driver,
         read_only,
@@ -123,7 +128,7 @@ pub(super) async fn publish_inline(
 }
 
 impl Request<'_> {
-    async fn publish(&self, consumer: &Consumer<'_>) -> Result<Volume, String> {
+    async fn publish(&self, consumer: &Consumer<'_>) -> Result<Volume, Error> {
         let record = &self.record;
         let agent = &consumer.worker.agent;
         let volume =
@@ -135,9 +140,9 @@ impl Request<'_> {
 
         let plugin = agent.drivers.get(&record.driver_name)?;
         let driver = driver_spec(consumer.worker, record).await?;
-        let capabilities = plugin.capabilities().await.map_err(describe)?;
+        let capabilities = plugin.capabilities().await?;
         let _exclusive = agent.drivers.lock_volume(record).await;
-        record.write().map_err(describe)?;
+        record.write()?;
 
         let mut publish_context = Strings::new();
         if record.is_persistent() && driver.attach_required != Some(false) {
@@ -150,7 +155,7 @@ impl Request<'_> {
         let mut staging_target_path = String::new();
         if record.is_persistent() && capabilities.stages {
             let staging = record.staging(&agent.options.root_directory);
-            std::fs::create_dir_all(&staging).map_err(describe)?;
+            std::fs::create_dir_all(&staging)?;
             staging_target_path = staging.display().to_string();
             let stage = NodeStageVolume {
                 volume_id: record.volume_handle.clone(),
@@ -160,7 +165,7 @@ impl Request<'_> {
                 secrets: secrets(agent, self.stage_secret.clone()).await?,
                 volume_context: self.attributes.clone().into_iter().collect(),
             };
-            plugin.stage(stage).await.map_err(describe)?;
+            plugin.stage(stage).await?;
         }
 
         let publish = NodePublishVolume {
@@ -173,7 +178,7 @@ impl Request<'_> {
             secrets: secrets(agent, self.publish_secret.clone()).await?,
             volume_context: self.volume_context(consumer, &driver).await?,
         };
-        plugin.publish(publish).await.map_err(describe)?;
+        plugin.publish(publish).await?;
 
         if !capabilities.applies_group && self.takes_fs_group(&driver) {
             consumer.apply_fs_group(&volume).await?;
@@ -185,7 +190,7 @@ impl Request<'_> {
         &self,
         consumer: &Consumer<'_>,
         driver: &CSIDriverSpec,
-    ) -> Result<Strings, String> {
+    ) -> Result<Strings, Error> {
         let pod = consumer.pod;
         let mut context: Strings = self.attributes.clone().into_iter().collect();
         let mut add = |key, value: &str| {
@@ -195,20 +200,22 @@ impl Request<'_> {
             add("pod.name", pod.name());
             add("pod.namespace", pod.namespace());
             add("pod.uid", pod.uid());
-            add("serviceAccount.name", &consumer.spec.service_account_name);
+            add("serviceAccount.name", &pod.spec().service_account_name);
             add("ephemeral", &self.persistent.is_none().to_string());
         }
 
-        let mut tokens = serde_json::Map::new();
+        let mut tokens = Map::<DriverToken>::new();
         for wanted in &driver.token_requests {
-            let (token, due) = Tokens::default()
-                .get(consumer, &wanted.audience, wanted.expiration_seconds)
-                .await?;
-            let entry = json!({"token": token, "expirationTimestamp": api_time(due)});
-            tokens.insert(wanted.audience.clone(), entry);
+            let (issued, _) =
+                tokens::issue(consumer, &wanted.audience, wanted.expiration_seconds).await?;
+            let expiration_timestamp = issued.expiration_timestamp;
+            tokens.insert(
+                &wanted.audience,
+                DriverToken { token: issued.token, expiration_timestamp },
+            );
         }
         if !tokens.is_empty() {
-            add("serviceAccount.tokens", &json!(tokens).to_string());
+            add("serviceAccount.tokens", &tokens.to_json().to_string());
         }
         Ok(context)
     }
@@ -254,32 +261,30 @@ fn mount_capability(
 }
 
 /// Returns the spec of the driver's CSIDriver object, which persistent volumes can do without.
-async fn driver_spec(worker: &Worker, record: &Record) -> Result<CSIDriverSpec, String> {
+async fn driver_spec(worker: &Worker, record: &Record) -> Result<CSIDriverSpec, Error> {
     let name = &record.driver_name;
     let mode = &record.volume_lifecycle_mode;
-    let found = worker.agent.client.find(&Resource::CSI_DRIVERS, &Key::new("", name)).await;
-    let found = found.map_err(describe)?.map(|object| CSIDriver::from_json(&object));
+    let found: Option<CSIDriver> =
+        api::find(&worker.agent.client, &Resource::CSI_DRIVERS, &Key::new("", name)).await?;
 
-    let spec = match found.transpose().map_err(describe)?.map(|driver| driver.spec) {
+    let spec = match found.map(|driver| driver.spec) {
         None if record.is_persistent() => CSIDriverSpec::default(),
         Some(spec) if spec.volume_lifecycle_modes.iter().any(|it| it.as_str() == mode) => spec,
-        _ => return Err(format!("volume mode {mode:?} not supported by driver {name}")),
+        _ => return Err(Error::LifecycleMode { mode: mode.clone(), driver: name.clone() }),
     };
     if spec.requires_republish == Some(true) {
         let message =
             format!("Driver {name} sets requiresRepublish, but this node publishes a volume once");
-        worker.event("", "Warning", "IgnoredFields", &message);
+        worker.warning("", "IgnoredFields", &message);
     }
     Ok(spec)
 }
 
 /// Returns the attachment's metadata, once the Node's status protects the volume from a detach.
-async fn attachment(agent: &Agent, record: &Record) -> Result<Strings, String> {
+async fn attachment(agent: &Agent, record: &Record) -> Result<Strings, Error> {
     agent.node_changed.notify_one();
     let is_listed = || {
-        agent.node().is_some_and(|node| {
-            node["status"].strings("volumesInUse").contains(&record.unique_name())
-        })
+        agent.node().is_some_and(|node| node.status.volumes_in_use.contains(&record.unique_name()))
     };
     let listed = async {
         while !is_listed() {
@@ -287,16 +292,16 @@ async fn attachment(agent: &Agent, record: &Record) -> Result<Strings, String> {
         }
     };
     let waited = tokio::time::timeout(IN_USE_PATIENCE, listed).await;
-    waited.map_err(|_| "the volume is not yet in the node's volumesInUse")?;
+    waited.map_err(|_| Error::NotInUse)?;
 
     let identity =
         format!("{}{}{}", record.volume_handle, record.driver_name, agent.options.node_name);
     let key = Key::new("", &format!("csi-{}", Digest::sha256(identity.as_bytes()).hex()));
-    let waiting = format!("waiting for VolumeAttachment {key} to be attached");
     // The node may not read an attachment that does not exist yet.
-    let Ok(found) = get::<VolumeAttachment>(agent, &Resource::VOLUME_ATTACHMENTS, &key).await
+    let Ok(found) =
+        api::get::<VolumeAttachment>(&agent.client, &Resource::VOLUME_ATTACHMENTS, &key).await
     else {
-        return Err(waiting);
+        return Err(Error::NotAttached(key.name));
     };
 
     let is_detaching = found.is_terminating() || found.annotation(DETACHING).is_some();
@@ -304,33 +309,36 @@ async fn attachment(agent: &Agent, record: &Record) -> Result<Strings, String> {
         return Ok(found.status.attachment_metadata.into_iter().collect());
     }
     match found.status.attach_error {
-        Some(error) => Err(format!("{waiting}: {}", error.message)),
-        None => Err(waiting),
+        Some(error) => Err(Error::AttachFailed { attachment: key.name, message: error.message }),
+        None => Err(Error::NotAttached(key.name)),
     }
 }
 
-pub(super) async fn secrets(agent: &Agent, secret: Option<Key>) -> Result<Strings, String> {
+pub(super) async fn secrets(agent: &Agent, secret: Option<Key>) -> Result<Strings, api::Error> {
     let Some(key) = secret else { return Ok(Strings::new()) };
-    let secret = agent.client.get(&Resource::SECRETS, &key).await.map_err(describe)?;
-    let data = sources::data(SourceKind::Secret, &secret).into_iter();
-    Ok(data.map(|(key, bytes)| (key, String::from_utf8_lossy(&bytes).into_owned())).collect())
+    let secret: Secret = api::get(&agent.client, &Resource::SECRETS, &key).await?;
+    let data = secret.data.into_iter();
+    Ok(data.map(|(key, bytes)| (key, String::from_utf8_lossy(&bytes.0).into_owned())).collect())
 }
 
 /// Unpublishes a pod's volumes, and unstages those that no other pod has.
-pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), String> {
-    let (agent, root) = (&worker.agent, &worker.agent.options.root_directory);
+pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), Error> {
+    let agent = &worker.agent;
+    let root = &agent.options.root_directory;
     for record in Record::list(&worker.directory) {
         let plugin = agent.drivers.get(&record.driver_name)?;
         let _exclusive = agent.drivers.lock_volume(&record).await;
-        plugin.unpublish(&record.volume_handle, &record.target()).await.map_err(describe)?;
+        plugin.unpublish(&record.volume_handle, &record.target()).await?;
+
         let staging = record.staging(root);
         let users =
             records(root).filter(|other| other.unique_name() == record.unique_name()).count();
         if users == 1 && staging.exists() {
-            plugin.unstage(&record.volume_handle, &staging).await.map_err(describe)?;
+            plugin.unstage(&record.volume_handle, &staging).await?;
             staging.ancestors().take(2).for_each(|directory| drop(std::fs::remove_dir(directory)));
         }
-        record.remove().map_err(describe)?;
+
+        record.remove()?;
         agent.node_changed.notify_one();
     }
     Ok(())

@@ -1,25 +1,30 @@
 //! The CSI drivers on the node, which announce themselves with a socket in `plugins_registry`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use isopod_kube_client::{Object, Patch, Resource};
+use isopod_base::{Backoff, lock};
+use isopod_kube_client::{Patch, Resource};
+use isopod_kube_types::storage::{CSINode, CSINodeDriver, VolumeNodeResources};
+use isopod_kube_types::{Json, Map, Meta, message};
 use isopod_kube_volumes::PodDirectory;
 use isopod_kube_volumes::csi::messages::{NodeInfo, PluginInfo};
 use isopod_kube_volumes::csi::{Plugin, Record};
-use serde_json::{Value, json};
 use tokio::sync::OwnedMutexGuard;
 
+use super::Error;
 use crate::agent::Agent;
 use crate::directory_watch::DirectoryWatch;
-use crate::{describe, lock};
+use crate::{api, describe, node};
 
 const NODE_ID_ANNOTATION: &str = "csi.volume.kubernetes.io/nodeid";
 const RESCAN_INTERVAL: Duration = Duration::from_secs(300);
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_FIRST: Duration = Duration::from_millis(200);
+const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// A registration socket's path, inode and modification time. A restarted plugin has a new one.
 type Socket = (PathBuf, u64, i64);
@@ -37,13 +42,43 @@ struct Driver {
     node: NodeInfo,
 }
 
+/// The reason for which a plugin is not registered. Its registrar gets the text.
+#[derive(Debug, thiserror::Error)]
+enum RegistrationError {
+    #[error("plugins of type {0} are not supported by this node")]
+    UnsupportedType(String),
+    #[error("the driver does not support version 1 of CSI")]
+    UnsupportedVersion,
+    #[error("the node is not registered")]
+    NoNode,
+    #[error(transparent)]
+    Timeout(#[from] tokio::time::error::Elapsed),
+    #[error(transparent)]
+    Plugin(#[from] isopod_kube_volumes::Error),
+    #[error(transparent)]
+    Api(#[from] isopod_kube_client::Error),
+}
+
+message! {
+    /// A merge patch of an object's metadata.
+    struct MetadataPatch {
+        metadata: MapsPatch = always("metadata"),
+    }
+}
+
+message! {
+    /// Labels and annotations to set. An annotation that is `None` is removed.
+    struct MapsPatch {
+        labels: Map = omit_empty("labels"),
+        annotations: Map<Option<String>> = omit_empty("annotations"),
+    }
+}
+
 impl Drivers {
-    pub(crate) fn get(&self, name: &str) -> Result<Plugin, String> {
+    pub(crate) fn get(&self, name: &str) -> Result<Plugin, Error> {
         let plugin =
             lock(&self.registered).values().find(|it| it.name == name).map(|it| it.plugin.clone());
-        plugin.ok_or_else(|| {
-            format!("driver name {name} not found in the list of registered CSI drivers")
-        })
+        plugin.ok_or_else(|| Error::NoDriver(name.to_owned()))
     }
 
     /// Waits until no other call is in flight for the volume, as CSI demands.
@@ -75,28 +110,32 @@ pub(super) fn records(root: &Path) -> impl Iterator<Item = Record> {
 pub(crate) async fn register_plugins(agent: Arc<Agent>) {
     let directory = agent.options.root_directory.join("plugins_registry");
     let watch = DirectoryWatch::new(&directory);
-    let (mut is_published, mut pause) = (false, Duration::from_millis(100));
+    let mut is_published = false;
+    let mut backoff = Backoff::without_jitter(RETRY_FIRST, RETRY_MAX);
     loop {
         let present = sockets(&directory);
         let mut known = lock(&agent.drivers.registered).clone();
         is_published &= known.extract_if(|socket, _| !present.contains(socket)).count() == 0;
         lock(&agent.drivers.registered).clone_from(&known);
+
         let mut is_settled = true;
         for socket in present.into_iter().filter(|socket| !known.contains_key(socket)) {
             let result =
                 tokio::time::timeout(REGISTRATION_TIMEOUT, register(&agent, &socket)).await;
-            if let Err(error) = result.map_err(describe).flatten() {
+            if let Err(error) = result.map_err(RegistrationError::from).flatten() {
+                let error = describe(&error);
                 tracing::debug!(socket = %socket.0.display(), "cannot register a plugin: {error}");
                 is_settled = false;
             }
         }
         is_published = is_published || publish(&agent).await.is_ok();
-        pause = if is_settled && is_published {
-            Duration::from_millis(100)
+
+        if is_settled && is_published {
+            backoff.reset();
+            watch.changed(RESCAN_INTERVAL).await;
         } else {
-            (pause * 2).min(Duration::from_secs(30))
-        };
-        watch.changed(if is_settled && is_published { RESCAN_INTERVAL } else { pause }).await;
+            watch.changed(backoff.next_wait()).await;
+        }
     }
 }
 
@@ -109,71 +148,69 @@ fn sockets(directory: &Path) -> Vec<Socket> {
     sockets.collect()
 }
 
-async fn register(agent: &Agent, socket: &Socket) -> Result<(), String> {
-    let registrar = Plugin::new(&socket.0).map_err(describe)?;
-    let info = registrar.info().await.map_err(describe)?;
+async fn register(agent: &Agent, socket: &Socket) -> Result<(), RegistrationError> {
+    let registrar = Plugin::new(&socket.0)?;
+    let info = registrar.info().await?;
     let result = async {
         let driver = connect(&socket.0, info).await?;
         lock(&agent.drivers.registered).insert(socket.clone(), driver);
         publish(agent).await.inspect_err(|_| drop(lock(&agent.drivers.registered).remove(socket)))
     };
     let result = result.await;
-    registrar.notify(result.clone().err()).await.ok();
+    registrar.notify(result.as_ref().err().map(describe)).await.ok();
     result.inspect(|()| agent.all_workers().iter().for_each(|worker| worker.refresh_inputs()))
 }
 
-async fn connect(socket: &Path, info: PluginInfo) -> Result<Driver, String> {
+async fn connect(socket: &Path, info: PluginInfo) -> Result<Driver, RegistrationError> {
     if info.kind != "CSIPlugin" {
-        return Err(format!("plugins of type {} are not supported by this node", info.kind));
+        return Err(RegistrationError::UnsupportedType(info.kind));
     }
     if !info
         .supported_versions
         .iter()
         .any(|version| version.trim_start_matches('v').starts_with("1."))
     {
-        return Err("the driver does not support version 1 of CSI".into());
+        return Err(RegistrationError::UnsupportedVersion);
     }
     let endpoint = if info.endpoint.is_empty() { socket } else { Path::new(&info.endpoint) };
-    let plugin = Plugin::new(endpoint).map_err(describe)?;
-    Ok(Driver { name: info.name, node: plugin.node_info().await.map_err(describe)?, plugin })
+    let plugin = Plugin::new(endpoint)?;
+    Ok(Driver { name: info.name, node: plugin.node_info().await?, plugin })
 }
 
 /// Writes the drivers to the CSINode, and their topology and node IDs to the Node.
-async fn publish(agent: &Agent) -> Result<(), String> {
-    let node = agent.node().ok_or("the node is not registered")?;
-    let drivers: std::collections::BTreeMap<_, _> = lock(&agent.drivers.registered)
+async fn publish(agent: &Agent) -> Result<(), RegistrationError> {
+    let node = agent.node().ok_or(RegistrationError::NoNode)?;
+    let drivers: BTreeMap<_, _> = lock(&agent.drivers.registered)
         .values()
         .map(|it| (it.name.clone(), it.node.clone()))
         .collect();
-    let (mut entries, mut ids, mut labels) = (Vec::new(), json!({}), json!({}));
-    for (name, info) in &drivers {
-        let segments = info.accessible_topology.clone().unwrap_or_default().segments;
-        let mut entry = json!({"name": name, "nodeID": info.node_id, "topologyKeys": Vec::from_iter(segments.keys())});
-        if info.max_volumes_per_node > 0 {
-            entry["allocatable"] = json!({"count": info.max_volumes_per_node.min(i32::MAX.into())});
-        }
-        entries.push(entry);
-        ids[name] = info.node_id.as_str().into();
-        segments.into_iter().for_each(|(key, value)| labels[key] = value.into());
+
+    let mut csi_node = CSINode::default();
+    csi_node.metadata.name = node.name().to_owned();
+    csi_node.metadata.owner_references = vec![node::owner_reference(&node)];
+    let mut patch = MetadataPatch::default();
+    let mut ids: Map = Map::new();
+    for (name, info) in drivers {
+        let segments = info.accessible_topology.unwrap_or_default().segments;
+        let count = Some(info.max_volumes_per_node.min(i32::MAX.into())).filter(|it| *it > 0);
+        let limit = VolumeNodeResources { count, ..VolumeNodeResources::default() };
+
+        ids.insert(&name, &info.node_id);
+        csi_node.spec.drivers.push(CSINodeDriver {
+            name,
+            node_id: info.node_id,
+            topology_keys: segments.keys().cloned().collect(),
+            allocatable: count.map(|_| Box::new(limit)),
+            ..CSINodeDriver::default()
+        });
+        patch.metadata.labels.extend(segments);
     }
-    if !drivers.is_empty() || node.annotation(NODE_ID_ANNOTATION).is_some() {
-        let ids = if drivers.is_empty() { Value::Null } else { ids.to_string().into() };
-        let patch =
-            json!({"metadata": {"labels": labels, "annotations": {NODE_ID_ANNOTATION: ids}}});
-        agent
-            .client
-            .patch(&Resource::NODES.path(&node.key()), Patch::Merge, &patch)
-            .await
-            .map_err(describe)?;
+
+    if !ids.is_empty() || node.annotation(NODE_ID_ANNOTATION).is_some() {
+        let ids = (!ids.is_empty()).then(|| ids.to_json().to_string());
+        patch.metadata.annotations.insert(NODE_ID_ANNOTATION, ids);
+        let path = Resource::NODES.path(&node.key());
+        agent.client.patch(&path, Patch::Merge, &patch.to_json()).await?;
     }
-    let object = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "spec": {"drivers": entries},
-        "metadata": {"name": node.name(), "ownerReferences": [crate::node::owner_reference(&node)]}});
-    match agent.client.patch(&Resource::CSI_NODES.path(&node.key()), Patch::Merge, &object).await {
-        Err(error) if error.is_not_found() => {
-            agent.client.create(&Resource::CSI_NODES, &object).await
-        }
-        patched => patched,
-    }
-    .map(drop)
-    .map_err(describe)
+    Ok(api::merge_or_create(&agent.client, &Resource::CSI_NODES, &csi_node).await?)
 }

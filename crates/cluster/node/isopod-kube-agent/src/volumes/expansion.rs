@@ -9,22 +9,24 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_cri::Code;
-use isopod_kube_client::{Key, Patch, Resource};
+use isopod_kube_client::{Key, Resource};
 use isopod_kube_types::core::{
     AccessMode, ClaimResourceStatus, PersistentVolume, PersistentVolumeClaim,
 };
 use isopod_kube_types::{
-    Condition, ConditionStatus, ConditionType, DecodeError, Json, Meta, Quantity, Time, merge_patch,
+    Condition, ConditionStatus, ConditionType, DecodeError, Json, Quantity, Time,
 };
 use isopod_kube_volumes::csi::messages::{CapacityRange, NodeExpandVolume, VolumeCapability};
 use isopod_kube_volumes::csi::{Record, Rpc};
+use tracing::Instrument;
 
 use super::csi;
 use crate::agent::Agent;
 use crate::worker::Worker;
-use crate::{describe, lock};
+use crate::{api, describe};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const STORAGE: &str = "storage";
@@ -49,8 +51,8 @@ enum Error {
     Decode(#[from] DecodeError),
     #[error(transparent)]
     Driver(#[from] isopod_kube_volumes::Error),
-    #[error("cannot read the nodeExpandSecretRef: {0}")]
-    Secret(String),
+    #[error("cannot read the nodeExpandSecretRef")]
+    Secret(#[source] api::Error),
     #[error("the CSI driver {0} lacks the node capability EXPAND_VOLUME")]
     Unsupported(String),
     #[error("the volume is mounted read-only")]
@@ -96,7 +98,11 @@ pub(crate) async fn expand_volumes(agent: Arc<Agent>) {
                 }
             }
         }
-        join_all(volumes.values().map(|(worker, claim)| claim.expand_and_report(worker))).await;
+
+        let expansions = volumes
+            .values()
+            .map(|(worker, claim)| claim.expand_and_report(worker).instrument(worker.span.clone()));
+        join_all(expansions).await;
     }
 }
 
@@ -108,7 +114,7 @@ impl PublishedClaim {
             Ok(Some(size)) => {
                 let message =
                     format!("MountVolume.NodeExpandVolume succeeded for claim {name:?}: {size}");
-                worker.event("", "Normal", "FileSystemResizeSuccessful", &message);
+                worker.normal("", "FileSystemResizeSuccessful", &message);
             }
             // The API server is down, or the claim changed. The next poll tries again.
             Err(Error::Api(error)) => {
@@ -117,9 +123,9 @@ impl PublishedClaim {
             Err(error) => {
                 let message = format!(
                     "MountVolume.NodeExpandVolume failed for claim {name:?}: {}",
-                    describe(error)
+                    describe(&error)
                 );
-                worker.event("", "Warning", "VolumeResizeFailed", &message);
+                worker.warning("", "VolumeResizeFailed", &message);
             }
         }
     }
@@ -162,12 +168,12 @@ impl PublishedClaim {
 
         if need == Need::Expansion(size) {
             let now = Time::from_seconds(Timestamp::now().seconds());
-            write_status(
-                agent,
-                &claim,
-                &after_expansion(&claim, size, outcome.as_ref().err(), now),
-            )
-            .await?;
+            let updated = after_expansion(&claim, size, outcome.as_ref().err(), now);
+            // This fails if the resizer has begun the next expansion, whose state must stay.
+            if updated != claim {
+                let claims = &Resource::PERSISTENT_VOLUME_CLAIMS;
+                api::patch_status(&agent.client, claims, &claim, &updated).await?;
+            }
         }
         outcome?;
         *lock(&self.size) = Some(size);
@@ -265,19 +271,6 @@ fn after_expansion(
             .insert(STORAGE, ClaimResourceStatus::NodeResizeInfeasible);
     }
     claim
-}
-
-async fn write_status(
-    agent: &Agent,
-    old: &PersistentVolumeClaim,
-    new: &PersistentVolumeClaim,
-) -> Result<(), Error> {
-    let Some(mut patch) = merge_patch(old, new) else { return Ok(()) };
-    // The resizer may have begun the next expansion, whose state must stay.
-    patch["metadata"]["resourceVersion"] = old.meta().resource_version.as_str().into();
-    let path = Resource::PERSISTENT_VOLUME_CLAIMS.path(&old.key()) + "/status";
-    agent.client.patch(&path, Patch::Merge, &patch).await?;
-    Ok(())
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use isopod_kube_types::core::{
     PersistentVolumeSpec, VolumeMode,
 };
 
-use super::{Consumer, Volume, csi, expansion, get, host_path};
-use crate::blocking;
+use super::{Consumer, Error, Volume, csi, expansion, host_path};
 use crate::stats::{Gauge, measure_volume};
+use crate::{api, blocking, node};
 
 /// A pod's use of a claim.
 pub(super) struct ClaimUse<'a> {
@@ -25,10 +25,28 @@ pub(super) struct ClaimUse<'a> {
 }
 
 /// Mounts a `persistentVolumeClaim` or `ephemeral` volume.
-pub(super) async fn mount(consumer: &Consumer<'_>, used: ClaimUse<'_>) -> Result<Volume, String> {
+pub(super) async fn mount(consumer: &Consumer<'_>, used: ClaimUse<'_>) -> Result<Volume, Error> {
     let persistent = bound_volume(consumer, &used).await?;
-    let PersistentVolumeSpec { csi: driver, local, host_path: on_host, nfs: share, .. } =
-        &persistent.spec;
+    let PersistentVolumeSpec {
+        csi: driver,
+        local,
+        host_path: on_host,
+        nfs: share,
+        mount_options,
+        // `bound_volume` has checked these.
+        claim_ref: _,
+        node_affinity: _,
+        // These go to a CSI driver. The mode also applies to a local volume.
+        access_modes: _,
+        capacity: _,
+        volume_mode: _,
+        // These are for controllers.
+        persistent_volume_reclaim_policy: _,
+        storage_class_name: _,
+        volume_attributes_class_name: _,
+        // The sources of other types, which are refused below.
+        other: _,
+    } = &persistent.spec;
     let worker = consumer.worker;
     let measure = |gauge| measure_volume(worker, used.volume, Some(used.claim.clone()), gauge);
 
@@ -54,13 +72,12 @@ pub(super) async fn mount(consumer: &Consumer<'_>, used: ClaimUse<'_>) -> Result
     } else if let Some(source) = on_host {
         host_path(source).await?
     } else if let Some(share) = share {
-        let volume =
-            nfs(consumer, persistent.name(), share, persistent.spec.mount_options.clone()).await?;
+        let volume = nfs(consumer, persistent.name(), share, mount_options.clone()).await?;
         measure(Gauge::Path(volume.path.clone()));
         volume
     } else {
         let name = persistent.name();
-        return Err(format!("the type of PersistentVolume {name} is not supported by this node"));
+        return Err(Error::Unsupported(format!("type of PersistentVolume {name}")));
     };
 
     volume.is_read_only |= used.is_read_only;
@@ -72,21 +89,19 @@ async fn mount_local(
     persistent: &PersistentVolumeSpec,
     source: &LocalVolumeSource,
     is_read_only: bool,
-) -> Result<Volume, String> {
+) -> Result<Volume, Error> {
     // `fsType` is for a device that is to be formatted, which the check below refuses.
     let LocalVolumeSource { path, fs_type: _, other: _ } = source;
     let path = PathBuf::from(path);
     let is_block = persistent.volume_mode == Some(VolumeMode::Block);
 
-    let metadata = std::fs::metadata(&path).map_err(|_| format!("path {path:?} does not exist"))?;
+    let metadata = std::fs::metadata(&path).map_err(|_| Error::NoPath(path.clone()))?;
     if metadata.file_type().is_block_device() != is_block {
-        return Err(format!(
-            "{path:?} must be a directory, or with volumeMode Block a block device"
-        ));
+        return Err(Error::WrongFileType(path));
     }
     if !persistent.mount_options.is_empty() {
         let message = format!("The mountOptions of the local volume at {path:?} are not applied");
-        consumer.worker.event("", "Warning", "IgnoredFields", &message);
+        consumer.worker.warning("", "IgnoredFields", &message);
     }
 
     let volume = Volume { path, is_read_only, is_block, is_owned: false };
@@ -99,28 +114,37 @@ async fn mount_local(
 async fn bound_volume(
     consumer: &Consumer<'_>,
     used: &ClaimUse<'_>,
-) -> Result<PersistentVolume, String> {
-    let Consumer { worker, pod, .. } = consumer;
+) -> Result<PersistentVolume, Error> {
+    let Consumer { worker, pod } = consumer;
     let key = &used.claim;
     let claim: PersistentVolumeClaim =
-        get(&worker.agent, &Resource::PERSISTENT_VOLUME_CLAIMS, key).await?;
+        api::get(&worker.agent.client, &Resource::PERSISTENT_VOLUME_CLAIMS, key).await?;
 
     if used.is_ephemeral && claim.controller().is_none_or(|owner| owner.uid != pod.uid()) {
-        let pod = Key::new(pod.namespace(), pod.name());
-        return Err(format!("PVC {key} was not created for pod {pod} (pod is not owner)"));
+        return Err(Error::ForeignClaim { claim: key.clone(), pod: pod.key() });
     }
     // A pod that has started keeps its claim from being deleted.
-    if claim.is_terminating() && worker.observation().sandboxes.is_empty() {
-        return Err(format!("error processing PVC {key}: PVC is being deleted"));
+    let has_started = !worker.observation().sandboxes.is_empty();
+    if claim.is_terminating() && !has_started {
+        return Err(Error::ClaimDeleted(key.clone()));
     }
     if claim.status.phase != Some(ClaimPhase::Bound) {
-        return Err(format!("error processing PVC {key}: PVC is not bound"));
+        return Err(Error::ClaimUnbound(key.clone()));
     }
 
     let name = Key::new("", &claim.spec.volume_name);
-    let volume: PersistentVolume = get(&worker.agent, &Resource::PERSISTENT_VOLUMES, &name).await?;
+    let volume: PersistentVolume =
+        api::get(&worker.agent.client, &Resource::PERSISTENT_VOLUMES, &name).await?;
     if volume.spec.claim_ref.as_ref().is_none_or(|bound| bound.uid != claim.uid()) {
-        return Err(format!("PersistentVolume {name} is not bound to PVC {key}"));
+        return Err(Error::BoundElsewhere { volume: name.name, claim: key.clone() });
+    }
+
+    // A pod that names its node has not been through the scheduler. On the wrong node, the path of
+    // a local volume holds other data, or none.
+    let required = volume.spec.node_affinity.as_ref().and_then(|it| it.required.as_deref());
+    let node = node::known_or_initial(&worker.agent);
+    if !has_started && required.is_some_and(|selector| !selector.matches(&node.metadata)) {
+        return Err(Error::OnAnotherNode(name.name));
     }
     Ok(volume)
 }
@@ -130,7 +154,7 @@ pub(super) async fn nfs(
     name: &str,
     share: &NFSVolumeSource,
     mut options: Vec<String>,
-) -> Result<Volume, String> {
+) -> Result<Volume, Error> {
     let NFSVolumeSource { server, path, read_only, other: _ } = share;
     let source = if server.contains(':') {
         format!("[{server}]:{path}")
@@ -141,9 +165,9 @@ pub(super) async fn nfs(
     let volume = Volume { path, is_read_only: *read_only, ..Volume::default() };
 
     options.extend(read_only.then(|| "ro".to_owned()));
-    blocking(move || {
+    let mounted = blocking(move || {
         isopod_kube_volumes::mount_with_helper("nfs", &source, &volume.path, &options)?;
         Ok(volume)
-    })
-    .await
+    });
+    Ok(mounted.await?)
 }

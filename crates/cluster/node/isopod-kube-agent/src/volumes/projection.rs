@@ -1,77 +1,21 @@
 //! The content of ConfigMap, Secret, downward API and projected volumes.
 
-use std::collections::HashMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use http::Method;
-use isopod_base::times::Timestamp;
-use isopod_kube_client::{Key, Object, Resource};
-use isopod_kube_pods::{Downward, Fields, SourceKind};
-use isopod_kube_types::Json;
+use isopod_kube_pods::typed::{Downward, EnvironmentError, SourceKind};
 use isopod_kube_types::core::{
-    self, DownwardAPIVolumeFile, KeyToPath, ServiceAccountTokenProjection, VolumeProjection,
+    self, ConfigMapProjection, ConfigMapVolumeSource, DownwardAPIVolumeFile,
+    DownwardAPIVolumeSource, KeyToPath, ProjectedVolumeSource, SecretProjection,
+    SecretVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
 };
 use isopod_kube_volumes::{File, Medium, Payload, create_volume, write_payload};
-use serde_json::json;
-use tokio::time::Instant;
 
-use super::{Consumer, Volume};
+use super::tokens::Tokens;
+use super::{Consumer, Error, Volume};
 use crate::config::docker;
-use crate::{blocking, describe, sources};
+use crate::{api, blocking, sources};
 
 const DEFAULT_MODE: u32 = 0o644;
-const TOKEN_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
-
-/// A pod's service account tokens by audience and lifetime, with the time to replace each.
-///
-/// The times are on the wall clock, which goes on while a laptop sleeps.
-#[derive(Default)]
-pub(super) struct Tokens(HashMap<(String, i64), (String, Timestamp)>);
-
-impl Tokens {
-    /// Returns the time at which to look at the tokens again.
-    pub(super) fn next_refresh(&self) -> Option<Instant> {
-        let left = self.0.values().map(|(_, due)| Timestamp::now().elapsed_at(*due)).min()?;
-        Some(Instant::now() + left.clamp(Duration::from_secs(1), Duration::from_secs(120)))
-    }
-
-    /// Returns a token that is bound to the pod. It is replaced after 80 % of its lifetime.
-    pub(super) async fn get(
-        &mut self,
-        consumer: &Consumer<'_>,
-        audience: &str,
-        lifetime_s: Option<i64>,
-    ) -> Result<(String, Timestamp), String> {
-        let Consumer { worker, pod, spec } = consumer;
-        let seconds = lifetime_s.unwrap_or(3600);
-        let key = (audience.to_owned(), seconds);
-        if let Some(cached) = self.0.get(&key).filter(|(_, due)| *due > Timestamp::now()) {
-            return Ok(cached.clone());
-        }
-        let account = Key::new(pod.namespace(), &spec.service_account_name);
-        let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {
-            "audiences": Vec::from_iter(Some(audience).filter(|it| !it.is_empty())),
-            "expirationSeconds": seconds,
-            "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod.name(), "uid": pod.uid()},
-        }});
-        let path = format!("{}/token", Resource::SERVICE_ACCOUNTS.path(&account));
-        let issued = worker.agent.client.send(Method::POST, &path, &body).await;
-        let issued =
-            issued.map_err(|error| format!("failed to fetch token: {}", describe(error)))?;
-        let lifetime = Duration::from_secs(
-            issued["spec"].number("expirationSeconds").unwrap_or(seconds).unsigned_abs(),
-        );
-        let age = (lifetime / 5 * 4).min(TOKEN_AGE_MAX);
-        let due = Timestamp::from_nanos(Timestamp::now().nanos() + age.as_nanos().cast_signed());
-        Ok(self
-            .0
-            .entry(key)
-            .insert_entry((issued["status"]["token"].text().to_owned(), due))
-            .get()
-            .clone())
-    }
-}
 
 /// One origin of files.
 enum Source<'a> {
@@ -109,12 +53,12 @@ impl<'a> Source<'a> {
         } = projection;
 
         let known = [
-            secret
-                .as_ref()
-                .map(|it| Self::object(SourceKind::Secret, &it.name, &it.items, it.optional)),
-            config_map
-                .as_ref()
-                .map(|it| Self::object(SourceKind::ConfigMap, &it.name, &it.items, it.optional)),
+            secret.as_deref().map(|SecretProjection { name, items, optional, other: _ }| {
+                Self::object(SourceKind::Secret, name, items, *optional)
+            }),
+            config_map.as_deref().map(|ConfigMapProjection { name, items, optional, other: _ }| {
+                Self::object(SourceKind::ConfigMap, name, items, *optional)
+            }),
             downward_api.as_ref().map(|it| Self::Downward(&it.items)),
             service_account_token.as_deref().map(Self::Token),
             cluster_trust_bundle.as_ref().map(|_| Self::Unsupported("clusterTrustBundle")),
@@ -136,18 +80,21 @@ pub(super) struct Projection<'a> {
 
 impl<'a> Projection<'a> {
     pub(super) fn of(consumer: &'a Consumer<'a>, spec: &'a core::Volume) -> Option<Self> {
-        let (plugin, sources, default_mode) = if let Some(it) = &spec.config_map {
-            let source = Source::object(SourceKind::ConfigMap, &it.name, &it.items, it.optional);
-            ("configmap", vec![source], it.default_mode)
-        } else if let Some(it) = &spec.secret {
-            let source =
-                Source::object(SourceKind::Secret, &it.secret_name, &it.items, it.optional);
-            ("secret", vec![source], it.default_mode)
-        } else if let Some(it) = &spec.downward_api {
-            ("downward-api", vec![Source::Downward(&it.items)], it.default_mode)
+        let (plugin, sources, &default_mode) = if let Some(it) = spec.config_map.as_deref() {
+            let ConfigMapVolumeSource { name, items, optional, default_mode, other: _ } = it;
+            let source = Source::object(SourceKind::ConfigMap, name, items, *optional);
+            ("configmap", vec![source], default_mode)
+        } else if let Some(it) = spec.secret.as_deref() {
+            let SecretVolumeSource { secret_name, items, optional, default_mode, other: _ } = it;
+            let source = Source::object(SourceKind::Secret, secret_name, items, *optional);
+            ("secret", vec![source], default_mode)
+        } else if let Some(it) = spec.downward_api.as_deref() {
+            let DownwardAPIVolumeSource { items, default_mode, other: _ } = it;
+            ("downward-api", vec![Source::Downward(items)], default_mode)
         } else {
-            let it = spec.projected.as_ref()?;
-            ("projected", it.sources.iter().flat_map(Source::all_of).collect(), it.default_mode)
+            let ProjectedVolumeSource { sources, default_mode, other: _ } =
+                spec.projected.as_deref()?;
+            ("projected", sources.iter().flat_map(Source::all_of).collect(), default_mode)
         };
 
         let path = consumer.worker.directory.volume(plugin, &spec.name);
@@ -161,7 +108,7 @@ impl<'a> Projection<'a> {
         self.path.join("..data").exists().then_some(volume)
     }
 
-    pub(super) async fn write(&self, tokens: &mut Tokens) -> Result<(), String> {
+    pub(super) async fn write(&self, tokens: &mut Tokens) -> Result<(), Error> {
         let mut payload = Payload::new();
         for source in &self.sources {
             match *source {
@@ -171,7 +118,7 @@ impl<'a> Projection<'a> {
                 Source::Downward(items) => self.add_downward(&mut payload, items)?,
                 Source::Token(request) => self.add_token(&mut payload, request, tokens).await?,
                 Source::Unsupported(kind) => {
-                    return Err(format!("the projection {kind} is not supported by this node"));
+                    return Err(Error::Unsupported(format!("projection {kind}")));
                 }
             }
         }
@@ -185,7 +132,7 @@ impl<'a> Projection<'a> {
             write_payload(&path, &payload, group).map(drop)
         })
         .await?;
-        docker::change_owner(self.consumer.pod, &self.path, &files).map_err(describe)
+        Ok(docker::change_owner(self.consumer.pod, &self.path, &files)?)
     }
 
     async fn add_object(
@@ -195,9 +142,12 @@ impl<'a> Projection<'a> {
         name: &str,
         items: &[KeyToPath],
         is_optional: bool,
-    ) -> Result<(), String> {
-        let data = match sources::read(self.consumer.worker, kind, name).await? {
-            None if !is_optional => return Err(kind.not_found(name)),
+    ) -> Result<(), Error> {
+        let found = sources::read(self.consumer.worker, kind, name).await;
+        let data = match found.map_err(api::Error::from)? {
+            None if !is_optional => {
+                return Err(EnvironmentError::Object { kind, name: name.to_owned() }.into());
+            }
             data => data.unwrap_or_default(),
         };
         if items.is_empty() {
@@ -213,10 +163,10 @@ impl<'a> Projection<'a> {
                 }
                 (None, _) if is_optional => {}
                 (None, SourceKind::ConfigMap) => {
-                    return Err(format!("configmap references non-existent config key: {key}"));
+                    return Err(Error::NoConfigKey(key.clone()));
                 }
                 (None, SourceKind::Secret) => {
-                    return Err(format!("references non-existent secret key: {key}"));
+                    return Err(Error::NoSecretKey(key.clone()));
                 }
             }
         }
@@ -227,7 +177,7 @@ impl<'a> Projection<'a> {
         &self,
         payload: &mut Payload,
         items: &[DownwardAPIVolumeFile],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let agent = &self.consumer.worker.agent;
         let downward = Downward {
             pod: self.consumer.pod,
@@ -235,9 +185,9 @@ impl<'a> Projection<'a> {
             host_ips: &agent.host_ips,
             allocatable: &agent.machine.allocatable,
         };
-        for item in items {
-            let text = downward.resolve(&item.to_json(), "")?;
-            payload.insert((&item.path).into(), self.file(item.mode, text.into_bytes()));
+        for DownwardAPIVolumeFile { path, field_ref, resource_field_ref, mode, other: _ } in items {
+            let text = downward.resolve(field_ref.as_deref(), resource_field_ref.as_deref(), "")?;
+            payload.insert(path.into(), self.file(*mode, text.into_bytes()));
         }
         Ok(())
     }
@@ -247,10 +197,10 @@ impl<'a> Projection<'a> {
         payload: &mut Payload,
         request: &ServiceAccountTokenProjection,
         tokens: &mut Tokens,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let ServiceAccountTokenProjection { audience, expiration_seconds, path, other: _ } =
             request;
-        let (token, _) = tokens.get(self.consumer, audience, *expiration_seconds).await?;
+        let token = tokens.get(self.consumer, audience, *expiration_seconds).await?;
 
         let mut file = File { user: self.common_user(), ..self.file(None, token.into_bytes()) };
         if file.user.is_some() || self.consumer.fs_group().is_some() {
@@ -267,14 +217,11 @@ impl<'a> Projection<'a> {
 
     /// Returns the user as which all containers run, if the spec names one.
     fn common_user(&self) -> Option<u32> {
-        let spec = self.consumer.spec;
-        let shared = spec.security_context.as_ref().and_then(|it| it.run_as_user);
-        let lasting =
-            spec.init_containers.iter().chain(&spec.containers).map(|it| &it.security_context);
-        let contexts =
-            lasting.chain(spec.ephemeral_containers.iter().map(|it| &it.security_context));
+        let pod = self.consumer.pod;
+        let shared = pod.security_context().and_then(|it| it.run_as_user);
+        let contexts = pod.containers().map(|(_, spec)| spec.security_context.as_ref());
 
-        let mut users = contexts.map(|own| own.as_ref().and_then(|it| it.run_as_user).or(shared));
+        let mut users = contexts.map(|own| own.and_then(|it| it.run_as_user).or(shared));
         let first = users.next()??;
         users.all(|user| user == Some(first)).then_some(first)?.try_into().ok()
     }

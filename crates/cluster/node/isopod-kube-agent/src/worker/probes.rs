@@ -1,20 +1,41 @@
 //! The schedule and thresholds of a container's probes.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_kube_client::Object;
-use isopod_kube_pods::{Container, Fields, Health, ProbeKind};
-use serde_json::Value;
+use isopod_kube_pods::typed::{Container, ContainerSpec, ProbeKind};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
+use tracing::Instrument;
 
 use super::Worker;
 use crate::handlers::{self, Outcome};
 
 /// The first pause between early tries, which then doubles.
 const EARLY_PAUSE: Duration = Duration::from_millis(25);
+
+/// The number of a pod's probes by container, kind and result.
+#[derive(Default)]
+pub(crate) struct ProbeCounts(Mutex<BTreeMap<[String; 3], u64>>);
+
+impl ProbeCounts {
+    pub(crate) fn read(&self) -> BTreeMap<[String; 3], u64> {
+        lock(&self.0).clone()
+    }
+
+    fn add(&self, container: &str, kind: ProbeKind, outcome: &Outcome) {
+        let result = match outcome {
+            Outcome::Success | Outcome::Warning(_) => "successful",
+            Outcome::Failure(_) => "failed",
+            Outcome::Error(_) => "unknown",
+        };
+        let series = [container, &format!("{kind:?}"), result].map(String::from);
+        *lock(&self.0).entry(series).or_default() += 1;
+    }
+}
 
 /// The task that probes one running container. Dropping it ends the task.
 pub(super) struct Prober(Option<AbortHandle>);
@@ -28,36 +49,35 @@ impl Drop for Prober {
 struct Probes {
     worker: Arc<Worker>,
     id: String,
-    spec: Value,
+    spec: ContainerSpec,
     started_at: Timestamp,
 }
 
 impl Prober {
-    pub(super) fn start(
-        worker: &Arc<Worker>,
-        container: &Container,
-        spec: &Value,
-        health: Health,
-    ) -> Self {
+    pub(super) fn start(worker: &Arc<Worker>, container: &Container, spec: &ContainerSpec) -> Self {
         let kinds = [ProbeKind::Startup, ProbeKind::Liveness, ProbeKind::Readiness];
-        if kinds.iter().all(|kind| spec[kind.field()].is_null()) {
+        if kinds.iter().all(|kind| kind.of(spec).is_none()) {
             return Self(None);
         }
+
+        let health = container.health;
         let probes = Probes {
             worker: worker.clone(),
             id: container.id.clone(),
             spec: spec.clone(),
             started_at: container.started_at,
         };
-        let task = tokio::spawn(async move {
+        let task = async move {
             if health.started || probes.run(ProbeKind::Startup, false).await {
                 tokio::join!(
                     probes.run(ProbeKind::Liveness, true),
                     probes.run(ProbeKind::Readiness, health.ready)
                 );
             }
-        });
-        Self(Some(task.abort_handle()))
+        };
+
+        let span = tracing::info_span!(parent: &worker.span, "probes", container = spec.name);
+        Self(Some(tokio::spawn(task.instrument(span)).abort_handle()))
     }
 }
 
@@ -67,44 +87,47 @@ impl Probes {
     /// The first try that counts is a period after the start. Before it, a container that is not
     /// yet passing gets early tries whose failures are ignored, so that it is ready sooner.
     async fn run(&self, kind: ProbeKind, mut is_passing: bool) -> bool {
-        let probe = &self.spec[kind.field()];
-        if probe.is_null() {
-            return true;
-        }
-        let seconds = |field| Duration::from_secs(probe[field].int().unsigned_abs());
-        let period = seconds("periodSeconds").max(Duration::from_secs(1));
+        let Some(probe) = kind.of(&self.spec) else { return true };
+        let period = Duration::from_secs(probe.period_seconds.unsigned_abs().max(1));
+        let delay = Duration::from_secs(probe.initial_delay_seconds.unsigned_abs());
         let age = self.started_at.elapsed_at(Timestamp::now());
-        let earliest = Instant::now() + seconds("initialDelaySeconds").saturating_sub(age);
-        let mut due = earliest.max(Instant::now() + period.saturating_sub(age));
-        let (mut early, mut pause) = (earliest, EARLY_PAUSE);
-        let (mut last, mut streak) = (is_passing, 0);
+
+        let mut early = Instant::now() + delay.saturating_sub(age);
+        let mut early_pause = EARLY_PAUSE;
+        let mut due = early.max(Instant::now() + period.saturating_sub(age));
+        // The last result that counted, and the number of equal ones in a row.
+        let mut last = is_passing;
+        let mut streak = 0;
         loop {
             let counts = is_passing || early >= due || streak > 0;
             sleep_until(if counts { due } else { early }).await;
-            if kind != ProbeKind::Readiness && self.worker.termination.borrow().is_some() {
+            // A container that is being stopped anyway must get its whole grace period.
+            if kind != ProbeKind::Readiness && self.worker.termination.is_requested() {
                 return is_passing;
             }
+
             let outcome =
                 Box::pin(handlers::run_probe(&self.worker, &self.id, &self.spec, probe)).await;
             let passed = matches!(outcome, Outcome::Success | Outcome::Warning(_));
             if !counts && !passed {
-                (early, pause) = (Instant::now() + pause, pause * 2);
+                early = Instant::now() + early_pause;
+                early_pause *= 2;
                 continue;
             }
+
             due = Instant::now().max(if counts { due + period } else { Instant::now() + period });
             early = due;
             self.report(kind, &outcome);
             if matches!(outcome, Outcome::Error(_)) {
                 continue;
             }
-            (last, streak) = (passed, if passed == last { streak + 1 } else { 1 });
-            if streak
-                < probe
-                    .number(if passed { "successThreshold" } else { "failureThreshold" })
-                    .unwrap_or(1)
-            {
+
+            streak = if passed == last { streak + 1 } else { 1 };
+            last = passed;
+            if streak < if passed { probe.success_threshold } else { probe.failure_threshold } {
                 continue;
             }
+
             match (kind, passed) {
                 (ProbeKind::Readiness | ProbeKind::Liveness, _) if passed == is_passing => {}
                 (ProbeKind::Readiness, _) => {
@@ -124,13 +147,7 @@ impl Probes {
     }
 
     fn report(&self, kind: ProbeKind, outcome: &Outcome) {
-        let result = match outcome {
-            Outcome::Success | Outcome::Warning(_) => "successful",
-            Outcome::Failure(_) => "failed",
-            Outcome::Error(_) => "unknown",
-        };
-        let series = [self.spec["name"].text(), &format!("{kind:?}"), result].map(String::from);
-        *crate::lock(&self.worker.probe_counts).entry(series).or_default() += 1;
+        self.worker.probe_counts.add(&self.spec.name, kind, outcome);
 
         let (reason, what, text) = match outcome {
             Outcome::Success => return,
@@ -138,11 +155,7 @@ impl Probes {
             Outcome::Failure(text) => ("Unhealthy", "failed", text),
             Outcome::Error(text) => ("Unhealthy", "errored", text),
         };
-        self.worker.event(
-            self.spec["name"].text(),
-            "Warning",
-            reason,
-            &format!("{kind:?} probe {what}: {text:.900}"),
-        );
+        let message = format!("{kind:?} probe {what}: {text:.900}");
+        self.worker.warning(&self.spec.name, reason, &message);
     }
 }

@@ -2,174 +2,212 @@
 
 use std::time::Duration;
 
+use isopod_base::files::FileError;
 use isopod_cri::v1;
-use isopod_kube_client::{Key, Object, Resource};
-use isopod_kube_pods::{Container, Fields, Health, Observation, Pod, Reason, names};
-use serde_json::Value;
+use isopod_kube_client::{Key, Resource};
+use isopod_kube_pods::typed::{Container, ContainerSpec, Health, Observation, Pod, Reason};
+use isopod_kube_types::core::LifecycleHandler;
+use isopod_kube_types::node::RuntimeClass;
 
-use super::sync::SyncState;
-use super::{Tracked, Worker};
+use super::Worker;
+use super::error::StepError;
+use super::stop::GracefulStop;
 use crate::config::{self, ContainerRequest};
+use crate::images::{self, PullFailures};
 use crate::runtime::call;
-use crate::{describe, handlers, images};
+use crate::volumes::Volumes;
+use crate::{api, describe, handlers, logs};
 
 /// The time that a pod waits for the runtime's network before that is reported.
 const NETWORK_PATIENCE: Duration = Duration::from_secs(5);
 
-impl Worker {
+/// Holds what a pod's containers are started from.
+pub(super) struct Starter<'a> {
+    worker: &'a Worker,
+    pub(super) volumes: Volumes,
+    pulls: PullFailures,
+    /// The configuration of the current sandbox, which CRI wants again with each container.
+    sandbox: Option<v1::PodSandboxConfig>,
+}
+
+impl<'a> Starter<'a> {
+    pub(super) fn new(worker: &'a Worker) -> Self {
+        Self { worker, volumes: Volumes::default(), pulls: PullFailures::default(), sandbox: None }
+    }
+
     pub(super) async fn run_sandbox(
-        &self,
-        sync: &mut SyncState,
+        &mut self,
         pod: &Pod,
         observed: &Observation,
         attempt: u32,
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
+        let worker = self.worker;
         if !observed.sandboxes.is_empty() {
-            self.event(
-                "",
-                "Normal",
-                "SandboxChanged",
-                "Pod sandbox changed, it will be killed and re-created.",
-            );
+            let message = "Pod sandbox changed, it will be killed and re-created.";
+            worker.normal("", "SandboxChanged", message);
             for container in observed.containers.iter().filter(|container| container.is_active()) {
-                self.set_health(&container.id, |health| health.replace = true);
+                worker.set_health(&container.id, |health| health.replace = true);
             }
-            self.stop_all(pod, observed).await?;
+            GracefulStop::of_pod(worker, pod).stop_all(observed).await?;
         }
-        if !pod.spec().flag("hostNetwork") {
+
+        if !pod.spec().host_network {
             self.await_network().await?;
         }
-        if names::uses_cluster_dns(pod) && self.agent.options.cluster_dns.is_empty() {
+        if pod.uses_cluster_dns() && worker.agent.options.cluster_dns.is_empty() {
             let message = "kubelet does not have ClusterDNS IP configured and cannot create Pod using \
                 \"ClusterFirst\" policy. Falling back to \"Default\" policy.";
-            self.event("", "Warning", "MissingClusterDNS", message);
+            worker.warning("", "MissingClusterDNS", message);
         }
-        let created = async {
-            let runtime_handler = self.runtime_handler(pod).await?;
-            let config = sync.sandbox.insert(config::sandbox(self, pod, attempt)?).clone();
-            std::fs::create_dir_all(&self.log_directory).map_err(describe)?;
-            let request = v1::RunPodSandboxRequest { config: Some(config), runtime_handler };
-            call(self.agent.runtime.pods().run_pod_sandbox(request)).await
-        };
-        created.await.map(drop).inspect_err(|error| {
-            self.event(
-                "",
-                "Warning",
-                "FailedCreatePodSandBox",
-                &format!("Failed to create pod sandbox: {error}"),
-            );
+
+        self.create_sandbox(pod, attempt).await.inspect_err(|error| {
+            let message = format!("Failed to create pod sandbox: {}", describe(error));
+            worker.warning("", "FailedCreatePodSandBox", &message);
         })
     }
 
-    async fn await_network(&self) -> Result<(), String> {
-        let mut problem = self.agent.runtime.network_problem.subscribe();
+    async fn await_network(&self) -> Result<(), StepError> {
+        let mut problem = self.worker.agent.runtime.network_problem.subscribe();
         let solved = async {
             tokio::time::timeout(NETWORK_PATIENCE, problem.wait_for(Option::is_none)).await.is_ok()
         };
-        self.unless_terminating(solved).await.ok_or("the pod is terminating")?;
+        self.worker.termination.interrupts(solved).await.ok_or(StepError::Terminating)?;
+
         let Some(problem) = problem.borrow().clone() else { return Ok(()) };
-        self.event("", "Warning", "NetworkNotReady", &format!("network is not ready: {problem}"));
-        Err(problem)
+        let error = StepError::NetworkNotReady(problem);
+        self.worker.warning("", "NetworkNotReady", &error.to_string());
+        Err(error)
     }
 
-    async fn runtime_handler(&self, pod: &Pod) -> Result<String, String> {
-        let Some(name) = pod.spec()["runtimeClassName"].as_str() else { return Ok(String::new()) };
-        let class = self.agent.client.get(&Resource::RUNTIME_CLASSES, &Key::new("", name)).await;
-        Ok(class.map_err(describe)?["handler"].text().to_owned())
+    async fn create_sandbox(&mut self, pod: &Pod, attempt: u32) -> Result<(), StepError> {
+        let agent = &self.worker.agent;
+        let mut runtime_handler = String::new();
+        if let Some(name) = &pod.spec().runtime_class_name {
+            let key = Key::new("", name);
+            let class: RuntimeClass =
+                api::get(&agent.client, &Resource::RUNTIME_CLASSES, &key).await?;
+            runtime_handler = class.handler;
+        }
+
+        let config = self.sandbox.insert(config::sandbox(self.worker, pod, attempt)?).clone();
+        let logs = &self.worker.log_directory;
+        std::fs::create_dir_all(logs).map_err(FileError::at("create", logs))?;
+
+        let request = v1::RunPodSandboxRequest { config: Some(config), runtime_handler };
+        call(agent.runtime.pods().run_pod_sandbox(request)).await?;
+        Ok(())
     }
 
     pub(super) async fn start_container(
-        &self,
-        sync: &mut SyncState,
+        &mut self,
         pod: &Pod,
         observed: &Observation,
         name: &str,
-        (attempt, crashes): (u32, u32),
-    ) -> Result<(), String> {
-        let (_, spec) = pod.container(name).ok_or("no such container")?;
-        let sandbox = observed.ready_sandbox().ok_or("no sandbox")?;
-        let sandbox_config = match &sync.sandbox {
-            Some(config) => config,
-            None => sync.sandbox.insert(config::sandbox(self, pod, sandbox.attempt)?),
+        attempt: u32,
+        crashes: u32,
+    ) -> Result<(), StepError> {
+        let worker = self.worker;
+        let (_, spec) = pod.container(name).ok_or(StepError::NoContainer)?;
+        let sandbox = observed.ready_sandbox().ok_or(StepError::NoSandbox)?;
+        // An earlier agent may have run the sandbox.
+        let sandbox_config = match &self.sandbox {
+            Some(config) => config.clone(),
+            None => self.sandbox.insert(config::sandbox(worker, pod, sandbox.attempt)?).clone(),
         };
-        let image = images::ensure(self, pod, spec, sandbox_config, &mut sync.pulls);
-        let image = match self.unless_terminating(image).await.ok_or("the pod is terminating")? {
-            Ok(image) => image,
-            Err(why) if why.reason == "ImagePullBackOff" => {
-                if self.set_waiting(name, why.clone()) {
-                    self.event(
-                        name,
-                        "Normal",
-                        "BackOff",
-                        &format!("Back-off pulling image {}", spec["image"]),
-                    );
-                    self.event(name, "Warning", "Failed", "Error: ImagePullBackOff");
-                }
-                return Err(why.message);
-            }
-            Err(why) => {
-                self.event(name, "Warning", "Failed", &format!("Error: {}", why.reason));
-                self.set_waiting(name, why.clone());
-                return Err(why.message);
-            }
-        };
-        let request = ContainerRequest {
-            worker: self,
-            pod,
-            spec,
-            observed,
-            volumes: &sync.volumes,
-            image: &image,
-            attempt,
-            crashes,
-        };
-        let config = Box::pin(request.build())
-            .await
-            .map_err(|error| self.refuse(name, "CreateContainerConfigError", error))?;
+
+        let image = &self.image(pod, spec, &sandbox_config).await?;
+        let volumes = &self.volumes;
+        let request =
+            ContainerRequest { worker, pod, spec, observed, volumes, image, attempt, crashes };
+        let built = Box::pin(request.build()).await;
+        let config =
+            built.map_err(|error| self.refuse(name, "CreateContainerConfigError", error))?;
+
         let request = v1::CreateContainerRequest {
             pod_sandbox_id: sandbox.id.clone(),
             config: Some(config),
-            sandbox_config: Some(sandbox_config.clone()),
+            sandbox_config: Some(sandbox_config),
         };
-        let mut runtime = self.agent.runtime.pods();
+        let mut runtime = worker.agent.runtime.pods();
         let created = call(runtime.create_container(request)).await;
         let id =
             created.map_err(|error| self.refuse(name, "CreateContainerError", error))?.container_id;
-        self.event(name, "Normal", "Created", &format!("Created container: {name}"));
-        let hook = &spec["lifecycle"]["postStart"];
-        let health = Health { in_post_start: !hook.is_null(), ..Health::default() };
-        self.state().tracked.insert(id.clone(), Tracked { health, ..Tracked::default() });
-        let started =
-            call(runtime.start_container(v1::StartContainerRequest { container_id: id.clone() }))
-                .await;
+        worker.normal(name, "Created", &format!("Created container: {name}"));
+
+        // The observer must not see it as started before its hook has run.
+        let hook = spec.lifecycle.as_ref().and_then(|it| it.post_start.as_deref());
+        worker.state().track(&id, Health { in_post_start: hook.is_some(), ..Health::default() });
+
+        let request = v1::StartContainerRequest { container_id: id.clone() };
+        let started = call(runtime.start_container(request)).await;
         started.map_err(|error| self.refuse(name, "RunContainerError", error))?;
-        self.state().progress.waiting.remove(name);
-        self.event(name, "Normal", "Started", &format!("Started container {name}"));
-        crate::logs::link_for_collectors(self, pod, name, &id, attempt);
-        if hook.is_null() { Ok(()) } else { self.post_start(pod, spec, id).await }
-    }
+        worker.state().progress.waiting.remove(name);
+        worker.normal(name, "Started", &format!("Started container {name}"));
+        logs::link_for_collectors(worker, pod, name, &id, attempt);
 
-    async fn post_start(&self, pod: &Pod, spec: &Value, id: String) -> Result<(), String> {
-        let container =
-            Container { id, name: spec["name"].text().to_owned(), ..Container::default() };
-        let hook = handlers::run_hook(self, &container.id, spec, &spec["lifecycle"]["postStart"]);
-        let result = self.unless_terminating(hook).await.unwrap_or(Ok(()));
-        if let Err(error) = &result {
-            tracing::info!(container = container.name, "the postStart hook failed: {error}");
-            // The hook's output may hold secrets, so the Event does not repeat it.
-            self.event(&container.name, "Warning", "FailedPostStartHook", "PostStartHook failed");
-            self.stop_container(pod, &container, "FailedPostStartHook", pod.grace_period_s())
-                .await
-                .ok();
+        match hook {
+            Some(hook) => self.post_start(pod, spec, hook, id).await,
+            None => Ok(()),
         }
-        self.set_health(&container.id, |health| health.in_post_start = false);
-        result
     }
 
-    /// Reports why a container did not start, and returns the message.
-    fn refuse(&self, name: &str, reason: &str, message: String) -> String {
-        self.event(name, "Warning", "Failed", &format!("Error: {message}"));
-        self.set_waiting(name, Reason::new(reason, &message));
-        message
+    /// Returns a container's image, or reports why it has none.
+    async fn image(
+        &mut self,
+        pod: &Pod,
+        spec: &ContainerSpec,
+        sandbox: &v1::PodSandboxConfig,
+    ) -> Result<v1::Image, StepError> {
+        let worker = self.worker;
+        let search = images::ensure(worker, pod, spec, sandbox, &mut self.pulls);
+        let why = match worker.termination.interrupts(search).await {
+            Some(Ok(image)) => return Ok(image),
+            Some(Err(why)) => why,
+            None => return Err(StepError::Terminating),
+        };
+
+        // A back-off is checked every few seconds, but reported once.
+        let is_news = worker.state().set_waiting(&spec.name, why.clone());
+        let is_back_off = why.reason == "ImagePullBackOff";
+        if is_back_off && is_news {
+            let message = format!("Back-off pulling image {:?}", spec.image);
+            worker.normal(&spec.name, "BackOff", &message);
+        }
+        if is_news || !is_back_off {
+            worker.warning(&spec.name, "Failed", &format!("Error: {}", why.reason));
+        }
+        Err(StepError::Image(why))
+    }
+
+    async fn post_start(
+        &self,
+        pod: &Pod,
+        spec: &ContainerSpec,
+        hook: &LifecycleHandler,
+        id: String,
+    ) -> Result<(), StepError> {
+        let worker = self.worker;
+        let container = Container { id, name: spec.name.clone(), ..Container::default() };
+        let hook = handlers::run_hook(worker, &container.id, spec, hook);
+        let result = worker.termination.interrupts(hook).await.unwrap_or(Ok(()));
+
+        if let Err(error) = &result {
+            tracing::info!(container = spec.name, "the postStart hook failed: {}", describe(error));
+            // The hook's output may hold secrets, so the Event does not repeat it.
+            worker.warning(&spec.name, "FailedPostStartHook", "PostStartHook failed");
+            let stop = GracefulStop::begin(worker, pod, pod.grace_period_s());
+            stop.stop_one(&container, "FailedPostStartHook").await.ok();
+        }
+        worker.set_health(&container.id, |health| health.in_post_start = false);
+        Ok(result?)
+    }
+
+    /// Reports why a container did not start.
+    fn refuse(&self, name: &str, reason: &str, error: impl Into<StepError>) -> StepError {
+        let error = error.into();
+        let message = describe(&error);
+        self.worker.warning(name, "Failed", &format!("Error: {message}"));
+        self.worker.state().set_waiting(name, Reason::new(reason, message));
+        error
     }
 }

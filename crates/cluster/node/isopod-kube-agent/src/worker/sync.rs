@@ -2,107 +2,102 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
-use isopod_cri::v1;
-use isopod_kube_client::Object;
-use isopod_kube_pods::resources::{self, CgroupLimits};
-use isopod_kube_pods::{Fields, Observation, Pod, Reason, State, Step, plan};
-use serde_json::json;
+use isopod_kube_pods::typed::{Observation, Pod, Reason, Step, plan, to_timestamp};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Worker, retry_pause};
-use crate::images::PullFailures;
-use crate::runtime::call;
-use crate::volumes::Volumes;
+use super::error::StepError;
+use super::resize::{PodCgroup, resize};
+use super::run_once::reruns_ended_container;
+use super::start::Starter;
+use super::{RETRY_MAX, Worker, retry_pause, stop, teardown};
+use crate::describe;
 
 /// The longest sleep between two syncs.
 const IDLE: Duration = Duration::from_secs(300);
-
 const IMAGE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The state that only the sync loop needs.
-#[derive(Default)]
-pub(super) struct SyncState {
-    pub(super) volumes: Volumes,
-    pub(super) pulls: PullFailures,
-    /// The configuration of the current sandbox.
-    pub(super) sandbox: Option<v1::PodSandboxConfig>,
-    /// The number of failures and the time of the next try, by the subject of a step.
-    failures: HashMap<String, (u32, Instant)>,
-    cgroup: Option<CgroupLimits>,
+/// Keeps a pod running until it ends by itself or must stop.
+pub(super) struct Syncer<'a> {
+    worker: &'a Arc<Worker>,
+    starter: Starter<'a>,
+    cgroup: PodCgroup,
+    /// The steps that have failed, by their subject.
+    retries: HashMap<String, Retry>,
+    /// The time of the next sync, unless something wakes the loop sooner.
+    alarm: Instant,
 }
 
-/// The time of the next sync.
-struct Alarm(Instant);
+#[derive(Clone, Copy)]
+struct Retry {
+    failures: u32,
+    due: Instant,
+}
 
-impl Alarm {
-    fn by(&mut self, time: Instant) {
-        self.0 = self.0.min(time);
+impl<'a> Syncer<'a> {
+    pub(super) fn new(worker: &'a Arc<Worker>) -> Self {
+        Self {
+            worker,
+            starter: Starter::new(worker),
+            cgroup: PodCgroup::default(),
+            retries: HashMap::new(),
+            alarm: Instant::now(),
+        }
     }
-}
 
-impl Worker {
-    /// Keeps the pod running until it ends by itself or must stop.
-    pub(super) async fn sync_until_done(self: &Arc<Self>) {
-        let (mut sync, mut failures) = (SyncState::default(), 0);
-        while self.termination.borrow().is_none() {
-            let mut alarm = Alarm(Instant::now() + IDLE);
-            if let Err(error) = self.observe().await {
+    pub(super) async fn run(mut self) {
+        let worker = self.worker;
+        let mut failures = 0;
+        while !worker.termination.is_requested() {
+            self.alarm = Instant::now() + IDLE;
+            if let Err(error) = worker.observer.observe(worker).await {
                 tracing::debug!("cannot observe the pod: {error}");
-                alarm.by(Instant::now() + retry_pause(failures));
+                self.wake_by(Instant::now() + retry_pause(failures));
                 failures += 1;
             } else {
                 failures = 0;
-                Box::pin(self.sync(&mut sync, &mut alarm)).await;
-                self.publish();
+                Box::pin(self.sync()).await;
+                worker.publish();
             }
-            timeout_at(alarm.0, self.wake_life_cycle.notified()).await.ok();
+            timeout_at(self.alarm, worker.life_cycle.woken()).await.ok();
         }
     }
 
-    async fn sync(self: &Arc<Self>, sync: &mut SyncState, alarm: &mut Alarm) {
-        let inputs_changed = self.inputs_changed.swap(false, Ordering::AcqRel);
-        let (pod, observed) = (self.pod(), self.observation());
+    fn wake_by(&mut self, time: Instant) {
+        self.alarm = self.alarm.min(time);
+    }
+
+    async fn sync(&mut self) {
+        let worker = self.worker;
+        let inputs_changed = worker.life_cycle.take();
+        let pod = worker.pod();
+        let observed = worker.observation();
+
         let mut steps = plan(&pod, &observed, Timestamp::now());
-        steps.retain(|step| !self.reruns_ended_container(step, &pod, &observed));
+        steps.retain(|step| !reruns_ended_container(step, &pod, &observed, &worker.directory));
         if steps == [Step::Finish] {
-            return self.terminate(pod.grace_period_s());
+            return worker.terminate(pod.grace_period_s());
         }
-        if !self.check_deadline(&pod, alarm) {
+        if !self.check_deadline(&pod) {
             return;
         }
+
+        // The change may be the very thing that a failed step lacked.
         if inputs_changed {
-            sync.failures.clear();
+            self.retries.clear();
         }
-        if inputs_changed || sync.volumes.refresh_at.is_some_and(|due| due <= Instant::now()) {
-            self.unless_terminating(sync.volumes.set_up(self, &pod)).await;
-        }
-        sync.volumes.refresh_at.into_iter().for_each(|due| alarm.by(due));
-        let cgroup = self.apply_cgroup(sync, &pod, &observed).await;
-        if let Err(error) = &cgroup {
-            self.event(
-                "",
-                "Warning",
-                "FailedCreatePodContainer",
-                &format!("unable to ensure pod container exists: {error}"),
-            );
-            alarm.by(Instant::now() + super::RETRY_MAX);
-        }
+        let can_start = self.prepare(&pod, &observed, inputs_changed).await;
+
         for step in steps {
             let subject = match &step {
-                _ if self.termination.borrow().is_some() => return,
-                Step::RunSandbox { .. } | Step::Start { .. }
-                    if !sync.volumes.are_ready || cgroup.is_err() =>
-                {
-                    continue;
-                }
+                _ if worker.termination.is_requested() => return,
+                Step::RunSandbox { .. } | Step::Start { .. } if !can_start => continue,
                 Step::BackOff { name, delay, remaining } => {
                     self.back_off(&pod, name, *delay);
-                    alarm.by(Instant::now() + *remaining);
+                    self.wake_by(Instant::now() + *remaining);
                     continue;
                 }
                 Step::Finish | Step::RunSandbox { .. } => "sandbox".to_owned(),
@@ -112,156 +107,122 @@ impl Worker {
                     id.clone()
                 }
             };
-            let (failures, due) =
-                sync.failures.get(&subject).copied().unwrap_or((0, Instant::now()));
-            if due > Instant::now() {
-                alarm.by(due);
-                continue;
-            }
-            let result = self.take(&step, sync, &pod, &observed).await;
-            self.invalidate();
-            if let Err(error) = result {
-                tracing::debug!(?step, "failed: {error}");
-                // Pulls have a back-off of their own, and the image may be built meanwhile.
-                let limit = if self.awaits_image(&step) { IMAGE_CHECK_INTERVAL } else { IDLE };
-                let due = Instant::now() + retry_pause(failures + 2).min(limit);
-                sync.failures.insert(subject, (failures + 1, due));
-                alarm.by(due);
-            } else {
-                sync.failures.remove(&subject);
-            }
+            self.take_when_due(subject, &step, &pod, &observed).await;
         }
+    }
+
+    /// Sets up the volumes and the cgroup, and returns whether containers can start.
+    async fn prepare(&mut self, pod: &Pod, observed: &Observation, inputs_changed: bool) -> bool {
+        let worker = self.worker;
+        let volumes = &mut self.starter.volumes;
+        if inputs_changed || volumes.refresh_at.is_some_and(|due| due <= Instant::now()) {
+            worker.termination.interrupts(volumes.set_up(worker, pod)).await;
+        }
+        if let Some(due) = volumes.refresh_at {
+            self.wake_by(due);
+        }
+
+        if let Err(error) = self.cgroup.apply(&worker.agent.cgroups, pod, observed).await {
+            let message = format!("unable to ensure pod container exists: {}", describe(&error));
+            worker.warning("", "FailedCreatePodContainer", &message);
+            self.wake_by(Instant::now() + RETRY_MAX);
+            return false;
+        }
+        self.starter.volumes.are_ready
+    }
+
+    /// Takes a step, unless one on the same subject has failed too recently.
+    async fn take_when_due(
+        &mut self,
+        subject: String,
+        step: &Step,
+        pod: &Pod,
+        observed: &Observation,
+    ) {
+        let earlier = self.retries.get(&subject).copied();
+        if let Some(Retry { due, .. }) = earlier.filter(|retry| retry.due > Instant::now()) {
+            return self.wake_by(due);
+        }
+
+        let result = self.take(step, pod, observed).await;
+        self.worker.invalidate();
+        let Err(error) = result else {
+            self.retries.remove(&subject);
+            return;
+        };
+        tracing::debug!(?step, "failed: {}", describe(&error));
+
+        // Pulls have a back-off of their own, and the image may be built meanwhile.
+        let awaits_image = matches!(&error, StepError::Image(why)
+            if matches!(why.reason.as_str(), "ErrImagePull" | "ImagePullBackOff"));
+        let limit = if awaits_image { IMAGE_CHECK_INTERVAL } else { IDLE };
+        let failures = earlier.map_or(0, |retry| retry.failures) + 1;
+        let due = Instant::now() + retry_pause(failures + 1).min(limit);
+        self.retries.insert(subject, Retry { failures, due });
+        self.wake_by(due);
     }
 
     async fn take(
-        &self,
+        &mut self,
         step: &Step,
-        sync: &mut SyncState,
         pod: &Pod,
         observed: &Observation,
-    ) -> Result<(), String> {
-        let container =
-            |id: &str| observed.containers.iter().find(|it| it.id == id).ok_or("no such container");
+    ) -> Result<(), StepError> {
+        let worker = self.worker;
+        let container = |id: &str| {
+            observed.containers.iter().find(|it| it.id == id).ok_or(StepError::NoContainer)
+        };
+
         match step {
             Step::Finish | Step::BackOff { .. } => Ok(()),
             Step::RunSandbox { attempt } => {
-                Box::pin(self.run_sandbox(sync, pod, observed, *attempt)).await
+                Box::pin(self.starter.run_sandbox(pod, observed, *attempt)).await
             }
             Step::Start { name, attempt, crashes } => {
-                Box::pin(self.start_container(sync, pod, observed, name, (*attempt, *crashes)))
+                Box::pin(self.starter.start_container(pod, observed, name, *attempt, *crashes))
                     .await
             }
-            Step::Stop { id, cause } => Box::pin(self.stop_for(pod, container(id)?, *cause)).await,
+            Step::Stop { id, cause } => {
+                Box::pin(stop::stop_for(worker, pod, container(id)?, *cause)).await
+            }
             Step::Resize { id } => {
-                let result = self.resize(pod, id, &container(id)?.name).await;
-                self.state().progress.resize_error = result.clone().err();
+                let result = resize(worker, pod, container(id)?).await;
+                worker.state().progress.resize_error = result.as_ref().err().map(describe);
                 result
             }
-            Step::Remove { id } => self.remove_container(container(id)?).await,
-            Step::RemoveSandbox { id } => self.remove_sandbox(id).await,
+            Step::Remove { id } => Ok(teardown::remove_container(worker, container(id)?).await?),
+            Step::RemoveSandbox { id } => Ok(worker.agent.runtime.remove_sandbox(id).await?),
         }
-    }
-
-    fn awaits_image(&self, step: &Step) -> bool {
-        let Step::Start { name, .. } = step else { return false };
-        let state = self.state();
-        state
-            .progress
-            .waiting
-            .get(name)
-            .is_some_and(|why| matches!(&*why.reason, "ErrImagePull" | "ImagePullBackOff"))
     }
 
     /// Fails the pod if `activeDeadlineSeconds` have passed, and returns whether it may go on.
-    fn check_deadline(&self, pod: &Pod, alarm: &mut Alarm) -> bool {
-        let Some(limit_s) = pod.spec().number("activeDeadlineSeconds") else { return true };
-        let started = self.status().time("startTime").unwrap_or_else(Timestamp::now);
-        let left = Duration::from_secs(limit_s.unsigned_abs())
-            .saturating_sub(started.elapsed_at(Timestamp::now()));
+    fn check_deadline(&mut self, pod: &Pod) -> bool {
+        let Some(limit_s) = pod.spec().active_deadline_seconds else { return true };
+        let now = Timestamp::now();
+        let started = self.worker.state().status().start_time.map_or(now, to_timestamp);
+        let limit = Duration::from_secs(limit_s.unsigned_abs());
+        let left = limit.saturating_sub(started.elapsed_at(now));
+
         if left.is_zero() {
-            let why = Reason::new(
-                "DeadlineExceeded",
-                "Pod was active on the node longer than the specified deadline",
-            );
-            self.event("", "Normal", &why.reason, &why.message);
-            self.fail(why, pod.grace_period_s(), false);
+            let message = "Pod was active on the node longer than the specified deadline";
+            let why = Reason::new("DeadlineExceeded", message);
+            self.worker.normal("", &why.reason, message);
+            self.worker.fail(why, pod.grace_period_s(), false);
         }
-        alarm.by(Instant::now() + left.min(IDLE));
+        self.wake_by(Instant::now() + left.min(IDLE));
         !left.is_zero()
     }
 
-    /// Sets the pod's cgroup. While a resize is under way it has no limits of its own, so that
-    /// containers can grow and shrink in any order.
-    async fn apply_cgroup(
-        &self,
-        sync: &mut SyncState,
-        pod: &Pod,
-        observed: &Observation,
-    ) -> Result<(), String> {
-        let is_resizing =
-            observed.containers.iter().filter(|run| run.state == State::Running).any(|run| {
-                pod.container(&run.name).is_some_and(|(_, spec)| {
-                    !resources::resized(&run.resources, &spec["resources"]).is_empty()
-                })
-            });
-        let mut limits = CgroupLimits::of_pod(pod);
-        if is_resizing && pod.spec()["resources"]["limits"].is_null() {
-            (limits.cpu_quota_us, limits.memory_bytes) = (None, None);
-        }
-        // A runtime may delete the cgroup together with a sandbox.
-        if sync.cgroup != Some(limits) || observed.ready_sandbox().is_none() {
-            self.agent.cgroups.apply_pod(pod, limits).await?;
-            sync.cgroup = Some(limits);
-        }
-        Ok(())
-    }
-
     fn back_off(&self, pod: &Pod, name: &str, delay: Duration) {
-        let (pod, delay) = (pod.describe(), go_duration(delay));
+        let pod = pod.describe();
+        let delay = go_duration(delay);
         let message = format!("back-off {delay} restarting failed container={name} pod={pod}");
-        if self.set_waiting(name, Reason::new("CrashLoopBackOff", message)) {
-            self.event(
-                name,
-                "Warning",
-                "BackOff",
-                &format!("Back-off restarting failed container {name} in pod {pod}"),
-            );
-        }
-    }
 
-    /// Notes why a container waits, and returns whether that is news.
-    pub(super) fn set_waiting(&self, name: &str, why: Reason) -> bool {
-        self.state().progress.waiting.insert(name.to_owned(), why.clone()) != Some(why)
-    }
-
-    async fn resize(&self, pod: &Pod, id: &str, name: &str) -> Result<(), String> {
-        let (_, spec) = pod.container(name).ok_or("no such container")?;
-        let (linux, mut runtime) =
-            (crate::config::container_resources(&self.agent, pod, spec), self.agent.runtime.pods());
-        // With cgroup v2, a limit below the usage would kill the container.
-        if let Ok(response) =
-            call(runtime.container_stats(v1::ContainerStatsRequest { container_id: id.into() }))
-                .await
-            && let Some(usage) = response.stats.and_then(|stats| stats.memory?.working_set_bytes)
-            && (1..=usage.value).contains(&linux.memory_limit_in_bytes.unsigned_abs())
-        {
-            return Err(format!(
-                "cannot decrease memory limits: attempting to set container {name:?} memory limit ({}) below current usage ({})",
-                linux.memory_limit_in_bytes, usage.value
-            ));
+        let is_news =
+            self.worker.state().set_waiting(name, Reason::new("CrashLoopBackOff", message));
+        if is_news {
+            let message = format!("Back-off restarting failed container {name} in pod {pod}");
+            self.worker.warning(name, "BackOff", &message);
         }
-        let request = v1::UpdateContainerResourcesRequest {
-            container_id: id.into(),
-            linux: Some(linux),
-            ..Default::default()
-        };
-        call(runtime.update_container_resources(request)).await?;
-        if let Some(tracked) = self.state().tracked.get_mut(id) {
-            tracked.resized = Some(spec["resources"].clone());
-        }
-        let summary =
-            json!({"containers": [{"name": spec["name"].text(), "resources": spec["resources"]}]});
-        self.event("", "Normal", "ResizeCompleted", &format!("Pod resize completed: {summary}"));
-        Ok(())
     }
 }

@@ -1,11 +1,11 @@
 //! Admission, resources, expansion, resolver settings and eviction.
 
 use isopod_kube_pods::names::Resolver;
-use isopod_kube_pods::resources::{CgroupLimits, amounts};
-use isopod_kube_pods::*;
+use isopod_kube_pods::resources::{CgroupLimits, to_amounts};
+use isopod_kube_pods::typed::*;
 use serde_json::{Value, json};
 
-use super::pod;
+use super::{pod, typed};
 
 fn requesting(requests: Value) -> Value {
     json!({"containers": [{"resources": {"requests": requests}}]})
@@ -16,8 +16,8 @@ fn admission() {
     let port = |ip| json!({"containers": [{"ports": [{"hostPort": 80, "hostIP": ip}]}]});
     let sysctl = |name| json!({"securityContext": {"sysctls": [{"name": name}]}});
     let node = Admission {
-        node: &json!({"metadata": {"labels": {"disk": "ssd"}}}),
-        allocatable: &amounts(&json!({"cpu": "2", "memory": "1Gi", "pods": "3"})),
+        node: &typed(json!({"labels": {"disk": "ssd"}})),
+        allocatable: &to_amounts(&typed(json!({"cpu": "2", "memory": "1Gi", "pods": "3"}))),
         others: &[pod(requesting(json!({"cpu": "1500m"}))), pod(port("192.0.2.1"))],
         pressure: &[],
         unsafe_sysctls: &["net.core.*".into(), "vm.*".into()],
@@ -48,6 +48,45 @@ fn admission() {
 }
 
 #[test]
+fn only_a_toleration_of_the_taint_admits_under_memory_pressure() {
+    let node = Admission {
+        node: &typed(json!({})),
+        allocatable: &[("pods".into(), 1)].into(),
+        others: &[],
+        pressure: &["MemoryPressure"],
+        unsafe_sysctls: &[],
+    };
+    let key = "node.kubernetes.io/memory-pressure";
+    for (toleration, expected) in [
+        (json!({"operator": "Exists"}), true),
+        (json!({"operator": "Exists", "key": key, "effect": "NoSchedule"}), true),
+        (json!({"operator": "Exists", "effect": "NoExecute"}), false),
+        (json!({"operator": "Equal", "key": key, "value": "low"}), false),
+    ] {
+        let verdict = node.admit(&pod(json!({"tolerations": [toleration]})));
+        assert_eq!(verdict.is_ok(), expected, "{toleration}");
+    }
+}
+
+#[test]
+fn the_downward_api_falls_back_to_the_pods_limit_and_then_the_nodes() {
+    let container = json!({"name": "c", "resources": {"requests": {"cpu": "250m"}}});
+    let pod = pod(json!({"resources": {"limits": {"cpu": "1500m"}}, "containers": [container]}));
+    let allocatable = &[("cpu".into(), 8000), ("memory".into(), 1 << 30)].into();
+    let downward = Downward { pod: &pod, pod_ips: &[], host_ips: &[], allocatable };
+
+    for (resource, divisor, expected) in [
+        ("requests.cpu", "1m", "250"),
+        ("requests.memory", "0", "0"),
+        ("limits.cpu", "0", "2"),
+        ("limits.memory", "1Mi", "1024"),
+    ] {
+        let selector = typed(json!({"resource": resource, "divisor": divisor}));
+        assert_eq!(downward.resolve(None, Some(&selector), "c").unwrap(), expected, "{resource}");
+    }
+}
+
+#[test]
 fn a_pods_cgroup_covers_its_peak_and_is_limited_only_if_each_container_is() {
     let container = |cpu| json!({"resources": {"requests": {"cpu": cpu}, "limits": {"cpu": cpu}}});
     let mut sidecar = container("1");
@@ -57,7 +96,7 @@ fn a_pods_cgroup_covers_its_peak_and_is_limited_only_if_each_container_is() {
         pod(json!({"initContainers": [sidecar, container("3")], "containers": [container("2")]}));
     let expected =
         CgroupLimits { cpu_shares: 4096, cpu_quota_us: Some(400_000), memory_bytes: None };
-    assert_eq!(CgroupLimits::of_pod(&pod), expected);
+    assert_eq!(pod.cgroup_limits(), expected);
 }
 
 #[test]
@@ -72,7 +111,7 @@ fn expansion() {
     ] {
         assert_eq!(environment.expand(text), expected);
     }
-    assert_eq!(environment.expand_strictly("$(A)/$(C)"), Err("missing value for C".into()));
+    assert_eq!(environment.expand_all("$(A)/$(C)").unwrap_err().to_string(), "missing value for C");
 }
 
 #[test]
@@ -89,7 +128,7 @@ fn dns_policies() {
         (json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["192.0.2.1"]}}), "192.0.2.1"),
     ] {
         let Resolver { servers, searches, options } =
-            host.clone().for_pod(&pod(spec), &["10.0.0.10".into()], "c");
+            pod(spec).resolver(host.clone(), &["10.0.0.10".into()], "c");
         assert_eq!([servers, searches, options].concat().join(" "), expected);
     }
 }
@@ -130,8 +169,8 @@ fn a_container_without_a_cpu_request_is_weighed_by_its_limit() {
         (&limited, json!({"cpu": "0"}), 2),
         (&pod(json!({})), json!({}), 2),
     ] {
-        let container = json!({"resources": {"requests": requests}});
-        assert_eq!(CgroupLimits::of_container(pod, &container).cpu_shares, expected, "{requests}");
+        let container = typed(json!({"resources": {"requests": requests}}));
+        assert_eq!(pod.container_limits(&container).cpu_shares, expected, "{requests}");
     }
 }
 
@@ -147,10 +186,12 @@ fn a_variable_has_the_bytes_of_its_secret_or_is_refused() {
         let build = |bytes: &[u8]| {
             let data = [("K".to_owned(), bytes.to_vec())].into();
             let sources = [((SourceKind::Secret, "s".to_owned()), data)].into();
-            Environment::build(&downward, &spec, &sources, Environment::default())
+            downward.environment(&typed(spec.clone()), &sources, Environment::default())
         };
         assert_eq!(build("é".as_bytes()), Ok(Environment(vec![("K".into(), "é".into())])));
-        assert!(build(b"\xff\xfe").is_err_and(|error| error.contains("key K of Secret s")));
+        assert!(
+            build(b"\xff\xfe").is_err_and(|error| error.to_string().contains("key K of Secret s"))
+        );
     }
 }
 
@@ -162,7 +203,7 @@ fn a_binary_file_in_a_config_map_is_no_variable() {
     let data = [("K".to_owned(), b"v".to_vec()), ("keystore".to_owned(), b"\xfe\xed".to_vec())];
     let sources = [((SourceKind::ConfigMap, "c".to_owned()), data.into())].into();
 
-    let built = Environment::build(&downward, &spec, &sources, Environment::default());
+    let built = downward.environment(&typed(spec), &sources, Environment::default());
     assert_eq!(built, Ok(Environment(vec![("K".into(), "v".into())])));
 }
 
@@ -193,8 +234,43 @@ fn a_field_that_is_not_carried_out_is_refused_if_it_guards_and_else_reported() {
             "",
         ),
         (mount("options", json!(["noexec"])), "spec.containers{c}.volumeMounts.options", ""),
+        (
+            container(json!({"envFrom": [{"vaultRef": {}}]})),
+            "spec.containers{c}.envFrom.vaultRef",
+            "",
+        ),
+        (
+            container(json!({"securityContext": {"capabilities": {"ambient": ["NET_RAW"]}}})),
+            "spec.containers{c}.securityContext.capabilities.ambient",
+            "",
+        ),
+        (
+            container(json!({"livenessProbe": {"httpGet": {"scheme": "H3", "later": 1}}})),
+            "spec.containers{c}.livenessProbe.httpGet.scheme: H3",
+            "spec.containers{c}.livenessProbe.httpGet.later",
+        ),
+        (
+            container(json!({"imagePullPolicy": "Daily", "lifecycle": {"preStop": {"grpc": {}}}})),
+            "",
+            "spec.containers{c}.imagePullPolicy spec.containers{c}.lifecycle.preStop.grpc",
+        ),
+        (
+            json!({"dnsPolicy": "Later", "volumes": [{"name": "v", "emptyDir": {"mode": 448}}]}),
+            "",
+            "spec.volumes{v}.emptyDir.mode spec.dnsPolicy",
+        ),
+        (
+            json!({"ephemeralContainers": [{"name": "e", "targetContainerName": "c", "later": 1}]}),
+            "",
+            "spec.ephemeralContainers{e}.later",
+        ),
+        (
+            json!({"overhead": {"cpu": "1e40"}}),
+            "a spec that it cannot read: spec.overhead.cpu is not a quantity below 1e29",
+            "",
+        ),
     ] {
-        let found = Pod::from(json!({"spec": spec})).unsupported();
+        let found = pod(spec.clone()).unsupported();
         assert_eq!(
             (&*found.refused.join(" "), &*found.ignored.join(" ")),
             (refused, ignored),
@@ -207,7 +283,7 @@ fn a_field_that_is_not_carried_out_is_refused_if_it_guards_and_else_reported() {
 #[test]
 fn a_containers_hash_is_the_released_one() {
     assert_eq!(
-        container_hash(&json!({"name": "web", "image": "nginx:1", "tty": true})),
+        container_hash(&typed(json!({"name": "web", "image": "nginx:1", "tty": true}))),
         "b146ad90"
     );
 }

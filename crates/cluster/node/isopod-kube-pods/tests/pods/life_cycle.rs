@@ -1,9 +1,12 @@
 //! Plans and statuses for tables of observations.
 
 use isopod_base::times::Timestamp;
-use isopod_kube_pods::*;
-use isopod_kube_schema::Object;
-use serde_json::{Value, json};
+use isopod_kube_pods::typed::*;
+use isopod_kube_types::core::PodStatus;
+use isopod_kube_types::{ConditionType, Map};
+use serde_json::json;
+
+use super::typed;
 
 /// Builds a pod. A container whose name begins with `i` is an init container, with `s` a sidecar.
 fn pod(policy: &str, names: &str) -> Pod {
@@ -12,7 +15,7 @@ fn pod(policy: &str, names: &str) -> Pod {
         _ => json!({"name": name, "readinessProbe": {}}),
     };
     let (init, regular): (Vec<_>, Vec<_>) =
-        names.split(' ').map(spec).partition(|it| it["name"].text() >= "i");
+        names.split(' ').map(spec).partition(|it| it["name"].as_str() >= Some("i"));
     super::pod(json!({"restartPolicy": policy, "initContainers": init, "containers": regular}))
 }
 
@@ -29,7 +32,7 @@ fn observe(text: &str) -> Observation {
             id: format!("{name}{index}"),
             sandbox_id: "box".into(),
             name: name.into(),
-            hash: container_hash(&json!({"name": name})),
+            hash: container_hash(&typed(json!({"name": name}))),
             started_at: at(999),
             finished_at: at(1000),
             ..Container::default()
@@ -108,9 +111,9 @@ fn status(
     pod: &Pod,
     observed: &Observation,
     stopped: bool,
-    previous: &Value,
+    previous: &PodStatus,
     now: Timestamp,
-) -> Value {
+) -> PodStatus {
     let progress = &Progress { stopping: stopped, stopped, ..Progress::default() };
     pod_status(&StatusInput { pod, observed, progress, previous, runtime: "r", host_ips: &[], now })
 }
@@ -153,11 +156,20 @@ fn phases_and_conditions() {
         ("Never", "i a", "i:exit=1", true, "Failed, containers with incomplete status: [i], "),
         ("Always", "a", "", true, "Failed, , "),
     ] {
-        let status =
-            status(&pod(policy, names), &observe(observed), stopped, &Value::Null, at(1001));
-        let message = |kind| status.find("conditions", "type", kind).unwrap()["message"].text();
-        let actual =
-            format!("{}, {}, {}", status["phase"].text(), message("Initialized"), message("Ready"));
+        let status = status(
+            &pod(policy, names),
+            &observe(observed),
+            stopped,
+            &PodStatus::default(),
+            at(1001),
+        );
+        let message = |kind| &status.conditions.get(kind).unwrap().message;
+        let actual = format!(
+            "{}, {}, {}",
+            status.phase.as_ref().unwrap(),
+            message(ConditionType::Initialized),
+            message(ConditionType::Ready)
+        );
         assert_eq!(actual, expected, "{policy} [{names}] [{observed}]");
     }
 }
@@ -165,15 +177,16 @@ fn phases_and_conditions() {
 #[test]
 fn a_status_does_not_change_with_time() {
     let (pod, observed) = (pod("Always", "i a"), observe("a:running,ready a:exit=1 i:exit=0"));
-    let first = status(&pod, &observed, false, &Value::Null, at(1001));
-    assert_eq!(first["containerStatuses"][0]["lastState"]["terminated"]["exitCode"], 1);
+    let first = status(&pod, &observed, false, &PodStatus::default(), at(1001));
+    assert_eq!(first.container_statuses[0].last_state.terminated.as_ref().unwrap().exit_code, 1);
     assert_eq!(status(&pod, &observed, false, &first, at(2000)), first);
 }
 
 #[test]
 fn a_finished_container_that_the_runtime_has_lost_does_not_run_again() {
     let pod = pod("OnFailure", "a b");
-    let reported = status(&pod, &observe("a:exit=0 b:running"), false, &Value::Null, at(1001));
+    let reported =
+        status(&pod, &observe("a:exit=0 b:running"), false, &PodStatus::default(), at(1001));
     let mut observed = observe("");
     observed.recall(&pod, &reported);
     assert_eq!(
@@ -183,11 +196,40 @@ fn a_finished_container_that_the_runtime_has_lost_does_not_run_again() {
 }
 
 #[test]
-fn conditions_of_others_survive_a_merge() {
-    let current = json!({"qosClass": "Burstable", "conditions": [{"type": "gate"}, {"type": "PodResizePending"}]});
-    let merged = merge_status(&current, &json!({"conditions": [{"type": "Ready"}]}));
-    assert_eq!(
-        merged,
-        json!({"qosClass": "Burstable", "conditions": [{"type": "gate"}, {"type": "Ready"}]})
-    );
+fn the_fields_and_conditions_of_others_survive_a_merge() {
+    let with = |conditions| {
+        typed(json!({"qosClass": "Burstable", "addedLater": 1, "conditions": conditions}))
+    };
+    let current = with(json!([{"type": "gate"}, {"type": "PodResizePending"}]));
+    let merged = merge_status(&current, &typed(json!({"conditions": [{"type": "Ready"}]})));
+    assert_eq!(merged, with(json!([{"type": "gate"}, {"type": "Ready"}])));
+}
+
+#[test]
+fn a_status_is_stored_even_if_an_older_server_dropped_fields() {
+    let container = json!({"name": "a", "resources": {"requests": {"cpu": "1"}},
+        "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
+    let pod =
+        Pod::decode(&json!({"metadata": {"generation": 2}, "spec": {"containers": [container]}}));
+    let ours = status(&pod, &observe("a:running"), false, &PodStatus::default(), at(1001));
+
+    let mut stored = ours.clone();
+    stored.observed_generation = 1;
+    assert!(!is_stored(&ours, &stored));
+
+    stored.observed_generation = 0;
+    stored.conditions.0.iter_mut().for_each(|it| it.observed_generation = 0);
+    stored.container_statuses[0].volume_mounts.clear();
+    stored.container_statuses[0].allocated_resources = Map::new();
+    assert!(is_stored(&ours, &stored));
+
+    stored.container_statuses[0].ready = false;
+    assert!(!is_stored(&ours, &stored));
+}
+
+#[test]
+fn a_value_that_does_not_fit_its_type_stops_no_container() {
+    let limits = json!({"example.org/huge": "1e40"});
+    let pod = super::pod(json!({"containers": [{"name": "a", "resources": {"limits": limits}}]}));
+    assert_eq!(plan(&pod, &observe("a:running"), at(1001)), []);
 }

@@ -1,0 +1,39 @@
+//! The annotations with which a container keeps what the agent needs after a restart.
+//!
+//! They are stored data: other releases of the agent and of the engine read them.
+
+use std::collections::BTreeMap;
+
+use isopod_kube_pods::typed::{ContainerSpec, Pod, container_hash};
+use isopod_kube_types::Json;
+
+use crate::handlers;
+
+pub(crate) const HASH: &str = "io.kubernetes.container.hash";
+pub(crate) const CRASHES: &str = "dev.isopod.container.crashes";
+/// The container's `resources` as JSON. They are compared by amount, never as text.
+pub(crate) const RESOURCES: &str = "dev.isopod.container.resources";
+const RESTART_COUNT: &str = "io.kubernetes.container.restartCount";
+/// This and the next are for the engine, which stops containers when the host shuts down.
+const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
+const PRE_STOP: &str = "io.kubernetes.container.preStopHandler";
+
+/// Returns the annotations for one run of a container.
+pub(crate) fn of_run(
+    pod: &Pod,
+    spec: &ContainerSpec,
+    pod_ips: &[String],
+    attempt: u32,
+    crashes: u32,
+) -> BTreeMap<String, String> {
+    let entries = [
+        (HASH, container_hash(spec)),
+        (RESTART_COUNT, attempt.to_string()),
+        (GRACE_PERIOD, pod.grace_period_s().to_string()),
+        (CRASHES, crashes.to_string()),
+        (RESOURCES, spec.resources.to_json().to_string()),
+    ];
+    let pre_stop = handlers::resolved_pre_stop(spec, pod_ips);
+    let pre_stop = pre_stop.map(|hook| (PRE_STOP, hook.to_json().to_string()));
+    entries.into_iter().chain(pre_stop).map(|(key, value)| (key.to_owned(), value)).collect()
+}

@@ -1,0 +1,63 @@
+//! The reasons for which a volume is not set up or not removed. Most texts are the kubelet's.
+
+use std::path::PathBuf;
+
+use isopod_kube_client::Key;
+use isopod_kube_pods::typed::EnvironmentError;
+
+use crate::{FileWorkError, api};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("it has no source")]
+    NoSource,
+    /// Such as "volume type iscsi".
+    #[error("the {0} is not supported by this node")]
+    Unsupported(String),
+
+    #[error(transparent)]
+    Content(#[from] EnvironmentError),
+    #[error("configmap references non-existent config key: {0}")]
+    NoConfigKey(String),
+    #[error("references non-existent secret key: {0}")]
+    NoSecretKey(String),
+    #[error("failed to fetch token")]
+    Token(#[source] api::Error),
+
+    #[error("PVC {claim} was not created for pod {pod} (pod is not owner)")]
+    ForeignClaim { claim: Key, pod: Key },
+    #[error("error processing PVC {0}: PVC is being deleted")]
+    ClaimDeleted(Key),
+    #[error("error processing PVC {0}: PVC is not bound")]
+    ClaimUnbound(Key),
+    #[error("PersistentVolume {volume} is not bound to PVC {claim}")]
+    BoundElsewhere { volume: String, claim: Key },
+    #[error("the nodeAffinity of PersistentVolume {0} does not match this node")]
+    OnAnotherNode(String),
+    #[error("path {0:?} does not exist")]
+    NoPath(PathBuf),
+    #[error("{0:?} must be a directory, or with volumeMode Block a block device")]
+    WrongFileType(PathBuf),
+
+    #[error("driver name {0} not found in the list of registered CSI drivers")]
+    NoDriver(String),
+    #[error("raw block volumes of CSI drivers are not supported by this node")]
+    RawBlock,
+    #[error("volume mode {mode:?} not supported by driver {driver}")]
+    LifecycleMode { mode: String, driver: String },
+    #[error("the volume is not yet in the node's volumesInUse")]
+    NotInUse,
+    #[error("waiting for VolumeAttachment {0} to be attached")]
+    NotAttached(String),
+    #[error("waiting for VolumeAttachment {attachment} to be attached: {message}")]
+    AttachFailed { attachment: String, message: String },
+
+    #[error(transparent)]
+    Api(#[from] api::Error),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Node(#[from] isopod_kube_volumes::Error),
+    #[error(transparent)]
+    FileWork(#[from] FileWorkError),
+}

@@ -1,0 +1,201 @@
+//! The knowledge of one pod that its worker's loops share. This module does no IO.
+
+use std::collections::HashMap;
+
+use isopod_base::times::Timestamp;
+use isopod_kube_pods::typed::{
+    Container, Health, Observation, Pod, Progress, Reason, State, StatusInput, is_terminal,
+    pod_status, reported_status,
+};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{PodStatus, ResourceRequirements};
+
+pub(super) struct PodState {
+    pub(super) progress: Progress,
+    /// The pod is gone from the API, or from the static pod directory.
+    pub(super) is_removed: bool,
+    /// The pod as it was last seen.
+    desired: Pod,
+    /// The same with the resources that the node has granted.
+    allocated: Pod,
+    /// The runtime's state; `None` until it has answered.
+    observed: Option<Observation>,
+    status: PodStatus,
+    /// The state of each container that the runtime does not keep, by ID.
+    tracked: HashMap<String, Tracked>,
+}
+
+#[derive(Default)]
+struct Tracked {
+    health: Health,
+    /// The resources after an in-place resize.
+    resized: Option<Box<ResourceRequirements>>,
+}
+
+impl PodState {
+    /// Begins from the status that the API has. The resources in it are those that were granted.
+    pub(super) fn new(pod: Pod, status: PodStatus, rejection: Option<Reason>) -> Self {
+        let granted = |name: &str| reported_status(pod.status(), name)?.resources.as_deref();
+        let rejected = rejection.is_some();
+        Self {
+            progress: Progress { rejected, failure: rejection, ..Progress::default() },
+            is_removed: false,
+            allocated: pod.with_resources(granted),
+            desired: pod,
+            observed: None,
+            status,
+            tracked: HashMap::new(),
+        }
+    }
+
+    pub(super) fn desired(&self) -> &Pod {
+        &self.desired
+    }
+
+    pub(super) fn allocated(&self) -> &Pod {
+        &self.allocated
+    }
+
+    pub(super) fn status(&self) -> &PodStatus {
+        &self.status
+    }
+
+    /// Returns the runtime's own account, once it has answered.
+    pub(super) fn observed(&self) -> Option<&Observation> {
+        self.observed.as_ref()
+    }
+
+    pub(super) fn holds_resources(&self) -> bool {
+        let is_over = self.is_removed || self.progress.stopped || is_terminal(&self.status);
+        !is_over && !self.progress.rejected
+    }
+
+    /// Returns whether a sandbox or container belongs to the pod.
+    pub(super) fn owns(&self, id: &str) -> bool {
+        self.tracked.contains_key(id)
+            || self.observed.iter().flat_map(|it| &it.sandboxes).any(|it| it.id == id)
+    }
+
+    /// Returns whether this version of the pod is known, and has all its resources.
+    pub(super) fn is_current(&self, pod: &Pod) -> bool {
+        self.desired.is_clone_of(pod) && self.allocated.is_clone_of(pod)
+    }
+
+    /// Takes a version of the pod, and returns whether containers or volumes may have to change.
+    pub(super) fn accept(&mut self, desired: Pod, granted: Pod, refusal: Option<Reason>) -> bool {
+        let inputs_changed = granted.spec() != self.allocated.spec()
+            || desired.meta().labels != self.desired.meta().labels
+            || desired.meta().annotations != self.desired.meta().annotations;
+
+        self.desired = desired;
+        self.allocated = granted;
+        self.progress.resize_pending = refusal;
+        inputs_changed
+    }
+
+    /// Notes why the pod fails, unless it is ending for another reason already.
+    pub(super) fn fail(&mut self, why: Reason, disrupted: bool) {
+        if self.progress.failure.is_none() && !self.progress.stopping {
+            self.progress.failure = Some(why);
+            self.progress.disrupted = disrupted;
+        }
+    }
+
+    /// Notes why a container waits, and returns whether that is news.
+    pub(super) fn set_waiting(&mut self, name: &str, why: Reason) -> bool {
+        self.progress.waiting.insert(name.to_owned(), why.clone()) != Some(why)
+    }
+
+    /// Takes a listing of the runtime.
+    pub(super) fn record(&mut self, mut observed: Observation) {
+        observed.recall(&self.allocated, &self.status);
+        for container in &observed.containers {
+            if !self.tracked.contains_key(&container.id) {
+                self.tracked.insert(container.id.clone(), self.adopt(container));
+            }
+        }
+
+        // A container that was created after the listing is tracked, but not yet observed. So only
+        // those that an earlier listing had can be gone.
+        for old in self.observed.take().unwrap_or_default().containers {
+            if observed.containers.iter().all(|container| container.id != old.id) {
+                self.tracked.remove(&old.id);
+            }
+        }
+        self.observed = Some(observed);
+    }
+
+    /// A container from before the agent's start keeps its reported health and resources.
+    fn adopt(&self, container: &Container) -> Tracked {
+        let reported = reported_status(&self.status, &container.name);
+        let Some(reported) = reported.filter(|it| it.container_id.ends_with(&container.id)) else {
+            return Tracked::default();
+        };
+
+        let started = reported.started == Some(true);
+        let health = Health { started, ready: reported.ready, ..Health::default() };
+        Tracked { health, resized: reported.resources.clone() }
+    }
+
+    /// Tracks a container that the agent has just created.
+    pub(super) fn track(&mut self, id: &str, health: Health) {
+        self.tracked.insert(id.to_owned(), Tracked { health, resized: None });
+    }
+
+    pub(super) fn set_health(&mut self, id: &str, change: impl FnOnce(&mut Health)) {
+        if let Some(tracked) = self.tracked.get_mut(id) {
+            change(&mut tracked.health);
+        }
+    }
+
+    pub(super) fn set_resized(&mut self, id: &str, resources: &ResourceRequirements) {
+        if let Some(tracked) = self.tracked.get_mut(id) {
+            tracked.resized = Some(Box::new(resources.clone()));
+        }
+    }
+
+    /// Notes that no container will be started again.
+    pub(super) fn cancel_replacements(&mut self) {
+        self.tracked.values_mut().for_each(|tracked| tracked.health.replace = false);
+    }
+
+    /// Returns the last observation, with what the agent knows of each container.
+    pub(super) fn observation(&self) -> Observation {
+        let mut observed = self.observed.clone().unwrap_or_default();
+        for container in &mut observed.containers {
+            let Some(tracked) = self.tracked.get(&container.id) else { continue };
+            container.health = tracked.health;
+            if let Some(resources) = tracked.resized.as_deref() {
+                container.resources = resources.clone();
+            }
+            // The agent has stopped it, so it can be replaced even if the runtime stays unsure.
+            if container.state == State::Unknown && tracked.health.replace {
+                container.state = State::Exited;
+            }
+        }
+        observed
+    }
+
+    /// Computes the status. Returns false if the runtime has not answered yet.
+    pub(super) fn refresh_status(
+        &mut self,
+        runtime: &str,
+        host_ips: &[String],
+        now: Timestamp,
+    ) -> bool {
+        if self.observed.is_none() {
+            return false;
+        }
+
+        self.status = pod_status(&StatusInput {
+            pod: &self.allocated,
+            observed: &self.observation(),
+            progress: &self.progress,
+            previous: &self.status,
+            runtime,
+            host_ips,
+            now,
+        });
+        true
+    }
+}

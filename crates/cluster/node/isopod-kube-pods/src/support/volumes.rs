@@ -1,0 +1,43 @@
+//! The decisions on a pod's volumes. The agent's module `volumes` uses their known fields.
+
+use isopod_kube_types::core::Volume;
+
+use super::Unsupported;
+
+impl Unsupported {
+    pub(super) fn volume(&mut self, volume: &Volume) {
+        let Volume {
+            name,
+            host_path,
+            empty_dir,
+            secret,
+            nfs,
+            persistent_volume_claim,
+            downward_api,
+            config_map,
+            projected,
+            csi,
+            // A controller makes the claim from the template.
+            ephemeral: _,
+            // A volume of another type fails to mount, with an Event.
+            image: _,
+            other: _,
+        } = volume;
+
+        for (source, unknown) in [
+            ("hostPath", host_path.as_ref().map(|it| &it.other)),
+            ("emptyDir", empty_dir.as_ref().map(|it| &it.other)),
+            ("secret", secret.as_ref().map(|it| &it.other)),
+            ("nfs", nfs.as_ref().map(|it| &it.other)),
+            ("persistentVolumeClaim", persistent_volume_claim.as_ref().map(|it| &it.other)),
+            ("downwardAPI", downward_api.as_ref().map(|it| &it.other)),
+            ("configMap", config_map.as_ref().map(|it| &it.other)),
+            ("projected", projected.as_ref().map(|it| &it.other)),
+            ("csi", csi.as_ref().map(|it| &it.other)),
+        ] {
+            if let Some(fields) = unknown {
+                self.ignore_unknown(&format!("spec.volumes{{{name}}}.{source}"), fields);
+            }
+        }
+    }
+}
