@@ -69,4 +69,8 @@ pub use plan::{
     stop, up,
 };
 pub use project::{Condition, Dependency, Project, Service};
+#[doc(hidden)]
+pub use schema::field_paths;
+#[doc(hidden)]
+pub use shape::parse_duration;
 pub use yaml::{FILE_LIMIT_BYTES, parse as parse_yaml};

@@ -485,6 +485,31 @@ pub(crate) const SECRET: Shape = Shape::Object(&[
 
 const CONFIG: Shape = SECRET;
 
+/// Returns the path of every field that a file can have, such as `services.*.ports.[].target`.
+#[must_use]
+pub fn field_paths() -> Vec<String> {
+    let mut paths = Vec::new();
+    collect_paths(PROJECT, "", &mut paths);
+    paths
+}
+
+fn collect_paths(shape: Shape, prefix: &str, paths: &mut Vec<String>) {
+    match shape {
+        Shape::Object(fields) => {
+            for Field { name, shape, .. } in fields {
+                paths.push(format!("{prefix}{name}"));
+                collect_paths(*shape, &format!("{prefix}{name}."), paths);
+            }
+        }
+        Shape::Named(inner) | Shape::NamedOrNames(inner, _) => {
+            collect_paths(*inner, &format!("{prefix}*."), paths);
+        }
+        Shape::Items(items) => collect_paths(items.shape, &format!("{prefix}[]."), paths),
+        Shape::Short(_, inner) | Shape::MergedBy(_, inner) => collect_paths(*inner, prefix, paths),
+        _ => {}
+    }
+}
+
 fn text(node: &Node, name: &str) -> String {
     node.get(name).and_then(Node::as_str).unwrap_or_default().to_owned()
 }

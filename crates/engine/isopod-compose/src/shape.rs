@@ -116,7 +116,9 @@ fn is_unresolved(node: &Node, shape: Shape, context: &Context) -> bool {
 }
 
 /// Parses Go's durations, which compose extends by days (`d`) and weeks (`w`).
-pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+#[doc(hidden)]
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Duration> {
     let (mut rest, mut days) = (text, Duration::ZERO);
     for (unit, factor) in [('w', 7.0), ('d', 1.0)] {
         if let Some((count, tail)) = rest.split_once(unit) {
