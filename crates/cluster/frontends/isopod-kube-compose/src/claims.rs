@@ -2,11 +2,15 @@
 
 use std::path::Path;
 
-use isopod_compose::Node;
-use isopod_kube_workload::{Mount, MountSource, Workload, claim, label_value, object_name};
-use serde_json::{Value, json};
+use isopod_compose::ComposeError;
+use isopod_kube_types::core::{AccessMode, PersistentVolumeClaim};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Map, Quantity};
+use isopod_kube_workload::{Mount, MountSource, Workload, label_value, object_name};
+use serde_json::json;
 
-use crate::{Converter, PROJECT_LABEL, text};
+use crate::spec::Volume;
+use crate::{Converter, PROJECT_LABEL, Result};
 
 /// Annotation of a claim: the volume's name, which identifies it when its key in the file changes.
 pub const VOLUME_NAME: &str = "isopod.io/volume-name";
@@ -16,22 +20,29 @@ pub const ANONYMOUS_VOLUME: &str = "isopod.io/anonymous-volume";
 pub const IMAGE_VOLUMES: &str = "isopod.io/image-volumes";
 
 impl Converter<'_> {
-    /// Adds a claim to the application.
-    pub(crate) fn add_claim(&mut self, name: &str) -> &mut Value {
-        let mut claim = claim(&self.target.namespace, name, &self.target.volume_size);
-        claim["metadata"]["labels"][PROJECT_LABEL] = label_value(&self.project.name).into();
-        if let Some(class) = &self.target.storage_class {
-            claim["spec"]["storageClassName"] = class.as_str().into();
-        }
-        self.application.claims.entry(name.to_owned()).or_insert(claim)
+    /// Adds a claim to the application, and returns its annotations.
+    pub(crate) fn add_claim(&mut self, name: &str) -> Result<&mut Map> {
+        let size = &self.target.volume_size;
+        let size = size.trim().parse::<Quantity>().map_err(|_| {
+            ComposeError::Project(format!(
+                "invalid volume size {size:?}: expected one such as 10Gi"
+            ))
+        })?;
+
+        let metadata = ObjectMeta::named(&self.target.namespace, name);
+        let mut claim = PersistentVolumeClaim { metadata, ..Default::default() };
+        claim.metadata.labels.insert(PROJECT_LABEL, label_value(&self.project.name));
+        claim.spec.access_modes = vec![AccessMode::ReadWriteOnce];
+        claim.spec.resources.requests.insert("storage", size);
+        claim.spec.storage_class_name.clone_from(&self.target.storage_class);
+        Ok(&mut self.claims.entry(name.to_owned()).or_insert(claim).metadata.annotations)
     }
 
     /// Adds the claim of a named volume, and returns the claim's name.
-    pub(crate) fn named_claim(&mut self, key: &str, definition: &Node) -> String {
-        let volume = text(definition, "name");
+    pub(crate) fn named_claim(&mut self, key: &str, volume: &str) -> Result<String> {
         let name = self.existing_claim(key, volume).unwrap_or_else(|| self.new_claim_name(volume));
-        self.add_claim(&name)["metadata"]["annotations"][VOLUME_NAME] = volume.into();
-        name
+        self.add_claim(&name)?.insert(VOLUME_NAME, volume);
+        Ok(name)
     }
 
     fn existing_claim(&self, key: &str, volume: &str) -> Option<String> {
@@ -50,13 +61,12 @@ impl Converter<'_> {
         let short = object_name(volume.strip_prefix(&prefix).unwrap_or(volume));
 
         let holder = self.target.claims.get(&short);
-        let is_rival = |(key, other): (&String, &Node)| {
-            let name = text(other, "name");
-            let has_default_name = name == format!("{prefix}{volume}");
+        let is_rival = |(key, Volume { name, .. }): (&String, &Volume)| {
+            let has_default_name = *name == format!("{prefix}{volume}");
             let has_old_claim = holder == Some(&None) && object_name(key) == short;
             name != volume && (has_default_name || has_old_claim)
         };
-        if holder.is_some_and(Option::is_some) || self.project.volumes.iter().any(is_rival) {
+        if holder.is_some_and(Option::is_some) || self.all.volumes.iter().any(is_rival) {
             return object_name(&format!("{volume}."));
         }
         short
@@ -66,24 +76,29 @@ impl Converter<'_> {
     ///
     /// Compose gives a service's new container the volumes of the old one, so this is a claim. But
     /// replicas would share a claim, where each must have its own volume.
-    pub(crate) fn anonymous(&mut self, field: &str, path: &str, populate: bool) -> MountSource {
-        if self.service.scale() > 1 || self.text("deploy.mode") == "global" {
+    pub(crate) fn anonymous(
+        &mut self,
+        field: &str,
+        path: &str,
+        populate: bool,
+    ) -> Result<MountSource> {
+        if self.has_replicas() {
             let text = format!(
                 "has an anonymous volume at {path}, which starts afresh in each new pod of a replicated service"
             );
             self.warn(field, &text);
-            return MountSource::Anonymous { populate };
+            return Ok(MountSource::Anonymous { populate });
         }
 
         let place = format!("{}:{}", self.service.name, path.trim_end_matches('/'));
         let name = object_name(&place.replace(":/", "/"));
-        self.add_claim(&name)["metadata"]["annotations"][ANONYMOUS_VOLUME] = place.into();
-        MountSource::Claim { name, subpath: String::new(), populate }
+        self.add_claim(&name)?.insert(ANONYMOUS_VOLUME, place);
+        Ok(MountSource::Claim { name, subpath: String::new(), populate })
     }
 
     /// Mounts an anonymous volume at each `VOLUME` of the image that has no mount yet.
-    pub(crate) fn add_image_volumes(&mut self, workload: &mut Workload) {
-        let Some(paths) = self.image_volumes(&self.service.name) else { return };
+    pub(crate) fn add_image_volumes(&mut self, workload: &mut Workload) -> Result<()> {
+        let Some(paths) = self.image_volumes(&self.service.name) else { return Ok(()) };
         workload.annotations.insert(IMAGE_VOLUMES.to_owned(), json!(paths).to_string());
 
         let mounts = &mut workload.container.mounts;
@@ -91,18 +106,18 @@ impl Converter<'_> {
             let path = Path::new("/").join(path);
             if mounts.iter().all(|mount| Path::new(&mount.target) != path) {
                 let target = path.display().to_string();
-                let source = self.anonymous("image", &target, true);
+                let source = self.anonymous("image", &target, true)?;
                 mounts.push(Mount { source, target, read_only: false });
             }
         }
+        Ok(())
     }
 
     /// Returns the `VOLUME`s of a service's image, if they are known.
     pub(crate) fn image_volumes(&self, service: &str) -> Option<Vec<String>> {
-        let Some(config) = self.target.image_configs.get(service) else {
-            return self.target.image_volumes.get(&object_name(service)).cloned();
-        };
-        let volumes = config["Volumes"].as_object().into_iter().flatten();
-        Some(volumes.map(|(path, _)| path.clone()).collect())
+        match self.image_configs.get(service) {
+            Some(config) => Some(config.volumes.keys().cloned().collect()),
+            None => self.target.image_volumes.get(&object_name(service)).cloned(),
+        }
     }
 }

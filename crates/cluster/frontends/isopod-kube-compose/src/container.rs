@@ -1,63 +1,101 @@
 //! A service's process, privileges, resources and health check.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use isopod_compose::{Condition, Node, Service};
+use isopod_compose::{Condition, Dependency, Service};
 use isopod_kube_workload::{
-    Container, Dns, HealthCheck, InitContainer, Pairs, PullPolicy, Resources, Security, node_label,
+    Container, Dns, HealthCheck, InitContainer, PullPolicy, Resources, Security, is_resolvable,
 };
-use serde_json::Value;
 
-use crate::{Converter, is_on, text};
-
-fn command(hook: &Node) -> Vec<String> {
-    let words = hook.get("command").map(Node::items).unwrap_or_default();
-    words.iter().filter_map(Node::as_str).map(str::to_owned).collect()
-}
+use crate::Converter;
+use crate::fields::{NO_DEVICES, NO_PROCESS_LIMIT, NO_SETTING};
+use crate::spec::{
+    self, Healthcheck, Hook, Limits, Privileges, Process, Reservations, ShortLimits, StartHook,
+};
 
 impl Converter<'_> {
+    /// Returns the container without its mounts.
     pub(crate) fn container(&mut self) -> Container {
-        let service = self.service;
-        let (mut entrypoint, mut arguments) =
-            (service.words("entrypoint"), service.words("command"));
-        // Kubernetes reads an empty entrypoint as that of the image.
-        if service.at("entrypoint").is_some() && entrypoint.concat().is_empty() {
-            entrypoint = std::mem::take(&mut arguments);
+        let Process {
+            image: _,       // It is `project.image_of()`.
+            pull_policy: _, // See `image`.
+            pull_refresh_after,
+            entrypoint,
+            command,
+            environment,
+            working_dir,
+            user,
+            group_add,
+            hostname,
+            extra_hosts,
+            dns,
+            dns_search,
+            dns_opt,
+            tty,
+            stdin_open,
+            read_only,
+            init,
+            pid,
+            ipc,
+            runtime: _, // `check_isolation` refuses any other than the default.
+            sysctls,
+            stop_signal,
+            stop_grace_period,
+            pre_start,
+            post_start,
+            pre_stop,
+            healthcheck,
+        } = &self.spec.process;
+
+        self.ignore(&[pull_refresh_after], NO_SETTING);
+        if self.service.refresh_interval().is_some() {
+            self.omit("pull_policy", "a node pulls an image only if it lacks it; use always");
         }
-        let (image, pull_policy) = self.image(self.project.image_of(service), Some(service));
+        if ipc == "none" {
+            self.omit("ipc", "every pod has /dev/shm");
+        }
+
+        let mut arguments = command.clone().unwrap_or_default();
+        let entrypoint = match entrypoint {
+            // Kubernetes reads an empty entrypoint as that of the image.
+            Some(words) if words.concat().is_empty() => std::mem::take(&mut arguments),
+            words => words.clone().unwrap_or_default(),
+        };
+        let (image, pull_policy) =
+            self.image(self.project.image_of(self.service), Some(self.service));
+        let (limits, reservations) = self.resources();
+
         Container {
             image,
             pull_policy,
+            pull_secrets: Vec::new(),
             entrypoint,
             arguments,
-            environment: service.pairs("environment").into_iter().collect(),
-            working_directory: self.text("working_dir"),
-            user: self.text("user"),
-            groups: service.words("group_add"),
-            hostname: self.text("hostname"),
-            hosts: self.hosts(),
-            dns: Dns {
-                servers: service.words("dns").iter().flat_map(|it| it.parse()).collect(),
-                searches: service.words("dns_search"),
-                options: service.words("dns_opt"),
-            },
-            tty: self.is_on("tty"),
-            stdin: self.is_on("stdin_open"),
-            read_only: self.is_on("read_only"),
-            init: self.is_on("init"),
-            host_pid: self.text("pid") == "host",
-            host_ipc: self.text("ipc") == "host",
+            environment: environment.with_values().into_iter().collect(),
+            working_directory: working_dir.clone(),
+            user: user.clone(),
+            groups: group_add.clone(),
+            hostname: hostname.clone(),
+            hosts: self.hosts(extra_hosts),
+            dns: self.dns(dns, dns_search, dns_opt),
+            tty: *tty,
+            stdin: *stdin_open,
+            read_only: *read_only,
+            init: *init,
+            host_pid: pid == "host",
+            host_ipc: ipc == "host",
             security: self.security(),
-            sysctls: service.pairs("sysctls"),
-            stop_signal: self.text("stop_signal"),
-            stop_grace_period: service.duration("stop_grace_period"),
-            pre_start: self.init_containers(),
-            post_start: self.hook("post_start"),
-            pre_stop: self.hook("pre_stop"),
-            health_check: self.health_check(),
-            limits: self.resources("limits", "cpus", "mem_limit"),
-            reservations: self.resources("reservations", "", "mem_reservation"),
-            ..Container::default()
+            sysctls: sysctls.with_values(),
+            stop_signal: stop_signal.clone(),
+            stop_grace_period: *stop_grace_period,
+            pre_start: self.init_containers(pre_start),
+            post_start: self.hook("post_start", post_start),
+            pre_stop: self.hook("pre_stop", pre_stop),
+            health_check: self.health_check(healthcheck),
+            limits,
+            reservations,
+            mounts: Vec::new(),
         }
     }
 
@@ -66,86 +104,92 @@ impl Converter<'_> {
         if let Some(built) = provider.and_then(|service| self.target.images.get(&service.name)) {
             return (built.clone(), PullPolicy::Missing);
         }
-        match self.service.text("pull_policy") {
-            Some("always") => (name, PullPolicy::Always),
-            Some("never") => (name, PullPolicy::Never),
+        match self.spec.process.pull_policy.as_str() {
+            "always" => (name, PullPolicy::Always),
+            "never" => (name, PullPolicy::Never),
             _ => (name, PullPolicy::Missing),
         }
     }
 
-    fn init_containers(&mut self) -> Vec<InitContainer> {
-        let (project, service) = (self.project, self.service);
-        let hooks = service.items("pre_start");
-        let has_replicas = service.scale() > 1 || self.text("deploy.mode") == "global";
-        if has_replicas && !hooks.iter().all(|hook| is_on(hook, "per_replica")) {
+    fn init_containers(&mut self, hooks: &[StartHook]) -> Vec<InitContainer> {
+        if self.has_replicas() && !hooks.iter().all(|hook| hook.per_replica) {
             self.warn("pre_start", "runs in every pod, possibly at the same time");
         }
-        let convert = |hook: &Node| {
-            let name = match text(hook, "image") {
-                "" => project.image_of(service),
-                name => name.to_owned(),
-            };
-            let provider = project.services.values().find(|other| {
-                self.target.images.contains_key(&other.name) && project.image_of(other) == name
-            });
-            let (image, pull_policy) = self.image(name, provider);
-            let own = hook.get("environment").map(Node::entries).unwrap_or_default().iter();
-            let own = own.map(|(name, value)| (name.clone(), value.as_str().unwrap_or("").into()));
-            InitContainer {
-                image,
-                pull_policy,
-                arguments: command(hook),
-                environment: service.pairs("environment").into_iter().chain(own).collect(),
-                working_directory: text(hook, "working_dir").to_owned(),
-                user: text(hook, "user").to_owned(),
-                privileged: is_on(hook, "privileged"),
-            }
-        };
-        hooks.iter().map(convert).collect()
+        hooks.iter().map(|hook| self.init_container(hook)).collect()
     }
 
-    /// Returns the labels or annotations of some fields as Kubernetes annotations.
-    pub(crate) fn annotations(&mut self, fields: &[&str]) -> Pairs {
-        let mut all = Pairs::new();
-        for field in fields {
-            for (key, value) in self.service.labels(field) {
-                if !key.is_empty() && node_label(&key) == key {
-                    all.insert(key, value);
-                } else {
-                    self.omit(field, &format!("{key:?} is not a valid key of an annotation"));
-                }
-            }
+    fn init_container(&self, hook: &StartHook) -> InitContainer {
+        let StartHook {
+            command,
+            environment,
+            image,
+            per_replica: _,
+            privileged,
+            user,
+            working_dir,
+        } = hook;
+
+        let project = self.project;
+        let name = if image.is_empty() { project.image_of(self.service) } else { image.clone() };
+        let provider = project.services.values().find(|other| {
+            self.target.images.contains_key(&other.name) && project.image_of(other) == name
+        });
+        let (image, pull_policy) = self.image(name, provider);
+
+        let inherited = self.spec.process.environment.with_values().into_iter();
+        let own = environment.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        InitContainer {
+            image,
+            pull_policy,
+            arguments: command.clone(),
+            environment: inherited.chain(own).collect(),
+            working_directory: working_dir.clone(),
+            user: user.clone(),
+            privileged: *privileged,
         }
-        all
     }
 
-    pub(crate) fn image_config(&self) -> &Value {
-        self.target.image_configs.get(&self.service.name).unwrap_or(&Value::Null)
-    }
-
-    fn hosts(&mut self) -> Vec<(String, std::net::IpAddr)> {
+    fn hosts(&mut self, entries: &[String]) -> Vec<(String, IpAddr)> {
         let mut hosts = Vec::new();
-        for entry in self.service.words("extra_hosts") {
-            let (name, address) = entry.split_once(['=', ':']).unwrap_or((&entry, ""));
+        for entry in entries {
+            let (name, address) = entry.split_once(['=', ':']).unwrap_or((entry, ""));
             match address.trim_matches(['[', ']']).parse() {
                 Ok(address) => hosts.push((name.to_owned(), address)),
                 Err(_) => {
-                    self.omit("extra_hosts", &format!("{name} needs an IP address, not {address}"))
+                    self.omit("extra_hosts", &format!("{name} needs an IP address, not {address}"));
                 }
             }
         }
         hosts
     }
 
+    fn dns(&mut self, servers: &[String], searches: &[String], options: &[String]) -> Dns {
+        let mut dns =
+            Dns { servers: Vec::new(), searches: searches.into(), options: options.into() };
+        for server in servers {
+            match server.parse() {
+                Ok(address) => dns.servers.push(address),
+                Err(_) => self.omit("dns", &format!("{server:?} is not an IP address")),
+            }
+        }
+
+        // Docker's `.` removes the host's domains, but a pod needs those of the cluster.
+        for domain in searches.iter().filter(|it| !is_resolvable(it.trim_end_matches('.'))) {
+            self.omit("dns_search", &format!("{domain:?} cannot be added to a pod's domains"));
+        }
+        dns
+    }
+
     fn security(&mut self) -> Security {
+        let Privileges { privileged, cap_add, cap_drop, security_opt } = &self.spec.privileges;
         let mut security = Security {
-            privileged: self.is_on("privileged"),
-            add_capabilities: self.service.words("cap_add"),
-            drop_capabilities: self.service.words("cap_drop"),
+            privileged: *privileged,
+            add_capabilities: cap_add.clone(),
+            drop_capabilities: cap_drop.clone(),
             ..Security::default()
         };
-        for option in self.service.words("security_opt") {
-            match option.split_once(['=', ':']).unwrap_or((&option, "true")) {
+        for option in security_opt {
+            match option.split_once(['=', ':']).unwrap_or((option, "true")) {
                 ("no-new-privileges", value) => security.no_new_privileges = value == "true",
                 ("seccomp", "unconfined") => security.seccomp_unconfined = true,
                 ("apparmor", "unconfined") => security.apparmor_unconfined = true,
@@ -153,77 +197,92 @@ impl Converter<'_> {
                 _ => self.omit("security_opt", &format!("a pod has no option {option}")),
             }
         }
+
         let is_admin = |name: &String| name.to_ascii_uppercase().ends_with("SYS_ADMIN");
-        if security.no_new_privileges
-            && (security.privileged || security.add_capabilities.iter().any(is_admin))
-        {
+        if security.no_new_privileges && (*privileged || cap_add.iter().any(is_admin)) {
             security.no_new_privileges = false;
             self.omit("security_opt", "a privileged pod cannot have no-new-privileges");
         }
         security
     }
 
-    fn hook(&mut self, field: &str) -> Vec<String> {
-        let hooks = self.service.items(field);
-        let Some(first) = hooks.first() else { return Vec::new() };
-        if hooks.len() > 1 || first.entries().iter().any(|(name, _)| name != "command") {
+    fn hook(&mut self, field: &str, hooks: &[Hook]) -> Vec<String> {
+        let Some(Hook { command, environment, privileged, user, working_dir }) = hooks.first()
+        else {
+            return Vec::new();
+        };
+        let has_settings =
+            [environment, privileged, user, working_dir].iter().any(|it| it.0.is_some());
+        if hooks.len() > 1 || has_settings {
             self.omit(field, "only the first hook runs, with the container's user and environment");
         }
-        command(first)
+        command.clone()
     }
 
-    fn resources(&self, section: &str, cpus: &str, memory: &str) -> Resources {
-        let path = |name: &str| format!("deploy.resources.{section}.{name}");
-        let cpus = self.service.at(&path("cpus")).or_else(|| self.service.node.get(cpus));
-        Resources {
-            nano_cpus: cpus.and_then(Node::as_float).map_or(0, |cpus| (cpus * 1e9).round() as u64),
-            memory_bytes: self.number(&path("memory")).or_else(|| self.number(memory)).unwrap_or(0),
+    /// Returns the limits and the reservations.
+    fn resources(&mut self) -> (Resources, Resources) {
+        let ShortLimits { cpus: short_cpus, mem_limit, mem_reservation } = self.spec.limits;
+        let spec::Resources { limits, reservations } = &self.spec.deployment.deploy.resources;
+
+        let Limits { cpus, memory, pids } = limits;
+        let limits = amounts(cpus.or(short_cpus), [*memory, mem_limit]);
+        self.ignore(&[pids], NO_PROCESS_LIMIT);
+
+        let Reservations { cpus, memory, devices, generic_resources } = reservations;
+        let reservations = amounts(*cpus, [*memory, mem_reservation]);
+        self.ignore(&[devices], NO_DEVICES);
+        self.ignore(&[generic_resources], NO_SETTING);
+
+        let exceeds = |reserved: u64, limit: u64| limit != 0 && reserved > limit;
+        if exceeds(reservations.nano_cpus, limits.nano_cpus)
+            || exceeds(reservations.memory_bytes, limits.memory_bytes)
+        {
+            let is_short = memory.is_none() && cpus.is_none();
+            let field = if is_short { "mem_reservation" } else { "deploy.resources.reservations" };
+            self.warn(field, "exceeds the limit, so only the limit is reserved");
         }
+        (limits, reservations)
     }
 
     /// Returns the service's health check. Fields that it leaves out come from the image's.
-    fn health_check(&mut self) -> Option<HealthCheck> {
-        let inherited = &self.image_config()["Healthcheck"];
-        let duration = |own: &str, name: &str| {
-            let of_image = || Duration::from_nanos(inherited[name].as_u64().unwrap_or(0));
-            self.service.duration(&format!("healthcheck.{own}")).unwrap_or_else(of_image)
+    fn health_check(&mut self, own: &Healthcheck) -> Option<HealthCheck> {
+        let Healthcheck { disable, interval, retries, start_interval, start_period, test, timeout } =
+            own;
+        let inherited = self.image_config().and_then(|config| config.healthcheck.clone());
+        let inherited = inherited.unwrap_or_default();
+        let or = |own: &Option<Duration>, inherited_ns: i64| {
+            own.unwrap_or(Duration::from_nanos(inherited_ns.try_into().unwrap_or(0)))
         };
-        let mut test = self.service.words("healthcheck.test");
-        if test.is_empty() {
-            let words = inherited["Test"].as_array().into_iter().flatten();
-            test = words.filter_map(Value::as_str).map(str::to_owned).collect();
-        }
-        let retries = inherited["Retries"].as_u64().and_then(|count| count.try_into().ok());
+
         let check = HealthCheck {
-            test,
-            interval: duration("interval", "Interval"),
-            timeout: duration("timeout", "Timeout"),
-            start_period: duration("start_period", "StartPeriod"),
-            start_interval: duration("start_interval", "StartInterval"),
-            retries: self.number("healthcheck.retries").or(retries).unwrap_or(0),
+            test: if test.is_empty() { inherited.test } else { test.clone() },
+            interval: or(interval, inherited.interval),
+            timeout: or(timeout, inherited.timeout),
+            start_period: or(start_period, inherited.start_period),
+            start_interval: or(start_interval, inherited.start_interval),
+            retries: retries.or(inherited.retries.try_into().ok()).unwrap_or(0),
             restarts: false,
         };
-        if check.test.first().is_some_and(|form| form != "NONE")
-            && !self.is_on("healthcheck.disable")
-        {
+        if check.test.first().is_some_and(|form| form != "NONE") && !disable {
             return Some(check);
         }
-        let waits = |other: &Service| {
-            let own = |it: &isopod_compose::Dependency| it.service == self.service.name;
-            other.dependencies().iter().any(|it| own(it) && it.condition == Condition::Healthy)
-        };
-        if self.project.services.values().any(waits) {
+
+        let waits =
+            |it: Dependency| it.service == self.service.name && it.condition == Condition::Healthy;
+        if self.project.services.values().flat_map(Service::dependencies).any(waits) {
             let cause =
-                if self.image_config().is_null() { " and its image is not here" } else { "" };
+                if self.image_config().is_none() { " and its image is not here" } else { "" };
             let text = format!("has no test{cause}, so service_healthy waits only for its start");
             self.warn("healthcheck", &text);
         }
         None
     }
+}
 
-    /// Returns the image's exposed ports if the service publishes them all.
-    pub(crate) fn exposed_ports(&self) -> Vec<String> {
-        let ports = self.image_config()["ExposedPorts"].as_object().into_iter().flatten();
-        ports.filter(|_| self.is_on("x-isopod-publish-all")).map(|(port, _)| port.clone()).collect()
+/// Of the sizes, the first that is not negative counts.
+fn amounts(cpus: Option<f64>, sizes: [Option<i64>; 2]) -> Resources {
+    Resources {
+        nano_cpus: cpus.map_or(0, |cpus| (cpus * 1e9).round() as u64),
+        memory_bytes: sizes.into_iter().find_map(|size| size?.try_into().ok()).unwrap_or(0),
     }
 }

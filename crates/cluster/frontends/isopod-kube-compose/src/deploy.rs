@@ -1,72 +1,134 @@
-//! A service's mode, restart policy, update policy and placement.
+//! A service's labels, mode, restart policy, update policy and placement.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use isopod_compose::Node;
 use isopod_kube_workload::extension::RUN_ONCE;
 use isopod_kube_workload::{
-    Constraint, EndpointMode, Mode, RestartCondition, RestartPolicy, Workload, node_label,
+    self as workload, Constraint, EndpointMode, Mode, RestartCondition, RestartPolicy,
+    UpdatePolicy, Workload, node_label,
 };
 
-use crate::{Converter, Result, text};
+use crate::reader::Pairs;
+use crate::spec::{self, Deploy, Deployment, Placement, Preference, UpdateConfig};
+use crate::{Converter, Result};
+
+const NO_ROLLBACK: &str = "a failed rollout pauses; `kubectl rollout undo` reverts it";
 
 impl Converter<'_> {
-    pub(crate) fn add_deploy(&mut self, workload: &mut Workload) -> Result<()> {
-        let (count, restart) = (self.service.scale(), self.restart_policy());
-        let job = Mode::ReplicatedJob { completions: count, concurrency: count };
-        workload.mode = match self.text("deploy.mode").as_str() {
-            "global" => Mode::Global,
-            "replicated-job" => job,
-            "" | "replicated" if self.runs_to_completion(restart) => job,
-            "" | "replicated" => Mode::Replicated(count),
-            other => return Err(self.refusal("deploy.mode", &format!("{other} is not supported"))),
+    /// Adds the container, and all that decides where and how often it runs.
+    pub(crate) fn add_deployment(&mut self, workload: &mut Workload) -> Result<()> {
+        let Deployment {
+            deploy,
+            restart,
+            scale: _,      // It is `service.scale()`.
+            depends_on: _, // It is `service.dependencies()`, which `up` follows.
+            labels,
+            annotations,
+        } = &self.spec.deployment;
+        let Deploy {
+            endpoint_mode,
+            labels: deploy_labels,
+            mode,
+            placement,
+            replicas: _,  // It is `service.scale()`.
+            resources: _, // They belong to the container.
+            restart_policy,
+            rollback_config,
+            update_config,
+        } = deploy;
+
+        workload.annotations = self.annotations("deploy.labels", deploy_labels);
+        workload.pod_annotations = self.annotations("labels", labels);
+        workload.pod_annotations.extend(self.annotations("annotations", annotations));
+        workload.container = self.container();
+
+        let restart = self.restart_policy(restart_policy.as_ref(), restart.as_deref());
+        workload.mode = self.mode(mode, restart)?;
+        let field = if restart_policy.is_some() { "deploy.restart_policy" } else { "restart" };
+        self.add_restart_policy(workload, field, restart);
+
+        match endpoint_mode.as_str() {
+            "dnsrr" => workload.endpoint_mode = EndpointMode::DnsRoundRobin,
+            "" | "vip" => {}
+            _ => self.omit("deploy.endpoint_mode", "expected vip or dnsrr"),
+        }
+
+        self.ignore(&[rollback_config], NO_ROLLBACK);
+        workload.update = self.update_policy(update_config, &workload.mode);
+        workload.placement = self.placement(placement)?;
+        Ok(())
+    }
+
+    /// Returns labels or annotations as Kubernetes annotations.
+    fn annotations(&mut self, field: &str, pairs: &Pairs) -> workload::Pairs {
+        let mut valid = workload::Pairs::new();
+        for (key, value) in BTreeMap::from_iter(pairs.iter()) {
+            if !key.is_empty() && node_label(key) == key {
+                valid.insert(key.to_owned(), value.to_owned());
+            } else {
+                self.omit(field, &format!("{key:?} is not a valid key of an annotation"));
+            }
+        }
+        valid
+    }
+
+    /// Returns the restart policy if one is stated. That of `deploy` has precedence.
+    fn restart_policy(
+        &mut self,
+        policy: Option<&spec::RestartPolicy>,
+        restart: Option<&str>,
+    ) -> Option<RestartPolicy> {
+        let (name, max_attempts) = match policy {
+            Some(spec::RestartPolicy { condition, delay, max_attempts, window }) => {
+                self.ignore(&[delay, window], "nodes restart containers with exponential back-off");
+                (condition.as_str(), *max_attempts)
+            }
+            None => {
+                let stated = restart?;
+                let (name, count) = stated.split_once(':').unwrap_or((stated, ""));
+                (name, count.parse().unwrap_or(0))
+            }
         };
+
+        let condition = match name {
+            "no" | "none" => RestartCondition::Never,
+            "on-failure" => RestartCondition::OnFailure,
+            _ => RestartCondition::Any,
+        };
+        Some(RestartPolicy { condition, max_attempts })
+    }
+
+    fn mode(&self, name: &str, restart: Option<RestartPolicy>) -> Result<Mode> {
+        let count = self.service.scale();
+        let job = Mode::ReplicatedJob { completions: count, concurrency: count };
+        match name {
+            "global" => Ok(Mode::Global),
+            "replicated-job" => Ok(job),
+            "" | "replicated" if self.runs_to_completion(restart) => Ok(job),
+            "" | "replicated" => Ok(Mode::Replicated(count)),
+            other => Err(self.refusal("deploy.mode", &format!("{other} is not supported"))),
+        }
+    }
+
+    /// Only a Job has a restart policy. `field` is the one that states it.
+    fn add_restart_policy(
+        &mut self,
+        workload: &mut Workload,
+        field: &str,
+        restart: Option<RestartPolicy>,
+    ) {
         if workload.is_job() {
             let once = RestartPolicy { condition: RestartCondition::Never, max_attempts: 0 };
             workload.restart = restart.unwrap_or(once);
         } else if let Some(RestartPolicy { condition, max_attempts }) = restart
             && (condition == RestartCondition::Never || max_attempts > 0)
         {
-            let has_policy = self.service.at("deploy.restart_policy").is_some();
-            let field = if has_policy { "deploy.restart_policy" } else { "restart" };
             self.omit(field, "a server is always restarted");
         } else if restart.is_none() && !self.is_server() && !self.image_exposes_ports() {
             // Only running it shows whether this is a worker or a one-off task such as a migration.
             workload.pod_annotations.insert(RUN_ONCE.to_owned(), "true".to_owned());
         }
-        if self.text("deploy.endpoint_mode") == "dnsrr" {
-            workload.endpoint_mode = EndpointMode::DnsRoundRobin;
-        }
-        let update = &mut workload.update;
-        update.parallelism = self.number("deploy.update_config.parallelism").unwrap_or(1);
-        update.delay = self.service.duration("deploy.update_config.delay").unwrap_or_default();
-        update.start_first = self.text("deploy.update_config.order") == "start-first";
-        if workload.mode == Mode::Replicated(1) && !update.start_first {
-            // No other pod could take the connections meanwhile.
-            update.drain = Duration::ZERO;
-        }
-        self.add_placement(workload)
-    }
-
-    /// Returns the restart policy if one is stated. That of `deploy` has precedence.
-    fn restart_policy(&self) -> Option<RestartPolicy> {
-        let (name, attempts) = match self.service.at("deploy.restart_policy") {
-            Some(policy) => {
-                (text(policy, "condition"), self.number("deploy.restart_policy.max_attempts"))
-            }
-            None => {
-                let stated = self.service.text("restart")?;
-                stated
-                    .split_once(':')
-                    .map_or((stated, None), |(name, count)| (name, count.parse().ok()))
-            }
-        };
-        let condition = match name {
-            "no" | "none" => RestartCondition::Never,
-            "on-failure" => RestartCondition::OnFailure,
-            _ => RestartCondition::Any,
-        };
-        Some(RestartPolicy { condition, max_attempts: attempts.unwrap_or(0) })
     }
 
     /// Returns whether another service waits for its end, or it may end and does not look like a server.
@@ -76,33 +138,62 @@ impl Converter<'_> {
     }
 
     fn is_server(&self) -> bool {
-        let fields = ["ports", "expose", "healthcheck.test"];
-        fields.iter().any(|field| !self.service.items(field).is_empty())
+        let networking = &self.spec.networking;
+        !(networking.ports.is_empty()
+            && networking.expose.is_empty()
+            && self.spec.process.healthcheck.test.is_empty())
     }
 
     /// Returns whether the image's own command runs, and the image says that it listens.
     fn image_exposes_ports(&self) -> bool {
-        let is_replaced = ["command", "entrypoint"].iter().any(|it| self.service.at(it).is_some());
-        let ports = self.image_config()["ExposedPorts"].as_object();
-        !is_replaced && ports.is_some_and(|ports| !ports.is_empty())
+        let process = &self.spec.process;
+        let is_replaced = process.command.is_some() || process.entrypoint.is_some();
+        !is_replaced && !self.image_ports().is_empty()
     }
 
-    fn add_placement(&mut self, workload: &mut Workload) -> Result<()> {
-        const CONSTRAINTS: &str = "deploy.placement.constraints";
-        const PREFERENCES: &str = "deploy.placement.preferences";
-        let placement = &mut workload.placement;
-        for expression in self.service.words(CONSTRAINTS) {
-            let constraint = Constraint::parse(&expression);
-            placement.constraints.push(constraint.map_err(|why| self.refusal(CONSTRAINTS, &why))?);
+    fn update_policy(&mut self, config: &UpdateConfig, mode: &Mode) -> UpdatePolicy {
+        let UpdateConfig { parallelism, delay, order, failure_action, monitor, max_failure_ratio } =
+            config;
+        self.ignore(&[failure_action, monitor, max_failure_ratio], NO_ROLLBACK);
+        if !matches!(order.as_str(), "" | "start-first" | "stop-first") {
+            self.omit("deploy.update_config.order", "expected start-first or stop-first");
         }
-        for preference in self.service.items(PREFERENCES) {
-            let spread = preference.get("spread").and_then(Node::as_str).unwrap_or_default();
+
+        let mut policy = UpdatePolicy {
+            parallelism: parallelism.unwrap_or(1),
+            delay: *delay,
+            start_first: order == "start-first",
+            ..UpdatePolicy::default()
+        };
+        if *mode == Mode::Replicated(1) && !policy.start_first {
+            // No other pod could take the connections meanwhile.
+            policy.drain = Duration::ZERO;
+        }
+        policy
+    }
+
+    fn placement(&mut self, placement: &Placement) -> Result<workload::Placement> {
+        let Placement { constraints, preferences, max_replicas_per_node } = placement;
+        let parse = |expression: &String| {
+            let refuse = |error| self.refusal("deploy.placement.constraints", &format!("{error}"));
+            expression.parse::<Constraint>().map_err(refuse)
+        };
+        let constraints = constraints.iter().map(parse).collect::<Result<_>>()?;
+
+        let mut labels = Vec::new();
+        for Preference { spread } in preferences {
             match spread.strip_prefix("node.labels.").filter(|key| !key.is_empty()) {
-                Some(key) => placement.spread.push(node_label(key)),
-                None => self.omit(PREFERENCES, &format!("{spread:?} is not node.labels.KEY")),
+                Some(key) => labels.push(node_label(key)),
+                None => {
+                    let reason = format!("{spread:?} is not node.labels.KEY");
+                    self.omit("deploy.placement.preferences", &reason);
+                }
             }
         }
-        placement.max_per_node = self.number("deploy.placement.max_replicas_per_node").unwrap_or(0);
-        Ok(())
+        Ok(workload::Placement {
+            constraints,
+            spread: labels,
+            max_per_node: *max_replicas_per_node,
+        })
     }
 }

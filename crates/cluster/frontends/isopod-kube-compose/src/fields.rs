@@ -1,78 +1,136 @@
-//! The fields of a service that do not carry over.
-//!
-//! A field is reported unless it is listed as converted, so a new one cannot be dropped silently.
+//! The fields of a service that do not carry over, and those without which it cannot run.
 
-use isopod_compose::{Kind, Node};
+use isopod_compose::{ComposeError, Warning};
 
+use crate::reader::{Fault, Location, Unused};
+use crate::spec::Unconverted;
 use crate::{Converter, Result};
 
-/// Fields that are converted with all that is below them, or that have done their work at loading.
-const CONVERTED: &str = "annotations attach build cap_add cap_drop command configs container_name \
-    cpu_count cpu_percent cpus depends_on develop dns dns_opt dns_search entrypoint env_file \
-    environment expose extends extra_hosts group_add healthcheck hostname image init ipc isolation \
-    label_file labels links mem_limit mem_reservation network_mode networks pid ports post_start \
-    pre_start pre_stop privileged profiles pull_policy read_only restart runtime scale secrets \
-    security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty user volumes \
-    volumes_from working_dir deploy.endpoint_mode deploy.labels deploy.mode deploy.replicas \
-    deploy.placement.constraints deploy.placement.preferences \
-    deploy.placement.max_replicas_per_node deploy.resources.limits.cpus \
-    deploy.resources.limits.memory deploy.resources.reservations.cpus \
-    deploy.resources.reservations.memory deploy.restart_policy.condition \
-    deploy.restart_policy.max_attempts deploy.update_config.parallelism \
-    deploy.update_config.delay deploy.update_config.order";
+pub(crate) const NO_SETTING: &str = "a pod has no such setting";
+pub(crate) const NO_PROCESS_LIMIT: &str = "a pod has no limit of its own on processes";
+pub(crate) const NO_DEVICES: &str = "a pod has host devices only if it is privileged";
+pub(crate) const NO_LABELS: &str = "only a service's labels reach the cluster";
 
-fn reason(field: &str) -> &'static str {
-    match field.rsplit('.').next().unwrap_or_default() {
-        "logging" => "nodes keep the logs; read them with `kubectl logs`",
-        "devices" | "device_cgroup_rules" => "a pod has host devices only if it is privileged",
-        "pids" | "pids_limit" => "a pod has no limit of its own on processes",
-        "ulimits" => "a pod has the limits of its node's engine",
-        "platform" => "each node runs the image for its own platform",
-        "delay" | "window" => "nodes restart containers with exponential back-off",
-        "rollback_config" | "failure_action" | "monitor" | "max_failure_ratio" => {
-            "a failed rollout pauses; `kubectl rollout undo` reverts it"
-        }
-        "cpu_period" | "cpu_quota" => "use cpus",
-        "cpu_shares" => "use deploy.resources.reservations.cpus",
-        _ => "a pod has no such setting",
+impl Location {
+    /// Returns the warning that the field has no effect.
+    pub(crate) fn omission(&self, reason: &str) -> Warning {
+        let message = format!("{} does not carry over: {reason}", self.path);
+        Warning { place: Some(self.place.clone()), message }
     }
 }
 
-/// Collects the paths below `prefix` that are not converted.
-fn unconverted(node: &Node, prefix: &str, found: &mut Vec<String>) {
-    for (name, value) in node.entries() {
-        let path = format!("{prefix}{name}");
-        let below = format!("{path}.");
-        let is_unset = matches!(value.kind, Kind::Null | Kind::Bool(false));
-        if is_unset || name.starts_with("x-") || CONVERTED.split(' ').any(|it| it == path) {
-            continue;
-        }
-        if CONVERTED.split(' ').any(|it| it.starts_with(&below)) {
-            unconverted(value, &below, found);
-        } else {
-            found.push(path);
+impl Fault {
+    pub(crate) fn reason(self) -> String {
+        match self {
+            Self::Unknown => NO_SETTING.to_owned(),
+            Self::Expected(expected) => format!("expected {expected}"),
         }
     }
 }
 
 impl Converter<'_> {
-    pub(crate) fn check_fields(&mut self) -> Result<()> {
-        for field in ["network_mode", "pid", "ipc"] {
-            if self.text(field).starts_with("service:")
-                || self.text(field).starts_with("container:")
-            {
+    /// Refuses the settings that a service would be something else without.
+    pub(crate) fn check_isolation(&self) -> Result<()> {
+        let process = &self.spec.process;
+        let network_mode = &self.spec.networking.network_mode;
+        for (field, value) in
+            [("network_mode", network_mode), ("pid", &process.pid), ("ipc", &process.ipc)]
+        {
+            if value.starts_with("service:") || value.starts_with("container:") {
                 return Err(self.refusal(field, "each service is a pod with its own namespaces"));
             }
         }
+
         // Another runtime is usually a sandbox, which must not be dropped.
-        if !matches!(self.text("runtime").as_str(), "" | "runc") {
+        if !matches!(process.runtime.as_str(), "" | "runc") {
             return Err(self.refusal("runtime", "pods run on the default runtime"));
         }
-        let mut found = Vec::new();
-        unconverted(&self.service.node, "", &mut found);
-        for field in found {
-            self.omit(&field, reason(&field));
+        Ok(())
+    }
+
+    /// Reports the fields that could not be read. A constraint keeps a service off nodes, so one
+    /// that is not understood is refused.
+    pub(crate) fn check_faults(&mut self) -> Result<()> {
+        let placement = format!("services.{}.deploy.placement", self.service.name);
+        for (location, fault) in &self.spec.faults {
+            let below = location.path.strip_prefix(&placement);
+            if below.is_some_and(|rest| rest.is_empty() || rest.starts_with(".constraints"))
+                && *fault != Fault::Unknown
+            {
+                let Location { place, path: field, .. } = location.clone();
+                return Err(ComposeError::Field { place, field, reason: fault.reason() });
+            }
+            self.unused.push((location.ordinal, location.omission(&fault.reason())));
         }
         Ok(())
+    }
+
+    /// Reports those of some fields that are set.
+    pub(crate) fn ignore(&mut self, fields: &[&Unused], reason: &str) {
+        for location in fields.iter().filter_map(|field| field.0.as_ref()) {
+            self.unused.push((location.ordinal, location.omission(reason)));
+        }
+    }
+
+    pub(crate) fn ignore_unconverted(&mut self) {
+        let Unconverted {
+            // The loader or `up` has acted on these.
+            attach: _,
+            build: _,
+            develop: _,
+            env_file: _,
+            extends: _,
+            label_file: _,
+            profiles: _,
+            // The loader warns of these.
+            cpu_count: _,
+            cpu_percent: _,
+            isolation: _,
+            // `check_runnable` refuses these.
+            credential_spec: _,
+            models: _,
+            provider: _,
+            use_api_socket: _,
+
+            blkio_config,
+            cgroup,
+            cgroup_parent,
+            cpu_period,
+            cpu_quota,
+            cpu_rt_period,
+            cpu_rt_runtime,
+            cpu_shares,
+            cpuset,
+            device_cgroup_rules,
+            devices,
+            domainname,
+            external_links,
+            gpus,
+            logging,
+            mac_address,
+            mem_swappiness,
+            memswap_limit,
+            oom_kill_disable,
+            oom_score_adj,
+            pids_limit,
+            platform,
+            storage_opt,
+            ulimits,
+            userns_mode,
+            uts,
+        } = &self.spec.unconverted;
+
+        self.ignore(&[logging], "nodes keep the logs; read them with `kubectl logs`");
+        self.ignore(&[devices, device_cgroup_rules], NO_DEVICES);
+        self.ignore(&[pids_limit], NO_PROCESS_LIMIT);
+        self.ignore(&[ulimits], "a pod has the limits of its node's engine");
+        self.ignore(&[platform], "each node runs the image for its own platform");
+        self.ignore(&[cpu_period, cpu_quota], "use cpus");
+        self.ignore(&[cpu_shares], "use deploy.resources.reservations.cpus");
+
+        self.ignore(&[cgroup, cgroup_parent, cpu_rt_period, cpu_rt_runtime, cpuset], NO_SETTING);
+        self.ignore(&[mem_swappiness, memswap_limit, oom_kill_disable, oom_score_adj], NO_SETTING);
+        self.ignore(&[domainname, external_links, mac_address, userns_mode, uts], NO_SETTING);
+        self.ignore(&[blkio_config, gpus, storage_opt], NO_SETTING);
     }
 }

@@ -13,20 +13,28 @@
 //! # Ok::<(), isopod_compose::ComposeError>(())
 //! ```
 
+mod binds;
 mod claims;
 mod container;
 mod deploy;
 mod fields;
 mod files;
+mod grants;
 mod ingress;
 mod mounts;
 mod networks;
+mod reader;
+mod spec;
 
 use std::collections::BTreeMap;
 
 use isopod_compose::{ComposeError, Dependency, Node, Project, Service, Warning, ordered};
-use isopod_kube_workload::{Constraint, Workload, label_value, object_name, translate};
+use isopod_docker_types::ContainerConfig;
+use isopod_kube_types::core::PersistentVolumeClaim;
+use isopod_kube_workload::{Constraint, Object, Workload, label_value, object_name, translate};
 use serde_json::Value;
+
+use crate::spec::{ProjectSpec, ServiceSpec};
 
 #[doc(hidden)]
 pub use claims::{ANONYMOUS_VOLUME, IMAGE_VOLUMES, VOLUME_NAME};
@@ -98,77 +106,130 @@ type Result<T> = std::result::Result<T, ComposeError>;
 /// # Errors
 /// A service cannot run without a field that does not carry over, or a file cannot be read.
 pub fn convert(project: &Project, target: &Target) -> Result<Application> {
+    let all = ProjectSpec::read(project);
+    let image_configs = image_configs(target)?;
+
     // A cluster can hold external secrets, which the engine cannot.
     let mut checked = project.clone();
-    for section in [&mut checked.secrets, &mut checked.configs] {
-        section.retain(|_, node| !is_on(node, "external"));
-    }
+    checked.secrets.retain(|key, _| !all.secrets[key].external);
+    checked.configs.retain(|key, _| !all.configs[key].external);
+
     let mut application = Application::default();
+    let mut claims = BTreeMap::new();
     for service in ordered(project, &[], false) {
         isopod_compose::check_runnable(&checked, service)?;
-        let application = &mut application;
-        Converter {
+        let converter = Converter {
             project,
+            all: &all,
             target,
+            image_configs: &image_configs,
             service,
-            application,
+            spec: &all.services[&service.name],
+            application: &mut application,
+            claims: &mut claims,
             stores: Vec::new(),
+            unused: Vec::new(),
             needs_local_node: false,
-        }
-        .convert()?;
+        };
+        converter.convert()?;
     }
+
+    let encode = |(name, claim)| (name, Object::from(claim).encode());
+    application.claims = claims.into_iter().map(encode).collect();
+    let faults = all.faults.iter().map(|(location, fault)| location.omission(&fault.reason()));
+    application.warnings.extend(faults);
     Ok(application)
+}
+
+/// An image's configuration says where it keeps its data, so one that cannot be read is an error.
+fn image_configs(target: &Target) -> Result<BTreeMap<&str, ContainerConfig>> {
+    let mut configs = BTreeMap::new();
+    for (service, config) in &target.image_configs {
+        let config: Option<_> = serde_json::from_value(config.clone()).map_err(|error| {
+            ComposeError::Project(format!("cannot read the image of service {service}: {error}"))
+        })?;
+        configs.insert(service.as_str(), config.unwrap_or_default());
+    }
+    Ok(configs)
 }
 
 /// The state of one service's conversion.
 struct Converter<'a> {
     project: &'a Project,
+    all: &'a ProjectSpec,
     target: &'a Target,
+    image_configs: &'a BTreeMap<&'a str, ContainerConfig>,
     service: &'a Service,
+    spec: &'a ServiceSpec,
     application: &'a mut Application,
+    /// The claims of all services so far.
+    claims: &'a mut BTreeMap<String, PersistentVolumeClaim>,
     /// The Secrets and ConfigMaps of its mounts.
-    stores: Vec<Value>,
+    stores: Vec<Object>,
+    /// The warnings about fields that never have an effect, with their positions in the file.
+    unused: Vec<(usize, Warning)>,
     /// Whether it uses something that only [`Target::local_node`] has.
     needs_local_node: bool,
 }
 
-impl Converter<'_> {
+impl<'a> Converter<'a> {
     fn convert(mut self) -> Result<()> {
-        self.check_fields()?;
+        let first_warning = self.application.warnings.len();
+        self.check_isolation()?;
+        self.check_faults()?;
+        self.ignore_unconverted();
+
+        let workload = self.workload()?;
+        let translation = translate(&workload);
+        for omission in translation.omissions {
+            self.omit(omission.field.compose_name(), &omission.reason);
+        }
+
+        let mut own = std::mem::take(&mut self.stores);
+        own.extend(self.ingress_objects(&workload)?);
+        for object in &mut own {
+            object.metadata_mut().labels = workload.metadata("").labels;
+        }
+        let objects = own.into_iter().map(Object::encode).chain(translation.objects).collect();
+
+        self.report_unused(first_warning);
+        let mut dependencies = self.service.dependencies();
+        dependencies.retain(|other| self.project.services.contains_key(&other.service));
+        let Workload { name, object_name, .. } = workload;
+        self.application.services.push(Component { name, object_name, objects, dependencies });
+        Ok(())
+    }
+
+    fn workload(&mut self) -> Result<Workload> {
         let name = &self.service.name;
         let mut workload = Workload {
             name: name.clone(),
             object_name: object_name(name),
             namespace: self.target.namespace.clone(),
             labels: [(PROJECT_LABEL.to_owned(), label_value(&self.project.name))].into(),
-            annotations: self.annotations(&["deploy.labels"]),
-            pod_annotations: self.annotations(&["labels", "annotations"]),
-            container: self.container(),
             ..Workload::default()
         };
-        self.add_deploy(&mut workload)?;
-        self.add_networks(&mut workload);
+        self.add_deployment(&mut workload)?;
+        self.add_networks(&mut workload)?;
         workload.container.mounts = self.mounts()?;
-        self.add_image_volumes(&mut workload);
+        self.add_image_volumes(&mut workload)?;
+
         if let Some(node) = self.target.local_node.as_ref().filter(|_| self.needs_local_node) {
             workload.placement.constraints.push(Constraint::on_node(node));
         }
-        let translation = translate(&workload);
-        for omission in translation.omissions {
-            self.omit(omission.field.compose_name(), &omission.reason);
+        Ok(workload)
+    }
+
+    /// Puts [`Self::unused`] at a position among the warnings, in the order of the file. A field of
+    /// a network or volume is reported once, however many services use that.
+    fn report_unused(&mut self, mut position: usize) {
+        self.unused.sort_by_key(|(ordinal, _)| *ordinal);
+        for (_, warning) in self.unused.drain(..) {
+            if !self.application.warnings.contains(&warning) {
+                self.application.warnings.insert(position, warning);
+                position += 1;
+            }
         }
-        let served = self.ingress_objects(&workload)?;
-        let mut objects = self.stores;
-        objects.extend(served);
-        for object in &mut objects {
-            object["metadata"]["labels"] = translation.objects[0]["metadata"]["labels"].clone();
-        }
-        objects.extend(translation.objects);
-        let mut dependencies = self.service.dependencies();
-        dependencies.retain(|other| self.project.services.contains_key(&other.service));
-        let Workload { name, object_name, .. } = workload;
-        self.application.services.push(Component { name, object_name, objects, dependencies });
-        Ok(())
     }
 
     /// Returns the node of a field, or of the nearest one above it that exists.
@@ -203,25 +264,22 @@ impl Converter<'_> {
         }
     }
 
-    fn text(&self, field: &str) -> String {
-        text(&self.service.node, field).to_owned()
+    fn is_global(&self) -> bool {
+        self.spec.deployment.deploy.mode == "global"
     }
 
-    fn is_on(&self, field: &str) -> bool {
-        is_on(&self.service.node, field)
+    /// Returns whether several of its pods may run at once.
+    fn has_replicas(&self) -> bool {
+        self.service.scale() > 1 || self.is_global()
     }
 
-    /// Returns a count or size. Fields that the loader leaves untyped may hold it as a string.
-    fn number<T: TryFrom<i64>>(&self, field: &str) -> Option<T> {
-        let node = self.service.at(field)?;
-        T::try_from(node.as_int().or_else(|| node.as_str()?.parse().ok())?).ok()
+    fn image_config(&self) -> Option<&'a ContainerConfig> {
+        self.image_configs.get(self.service.name.as_str())
     }
-}
 
-fn text<'a>(node: &'a Node, field: &str) -> &'a str {
-    node.at(field).and_then(Node::as_str).unwrap_or_default()
-}
-
-fn is_on(node: &Node, field: &str) -> bool {
-    node.at(field).and_then(Node::as_bool) == Some(true)
+    /// Returns the ports that its image exposes, such as `80/tcp`.
+    fn image_ports(&self) -> Vec<&'a str> {
+        let ports = self.image_config().into_iter().flat_map(|it| it.exposed_ports.keys());
+        ports.map(String::as_str).collect()
+    }
 }

@@ -1,37 +1,37 @@
-//! A service's volumes, binds, tmpfs mounts, secrets and configs.
+//! A service's mounts: volumes and tmpfs mounts here, and the order of all kinds.
 
 use std::path::Path;
 
-use isopod_compose::{Node, Service};
-use isopod_kube_workload::{
-    DATA_KEY, File, Mount, MountSource, STORE_LIMIT_BYTES, Store, digest, object_name,
-};
+use isopod_kube_workload::{Mount, MountSource, object_name};
 
-use crate::files::{self, Entry};
-use crate::{Converter, Result, is_on, text};
-
-/// Directories that every node has, so that a bind of one means the same on each.
-const SYSTEM_DIRECTORIES: [&str; 10] =
-    ["/dev", "/etc", "/lib", "/proc", "/run", "/sys", "/tmp", "/usr", "/var/log", "/var/run"];
+use crate::fields::NO_LABELS;
+use crate::grants::GrantKind;
+use crate::spec::{self, Storage, TmpfsOptions, Volume, VolumeOptions};
+use crate::{Converter, Result};
 
 impl Converter<'_> {
     pub(crate) fn mounts(&mut self) -> Result<Vec<Mount>> {
-        let service = self.service;
-        let mut mounts = self.inherited_mounts(service)?;
-        for (index, node) in service.items("volumes").iter().enumerate() {
-            mounts.push(self.mount(&format!("volumes[{index}]"), node)?);
+        let Storage { volumes, volumes_from, tmpfs: short_forms, shm_size, secrets, configs } =
+            &self.spec.storage;
+
+        let mut mounts = Vec::new();
+        let shm_size = shm_size.and_then(|size| u64::try_from(size).ok());
+        if let Some(size) = shm_size.filter(|_| self.spec.process.ipc != "host") {
+            mounts.push(tmpfs("/dev/shm", size));
         }
-        for entry in service.words("tmpfs") {
-            mounts.push(self.short_tmpfs(&entry));
+        for entry in volumes_from {
+            mounts.extend(self.inherited_mounts(entry)?);
         }
-        if let Some(size) = self.number("shm_size").filter(|_| self.text("ipc") != "host") {
-            mounts.insert(0, tmpfs("/dev/shm", size));
+        for (index, mount) in volumes.iter().enumerate() {
+            mounts.push(self.mount(&format!("volumes[{index}]"), mount)?);
         }
-        for section in ["secrets", "configs"] {
-            for (index, grant) in service.items(section).iter().enumerate() {
-                mounts.extend(self.grant(section, &format!("{section}[{index}]"), grant)?);
-            }
+        for entry in short_forms {
+            mounts.push(self.short_tmpfs(entry));
         }
+        mounts.extend(self.grants(GrantKind::Secret, secrets)?);
+        mounts.extend(self.grants(GrantKind::Config, configs)?);
+
+        // Of the mounts at one path, the last counts.
         let mut distinct: Vec<Mount> = Vec::new();
         for mount in mounts {
             distinct.retain(|earlier| Path::new(&earlier.target) != Path::new(&mount.target));
@@ -43,7 +43,9 @@ impl Converter<'_> {
     /// Converts an entry of `tmpfs`, which is `TARGET[:OPTIONS]`.
     fn short_tmpfs(&mut self, entry: &str) -> Mount {
         let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
-        let (mut size_bytes, mut read_only, mut lost) = (0, false, Vec::new());
+        let mut size_bytes = 0;
+        let mut read_only = false;
+        let mut lost = Vec::new();
         for option in options.split(',') {
             let size = option.strip_prefix("size=").map(isopod_base::units::parse_bytes);
             match (option, size) {
@@ -54,76 +56,101 @@ impl Converter<'_> {
                 _ => lost.push(option),
             }
         }
+
         if !lost.is_empty() {
             self.omit("tmpfs", &format!("a pod mounts {target} without {}", lost.join(",")));
         }
         Mount { read_only, ..tmpfs(target, size_bytes) }
     }
 
-    fn inherited_mounts(&mut self, service: &Service) -> Result<Vec<Mount>> {
+    /// Converts an entry of `volumes_from`, which is `SERVICE[:MODE]`.
+    fn inherited_mounts(&mut self, entry: &str) -> Result<Vec<Mount>> {
         const FIELD: &str = "volumes_from";
-        let mut mounts = Vec::new();
-        for entry in service.words(FIELD) {
-            let (name, mode) = entry.split_once(':').unwrap_or((&entry, ""));
-            let other = self.project.service(name).filter(|_| name != "container");
-            let other = other.ok_or_else(|| self.refusal(FIELD, "it names no service"))?;
-            let is_mounted = |path: &String| {
-                let mut own = other.items("volumes").iter();
-                own.any(|node| Path::new(text(node, "target")) == Path::new(path))
-            };
-            if let Some(path) = self.image_volumes(name).iter().flatten().find(|it| !is_mounted(it))
-            {
-                self.omit(
-                    FIELD,
-                    &format!("pods cannot share the anonymous volume {path}; name it"),
-                );
-            }
+        let (name, mode) = entry.split_once(':').unwrap_or((entry, ""));
+        let other = self.all.services.get(name).filter(|_| name != "container");
+        let other = other.ok_or_else(|| self.refusal(FIELD, "it names no service"))?;
+        let volumes = &other.storage.volumes;
 
-            for node in other.items("volumes") {
-                if text(node, "type") == "volume" && text(node, "source").is_empty() {
-                    return Err(
-                        self.refusal(FIELD, "pods cannot share an anonymous volume; name it")
-                    );
-                }
-                let mut mount = self.mount(FIELD, node)?;
-                mount.read_only |= mode == "ro";
-                mounts.push(mount);
+        let is_mounted =
+            |path: &String| volumes.iter().any(|mount| Path::new(&mount.target) == Path::new(path));
+        if let Some(path) = self.image_volumes(name).iter().flatten().find(|it| !is_mounted(it)) {
+            self.omit(FIELD, &format!("pods cannot share the anonymous volume {path}; name it"));
+        }
+
+        let mut mounts = Vec::new();
+        for mount in volumes {
+            if mount.kind == "volume" && mount.source.is_empty() {
+                return Err(self.refusal(FIELD, "pods cannot share an anonymous volume; name it"));
             }
+            let mut mount = self.mount(FIELD, mount)?;
+            mount.read_only |= mode == "ro";
+            mounts.push(mount);
         }
         Ok(mounts)
     }
 
-    fn mount(&mut self, field: &str, node: &Node) -> Result<Mount> {
-        let (source, read_only) = (text(node, "source"), is_on(node, "read_only"));
-        let populate = !is_on(node, "volume.nocopy");
-        let source = match text(node, "type") {
-            "volume" if source.is_empty() => self.anonymous(field, text(node, "target"), populate),
-            "volume" => self.volume(field, node, populate)?,
-            "bind" => self.bind(field, source, node)?,
+    fn mount(&mut self, field: &str, mount: &spec::Mount) -> Result<Mount> {
+        let spec::Mount {
+            kind,
+            source,
+            target,
+            read_only,
+            consistency: _, // As in Docker, it has a meaning only on macOS.
+            bind: _,        // See `bind`.
+            volume: VolumeOptions { nocopy, subpath, labels },
+            tmpfs: TmpfsOptions { size, mode },
+            image: _, // Its type is refused.
+        } = mount;
+        self.ignore(&[labels], NO_LABELS);
+
+        let source = match kind.as_str() {
+            "volume" if source.is_empty() => self.anonymous(field, target, !nocopy)?,
+            "volume" => self.volume(field, mount)?,
+            "bind" => self.bind(field, source, mount)?,
             "tmpfs" => {
-                if node.at("tmpfs.mode").and_then(Node::as_int).is_some_and(|mode| mode != 0o1777) {
+                if mode.is_some_and(|mode| mode != 0o1777) {
                     self.omit(&format!("{field}.tmpfs.mode"), "a pod's tmpfs has the mode 1777");
                 }
-                let size = node.at("tmpfs.size").and_then(Node::as_int).unwrap_or(0);
                 MountSource::Tmpfs { size_bytes: size.unsigned_abs() }
             }
             other => return Err(self.refusal(field, &format!("pods have no {other} mounts"))),
         };
-        Ok(Mount { source, target: text(node, "target").to_owned(), read_only })
+
+        let has_subpath =
+            matches!(&source, MountSource::Claim { subpath: own, .. } if own == subpath);
+        if !subpath.is_empty() && !has_subpath {
+            let reason = "only a named claim has subpaths, so the whole source is mounted";
+            self.omit(&format!("{field}.volume.subpath"), reason);
+        }
+        Ok(Mount { source, target: target.clone(), read_only: *read_only })
     }
 
-    fn volume(&mut self, field: &str, node: &Node, populate: bool) -> Result<MountSource> {
-        let key = text(node, "source");
-        let definition = self.project.volumes.get(key).unwrap_or(node);
-        let option = |name| definition.get("driver_opts").map_or("", |options| text(options, name));
-        let name = match (text(definition, "driver"), option("type")) {
-            _ if is_on(definition, "external") => {
-                self.external("PersistentVolumeClaim", text(definition, "name"))
-            }
+    /// Returns the source of a named volume.
+    fn volume(&mut self, field: &str, mount: &spec::Mount) -> Result<MountSource> {
+        let key = &mount.source;
+        let undefined = Volume::default();
+        let Volume { driver, driver_opts, external, labels, name } =
+            self.all.volumes.get(key).unwrap_or(&undefined);
+        let option = |name| driver_opts.get(name).unwrap_or_default();
+        self.ignore(&[labels], NO_LABELS);
+
+        let name = match (driver.as_str(), option("type")) {
+            _ if *external => self.external("PersistentVolumeClaim", name),
             ("" | "local", _) if option("o").contains("bind") => {
-                return self.bind(field, option("device"), node);
+                let is_honoured = |flag: &&str| {
+                    ["bind", "rbind", "rw"].contains(flag) || *flag == "ro" && mount.read_only
+                };
+                for flag in option("o").split(',').filter(|flag| !is_honoured(flag)) {
+                    self.omit(field, &format!("a pod mounts the volume {key} without {flag}"));
+                }
+                return self.bind(field, option("device"), mount);
             }
-            ("" | "local", "") => self.named_claim(key, definition),
+            ("" | "local", "") => {
+                for (option, _) in driver_opts.iter() {
+                    self.omit(field, &format!("the claim of volume {key} has no option {option}"));
+                }
+                self.named_claim(key, name)?
+            }
             (driver, kind) => {
                 let kind = if kind.is_empty() { driver } else { kind };
                 let reason =
@@ -131,151 +158,15 @@ impl Converter<'_> {
                 return Err(self.refusal(field, &reason));
             }
         };
-        Ok(MountSource::Claim { name, subpath: text(node, "volume.subpath").to_owned(), populate })
+
+        let options = &mount.volume;
+        Ok(MountSource::Claim { name, subpath: options.subpath.clone(), populate: !options.nocopy })
     }
 
-    fn external(&mut self, kind: &'static str, name: &str) -> String {
+    /// Notes an object that must exist, and returns its name.
+    pub(crate) fn external(&mut self, kind: &'static str, name: &str) -> String {
         self.application.external.push((kind, object_name(name)));
         object_name(name)
-    }
-
-    fn bind(&mut self, field: &str, source: &str, node: &Node) -> Result<MountSource> {
-        let (path, read_only) = (Path::new(source), is_on(node, "read_only"));
-        if !matches!(text(node, "bind.recursive"), "" | "enabled" | "writable") {
-            let reason = "a pod gets the mounts below the path too, and they stay writable";
-            self.omit(&format!("{field}.bind.recursive"), reason);
-        }
-        let in_project = path.strip_prefix(&self.project.directory).ok();
-        let is_system = source == "/" || SYSTEM_DIRECTORIES.iter().any(|it| path.starts_with(it));
-        let of_node = MountSource::Bind {
-            path: source.to_owned(),
-            create: is_on(node, "bind.create_host_path")
-                && (path.is_dir() || !path.exists() && (in_project.is_some() || !is_system)),
-            propagation: text(node, "bind.propagation").to_owned(),
-        };
-        let is_local = self.target.local_node.is_some();
-        let Some(relative) = in_project else {
-            if is_local && !is_system && self.text("deploy.mode") != "global" {
-                return Ok(self.on_local_node(field, of_node));
-            }
-            self.warn(field, &format!("mounts {source} of the node that runs the pod"));
-            return Ok(of_node);
-        };
-        if is_local && (!read_only || self.is_written(path)) {
-            return Ok(self.on_local_node(field, of_node));
-        }
-        let entries = if path.exists() { files::read_tree(path) } else { Ok(Vec::new()) };
-        match entries {
-            Ok(entries) if !entries.is_empty() => {
-                let text = match read_only {
-                    true => "becomes a copy, which only the next `up` updates",
-                    false => "becomes a read-only copy, because the nodes lack these files",
-                };
-                self.warn(field, text);
-                Ok(self.copy(&entries))
-            }
-            _ if is_local => Ok(self.on_local_node(field, of_node)),
-            Ok(_) => {
-                let name = object_name(&format!("./{}", relative.display()));
-                self.add_claim(&name);
-                self.warn(field, &format!("has no files, and becomes the volume {name}"));
-                Ok(MountSource::Claim { name, subpath: String::new(), populate: false })
-            }
-            Err(error) => {
-                let advice = "put the files into the image, or use a named volume";
-                Err(self.refusal(field, &format!("{source} cannot be copied: {error}; {advice}")))
-            }
-        }
-    }
-
-    /// Returns whether a service of the project can write to a path, or to a part of it.
-    fn is_written(&self, path: &Path) -> bool {
-        let writes = |node: &Node| {
-            let volume = self.project.volumes.get(text(node, "source"));
-            let source = match (text(node, "type"), volume) {
-                ("bind", _) => text(node, "source"),
-                ("volume", Some(volume)) => text(volume, "driver_opts.device"),
-                _ => "",
-            };
-            let overlaps = path.starts_with(source) || Path::new(source).starts_with(path);
-            !source.is_empty() && overlaps && !is_on(node, "read_only")
-        };
-        let services = self.project.services.values().chain(self.project.disabled.values());
-        services.flat_map(|service| service.items("volumes")).any(writes)
-    }
-
-    fn on_local_node(&mut self, field: &str, source: MountSource) -> MountSource {
-        self.needs_local_node = true;
-        self.warn(field, "is a path of this machine, so the service runs only on this node");
-        source
-    }
-
-    /// Stores files in a Secret, since a project's configuration often holds passwords.
-    fn copy(&mut self, entries: &[Entry]) -> MountSource {
-        let data = Vec::from_iter(entries.iter().map(|it| (it.file.key.as_str(), &it.bytes[..])));
-        let store = self.store(Store::Secret, &data);
-        match entries {
-            [single] if single.path.is_empty() => MountSource::File(store, single.file.clone()),
-            _ => MountSource::Directory(
-                store,
-                entries.iter().map(|it| (it.path.clone(), it.file.clone())).collect(),
-            ),
-        }
-    }
-
-    /// Adds a Secret or ConfigMap. Its name has the content's digest, so a change replaces the pods.
-    fn store(&mut self, kind: fn(String) -> Store, data: &[(&str, &[u8])]) -> Store {
-        let content = kind(String::new()).object(&self.target.namespace, data).to_string();
-        let name =
-            format!("{}-{}", object_name(&self.service.name), digest(content.as_bytes(), 10));
-        let store = kind(name);
-        let object = store.object(&self.target.namespace, data);
-        if !self.stores.contains(&object) {
-            self.stores.push(object);
-        }
-        store
-    }
-
-    fn grant(&mut self, section: &str, field: &str, grant: &Node) -> Result<Option<Mount>> {
-        let (all, base, kind, kind_name): (_, _, fn(String) -> Store, _) = match section {
-            "secrets" => (&self.project.secrets, "/run/secrets", Store::Secret, "Secret"),
-            _ => (&self.project.configs, "/", Store::ConfigMap, "ConfigMap"),
-        };
-        let Some(definition) = all.get(text(grant, "source")) else { return Ok(None) };
-        let number = |name: &str, radix, default| match text(grant, name) {
-            "" => Ok(default),
-            digits => u32::from_str_radix(digits.trim_start_matches("0o"), radix).map_err(|_| {
-                self.refusal(field, &format!("its {name} {digits:?} is not a number"))
-            }),
-        };
-        let (mode, uid, gid) =
-            (number("mode", 8, 0o444)?, number("uid", 10, 0)?, number("gid", 10, 0)?);
-        let store = if is_on(definition, "external") {
-            kind(self.external(kind_name, text(definition, "name")))
-        } else {
-            let content = self.content(definition).map_err(|why| self.refusal(field, &why))?;
-            self.store(kind, &[(DATA_KEY, &content)])
-        };
-        let name = grant.get("target").and_then(Node::as_str).unwrap_or(text(grant, "source"));
-        Ok(Some(Mount {
-            source: MountSource::File(store, File { mode, uid, gid, ..File::default() }),
-            target: Path::new(base).join(name).display().to_string(),
-            read_only: true,
-        }))
-    }
-
-    /// Returns the content of a secret or config.
-    fn content(&self, definition: &Node) -> std::result::Result<Vec<u8>, String> {
-        let content = match (text(definition, "file"), text(definition, "environment")) {
-            ("", "") => text(definition, "content").into(),
-            ("", name) => (self.project.environment.get(name).cloned().map(String::into_bytes))
-                .ok_or(format!("the variable {name:?} is not set"))?,
-            (path, _) => files::read_file(Path::new(path))
-                .map_err(|error| format!("{path} cannot be copied: {error}"))?,
-        };
-        Some(content)
-            .filter(|it| it.len() <= STORE_LIMIT_BYTES)
-            .ok_or("it has more than 1 MiB".into())
     }
 }
 

@@ -2,115 +2,208 @@
 
 use std::net::IpAddr;
 
-use isopod_compose::{Node, container_name};
+use isopod_compose::container_name;
 use isopod_kube_workload::{Attachment, Mode, Port, Protocol, PublishMode, Workload, object_name};
 
-use crate::{Converter, is_on, text};
+use crate::fields::NO_LABELS;
+use crate::reader::Pairs;
+use crate::spec::{self, Endpoint, Ipam, Network, Networking};
+use crate::{Converter, Result};
 
-/// The settings of an attachment that a pod cannot have.
-const FIXED_ADDRESSING: [&str; 6] = [
-    "ipv4_address",
-    "ipv6_address",
-    "link_local_ips",
-    "mac_address",
-    "interface_name",
-    "driver_opts",
-];
+const ONE_INTERFACE: &str = "a pod has one interface, with a changing address";
+const CLUSTER_RANGE: &str = "addresses come from the cluster's range";
 
 impl Converter<'_> {
-    pub(crate) fn add_networks(&mut self, workload: &mut Workload) {
-        let service = self.service;
-        workload.host_network = self.text("network_mode") == "host";
-        if self.text("network_mode") == "none" {
-            let network = format!("none-{}", service.name);
-            workload.networks.push(Attachment { network, aliases: Vec::new(), internal: true });
+    pub(crate) fn add_networks(&mut self, workload: &mut Workload) -> Result<()> {
+        let Networking {
+            network_mode,
+            networks,
+            ports,
+            expose: _,         // Every port is open to the service's networks.
+            links: _,          // They are aliases of the other services.
+            container_name: _, // It is `container_name()`.
+            publish_all,
+            proxy: _, // See `ingress`.
+        } = &self.spec.networking;
+        let name = &self.service.name;
+
+        match network_mode.as_str() {
+            "host" => workload.host_network = true,
+            "none" => {
+                let network = format!("none-{name}");
+                workload.networks.push(Attachment { network, aliases: Vec::new(), internal: true });
+            }
+            // A container on the default bridge has no names, and reaches only published ports.
+            "" | "bridge" | "default" => {}
+            _ => self.omit("network_mode", "name the network under networks"),
         }
-        for (key, settings) in service.references("networks") {
-            let attachment = self.attachment(key, settings);
-            workload.networks.push(attachment);
+        for (key, endpoint) in &networks.0 {
+            workload.networks.push(self.attachment(key, endpoint)?);
         }
+
+        if workload.host_network {
+            if !ports.is_empty() {
+                self.omit("ports", "on the host network, the container's own ports are open");
+            }
+            return Ok(());
+        }
+
         // A server that binds to its own name must find its own address there, not the virtual IP.
         let hostname = &mut workload.container.hostname;
-        if hostname.is_empty()
-            && workload.mode == Mode::Replicated(1)
-            && !workload.host_network
-            && object_name(&service.name) == service.name
+        if hostname.is_empty() && workload.mode == Mode::Replicated(1) && object_name(name) == *name
         {
-            hostname.clone_from(&service.name);
+            hostname.clone_from(name);
         }
-        if workload.host_network {
-            return;
+
+        for (index, port) in ports.iter().enumerate() {
+            workload.ports.push(self.port(&format!("ports[{index}]"), port)?);
         }
-        for (index, port) in service.items("ports").iter().enumerate() {
-            workload.ports.extend(self.port(index, port));
-        }
-        for exposed in self.exposed_ports() {
-            let (number, name) = exposed.split_once('/').unwrap_or((&exposed, "tcp"));
+        for exposed in self.image_ports().into_iter().filter(|_| *publish_all) {
+            let (number, name) = exposed.split_once('/').unwrap_or((exposed, "tcp"));
             let port = |target| Port { target, protocol: protocol(name), ..Port::default() };
             workload.ports.extend(number.parse().map(port));
         }
+        Ok(())
     }
 
-    fn attachment(&mut self, key: &str, settings: &Node) -> Attachment {
-        let field = format!("networks.{key}");
-        for name in FIXED_ADDRESSING.iter().filter(|name| settings.get(name).is_some()) {
-            self.omit(
-                &format!("{field}.{name}"),
-                "a pod has one interface, with a changing address",
-            );
+    fn attachment(&mut self, key: &str, endpoint: &Endpoint) -> Result<Attachment> {
+        let Endpoint {
+            aliases,
+            driver_opts,
+            gw_priority,
+            interface_name,
+            ipv4_address,
+            ipv6_address,
+            link_local_ips,
+            mac_address,
+            priority,
+        } = endpoint;
+        self.ignore(&[ipv4_address, ipv6_address, link_local_ips, mac_address], ONE_INTERFACE);
+        self.ignore(&[interface_name, driver_opts, gw_priority, priority], ONE_INTERFACE);
+
+        let network = self.all.networks.get(key);
+        if let Some(network) = network {
+            self.check_network(&format!("networks.{key}"), network)?;
         }
-        let network = self.project.networks.get(key);
-        if network.is_some_and(|network| is_on(network, "external")) {
-            self.warn(
-                &field,
-                "is external, but on a cluster it connects only this namespace's services",
-            );
-        }
-        match network.map_or("", |network| text(network, "driver")) {
-            "" | "bridge" | "overlay" => {}
-            driver => self.omit(&field, &format!("pods use the cluster's network, not {driver}")),
-        }
-        if network.is_some_and(|network| network.at("ipam.config").is_some()) {
-            self.omit(
-                &field,
-                "its subnets have no effect: addresses come from the cluster's range",
-            );
-        }
-        let listed = settings.get("aliases").map(Node::items).unwrap_or_default();
-        let mut aliases = Vec::from_iter(listed.iter().filter_map(Node::as_str).map(str::to_owned));
-        aliases.extend(self.service.text("hostname").map(str::to_owned));
+
+        let mut aliases = aliases.clone();
+        aliases.extend(Some(self.spec.process.hostname.clone()).filter(|name| !name.is_empty()));
         if self.service.scale() == 1 {
             aliases.push(container_name(self.project, self.service, 1));
         }
-        for link in self.project.services.values().flat_map(|other| other.words("links")) {
+        let enabled = self.project.services.keys().filter_map(|name| self.all.services.get(name));
+        for link in enabled.flat_map(|other| &other.networking.links) {
             let own = link.split_once(':').filter(|(name, _)| *name == self.service.name);
             aliases.extend(own.map(|(_, alias)| alias.to_owned()));
         }
-        let internal = network.is_some_and(|network| is_on(network, "internal"));
-        Attachment { network: key.to_owned(), aliases, internal }
+
+        let internal = network.is_some_and(|network| network.internal);
+        Ok(Attachment { network: key.to_owned(), aliases, internal })
     }
 
-    fn port(&mut self, index: usize, node: &Node) -> Option<Port> {
-        let field = format!("ports[{index}]");
-        let target = node.get("target").and_then(Node::as_int)?.try_into().ok()?;
-        let first = text(node, "published").split('-').next().unwrap_or_default();
-        let address =
-            text(node, "host_ip").parse::<IpAddr>().ok().filter(|it| !it.is_unspecified());
-        let is_host_mode = text(node, "mode") == "host" || address.is_some();
+    /// Reports or refuses the settings of a network. `field` is the service's reference to it.
+    fn check_network(&mut self, field: &str, network: &Network) -> Result<()> {
+        let Network {
+            attachable: _, // These two concern only the engine's containers.
+            name: _,
+            driver,
+            driver_opts,
+            enable_ipv4,
+            enable_ipv6,
+            external,
+            internal: _, // It is part of the attachment.
+            ipam: Ipam { driver: ipam_driver, config, options },
+            labels,
+        } = network;
+
+        if *external {
+            let text = "is external, but on a cluster it connects only this namespace's services";
+            self.warn(field, text);
+        }
+        if !matches!(driver.as_str(), "" | "bridge" | "overlay") {
+            self.omit(field, &format!("pods use the cluster's network, not {driver}"));
+        }
+        self.check_driver_options(field, driver_opts)?;
+
+        if config.0.is_some() {
+            self.omit(field, &format!("its subnets have no effect: {CLUSTER_RANGE}"));
+        }
+        if !matches!(ipam_driver.as_str(), "" | "default") {
+            self.omit(field, &format!("its IPAM driver has no effect: {CLUSTER_RANGE}"));
+        }
+        if *enable_ipv4 == Some(false) {
+            self.omit(field, &format!("its enable_ipv4 has no effect: {CLUSTER_RANGE}"));
+        }
+        self.ignore(&[enable_ipv6, options], CLUSTER_RANGE);
+        self.ignore(&[labels], NO_LABELS);
+        Ok(())
+    }
+
+    /// No option has an effect. Those that protect the service are refused.
+    fn check_driver_options(&mut self, field: &str, options: &Pairs) -> Result<()> {
+        let networking = &self.spec.networking;
+        let opens_on_default_address =
+            networking.publish_all || networking.ports.iter().any(|port| port.host_ip.is_empty());
+
+        for (name, value) in options.iter() {
+            let danger = match name.trim_start_matches("com.docker.network.bridge.") {
+                "encrypted" if value != "false" => "traffic between nodes is not encrypted",
+                "enable_icc" if ["0", "f", "false"].contains(&&*value.to_ascii_lowercase()) => {
+                    "the pods of a network always reach each other"
+                }
+                "host_binding_ipv4" if opens_on_default_address && value != "0.0.0.0" => {
+                    "the ports would open on every address; give each port its own"
+                }
+                _ => {
+                    self.omit(field, &format!("its option {name} has no effect on pods"));
+                    continue;
+                }
+            };
+            return Err(self.refusal(field, &format!("it has the option {name}, but {danger}")));
+        }
+        Ok(())
+    }
+
+    fn port(&mut self, field: &str, port: &spec::Port) -> Result<Port> {
+        let spec::Port {
+            name: _, // These two are informational.
+            app_protocol: _,
+            mode,
+            target,
+            host_ip,
+            published,
+            protocol: protocol_name,
+        } = port;
+        let target = u16::try_from(*target).map_err(|_| self.refusal(field, "it has no target"))?;
+
         // An address belongs to one machine, and a loopback port must not open on all of them.
+        let address = match host_ip.trim_matches(['[', ']']) {
+            "" => None,
+            text => Some(text.parse::<IpAddr>().map_err(|_| {
+                self.refusal(field, &format!("its host_ip {host_ip:?} is not an IP address"))
+            })?),
+        };
+        let address = address.filter(|address| !address.is_unspecified());
         if let Some(address) = address {
-            self.needs_local_node |= self.text("deploy.mode") != "global";
+            self.needs_local_node |= !self.is_global();
             if self.target.local_node.is_none() {
-                self.warn(
-                    &field,
-                    &format!("opens only on {address} of the node that runs the pod"),
-                );
+                let text = format!("opens only on {address} of the node that runs the pod");
+                self.warn(field, &text);
             }
         }
-        Some(Port {
+
+        // Any port of a range will do.
+        let first = published.split('-').next().unwrap_or_default();
+        let number = first.parse().ok();
+        if number.is_none() && !published.is_empty() {
+            self.omit(&format!("{field}.published"), "expected a port or a range");
+        }
+
+        let is_host_mode = mode == "host" || address.is_some();
+        Ok(Port {
             target,
-            published: first.parse().unwrap_or(0),
-            protocol: protocol(text(node, "protocol")),
+            published: number.unwrap_or(0),
+            protocol: protocol(protocol_name),
             mode: if is_host_mode { PublishMode::Host(address) } else { PublishMode::Ingress },
         })
     }

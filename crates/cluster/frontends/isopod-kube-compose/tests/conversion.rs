@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use isopod_compose::{LoadOptions, Source, load};
 use isopod_kube_compose::{Application, Target, convert};
-use serde_json::json;
+use serde_json::{Value, json};
 
 struct Text(String);
 
@@ -284,4 +284,98 @@ fn an_unhealthy_service_keeps_its_port_unless_another_pod_can_serve() -> Result<
         assert_eq!(balancer.contains("publishNotReadyAddresses"), stays_open, "{deploy}");
     }
     Ok(())
+}
+
+/// Another template would replace a service's pods at the first `up` after an upgrade, and another
+/// digest in a name would run a Job again.
+#[test]
+fn the_objects_are_those_of_the_last_release() -> Result<()> {
+    let application = converted(include_str!("released/compose.yaml"), |_| {})?;
+    let of_services = application.services.iter().flat_map(|component| &component.objects);
+    let objects = Vec::from_iter(application.claims.values().chain(of_services));
+
+    let released: Vec<Value> = serde_json::from_str(include_str!("released/objects.json"))?;
+    assert_eq!(objects.len(), released.len());
+    for (object, released) in objects.into_iter().zip(&released) {
+        assert_eq!(object, released);
+    }
+    Ok(())
+}
+
+/// Returns the warnings about a project of one service, or the error.
+fn complaints(fields: &str, definitions: &str) -> Vec<String> {
+    let text = format!("{{services: {{web: {{image: bb, {fields}}}}}, {definitions}}}");
+    match converted(&text, |_| {}) {
+        Ok(application) => application.warnings.into_iter().map(|it| it.message).collect(),
+        Err(error) => vec![error.to_string()],
+    }
+}
+
+#[test]
+fn a_field_of_a_service_is_never_dropped_in_silence() {
+    for (fields, expected) in [
+        ("pull_policy: daily", "pull_policy does not carry over"),
+        ("ipc: none", "ipc does not carry over"),
+        ("network_mode: other", "network_mode does not carry over"),
+        ("network_mode: host, ports: [80]", "ports does not carry over"),
+        ("networks: {default: {priority: 1}}", "default.priority does not carry over"),
+        ("networks: {default: {gw_priority: 1}}", "default.gw_priority does not carry over"),
+        ("dns: [resolver]", "is not an IP address"),
+        ("dns_search: .", "dns_search does not carry over"),
+        ("mem_limit: 8m, mem_reservation: 9m", "mem_reservation exceeds the limit"),
+        ("cpus: 1, deploy: {resources: {reservations: {cpus: 2}}}", "reservations exceeds"),
+        ("deploy: {endpoint_mode: round}", "expected vip or dnsrr"),
+        ("deploy: {update_config: {order: first}}", "expected start-first or stop-first"),
+        (
+            "deploy: {update_config: {delay: soon}}",
+            "delay does not carry over: expected a duration",
+        ),
+        ("deploy: {update_config: {parallelism: -1}}", "expected a count"),
+        ("deploy: {placement: {max_replicas_per_node: one}}", "expected an integer"),
+        ("deploy: {placement: {constraint: [a]}}", "constraint does not carry over"),
+        ("deploy: {placement: {constraints: node.role==manager}}", "constraints: expected a list"),
+        ("deploy: {placement: {constraints: [{a: b}]}}", "constraints[0]: expected a string"),
+        ("ports: [{target: 80, host_ip: localhost}]", "cannot run on a cluster: its host_ip"),
+        ("ports: [{target: 80, published: http}]", "published does not carry over"),
+        ("volumes: ['/etc:/e:rshared']", "propagation does not carry over"),
+        ("volumes: [{type: volume, target: /v, volume: {labels: [a]}}]", "labels does not carry"),
+        ("volumes: [{type: volume, target: /v, volume: {subpath: a}}]", "subpath does not carry"),
+    ] {
+        let found = complaints(fields, "");
+        assert!(found.iter().any(|text| text.contains(expected)), "{fields}: {found:?}");
+    }
+
+    let harmless = "pull_policy: always, ipc: private, network_mode: bridge, mem_limit: -1, \
+        deploy: {endpoint_mode: vip, update_config: {delay: 0, parallelism: '2', x-note: 1}}";
+    assert_eq!(complaints(harmless, ""), [""; 0]);
+}
+
+#[test]
+fn a_field_of_a_definition_is_never_dropped_in_silence() {
+    let option = |text: &str| format!("driver_opts: {{com.docker.network.bridge.{text}}}");
+    for (section, definition, expected) in [
+        ("networks", "driver_opts: {encrypted: ''}", "cannot run on a cluster: it has the option"),
+        ("networks", &option("enable_icc: 'false'"), "cannot run on a cluster"),
+        ("networks", &option("host_binding_ipv4: 127.0.0.1"), "cannot run on a cluster"),
+        ("networks", &option("host_binding_ipv4: 0.0.0.0"), "has no effect on pods"),
+        ("networks", "driver_opts: {encrypted: 'false'}", "has no effect on pods"),
+        ("networks", "enable_ipv6: true", "networks.it.enable_ipv6 does not carry over"),
+        ("networks", "enable_ipv4: false", "its enable_ipv4 has no effect"),
+        ("networks", "ipam: {driver: other}", "its IPAM driver has no effect"),
+        ("networks", "ipam: {driver: default, options: {a: b}}", "ipam.options does not carry"),
+        ("networks", "labels: [a]", "networks.it.labels does not carry over"),
+        ("volumes", "labels: [a]", "volumes.it.labels does not carry over"),
+        ("volumes", "driver_opts: {size: 1g}", "has no option size"),
+        ("volumes", "driver_opts: {o: 'bind,ro', device: /etc}", "the volume it without ro"),
+        ("secrets", "content: a, labels: [a]", "secrets.it.labels does not carry over"),
+        ("secrets", "external: true, template_driver: golang", "template_driver does not carry"),
+    ] {
+        let entry = if section == "volumes" { "'it:/v'" } else { "it" };
+        let fields = format!("ports: [80], {section}: [{entry}]");
+        let found = complaints(&fields, &format!("{section}: {{it: {{{definition}}}}}"));
+        assert!(found.first().is_some_and(|it| it.contains(expected)), "{definition}: {found:?}");
+    }
+
+    let found = complaints("secrets: [{source: s, mode: 0o4755}]", "secrets: {s: {content: a}}");
+    assert!(found[0].contains("secrets[0].mode does not carry over"), "{found:?}");
 }

@@ -1,68 +1,70 @@
-//! The container of a pod: its command, probes, hooks, resources and security context.
+//! The parts of a pod's container: its command, probes, hooks, resources and security context.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use isopod_kube_types::core::{
+    self, AppArmorProfile, AppArmorProfileType, Capabilities, ContainerPort, EnvVar, ExecAction,
+    Lifecycle, LifecycleHandler, Probe, ResourceRequirements, SeccompProfile, SeccompProfileType,
+    SecurityContext, SleepAction,
+};
+use isopod_kube_types::{Map, Quantity};
 
 use crate::{
-    Container, HealthCheck, PublishMode, PullPolicy, Resources, Security, Workload, network,
-    unless_default,
+    HealthCheck, InitContainer, Port, PublishMode, PullPolicy, Resources, Security, Workload,
+    network, stated,
 };
 
-pub(crate) fn spec(workload: &Workload) -> Value {
-    let container = &workload.container;
-    let mut spec = process(&workload.object_name, container);
-    spec["ports"] = host_ports(workload).into();
-    spec["lifecycle"] =
-        json!({"postStart": exec(&container.post_start), "preStop": pre_stop(workload)});
-    if let Some(check) = &container.health_check {
-        add_probes(check, &mut spec);
+/// The greatest count that the API takes.
+pub(crate) const INT32_MAX: i64 = i32::MAX as i64;
+pub(crate) const CPU: &str = "cpu";
+const MEMORY: &str = "memory";
+
+/// Returns an init container without its mounts.
+pub(crate) fn init_container(name: String, init: &InitContainer) -> core::Container {
+    let InitContainer {
+        image,
+        pull_policy: policy,
+        arguments,
+        environment,
+        working_directory,
+        user,
+        privileged,
+    } = init;
+    let security = Security { privileged: *privileged, ..Security::default() };
+    core::Container {
+        name,
+        image: image.clone(),
+        image_pull_policy: Some(pull_policy(*policy)),
+        args: literals(arguments),
+        env: variables(environment),
+        working_dir: working_directory.clone(),
+        security_context: Some(security_context(&security, user, false).into()),
+        ..Default::default()
     }
-    spec
 }
 
-/// Returns the init containers with their names.
-pub(crate) fn init_containers(workload: &Workload) -> impl Iterator<Item = (String, Container)> {
-    workload.container.pre_start.iter().cloned().enumerate().map(|(index, init)| {
-        let container = Container {
-            image: init.image,
-            pull_policy: init.pull_policy,
-            arguments: init.arguments,
-            environment: init.environment,
-            working_directory: init.working_directory,
-            user: init.user,
-            security: Security { privileged: init.privileged, ..Security::default() },
-            ..Container::default()
-        };
-        (format!("{}-init-{index}", workload.object_name), container)
-    })
+pub(crate) fn pull_policy(policy: PullPolicy) -> core::PullPolicy {
+    match policy {
+        PullPolicy::Missing => core::PullPolicy::IfNotPresent,
+        PullPolicy::Always => core::PullPolicy::Always,
+        PullPolicy::Never => core::PullPolicy::Never,
+    }
 }
 
-/// Returns the fields that an init container has too.
-pub(crate) fn process(name: &str, container: &Container) -> Value {
-    let variable =
-        |(name, value): &(String, String)| json!({"name": name, "value": literal(value)});
-    // The last of several values wins, and server-side apply refuses duplicates.
-    let environment = container.environment.iter().enumerate().filter(|(index, (name, _))| {
-        container.environment[index + 1..].iter().all(|(later, _)| later != name)
-    });
-    json!({
-        "name": name,
-        "image": container.image,
-        "imagePullPolicy": match container.pull_policy {
-            PullPolicy::Missing => "IfNotPresent",
-            PullPolicy::Always => "Always",
-            PullPolicy::Never => "Never",
-        },
-        "command": literals(&container.entrypoint),
-        "args": literals(&container.arguments),
-        "env": environment.map(|(_, pair)| variable(pair)).collect::<Value>(),
-        "workingDir": unless_default(container.working_directory.as_str()),
-        "tty": unless_default(container.tty),
-        "stdin": unless_default(container.stdin),
-        "resources": resources(container),
-        "securityContext": security_context(container),
-    })
+/// The last of several values wins, and server-side apply refuses duplicates.
+pub(crate) fn variables(environment: &[(String, String)]) -> Vec<EnvVar> {
+    let mut variables = Vec::new();
+    for (index, (name, value)) in environment.iter().enumerate() {
+        if environment[index + 1..].iter().all(|(later, _)| later != name) {
+            variables.push(EnvVar {
+                name: name.clone(),
+                value: literal(value),
+                ..Default::default()
+            });
+        }
+    }
+    variables
 }
 
 /// Escapes a text in which Kubernetes would expand `$(NAME)` and reduce `$$`.
@@ -70,121 +72,164 @@ fn literal(text: &str) -> String {
     if text.contains("$(") || text.contains("$$") { text.replace('$', "$$") } else { text.into() }
 }
 
-fn literals(words: &[String]) -> Vec<String> {
+pub(crate) fn literals(words: &[String]) -> Vec<String> {
     words.iter().map(|word| literal(word)).collect()
 }
 
-fn exec(command: &[String]) -> Value {
-    json!({"exec": {"command": command}})
+fn exec(command: &[String]) -> Option<Box<ExecAction>> {
+    stated(ExecAction { command: command.to_vec(), ..Default::default() })
 }
 
 /// Returns the seconds for which a stopping pod keeps serving. A hook takes the place of this wait.
-pub(crate) fn drain_seconds(workload: &Workload) -> u64 {
+pub(crate) fn drain_seconds(workload: &Workload) -> i64 {
     let is_served = network::has_virtual_ip(workload)
         || workload.ports.iter().any(|port| port.mode == PublishMode::Ingress);
     let waits = is_served && !workload.is_job() && workload.container.pre_stop.is_empty();
     if waits { seconds(workload.update.drain) } else { 0 }
 }
 
-fn pre_stop(workload: &Workload) -> Value {
-    match drain_seconds(workload) {
-        0 => exec(&workload.container.pre_stop),
-        seconds => json!({"sleep": {"seconds": seconds}}),
+pub(crate) fn lifecycle(
+    post_start: &[String],
+    pre_stop: &[String],
+    drain_seconds: i64,
+) -> Lifecycle {
+    let sleep = stated(SleepAction { seconds: drain_seconds, ..Default::default() });
+    Lifecycle {
+        post_start: stated(LifecycleHandler { exec: exec(post_start), ..Default::default() }),
+        pre_stop: stated(LifecycleHandler { exec: exec(pre_stop), sleep, ..Default::default() }),
+        ..Default::default()
     }
 }
 
 /// Rounds up to whole seconds, within the API's 32 bits.
-pub(crate) fn seconds(duration: Duration) -> u64 {
+pub(crate) fn seconds(duration: Duration) -> i64 {
     let rounded = duration.as_secs().saturating_add((duration.subsec_nanos() > 0).into());
-    rounded.min(i32::MAX.unsigned_abs().into())
+    i32::try_from(rounded).map_or(INT32_MAX, i64::from)
 }
 
-fn host_ports(workload: &Workload) -> Vec<Value> {
-    let published = network::host_ports(workload).filter_map(Result::ok);
-    let port = |(port, address): (&crate::Port, Option<std::net::IpAddr>)| {
-        json!({"containerPort": port.target, "hostPort": port.published,
-            "protocol": port.protocol.name(), "hostIP": address.map(|it| it.to_string())})
+pub(crate) fn host_ports(workload: &Workload) -> Vec<ContainerPort> {
+    let convert = |(port, address): (&Port, Option<IpAddr>)| {
+        let Port { target, published, protocol, mode: _ /* It has the address. */ } = *port;
+        ContainerPort {
+            container_port: target.into(),
+            host_port: published.into(),
+            protocol: Some(protocol.to_core()),
+            host_ip: address.map(|address| address.to_string()).unwrap_or_default(),
+            ..Default::default()
+        }
     };
-    published.map(port).collect()
+    network::host_ports(workload).filter_map(Result::ok).map(convert).collect()
 }
 
-fn resources(container: &Container) -> Value {
-    let limits = container.limits;
-    let reserved = container.reservations;
-    let list = |amounts: Resources, stated: Resources| {
-        let cpu = match amounts.nano_cpus.div_ceil(1_000_000) {
-            millis if millis % 1000 == 0 => (millis / 1000).to_string(),
-            millis => format!("{millis}m"),
-        };
-        let memory = match amounts.memory_bytes {
-            bytes if bytes > 0 && bytes % (1 << 20) == 0 => format!("{}Mi", bytes >> 20),
-            bytes => bytes.to_string(),
-        };
-        json!({
-            "cpu": (amounts.nano_cpus > 0 || stated.nano_cpus > 0).then_some(cpu),
-            "memory": (amounts.memory_bytes > 0 || stated.memory_bytes > 0).then_some(memory),
-        })
+pub(crate) fn resources(limits: Resources, reservations: Resources) -> ResourceRequirements {
+    let amounts = |Resources { nano_cpus, memory_bytes }| {
+        [(CPU, nano_cpus.div_ceil(1_000_000), "m"), (MEMORY, memory_bytes, "")]
     };
-    let at_most = |amount: u64, limit: u64| if limit == 0 { amount } else { amount.min(limit) };
-    let requests = Resources {
-        nano_cpus: at_most(reserved.nano_cpus, limits.nano_cpus),
-        memory_bytes: at_most(reserved.memory_bytes, limits.memory_bytes),
-    };
-    // A limit without a request would reserve the whole limit, so the request of zero is stated.
-    json!({"limits": list(limits, limits), "requests": list(requests, limits)})
+
+    let mut requirements = ResourceRequirements::default();
+    for ((name, limit, suffix), (_, reserved, _)) in
+        amounts(limits).into_iter().zip(amounts(reservations))
+    {
+        let set = |list: &mut Map<Quantity>, amount| list.insert(name, quantity(amount, suffix));
+        if limit > 0 {
+            set(&mut requirements.limits, limit);
+            // A limit without a request would reserve the whole limit, so even zero is stated.
+            set(&mut requirements.requests, reserved.min(limit));
+        } else if reserved > 0 {
+            set(&mut requirements.requests, reserved);
+        }
+    }
+    requirements
 }
 
-fn security_context(container: &Container) -> Value {
-    let security = &container.security;
-    let names = |list: &[String]| -> Vec<String> {
-        list.iter().map(|name| name.to_ascii_uppercase().replace("CAP_", "")).collect()
+pub(crate) fn quantity(amount: u64, suffix: &str) -> Quantity {
+    format!("{amount}{suffix}").parse().expect("a quantity holds any 64-bit number")
+}
+
+pub(crate) fn security_context(
+    security: &Security,
+    user: &str,
+    read_only: bool,
+) -> SecurityContext {
+    let Security {
+        privileged,
+        add_capabilities,
+        drop_capabilities,
+        no_new_privileges,
+        seccomp_unconfined,
+        apparmor_unconfined,
+    } = security;
+    let (user, group) = user.split_once(':').unwrap_or((user, ""));
+
+    let names = |list: &[String]| {
+        Vec::from_iter(list.iter().map(|name| name.to_ascii_uppercase().replace("CAP_", "")))
     };
-    let (user, group) = container.user.split_once(':').unwrap_or((&container.user, ""));
-    let seccomp = if security.seccomp_unconfined { "Unconfined" } else { "RuntimeDefault" };
-    let forbids_escalation = security.no_new_privileges && !security.privileged;
-    json!({
-        "runAsUser": numeric_id(user),
-        "runAsGroup": numeric_id(group),
-        "privileged": unless_default(security.privileged),
-        "readOnlyRootFilesystem": unless_default(container.read_only),
-        "allowPrivilegeEscalation": forbids_escalation.then_some(false),
-        "capabilities":
-            {"add": names(&security.add_capabilities), "drop": names(&security.drop_capabilities)},
-        "seccompProfile": {"type": seccomp},
-        "appArmorProfile": {"type": security.apparmor_unconfined.then_some("Unconfined")},
-    })
+    let capabilities = Capabilities {
+        add: names(add_capabilities),
+        drop: names(drop_capabilities),
+        ..Default::default()
+    };
+    let seccomp = match seccomp_unconfined {
+        true => SeccompProfileType::Unconfined,
+        false => SeccompProfileType::RuntimeDefault,
+    };
+    let app_armor = apparmor_unconfined.then_some(AppArmorProfileType::Unconfined);
+
+    SecurityContext {
+        run_as_user: numeric_id(user),
+        run_as_group: numeric_id(group),
+        privileged: privileged.then_some(true),
+        read_only_root_filesystem: read_only.then_some(true),
+        // The API refuses this for a privileged container.
+        allow_privilege_escalation: (*no_new_privileges && !privileged).then_some(false),
+        capabilities: stated(capabilities),
+        seccomp_profile: stated(SeccompProfile { r#type: Some(seccomp), ..Default::default() }),
+        app_armor_profile: stated(AppArmorProfile { r#type: app_armor, ..Default::default() }),
+        ..Default::default()
+    }
 }
 
 /// Returns the ID of a user or group that is given as a number or as `root`.
-pub(crate) fn numeric_id(name: &str) -> Option<i32> {
-    if name == "root" { Some(0) } else { name.parse().ok().filter(|id| *id >= 0) }
+pub(crate) fn numeric_id(name: &str) -> Option<i64> {
+    let id = if name == "root" { 0 } else { name.parse::<i32>().ok()? };
+    (id >= 0).then_some(id.into())
 }
 
-fn add_probes(check: &HealthCheck, spec: &mut Value) {
-    let command = match check.test.split_first() {
+/// Docker's health check is a readiness probe. One that restarts its container is a liveness probe
+/// too, which a startup probe holds back during the start period.
+pub(crate) fn add_probes(check: &HealthCheck, container: &mut core::Container) {
+    let HealthCheck { test, interval, timeout, start_period, start_interval, retries, restarts } =
+        check;
+    let command = match test.split_first() {
         Some((form, words)) if form == "CMD" && !words.is_empty() => literals(words),
         Some((form, words)) if form == "CMD-SHELL" && !words.is_empty() => {
             vec!["/bin/sh".to_owned(), "-c".to_owned(), literal(&words.join(" "))]
         }
         _ => return,
     };
-    let or =
-        |duration: Duration, default| if duration.is_zero() { default } else { seconds(duration) };
-    let interval = or(check.interval, 30);
-    let retries = if check.retries == 0 { 3 } else { check.retries };
-    let probe = |period: u64, failures: u64| {
-        json!({"exec": {"command": command}, "periodSeconds": period,
-            "timeoutSeconds": or(check.timeout, 30),
-            "failureThreshold": failures.min(i32::MAX.unsigned_abs().into())})
+
+    // The defaults are Docker's.
+    let or = |given: &Duration, default| if given.is_zero() { default } else { seconds(*given) };
+    let interval = or(interval, 30);
+    let retries = if *retries == 0 { 3 } else { i64::from(*retries) };
+    let probe = |period_seconds: i64, failures: i64| {
+        stated(Probe {
+            exec: exec(&command),
+            period_seconds,
+            timeout_seconds: or(timeout, 30),
+            failure_threshold: failures.min(INT32_MAX),
+            ..Default::default()
+        })
     };
-    spec["readinessProbe"] = probe(interval, retries.into());
-    if !check.restarts {
+
+    container.readiness_probe = probe(interval, retries);
+    if !restarts {
         return;
     }
-    spec["livenessProbe"] = probe(interval, retries.into());
-    if !check.start_period.is_zero() {
-        let period = or(check.start_interval, 5);
-        let allowed = seconds(check.start_period) + interval * u64::from(retries);
-        spec["startupProbe"] = probe(period, allowed.div_ceil(period));
+    container.liveness_probe = probe(interval, retries);
+    if !start_period.is_zero() {
+        let period = or(start_interval, 5);
+        let allowed = seconds(*start_period) + interval * retries;
+        container.startup_probe = probe(period, (allowed - 1) / period + 1);
     }
 }

@@ -1,14 +1,22 @@
 //! The Deployment, DaemonSet or Jobs that run a workload's pods.
 
-use serde_json::{Value, json};
+use isopod_kube_types::IntOrString;
+use isopod_kube_types::apps::{
+    DaemonSet, DaemonSetSpec, DaemonSetUpdateStrategy, Deployment, DeploymentSpec,
+    DeploymentStrategy, DeploymentStrategyType, RollingUpdateDaemonSet, RollingUpdateDeployment,
+    UpdateStrategyType,
+};
+use isopod_kube_types::batch::{CompletionMode, Job, JobSpec};
+use isopod_kube_types::core::{self, PodTemplateSpec};
 
-use crate::container::seconds;
+use crate::container::{INT32_MAX, seconds};
+use crate::encoding::job_digest;
 use crate::{
-    Field, Mode, Omission, RestartCondition, RestartPolicy, Workload, digest, object, selector,
-    unless_default,
+    Field, Mode, Object, Omission, RestartCondition, RestartPolicy, UpdatePolicy, Workload,
 };
 
-const PROGRESS_DEADLINE_SECONDS: u64 = 600;
+/// Kubernetes' default.
+const PROGRESS_DEADLINE_SECONDS: i64 = 600;
 
 impl Workload {
     /// Returns whether it becomes Jobs.
@@ -24,12 +32,13 @@ impl Workload {
 
 pub(crate) fn objects(
     workload: &Workload,
-    template: Value,
+    template: PodTemplateSpec,
     omissions: &mut Vec<Omission>,
-) -> Vec<Value> {
+) -> Vec<Object> {
     if !workload.is_job() && workload.restart.max_attempts > 0 {
         omissions.push(Omission::new(Field::MaxAttempts, "only a job's restarts can be limited"));
     }
+
     let mut objects = match workload.mode {
         Mode::Replicated(count) if workload.is_job() => vec![job(workload, template, count, count)],
         Mode::Replicated(replicas) => vec![deployment(workload, template, replicas)],
@@ -46,84 +55,119 @@ pub(crate) fn objects(
         Mode::GlobalJob(ref nodes) => {
             let on_node = |node: &String| {
                 let mut template = template.clone();
-                template["spec"]["nodeName"] = node.as_str().into();
+                template.spec.node_name.clone_from(node);
                 job(workload, template, 1, 1)
             };
             nodes.iter().map(on_node).collect()
         }
     };
+
     for object in &mut objects {
-        object["metadata"]["annotations"] = json!(workload.annotations);
+        object.metadata_mut().annotations.extend(&workload.annotations);
     }
     objects
 }
 
-/// Returns the `rollingUpdate` of a Deployment or DaemonSet.
-fn rolling_update(workload: &Workload) -> Value {
-    let batch = match workload.update.parallelism {
-        0 => json!("100%"),
-        count => json!(count.min(i32::MAX.unsigned_abs())),
-    };
-    if workload.update.start_first {
-        json!({"maxSurge": batch, "maxUnavailable": 0})
-    } else {
-        json!({"maxSurge": 0, "maxUnavailable": batch})
+/// An update policy in the terms of a Deployment or DaemonSet.
+struct Pace {
+    max_surge: Option<IntOrString>,
+    max_unavailable: Option<IntOrString>,
+    /// A batch counts as available only after this time, which delays the next.
+    min_ready_seconds: i64,
+}
+
+impl Pace {
+    fn of(policy: &UpdatePolicy) -> Self {
+        let UpdatePolicy { parallelism, delay, start_first, drain: _ /* It is a hook. */ } = policy;
+        let none = Some(IntOrString::Int(0));
+        let batch = Some(match *parallelism {
+            0 => IntOrString::String("100%".to_owned()),
+            count => IntOrString::Int(i64::from(count).min(INT32_MAX)),
+        });
+
+        let (max_surge, max_unavailable) = if *start_first { (batch, none) } else { (none, batch) };
+        Self { max_surge, max_unavailable, min_ready_seconds: seconds(*delay) }
     }
 }
 
-fn rolled_spec(workload: &Workload, template: Value) -> Value {
-    let mut spec = json!({
-        "selector": {"matchLabels": selector(workload)},
-        "minReadySeconds": unless_default(seconds(workload.update.delay)),
-    });
-    spec["template"] = template;
-    spec
-}
-
-fn deployment(workload: &Workload, template: Value, replicas: u32) -> Value {
+fn deployment(workload: &Workload, template: PodTemplateSpec, replicas: u32) -> Object {
     let update = &workload.update;
-    let mut spec = rolled_spec(workload, template);
-    spec["replicas"] = replicas.into();
-    if seconds(update.delay) >= PROGRESS_DEADLINE_SECONDS / 2 {
-        spec["progressDeadlineSeconds"] =
-            (seconds(update.delay) + PROGRESS_DEADLINE_SECONDS).into();
-    }
+    let Pace { max_surge, max_unavailable, min_ready_seconds } = Pace::of(update);
+
     // Only Recreate waits until the old pod has ended, which a database on a volume relies on.
+    let mut strategy = DeploymentStrategy::default();
     let is_one_batch = update.parallelism == 0 || update.parallelism >= replicas;
-    spec["strategy"] = if is_one_batch && !update.start_first {
-        json!({"type": "Recreate"})
+    if is_one_batch && !update.start_first {
+        strategy.r#type = Some(DeploymentStrategyType::Recreate);
     } else {
-        json!({"type": "RollingUpdate", "rollingUpdate": rolling_update(workload)})
+        let rolling = RollingUpdateDeployment { max_surge, max_unavailable, ..Default::default() };
+        strategy.r#type = Some(DeploymentStrategyType::RollingUpdate);
+        strategy.rolling_update = Some(rolling.into());
+    }
+
+    // A long delay must not count as a lack of progress.
+    let is_slow = min_ready_seconds >= PROGRESS_DEADLINE_SECONDS / 2;
+    let spec = DeploymentSpec {
+        replicas: Some(replicas.into()),
+        selector: Some(workload.selector().into()),
+        template,
+        strategy,
+        min_ready_seconds,
+        progress_deadline_seconds: is_slow.then_some(min_ready_seconds + PROGRESS_DEADLINE_SECONDS),
+        ..Default::default()
     };
-    object(workload, "apps/v1", "Deployment", &workload.object_name, spec)
+    Deployment { metadata: workload.metadata(&workload.object_name), spec, ..Default::default() }
+        .into()
 }
 
-fn daemon_set(workload: &Workload, template: Value) -> Value {
-    let mut spec = rolled_spec(workload, template);
-    spec["updateStrategy"] =
-        json!({"type": "RollingUpdate", "rollingUpdate": rolling_update(workload)});
-    object(workload, "apps/v1", "DaemonSet", &workload.object_name, spec)
+fn daemon_set(workload: &Workload, template: PodTemplateSpec) -> Object {
+    let Pace { max_surge, max_unavailable, min_ready_seconds } = Pace::of(&workload.update);
+    let rolling = RollingUpdateDaemonSet { max_surge, max_unavailable, ..Default::default() };
+
+    let spec = DaemonSetSpec {
+        selector: Some(workload.selector().into()),
+        template,
+        update_strategy: DaemonSetUpdateStrategy {
+            r#type: Some(UpdateStrategyType::RollingUpdate),
+            rolling_update: Some(rolling.into()),
+            ..Default::default()
+        },
+        min_ready_seconds,
+        ..Default::default()
+    };
+    DaemonSet { metadata: workload.metadata(&workload.object_name), spec, ..Default::default() }
+        .into()
 }
 
 /// A Job's spec cannot change, so its name has the spec's digest.
-fn job(workload: &Workload, mut template: Value, completions: u32, concurrency: u32) -> Value {
+fn job(
+    workload: &Workload,
+    mut template: PodTemplateSpec,
+    completions: u32,
+    concurrency: u32,
+) -> Object {
     let RestartPolicy { condition, max_attempts } = workload.restart;
-    let unlimited = i32::MAX.unsigned_abs();
     let (policy, retries) = match (condition, max_attempts) {
-        (RestartCondition::Never, _) => ("Never", 0),
-        (_, 0) => ("OnFailure", unlimited),
-        (_, attempts) => ("Never", attempts.min(unlimited)),
+        (RestartCondition::Never, _) => (core::RestartPolicy::Never, 0),
+        (_, 0) => (core::RestartPolicy::OnFailure, INT32_MAX),
+        (_, attempts) => (core::RestartPolicy::Never, i64::from(attempts).min(INT32_MAX)),
     };
-    template["spec"]["restartPolicy"] = policy.into();
-    let mut spec = json!({"completions": completions, "parallelism": concurrency});
-    if completions > 1 && retries < unlimited {
+    template.spec.restart_policy = Some(policy);
+
+    let mut spec = JobSpec {
+        completions: Some(completions.into()),
+        parallelism: Some(concurrency.into()),
+        template,
+        ..Default::default()
+    };
+    if completions > 1 && retries < INT32_MAX {
         // One task's failure must not stop the others.
-        spec["completionMode"] = "Indexed".into();
-        spec["backoffLimitPerIndex"] = retries.into();
+        spec.completion_mode = Some(CompletionMode::Indexed);
+        spec.backoff_limit_per_index = Some(retries);
     } else {
-        spec["backoffLimit"] = retries.into();
+        spec.backoff_limit = Some(retries);
     }
-    spec["template"] = template;
-    let name = format!("{}-{}", workload.object_name, digest(spec.to_string().as_bytes(), 8));
-    object(workload, "batch/v1", "Job", &name, spec)
+
+    let name = format!("{}-{}", workload.object_name, job_digest(&spec));
+    Job { metadata: workload.metadata(&name), spec, ..Default::default() }.into()
 }

@@ -18,19 +18,26 @@
 //! assert!(translation.omissions.is_empty());
 //! ```
 
+mod compat;
 mod container;
 mod controller;
+mod encoding;
 pub mod extension;
 mod model;
 mod names;
 mod network;
+mod object;
 mod omission;
 mod placement;
 mod pod;
 mod storage;
 
-use serde_json::{Value, json};
+use isopod_kube_types::Map;
+use isopod_kube_types::meta::{LabelSelector, ObjectMeta};
+use serde_json::Value;
 
+#[allow(deprecated, reason = "it is released")]
+pub use compat::claim;
 pub use model::{
     Attachment, Container, Dns, EndpointMode, File, HealthCheck, InitContainer, Mode, Mount,
     MountSource, Pairs, Placement, Port, Protocol, PublishMode, PullPolicy, Resources,
@@ -39,10 +46,14 @@ pub use model::{
 pub use names::{
     WORKLOAD_LABEL, digest, is_resolvable, label_value, network_label, node_label, object_name,
 };
-pub use network::{dns_names, network_domain, port_name, published_service_name};
+pub use network::{
+    dns_names, network_domain, policy_port, port_name, published_service_name, system_peer,
+};
+#[doc(hidden)]
+pub use object::Object;
 pub use omission::{Field, Omission};
-pub use placement::{Constraint, MANAGER_LABEL, NODE_ID_LABEL};
-pub use storage::{DATA_KEY, STORE_LIMIT_BYTES, claim};
+pub use placement::{Constraint, ConstraintError, MANAGER_LABEL, NODE_ID_LABEL};
+pub use storage::{DATA_KEY, STORE_LIMIT_BYTES};
 
 /// The result of [`translate`].
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -57,51 +68,48 @@ pub struct Translation {
 /// Returns a workload's NetworkPolicy, its Services, and its Deployment, DaemonSet or Jobs.
 #[must_use]
 pub fn translate(workload: &Workload) -> Translation {
+    let (objects, omissions) = objects(workload);
+    Translation { objects: objects.into_iter().map(Object::encode).collect(), omissions }
+}
+
+/// Returns the parts of a [`Translation`], with the objects as types.
+#[doc(hidden)]
+#[must_use]
+pub fn objects(workload: &Workload) -> (Vec<Object>, Vec<Omission>) {
     let mut omissions = Vec::new();
     let template = pod::template(workload, &mut omissions);
     let mut objects = network::objects(workload, &mut omissions);
     objects.extend(controller::objects(workload, template, &mut omissions));
-    objects.iter_mut().for_each(remove_unset);
-    Translation { objects, omissions }
+    (objects, omissions)
 }
 
-/// Returns an object of a workload.
-fn object(workload: &Workload, api_version: &str, kind: &str, name: &str, spec: Value) -> Value {
-    let metadata =
-        json!({"name": name, "namespace": workload.namespace, "labels": labels(workload)});
-    let mut object = json!({"apiVersion": api_version, "kind": kind, "metadata": metadata});
-    object["spec"] = spec;
-    object
-}
-
-fn labels(workload: &Workload) -> Pairs {
-    let mut labels = workload.labels.clone();
-    labels.insert(WORKLOAD_LABEL.to_owned(), workload.object_name.clone());
-    labels
-}
-
-fn selector(workload: &Workload) -> Value {
-    json!({WORKLOAD_LABEL: workload.object_name})
-}
-
-/// Returns a value, or null if it is its type's default.
-fn unless_default<T: Default + PartialEq + Into<Value>>(value: T) -> Value {
-    if value == T::default() { Value::Null } else { value.into() }
-}
-
-/// Removes the fields that are null or empty. In `emptyDir` the presence is the value.
-fn remove_unset(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(remove_unset),
-        Value::Object(fields) => fields.retain(|name, field| {
-            remove_unset(field);
-            match field {
-                Value::Null => false,
-                Value::Array(items) => !items.is_empty(),
-                Value::Object(fields) => !fields.is_empty() || name == "emptyDir",
-                _ => true,
-            }
-        }),
-        _ => {}
+impl Workload {
+    /// Returns the metadata for one of its objects.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn metadata(&self, name: &str) -> ObjectMeta {
+        let mut metadata = ObjectMeta::named(&self.namespace, name);
+        metadata.labels.extend(&self.labels);
+        metadata.labels.insert(WORKLOAD_LABEL, &self.object_name);
+        metadata
     }
+
+    /// Returns the selector of its pods.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn selector(&self) -> LabelSelector {
+        selector(WORKLOAD_LABEL, &self.object_name)
+    }
+}
+
+/// Returns the selector of the objects that have one label.
+#[doc(hidden)]
+#[must_use]
+pub fn selector(label: &str, value: &str) -> LabelSelector {
+    LabelSelector { match_labels: Map::from([(label, value)]), ..LabelSelector::default() }
+}
+
+/// Returns a value for a field that is a pointer in Go, or `None` if the value states nothing.
+fn stated<T: Default + PartialEq>(value: T) -> Option<Box<T>> {
+    (value != T::default()).then(|| Box::new(value))
 }

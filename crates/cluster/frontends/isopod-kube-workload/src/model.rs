@@ -210,7 +210,7 @@ pub struct Mount {
 /// The content of a mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MountSource {
-    /// A PersistentVolumeClaim, which all tasks share. See [`crate::claim`].
+    /// A PersistentVolumeClaim, which all tasks share.
     Claim {
         /// The claim's name.
         name: String,
@@ -286,7 +286,7 @@ pub enum Mode {
         /// The number of tasks that run at once.
         concurrency: u32,
     },
-    /// A Job on each of these nodes. [`Placement::admits`] tells which nodes qualify.
+    /// A Job on each of these nodes. [`Placement::admits_labels`] tells which nodes qualify.
     GlobalJob(Vec<String>),
 }
 

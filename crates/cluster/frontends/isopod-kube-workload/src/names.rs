@@ -1,6 +1,6 @@
 //! Kubernetes names and labels for Docker's names, which allow more characters.
 
-use sha2::{Digest, Sha256};
+use isopod_base::Digest;
 
 /// The label that holds [`crate::Workload::object_name`], on its objects and pods.
 pub const WORKLOAD_LABEL: &str = "isopod.io/workload";
@@ -13,8 +13,7 @@ const SUFFIX_DIGITS: usize = 6;
 /// Returns the first hexadecimal digits of a SHA-256 digest.
 #[must_use]
 pub fn digest(bytes: &[u8], digits: usize) -> String {
-    let pairs = Sha256::digest(bytes).into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    pairs.filter_map(|digit| char::from_digit(digit.into(), 16)).take(digits).collect()
+    Digest::sha256(bytes).hex().chars().take(digits).collect()
 }
 
 /// Returns the name itself if it is a short DNS label, or else a similar label with a digest.

@@ -1,92 +1,156 @@
 //! The pod template.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use isopod_kube_types::Map;
+use isopod_kube_types::core::{
+    self, HostAlias, LocalObjectReference, PodDNSConfig, PodDNSConfigOption, PodSecurityContext,
+    PodSpec, PodTemplateSpec, Sysctl,
+};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_oci::defaults::is_safe_sysctl;
 
-use crate::container::{self, numeric_id, seconds};
+use crate::container::{self, literals, numeric_id, seconds};
 use crate::extension::{STOP_SIGNAL, USER};
 use crate::names::{is_dns_label, is_resolvable};
 use crate::storage::Volumes;
 use crate::{
-    Container, Field, Omission, Pairs, Workload, labels, network_domain, network_label, placement,
-    unless_default,
+    Container, Dns, Field, InitContainer, Mount, Omission, Pairs, Workload, network_domain,
+    network_label, placement, stated,
 };
 
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// A resolver uses three servers, and the first is the cluster's.
 const DNS_SERVERS_MAX: usize = 2;
-/// The parameters that a node allows without `allowed-unsafe-sysctls`.
-const SAFE_SYSCTLS: [&str; 12] = [
-    "kernel.shm_rmid_forced",
-    "net.ipv4.ip_local_port_range",
-    "net.ipv4.ip_local_reserved_ports",
-    "net.ipv4.ip_unprivileged_port_start",
-    "net.ipv4.ping_group_range",
-    "net.ipv4.tcp_fin_timeout",
-    "net.ipv4.tcp_keepalive_intvl",
-    "net.ipv4.tcp_keepalive_probes",
-    "net.ipv4.tcp_keepalive_time",
-    "net.ipv4.tcp_rmem",
-    "net.ipv4.tcp_syncookies",
-    "net.ipv4.tcp_wmem",
-];
 
-pub(crate) fn template(workload: &Workload, omissions: &mut Vec<Omission>) -> Value {
-    let container = &workload.container;
-    let volumes = Volumes::of(&container.mounts, container.security.privileged);
-    let mut annotations = annotations(workload, omissions);
-    volumes.annotate(&mut annotations);
-    let mut labels = labels(workload);
-    labels.extend(workload.networks.iter().map(|it| (network_label(&it.network), "true".into())));
+pub(crate) fn template(workload: &Workload, omissions: &mut Vec<Omission>) -> PodTemplateSpec {
+    let Container {
+        image,
+        pull_policy,
+        pull_secrets,
+        entrypoint,
+        arguments,
+        environment,
+        working_directory,
+        user,
+        groups,
+        hostname,
+        hosts,
+        dns,
+        tty,
+        stdin,
+        read_only,
+        init,
+        host_pid,
+        host_ipc,
+        security,
+        sysctls,
+        stop_signal,
+        stop_grace_period,
+        pre_start,
+        post_start,
+        pre_stop,
+        health_check,
+        limits,
+        reservations,
+        mounts,
+    } = &workload.container;
 
-    let mut init_containers = Vec::new();
-    for (name, init) in container::init_containers(workload) {
-        let user = user_name(&init.user, omissions);
-        if user.is_some() || annotations.contains_key(USER) {
-            annotations.insert(format!("{USER}.{name}"), user.unwrap_or_default().to_owned());
-        }
-        let mut spec = container::process(&name, &init);
-        spec["volumeMounts"] =
-            Volumes::of(&container.mounts, init.security.privileged).mounts.into();
-        init_containers.push(spec);
+    let volumes = Volumes::of(mounts, security.privileged);
+    let mut metadata = metadata(workload, user_name(user, omissions), stop_signal);
+    volumes.annotate(&mut metadata.annotations);
+    let annotations = &mut metadata.annotations;
+    let init_containers = init_containers(workload, pre_start, mounts, annotations, omissions);
+
+    let drain_seconds = container::drain_seconds(workload);
+    let mut main = core::Container {
+        name: workload.object_name.clone(),
+        image: image.clone(),
+        image_pull_policy: Some(container::pull_policy(*pull_policy)),
+        command: literals(entrypoint),
+        args: literals(arguments),
+        env: container::variables(environment),
+        working_dir: working_directory.clone(),
+        tty: *tty,
+        stdin: *stdin,
+        ports: container::host_ports(workload),
+        resources: container::resources(*limits, *reservations),
+        security_context: Some(container::security_context(security, user, *read_only).into()),
+        lifecycle: stated(container::lifecycle(post_start, pre_stop, drain_seconds)),
+        volume_mounts: volumes.mounts,
+        ..Default::default()
+    };
+    if let Some(check) = health_check {
+        container::add_probes(check, &mut main);
     }
-    let mut main = container::spec(workload);
-    main["volumeMounts"] = volumes.mounts.into();
-    let grace = seconds(container.stop_grace_period.unwrap_or(STOP_GRACE_PERIOD));
-    if container.init && container.host_pid {
+
+    if *init && *host_pid {
         omissions.push(Omission::new(Field::Init, "the node's PID namespace has its own init"));
     }
-    let mut spec = json!({
-        "initContainers": init_containers,
-        "containers": [main],
-        "volumes": volumes.volumes,
-        "hostname": hostname(workload, omissions),
-        "hostAliases": host_aliases(container, omissions),
-        "hostNetwork": unless_default(workload.host_network),
-        "hostPID": unless_default(container.host_pid),
-        "hostIPC": unless_default(container.host_ipc),
-        "shareProcessNamespace": unless_default(container.init && !container.host_pid),
-        "dnsConfig": dns_config(workload, omissions),
-        "securityContext": security_context(workload, omissions),
-        "imagePullSecrets": container.pull_secrets.iter().map(|name| json!({"name": name})).collect::<Value>(),
-        "terminationGracePeriodSeconds": grace + container::drain_seconds(workload),
+    let grace_seconds = seconds(stop_grace_period.unwrap_or(STOP_GRACE_PERIOD));
+    let reference =
+        |name: &String| LocalObjectReference { name: name.clone(), ..Default::default() };
+    let mut spec = PodSpec {
+        init_containers,
+        containers: vec![main],
+        volumes: volumes.volumes,
+        hostname: pod_hostname(workload, hostname, omissions),
+        host_aliases: host_aliases(hosts, omissions),
+        host_network: workload.host_network,
+        host_pid: *host_pid,
+        host_ipc: *host_ipc,
+        // The pause process then is PID 1, and reaps.
+        share_process_namespace: (*init && !host_pid).then_some(true),
+        dns_config: stated(dns_config(workload, dns, omissions)),
+        security_context: stated(security_context(workload, groups, sysctls, omissions)),
+        image_pull_secrets: pull_secrets.iter().map(reference).collect(),
+        termination_grace_period_seconds: Some(grace_seconds + drain_seconds),
         // A Docker container gets neither a token nor variables such as `DB_PORT=tcp://...`.
-        "automountServiceAccountToken": false,
-        "enableServiceLinks": false,
-    });
-    placement::apply(workload, &mut spec, omissions);
-    json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": spec})
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        ..Default::default()
+    };
+    (spec.affinity, spec.topology_spread_constraints) = placement::rules(workload, omissions);
+    PodTemplateSpec { metadata, spec, ..Default::default() }
 }
 
-fn annotations(workload: &Workload, omissions: &mut Vec<Omission>) -> Pairs {
-    let Container { user, stop_signal, .. } = &workload.container;
-    let mut annotations = workload.pod_annotations.clone();
-    annotations.extend(user_name(user, omissions).map(|name| (USER.to_owned(), name.to_owned())));
+fn metadata(workload: &Workload, user: Option<&str>, stop_signal: &str) -> ObjectMeta {
+    let mut labels = workload.metadata("").labels;
+    labels.extend(workload.networks.iter().map(|it| (network_label(&it.network), "true")));
+
+    let mut annotations = Map::from_iter(&workload.pod_annotations);
+    annotations.extend(user.map(|name| (USER, name)));
     if !stop_signal.is_empty() {
-        annotations.insert(STOP_SIGNAL.to_owned(), stop_signal.to_ascii_uppercase());
+        annotations.insert(STOP_SIGNAL, stop_signal.to_ascii_uppercase());
     }
-    annotations
+    ObjectMeta { labels, annotations, ..Default::default() }
+}
+
+/// Returns the init containers, and notes their users in the pod's annotations.
+fn init_containers(
+    workload: &Workload,
+    hooks: &[InitContainer],
+    mounts: &[Mount],
+    annotations: &mut Map,
+    omissions: &mut Vec<Omission>,
+) -> Vec<core::Container> {
+    let mut containers = Vec::new();
+    for (index, hook) in hooks.iter().enumerate() {
+        let name = format!("{}-init-{index}", workload.object_name);
+
+        // Without an annotation of its own, it would run as the main container's user.
+        let user = user_name(&hook.user, omissions);
+        if user.is_some() || annotations.contains_key(USER) {
+            annotations.insert(format!("{USER}.{name}"), user.unwrap_or_default());
+        }
+
+        let mut container = container::init_container(name, hook);
+        container.volume_mounts = Volumes::of(mounts, hook.privileged).mounts;
+        containers.push(container);
+    }
+    containers
 }
 
 /// Returns the user of `USER[:GROUP]` if it is a name, for which a pod's spec has no field.
@@ -99,21 +163,21 @@ fn user_name<'a>(user: &'a str, omissions: &mut Vec<Omission>) -> Option<&'a str
     (!name.is_empty() && numeric_id(name).is_none()).then_some(name)
 }
 
-fn hostname(workload: &Workload, omissions: &mut Vec<Omission>) -> Option<String> {
-    let name = workload.container.hostname.to_ascii_lowercase();
+fn pod_hostname(workload: &Workload, hostname: &str, omissions: &mut Vec<Omission>) -> String {
+    let name = hostname.to_ascii_lowercase();
     let reason = match name.as_str() {
-        "" => return None,
+        "" => return name,
         _ if workload.host_network => "the host network has the node's name",
-        label if is_dns_label(label) => return Some(name),
+        label if is_dns_label(label) => return name,
         _ => "a pod's host name has only letters, digits and dashes",
     };
     omissions.push(Omission::new(Field::Hostname, reason));
-    None
+    String::new()
 }
 
-fn host_aliases(container: &Container, omissions: &mut Vec<Omission>) -> Value {
-    let mut by_address = std::collections::BTreeMap::<_, Vec<String>>::new();
-    for (name, address) in &container.hosts {
+fn host_aliases(hosts: &[(String, IpAddr)], omissions: &mut Vec<Omission>) -> Vec<HostAlias> {
+    let mut by_address = BTreeMap::<_, Vec<String>>::new();
+    for (name, address) in hosts {
         let lower = name.to_ascii_lowercase();
         if lower.split('.').all(is_dns_label) {
             by_address.entry(address.to_string()).or_default().push(lower);
@@ -121,46 +185,60 @@ fn host_aliases(container: &Container, omissions: &mut Vec<Omission>) -> Value {
             omissions.push(Omission::new(Field::Hosts, format!("{name:?} is not a DNS name")));
         }
     }
-    by_address.into_iter().map(|(ip, names)| json!({"ip": ip, "hostnames": names})).collect()
+
+    let alias = |(ip, hostnames)| HostAlias { ip, hostnames, ..Default::default() };
+    by_address.into_iter().map(alias).collect()
 }
 
-fn dns_config(workload: &Workload, omissions: &mut Vec<Omission>) -> Value {
-    let dns = &workload.container.dns;
-    if !dns.servers.is_empty() {
+fn dns_config(workload: &Workload, dns: &Dns, omissions: &mut Vec<Omission>) -> PodDNSConfig {
+    let Dns { servers, searches, options } = dns;
+    if !servers.is_empty() {
         let reason = "the cluster's DNS is asked first, and forwards to the node's servers";
         omissions.push(Omission::new(Field::Dns, reason));
     }
+
     let own = workload.networks.iter().map(|it| network_domain(&workload.namespace, &it.network));
-    let domains = dns.searches.iter().map(|it| it.trim_end_matches('.').to_ascii_lowercase());
-    let option = |text: &String| match text.split_once(':') {
-        Some((name, value)) => json!({"name": name, "value": value}),
-        None => json!({"name": text}),
+    let domains = searches.iter().map(|it| it.trim_end_matches('.').to_ascii_lowercase());
+    let option = |text: &String| {
+        let parts = text.split_once(':');
+        PodDNSConfigOption {
+            name: parts.map_or(text.as_str(), |(name, _)| name).to_owned(),
+            value: parts.map(|(_, value)| value.to_owned()),
+            ..Default::default()
+        }
     };
-    json!({
-        "nameservers": dns.servers.iter().take(DNS_SERVERS_MAX).map(ToString::to_string).collect::<Value>(),
-        "searches": own.chain(domains.filter(|it| is_resolvable(it))).collect::<Value>(),
-        "options": dns.options.iter().map(option).collect::<Value>(),
-    })
+    PodDNSConfig {
+        nameservers: servers.iter().take(DNS_SERVERS_MAX).map(ToString::to_string).collect(),
+        searches: own.chain(domains.filter(|it| is_resolvable(it))).collect(),
+        options: options.iter().map(option).collect(),
+        ..Default::default()
+    }
 }
 
-fn security_context(workload: &Workload, omissions: &mut Vec<Omission>) -> Value {
-    let mut groups = Vec::new();
-    let mut sysctls = Vec::new();
-    for group in &workload.container.groups {
+fn security_context(
+    workload: &Workload,
+    groups: &[String],
+    sysctls: &Pairs,
+    omissions: &mut Vec<Omission>,
+) -> PodSecurityContext {
+    let mut context = PodSecurityContext::default();
+    for group in groups {
         match numeric_id(group) {
-            Some(id) => groups.push(id),
+            Some(id) => context.supplemental_groups.push(id),
             None => {
-                omissions.push(Omission::new(Field::Groups, format!("{group:?} must be a number")))
+                omissions.push(Omission::new(Field::Groups, format!("{group:?} must be a number")));
             }
         }
     }
-    for (name, value) in &workload.container.sysctls {
-        if SAFE_SYSCTLS.contains(&name.as_str()) && !workload.host_network {
-            sysctls.push(json!({"name": name, "value": value}));
+
+    for (name, value) in sysctls {
+        if is_safe_sysctl(name) && !workload.host_network {
+            let sysctl = Sysctl { name: name.clone(), value: value.clone(), ..Default::default() };
+            context.sysctls.push(sysctl);
         } else {
-            omissions
-                .push(Omission::new(Field::Sysctls, format!("nodes do not let a pod set {name}")));
+            let reason = format!("nodes do not let a pod set {name}");
+            omissions.push(Omission::new(Field::Sysctls, reason));
         }
     }
-    json!({"supplementalGroups": groups, "sysctls": sysctls})
+    context
 }

@@ -144,6 +144,7 @@ fn what_is_not_honoured_is_named() {
 }
 
 #[test]
+#[allow(deprecated, reason = "the released adapters cover the new functions too")]
 fn constraints_select_nodes() {
     let node = json!({"metadata": {"labels": {"kubernetes.io/hostname": "a", "kubernetes.io/arch": "amd64", "Zone": "East"}}});
     for (expression, expected) in [

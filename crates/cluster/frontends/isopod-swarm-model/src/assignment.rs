@@ -3,16 +3,19 @@
 //! Writing them replaces no pod. A pod gets its assignment with the patch that opens its gate, its
 //! DNS names once it has a container, and its start time once it is first ready.
 
-use isopod_kube_schema::Object;
+use std::collections::HashMap;
+
+use isopod_kube_types::{Json, Meta};
 use isopod_kube_workload::{dns_names, extension, network_domain, network_label};
 use isopod_template::{Mode, Template};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use crate::json::{parse, read_object};
 use crate::labels::{self, NAMESPACE};
+use crate::pod::{PodPatch, TaskPod};
 use crate::slots::{Plan, Step};
-use crate::spec::{self, ContainerSpec, Pairs, PublishMode, TaskSpec};
-use crate::task::is_gated;
+use crate::spec::{ContainerSpec, Pairs, PublishMode, TaskSpec};
 use crate::{Observed, Record, Result, Service, Task, network};
 
 const VERSION: u32 = 1;
@@ -61,46 +64,50 @@ struct File<'a> {
 ///
 /// After an error the plan is still valid. A pod whose spec cannot be read stays behind its gate.
 pub fn extend(plan: &mut Plan, observed: &Observed<'_>, networks: &[Record]) -> Result<()> {
+    let pods: HashMap<_, _> =
+        observed.task_pods().map(|pod| (pod.name().to_owned(), pod)).collect();
+
     let mut outcome = Ok(());
     plan.steps.retain_mut(|step| {
-        if let Step::PatchPod(name, patch) = step
-            && patch["spec"]["schedulingGates"].is_array()
-            && let Some(pod) = observed.pods.iter().find(|pod| pod.name() == name)
-            && let Err(error) = assign(observed.service, pod, networks, &mut patch["metadata"])
-        {
+        let Step::PatchPod(name, json) = step else { return true };
+        let mut patch: PodPatch = read_object(json);
+        let Some(pod) = pods.get(name).filter(|_| patch.opens_gate()) else { return true };
+
+        if let Err(error) = assign(observed.service, pod, networks, &mut patch) {
             outcome = Err(error);
             return false;
         }
+        *json = patch.to_json();
         true
     });
 
     for task in observed.live.iter().filter(|task| task.ended.is_none()) {
-        let pod = observed.pods.iter().find(|pod| pod.name() == task.pod && !is_gated(pod));
+        let pod = pods.get(&task.pod).filter(|pod| !pod.is_gated());
         let patch = pod.and_then(|pod| marks(observed, task, pod, networks));
-        plan.steps.extend(patch.map(|patch| Step::PatchPod(task.pod.clone(), patch)));
+        plan.steps.extend(patch.map(|patch| Step::PatchPod(task.pod.clone(), patch.to_json())));
     }
     outcome
 }
 
 fn assign(
     service: Service<'_>,
-    pod: &Value,
+    pod: &TaskPod,
     networks: &[Record],
-    metadata: &mut Value,
+    patch: &mut PodPatch,
 ) -> Result<()> {
     // During an update, the pod may have an earlier spec than the service.
     let text = pod.annotation(labels::TASK_SPEC).unwrap_or_default();
-    let task = spec::parse(&serde_json::from_str(text).unwrap_or_default())?;
+    let task = parse(&serde_json::from_str(text).unwrap_or_default())?;
     let assignment = assignment(service, pod, &task, networks)?;
 
-    metadata["annotations"][labels::ASSIGNMENT] = json!(assignment).to_string().into();
-    metadata["labels"][labels::EMBEDDED_DNS] = "true".into();
+    patch.metadata.annotations.insert(labels::ASSIGNMENT, json!(assignment).to_string());
+    patch.metadata.labels.insert(labels::EMBEDDED_DNS, "true");
     Ok(())
 }
 
 fn assignment<'a>(
     service: Service<'_>,
-    pod: &Value,
+    pod: &TaskPod,
     task: &'a TaskSpec,
     networks: &[Record],
 ) -> Result<Assignment<'a>> {
@@ -145,17 +152,18 @@ fn assignment<'a>(
     })
 }
 
-fn joined<'a>(pod: &Value, networks: &'a [Record]) -> impl Iterator<Item = &'a Record> {
+fn joined<'a>(pod: &TaskPod, networks: &'a [Record]) -> impl Iterator<Item = &'a Record> {
     networks.iter().filter(|network| pod.label(&network_label(network.name())).is_some())
 }
 
 fn files<'a>(service: Service<'_>, container: &'a ContainerSpec) -> Vec<File<'a>> {
+    let templates = service.templates();
     let mut files = Vec::from_iter(container.references().filter_map(|reference| {
         Some(File {
             kind: reference.kind.name(),
             name: &reference.file?.name,
             path: reference.path()?,
-            is_template: service.is_template(reference.id),
+            is_template: templates.iter().any(|id| id == reference.id),
         })
     }));
     if !files.iter().any(|file| file.is_template) {
@@ -165,47 +173,51 @@ fn files<'a>(service: Service<'_>, container: &'a ContainerSpec) -> Vec<File<'a>
 }
 
 /// Returns the patch that gives a started pod the annotations that it lacks.
-fn marks(observed: &Observed<'_>, task: &Task, pod: &Value, networks: &[Record]) -> Option<Value> {
-    let mut metadata = Value::Null;
+fn marks(
+    observed: &Observed<'_>,
+    task: &Task,
+    pod: &TaskPod,
+    networks: &[Record],
+) -> Option<PodPatch> {
+    let mut patch = PodPatch::default();
 
     // The condition `Ready` forgets that it was true, and the update monitor must know.
     if let Some(started) = task.started
         && pod.annotation(labels::STARTED).is_none()
     {
-        metadata["annotations"][labels::STARTED] = started.rfc3339_nanos().into();
+        patch.metadata.annotations.insert(labels::STARTED, started.rfc3339_nanos());
     }
 
     if pod.label(extension::DNS_NAMES).is_none()
-        && let Some(container) = task.status["ContainerStatus"]["ContainerID"].as_str()
+        && let Some(container) = task.container_id()
     {
-        let short_id = container.get(..SHORT_ID_DIGITS).unwrap_or(container).to_owned();
+        let short_id = container.get(..SHORT_ID_DIGITS).unwrap_or(&container).to_owned();
         let own = [Some(task.name(observed.service)), Some(short_id), hostname(observed, task)];
         let own = Vec::from_iter(own.into_iter().flatten());
         let names = joined(pod, networks).flat_map(|network| dns_names(&own, network.name()));
         let names = Vec::from_iter(names);
         if !names.is_empty() {
-            metadata["labels"][extension::DNS_NAMES] = "true".into();
-            metadata["annotations"][extension::DNS_NAMES] = names.join(" ").into();
+            patch.metadata.labels.insert(extension::DNS_NAMES, "true");
+            patch.metadata.annotations.insert(extension::DNS_NAMES, names.join(" "));
         }
     }
 
-    (!metadata.is_null()).then(|| json!({"metadata": metadata}))
+    (patch != PodPatch::default()).then_some(patch)
 }
 
 /// Returns the host name of a task's spec, expanded as its node does it.
 fn hostname(observed: &Observed<'_>, task: &Task) -> Option<String> {
-    let hostname = spec::parse::<TaskSpec>(&task.spec).ok()?.container_spec?.hostname;
+    let hostname = parse::<TaskSpec>(&task.spec).ok()?.container_spec?.hostname;
     if !hostname.contains("{{") {
         return Some(hostname).filter(|name| !name.is_empty());
     }
 
     let service = observed.service;
     let node = observed.nodes.iter().find(|node| node.name() == task.node)?;
-    let description = &node.describe()["Description"];
     let slot = if service.mode().is_global() { node.id() } else { &task.slot };
     let context = json!({
         "Service": {"ID": service.0.id(), "Name": service.0.name(), "Labels": service.spec().labels},
-        "Node": {"ID": node.id(), "Hostname": node.hostname(), "Platform": description["Platform"]},
+        "Node": {"ID": node.id(), "Hostname": node.hostname(), "Platform": node.platform()},
         "Task": {"ID": task.id, "Name": task.name(service), "Slot": slot},
     });
     let context = serde_json::from_value(context).ok()?;

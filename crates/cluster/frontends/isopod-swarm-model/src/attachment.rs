@@ -4,12 +4,21 @@
 //! by itself, and the leader gives it names and a NetworkPolicy. The engine learns a container's
 //! overlay networks from a driver option of its endpoints.
 
-use isopod_docker_types::{ContainerInspect, ContainerSummary};
-use isopod_kube_schema::Object;
-use isopod_kube_workload::{self as workload, Field, PublishMode, WORKLOAD_LABEL, Workload};
+use std::collections::{BTreeMap, BTreeSet};
+
+use isopod_docker_types::{
+    ContainerInspect, ContainerSummary, EndpointIpamConfig, EndpointSettings, PortBinding, PortMap,
+};
+use isopod_kube_types::core::Pod;
+use isopod_kube_types::{Meta, PartialObject};
+use isopod_kube_workload::{
+    self as workload, Field, Object, PublishMode, WORKLOAD_LABEL, Workload,
+};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub use crate::compat::detach;
+use crate::json::{edit, parse, read_object, view};
 use crate::labels::{self, ATTACHMENT, NAMESPACE};
 use crate::{Error, Record, Result, network};
 
@@ -21,15 +30,65 @@ pub const NAME_PREFIX: &str = "attached--";
 const OVERLAY_OPTION: &str = "io.isopod.overlay";
 const SHORT_ID_DIGITS: usize = 12;
 
+/// The fields of a request to create a container that name its networks.
+#[doc(hidden)]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct NetworkChoice {
+    pub host_config: Option<NetworkMode>,
+    pub networking_config: Option<Endpoints>,
+}
+
+#[doc(hidden)]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct NetworkMode {
+    pub network_mode: Option<String>,
+}
+
+#[doc(hidden)]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Endpoints {
+    /// The settings for each network, which reach the engine as the client sent them.
+    pub endpoints_config: Option<BTreeMap<String, Value>>,
+}
+
+/// The content of the annotation [`ATTACHMENT`]. The first release wrote null for an empty list.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Summary {
+    name: String,
+    networks: Vec<Membership>,
+    /// Only the pods of the first release have ports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ports: Option<PortMap>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Membership {
+    /// The network's ID.
+    target: String,
+    aliases: Option<Vec<String>>,
+}
+
+impl Summary {
+    /// A summary that cannot be read has no networks, which leaves its pod isolated.
+    fn of(pod: &PartialObject) -> Self {
+        serde_json::from_str(pod.annotation(ATTACHMENT).unwrap_or_default()).unwrap_or_default()
+    }
+}
+
 /// Returns the networks that a request to create a container names, each with its aliases.
 pub fn requested(request: &Value) -> Vec<(String, Value)> {
-    let endpoints =
-        request["NetworkingConfig"]["EndpointsConfig"].as_object().into_iter().flatten();
-    let mut all =
-        Vec::from_iter(endpoints.map(|(name, settings)| (name.clone(), settings.clone())));
-    let mode = request["HostConfig"]["NetworkMode"].text();
-    if !mode.is_empty() && all.iter().all(|(name, _)| name != mode) {
-        all.push((mode.to_owned(), Value::Null));
+    let NetworkChoice { host_config, networking_config } = view(request);
+    let endpoints = networking_config.and_then(|config| config.endpoints_config);
+    let mut all = Vec::from_iter(endpoints.unwrap_or_default());
+
+    let mode = host_config.and_then(|config| config.network_mode).unwrap_or_default();
+    if !mode.is_empty() && all.iter().all(|(name, _)| *name != mode) {
+        all.push((mode, Value::Null));
     }
     all
 }
@@ -58,10 +117,9 @@ pub fn mark_endpoint(
         "domain": workload::network_domain(NAMESPACE, network.name()),
         "internal": network::spec_of(network).internal,
     });
-    if !settings.is_object() {
-        *settings = json!({});
-    }
-    settings["DriverOpts"] = json!({OVERLAY_OPTION: overlay.to_string()});
+    edit(settings, |settings: &mut EndpointSettings| {
+        settings.driver_opts.insert(OVERLAY_OPTION.to_owned(), overlay.to_string());
+    });
     Ok(())
 }
 
@@ -72,21 +130,16 @@ pub(crate) fn check_endpoint(network: &Record, term: &str, settings: &Value) -> 
         return Err(Error::new(403, format_args!("Could not attach to network {term}: {cause}")));
     }
 
-    let is_given = |value: &Value| match value {
-        Value::Array(items) => !items.is_empty(),
-        Value::Object(pairs) => !pairs.is_empty(),
-        other => !other.text().is_empty(),
-    };
+    let settings: Option<EndpointSettings> = parse(settings)?;
+    let EndpointSettings { ipam_config, mac_address, driver_opts, .. } =
+        settings.unwrap_or_default();
     let chosen = "the node chooses addresses on an overlay network";
-    let ipam = &settings["IPAMConfig"];
     let refusals = [
-        (&ipam["IPv4Address"], "IPAMConfig", chosen),
-        (&ipam["IPv6Address"], "IPAMConfig", chosen),
-        (&ipam["LinkLocalIPs"], "IPAMConfig", chosen),
-        (&settings["MacAddress"], "MacAddress", chosen),
-        (&settings["DriverOpts"], "DriverOpts", "all overlay networks share one interface"),
+        (ipam_config.unwrap_or_default() != EndpointIpamConfig::default(), "IPAMConfig", chosen),
+        (!mac_address.is_empty(), "MacAddress", chosen),
+        (!driver_opts.is_empty(), "DriverOpts", "all overlay networks share one interface"),
     ];
-    match refusals.into_iter().find(|(value, ..)| is_given(value)) {
+    match refusals.into_iter().find(|(is_given, ..)| *is_given) {
         Some((_, field, reason)) => Err(Error::unsupported(field, reason)),
         None => Ok(()),
     }
@@ -112,8 +165,9 @@ pub fn pod_for(
         if networks.iter().any(|network| network.id() == endpoint.network_id) {
             let aliases = endpoint.aliases.iter().chain([&short_id, &container.config.hostname]);
             let aliases = aliases.filter(|alias| workload::is_resolvable(alias));
-            let aliases = std::collections::BTreeSet::from_iter(aliases);
-            attachments.push(json!({"Target": endpoint.network_id, "Aliases": aliases}));
+            let aliases = BTreeSet::from_iter(aliases).into_iter().cloned().collect();
+            attachments
+                .push(Membership { target: endpoint.network_id.clone(), aliases: Some(aliases) });
         }
     }
     if attachments.is_empty() {
@@ -122,8 +176,10 @@ pub fn pod_for(
 
     let name = container.name.trim_start_matches('/');
     let name = if workload::is_resolvable(name) { name } else { &short_id };
-    let summary = json!({"Name": name, "Networks": attachments});
-    let digest = workload::digest(summary.to_string().as_bytes(), 8);
+    let summary = Summary { name: name.to_owned(), networks: attachments, ports: None };
+    // Going through a value sorts the keys.
+    let text = json!(summary).to_string();
+    let digest = workload::digest(text.as_bytes(), 8);
     let pod_name = format!("{}{digest}", pod_prefix(&container.id));
     let settings = json!({
         "attachment": pod_name,
@@ -135,17 +191,15 @@ pub fn pod_for(
     // The container's image is the one that the node is sure to have.
     workload.container = pause_container(&container.image);
     workload.labels.insert(labels::EMBEDDED_DNS.to_owned(), "true".to_owned());
-    static_pod(workload, &summary, &settings).map(Some)
+    static_pod(workload, text, &settings).map(Some)
 }
 
 /// Returns whether a container's pod is on a network that the container has left.
 #[doc(hidden)]
 pub fn is_stale(pod: &Value, container: &ContainerSummary) -> bool {
-    let summary: Value =
-        serde_json::from_str(pod.annotation(ATTACHMENT).unwrap_or_default()).unwrap_or_default();
     let endpoints = &container.network_settings.networks;
     let is_joined = |id: &str| endpoints.values().any(|endpoint| endpoint.network_id == id);
-    summary["Networks"].items().iter().any(|network| !is_joined(network["Target"].text()))
+    Summary::of(&read_object(pod)).networks.iter().any(|network| !is_joined(&network.target))
 }
 
 pub(crate) fn pause_container(image: &str) -> workload::Container {
@@ -165,18 +219,16 @@ pub(crate) fn pause_container(image: &str) -> workload::Container {
 /// Returns a workload's one pod. `summary` is for the leader, and `settings` are for the engine.
 pub(crate) fn static_pod(
     mut workload: Workload,
-    summary: &Value,
+    summary: String,
     settings: &Value,
 ) -> Result<Value> {
-    workload.pod_annotations = [
-        (ATTACHMENT.to_owned(), summary.to_string()),
-        (labels::SETTINGS.to_owned(), settings.to_string()),
-    ]
-    .into();
+    workload.pod_annotations =
+        [(ATTACHMENT.to_owned(), summary), (labels::SETTINGS.to_owned(), settings.to_string())]
+            .into();
     workload.labels.insert(ATTACHMENT.to_owned(), "true".to_owned());
 
-    let translation = workload::translate(&workload);
-    if let Some(omission) = translation.omissions.first() {
+    let (mut objects, omissions) = workload::objects(&workload);
+    if let Some(omission) = omissions.first() {
         let field = match omission.field {
             Field::Ports => "PortBindings",
             other => other.compose_name(),
@@ -184,69 +236,64 @@ pub(crate) fn static_pod(
         return Err(Error::unsupported(field, &omission.reason));
     }
 
-    let deployment = translation.objects.last();
-    let mut pod = deployment.map(|it| it["spec"]["template"].clone()).unwrap_or_default();
-    pod["apiVersion"] = "v1".into();
-    pod["kind"] = "Pod".into();
-    pod["metadata"]["namespace"] = NAMESPACE.into();
-    pod["metadata"]["name"] = workload.object_name.into();
-    Ok(pod)
-}
-
-pub(crate) fn strings(list: &Value) -> Vec<String> {
-    list.items().iter().map(|item| item.text().to_owned()).collect()
+    let template = objects.last_mut().and_then(Object::template_mut).map(std::mem::take);
+    let template = template.unwrap_or_default();
+    let mut pod = Pod { metadata: template.metadata, spec: template.spec, ..Default::default() };
+    NAMESPACE.clone_into(&mut pod.metadata.namespace);
+    pod.metadata.name = workload.object_name;
+    Ok(Object::from(pod).encode())
 }
 
 /// Returns the Service and the NetworkPolicy for an attachment's pod. A node wrote the pod, so only
 /// attachable networks count.
 pub fn objects(pod: &Value, networks: &[Record]) -> Vec<Value> {
-    let summary =
-        serde_json::from_str(pod.annotation(ATTACHMENT).unwrap_or_default()).unwrap_or_default();
+    let pod: PartialObject = read_object(pod);
     let name = pod.label(WORKLOAD_LABEL).filter(|name| name.starts_with(NAME_PREFIX));
-    let workload = name.and_then(|name| describe(name, &summary, networks).ok());
-    let mut objects = workload.map(|it| workload::translate(&it).objects).unwrap_or_default();
-    objects.retain(|object| object["kind"] != "Deployment");
+    let workload = name.and_then(|name| describe(name, &Summary::of(&pod), networks).ok());
+
+    let mut objects = workload.map(|it| workload::objects(&it).0).unwrap_or_default();
+    objects.retain(|object| !matches!(object, Object::Deployment(_)));
     network::close_cluster_dns(&mut objects);
-    objects
+    objects.into_iter().map(Object::encode).collect()
 }
 
-pub(crate) fn describe(pod_name: &str, summary: &Value, networks: &[Record]) -> Result<Workload> {
-    let attach = |attachment: &Value| {
-        let network = networks.iter().find(|it| attachment["Target"] == it.id())?;
-        let spec = network::spec_of(network);
+pub(crate) fn describe(pod_name: &str, summary: &Summary, networks: &[Record]) -> Result<Workload> {
+    let Summary { name, networks: memberships, ports: bindings } = summary;
+    let attach = |Membership { target, aliases }: &Membership| {
+        let spec = network::spec_of(networks.iter().find(|network| network.id() == target)?);
         spec.attachable.then(|| workload::Attachment {
-            network: network.name().to_owned(),
-            aliases: strings(&attachment["Aliases"]),
+            network: spec.name,
+            aliases: aliases.clone().unwrap_or_default(),
             internal: spec.internal,
         })
     };
 
-    // Only the pods of the first release have ports.
     let mut ports = Vec::new();
-    for (target, bindings) in summary["Ports"].as_object().into_iter().flatten() {
-        for binding in bindings.items() {
+    for (target, bindings) in bindings.iter().flatten() {
+        for binding in bindings.iter().flatten() {
             let invalid =
                 || Error::unsupported("PortBindings", format!("{target} needs one host port"));
             ports.push(port(target, binding).ok_or_else(invalid)?);
         }
     }
     Ok(Workload {
-        name: summary["Name"].text().to_owned(),
+        name: name.clone(),
         object_name: pod_name.to_owned(),
         namespace: NAMESPACE.to_owned(),
-        networks: summary["Networks"].items().iter().filter_map(attach).collect(),
+        networks: memberships.iter().filter_map(attach).collect(),
         endpoint_mode: workload::EndpointMode::DnsRoundRobin,
         ports,
         ..Workload::default()
     })
 }
 
-fn port(target: &str, binding: &Value) -> Option<workload::Port> {
+fn port(target: &str, binding: &PortBinding) -> Option<workload::Port> {
+    let PortBinding { host_ip, host_port } = binding;
     let (number, protocol) = target.split_once('/').unwrap_or((target, "tcp"));
-    let address = Some(binding["HostIp"].text()).filter(|address| !address.is_empty());
+    let address = Some(host_ip.as_str()).filter(|address| !address.is_empty());
     Some(workload::Port {
         target: number.parse().ok()?,
-        published: binding["HostPort"].text().parse().ok()?,
+        published: host_port.parse().ok()?,
         protocol: match protocol {
             "udp" => workload::Protocol::Udp,
             "sctp" => workload::Protocol::Sctp,

@@ -5,10 +5,15 @@ use isopod_kube_workload as workload;
 use serde_json::{Value, json};
 
 use crate::attachment::{
-    NAME_PREFIX, check_endpoint, describe, pause_container, requested, static_pod, strings,
+    NAME_PREFIX, check_endpoint, describe, pause_container, requested, static_pod,
 };
 use crate::container::address as parse_address;
-use crate::{Error, Record, Result, network};
+use crate::json::{fill, parse};
+use crate::service::{default_restart_policy, default_update_policy};
+use crate::spec::Pairs;
+use crate::{
+    Error, Filters, Kind, Node, Record, Result, Service, check_files, network, registration_labels,
+};
 
 /// The fields of `HostConfig` that describe the network namespace, and so move to the pod.
 const MOVED: [&str; 5] = ["PortBindings", "ExtraHosts", "Dns", "DnsSearch", "DnsOptions"];
@@ -39,9 +44,9 @@ pub fn detach(request: &mut Value, name: &str, id: &str, networks: &[Record]) ->
     let summary = json!({"Name": name, "Networks": attachments, "Ports": host["PortBindings"]});
     let hostname = Some(request["Hostname"].text()).filter(|it| !it.is_empty()).unwrap_or(id);
     let settings = json!({"attachment": pod_name, "init": true, "hostname": hostname});
-    let mut workload = describe(&pod_name, &summary, networks)?;
+    let mut workload = describe(&pod_name, &parse(&summary)?, networks)?;
     workload.container = container(request)?;
-    let pod = static_pod(workload, &summary, &settings)?;
+    let pod = static_pod(workload, summary.to_string(), &settings)?;
 
     for field in MOVED {
         request["HostConfig"][field] = Value::Null;
@@ -69,4 +74,111 @@ fn container(request: &Value) -> Result<workload::Container> {
         },
         ..pause_container(request["Image"].text())
     })
+}
+
+fn strings(list: &Value) -> Vec<String> {
+    list.items().iter().map(|item| item.text().to_owned()).collect()
+}
+
+fn pairs(labels: &Value) -> Pairs {
+    let labels = labels.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+    labels.map(|(key, value)| (key.clone(), value.text().to_owned())).collect()
+}
+
+/// Checks a container's references to secrets or configs against those that exist.
+#[deprecated(note = "it reads untyped JSON")]
+pub fn check_references(kind: Kind, container: &Value, existing: &[Record]) -> Result<()> {
+    check_files(kind, &parse(container)?, existing)
+}
+
+/// Returns the labels, as `KEY=VALUE`, with which a member registers its Node.
+#[deprecated(note = "it reads untyped JSON")]
+pub fn own_labels(hostname: &str, availability: &str, port: u16, engine: &[Value]) -> Vec<String> {
+    registration_labels(hostname, availability, port, &strings(&engine.into()))
+}
+
+impl Filters {
+    /// Returns whether the labels have every `KEY` and `KEY=VALUE` of a key.
+    #[deprecated(note = "use `matches_labels`")]
+    pub fn has_labels(&self, key: &str, labels: &Value) -> bool {
+        self.matches_labels(key, &pairs(labels))
+    }
+
+    /// Applies the keys `id`, `name` and `label`, which every list has.
+    #[deprecated(note = "use `matches`")]
+    pub fn admits(&self, id: &str, name: &str, labels: &Value) -> bool {
+        self.matches(id, name, &pairs(labels))
+    }
+}
+
+impl Node {
+    /// Returns its availability.
+    #[deprecated(note = "`describe` has it")]
+    pub fn availability(&self) -> &str {
+        self.record.spec()["Availability"].text()
+    }
+
+    /// Returns its IP address.
+    #[deprecated(note = "`describe` has it")]
+    pub fn address(&self) -> &str {
+        let mut addresses = self.object["status"]["addresses"].items().iter();
+        addresses.find(|it| it["type"] == "InternalIP").map_or("", |it| it["address"].text())
+    }
+
+    /// Returns its engine's labels.
+    #[deprecated(note = "`describe` has them")]
+    pub fn engine_labels(&self) -> Value {
+        json!(self.labels_of_engine())
+    }
+}
+
+impl<'a> Service<'a> {
+    /// Returns its `TaskTemplate`.
+    #[deprecated(note = "`describe` has it")]
+    pub fn template(self) -> &'a Value {
+        &self.0.spec()["TaskTemplate"]
+    }
+
+    /// Returns its `ContainerSpec`.
+    #[deprecated(note = "`describe` has it")]
+    pub fn container(self) -> &'a Value {
+        &self.0.spec()["TaskTemplate"]["ContainerSpec"]
+    }
+
+    /// Returns its network attachments, which old clients put at the top of the spec.
+    #[deprecated(note = "`describe` has them")]
+    pub fn attachments(self) -> &'a [Value] {
+        let spec = self.0.spec();
+        spec["TaskTemplate"].get("Networks").unwrap_or(&spec["Networks"]).items()
+    }
+
+    /// Returns its ports, each ingress port with its number.
+    #[deprecated(note = "`describe` has them")]
+    pub fn ports(self) -> &'a [Value] {
+        self.0.document["Endpoint"]["Ports"].items()
+    }
+
+    /// Returns the state of its update, or an empty string.
+    #[deprecated(note = "`describe` has it")]
+    pub fn update_state(self) -> &'a str {
+        self.0.document["UpdateStatus"]["State"].text()
+    }
+
+    /// Returns the `UpdateConfig` or, during a rollback, the `RollbackConfig`, with defaults.
+    #[deprecated(note = "`describe` has both")]
+    pub fn update_policy(self) -> Value {
+        let is_rollback = self.0.document["UpdateStatus"]["State"].text().starts_with("rollback");
+        let mut policy =
+            self.0.spec()[if is_rollback { "RollbackConfig" } else { "UpdateConfig" }].clone();
+        fill(&mut policy, &default_update_policy());
+        policy
+    }
+
+    /// Returns the `RestartPolicy`, with defaults.
+    #[deprecated(note = "`describe` has it")]
+    pub fn restart_policy(self) -> Value {
+        let mut policy = self.0.spec()["TaskTemplate"]["RestartPolicy"].clone();
+        fill(&mut policy, &default_restart_policy());
+        policy
+    }
 }

@@ -6,10 +6,38 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::json::without_nulls;
 use crate::spec::{
-    BindOptions, Driver, Healthcheck, ImageOptions, Mount, MountType, TmpfsOptions, Ulimit,
+    BindOptions, Driver, Healthcheck, ImageOptions, Mount, MountType, Pairs, TmpfsOptions, Ulimit,
     VolumeOptions,
 };
+
+/// The content of [`crate::labels::SETTINGS`].
+#[derive(Serialize)]
+pub(crate) struct Settings<'a> {
+    pub(crate) service: ServiceIdentity<'a>,
+    pub(crate) log: Value,
+    /// The members that [`crate::container::translate`] returns.
+    #[serde(flatten)]
+    pub(crate) container: Value,
+}
+
+/// The `.Service` of templates.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ServiceIdentity<'a> {
+    #[serde(rename = "ID")]
+    pub(crate) id: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) labels: Pairs,
+}
+
+impl Settings<'_> {
+    /// Returns the text, with sorted keys.
+    pub(crate) fn encode(&self) -> String {
+        without_nulls(json!(self)).to_string()
+    }
+}
 
 /// Returns a value, or null if it is its type's default.
 pub(crate) fn stated<T: Default + PartialEq + Serialize>(value: &T) -> Value {
@@ -89,16 +117,4 @@ pub(crate) fn mount(mount: &Mount) -> Value {
         "tmpfs_mode": stated(mode),
         "tmpfs_options": Vec::from_iter(options.iter().map(|words| words.join("="))),
     })
-}
-
-/// Removes the null fields, at any depth.
-pub(crate) fn without_nulls(value: Value) -> Value {
-    match value {
-        Value::Array(items) => items.into_iter().map(without_nulls).collect(),
-        Value::Object(fields) => (fields.into_iter())
-            .filter(|(_, field)| !field.is_null())
-            .map(|(name, field)| (name, without_nulls(field)))
-            .collect(),
-        other => other,
-    }
 }

@@ -1,7 +1,6 @@
 //! The `filters` parameter of lists and events.
 
-use serde_json::Value;
-
+use crate::spec::Pairs;
 use crate::{Error, Result};
 
 /// Parsed filters. An object must pass each key, by any of that key's values.
@@ -40,15 +39,17 @@ impl Filters {
     }
 
     /// Returns whether the labels have every `KEY` and `KEY=VALUE` of a key.
-    pub fn has_labels(&self, key: &str, labels: &Value) -> bool {
+    pub fn matches_labels(&self, key: &str, labels: &Pairs) -> bool {
         self.values(key).all(|term| match term.split_once('=') {
-            Some((name, value)) => labels[name] == value,
-            None => !labels[term].is_null(),
+            Some((name, value)) => labels.get(name).is_some_and(|own| own == value),
+            None => labels.contains_key(term),
         })
     }
 
     /// Applies the keys `id`, `name` and `label`, which every list has.
-    pub fn admits(&self, id: &str, name: &str, labels: &Value) -> bool {
-        self.prefixes("id", id) && self.prefixes("name", name) && self.has_labels("label", labels)
+    pub fn matches(&self, id: &str, name: &str, labels: &Pairs) -> bool {
+        self.prefixes("id", id)
+            && self.prefixes("name", name)
+            && self.matches_labels("label", labels)
     }
 }

@@ -18,31 +18,43 @@ pub mod attachment;
 pub mod cluster;
 mod compat;
 mod container;
+#[doc(hidden)]
+pub mod document;
 mod engine_settings;
 mod error;
 pub mod file;
 mod filters;
+#[doc(hidden)]
+pub mod json;
 pub mod labels;
 pub mod network;
 mod node;
 mod placement;
+mod pod;
 mod record;
 pub mod rollout;
 mod schema;
 pub mod service;
 pub mod slots;
-mod spec;
+#[doc(hidden)]
+pub mod spec;
 mod status;
 mod task;
 mod translate;
 mod validation;
 
+#[allow(deprecated, reason = "it is released")]
+pub use compat::{check_references, own_labels};
 pub use error::{Error, Result};
 pub use filters::Filters;
-pub use node::{Node, node_id, own_labels};
+pub use node::{Node, node_id};
+#[doc(hidden)]
+pub use node::{NodeView, registration_labels};
 pub use record::{Kind, Record, derive_id, select};
 pub use schema::decode;
 pub use service::{Mode, Service};
 pub use task::{Observed, Task};
 pub use translate::{credentials_name, translate};
-pub use validation::{check_references, check_service};
+#[doc(hidden)]
+pub use validation::check_files;
+pub use validation::check_service;

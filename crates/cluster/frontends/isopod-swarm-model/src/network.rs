@@ -3,25 +3,39 @@
 use std::net::Ipv4Addr;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_schema::Object;
+use isopod_kube_types::meta::{LabelSelectorOperator, LabelSelectorRequirement};
+use isopod_kube_types::networking::{NetworkPolicy, NetworkPolicySpec, PolicyType};
+use isopod_kube_workload::Object;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::spec::{self, ConfigFrom, Ipam, IpamConfig, NetworkSpec};
+use crate::document::{CREATED_AT, HOME};
+use crate::json::{parse, view};
+use crate::spec::{ConfigFrom, Ipam, IpamConfig, NetworkSpec, Pairs};
 use crate::validation::check_name;
 use crate::{Error, Kind, Node, Record, Result, derive_id, labels, select};
 
-/// The field of an encrypted network's record with the ID of the only node that may use it.
-const HOME: &str = "Home";
 const SHARED: &str = "all tasks share the cluster's pod network";
 
+/// The parts of a spec that clients read back as they sent them. A predefined network has none.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Verbatim {
+    #[serde(rename = "IPAM")]
+    ipam: isopod_docker_types::Ipam,
+    options: Option<Pairs>,
+    pub(crate) labels: Option<Pairs>,
+}
+
 /// Returns a network's spec, which was checked before it was stored.
-pub(crate) fn spec_of(network: &Record) -> NetworkSpec {
-    spec::parse(network.spec()).unwrap_or_default()
+#[doc(hidden)]
+pub fn spec_of(network: &Record) -> NetworkSpec {
+    view(network.spec())
 }
 
 /// Returns the ID of the only node that may use a network, if there is such a limit.
-pub(crate) fn home(network: &Record) -> Option<&str> {
-    network.document[HOME].as_str()
+pub(crate) fn home(network: &Record) -> Option<String> {
+    HOME.get(&network.document)
 }
 
 /// Keeps the promise of the option `encrypted`, that nobody between the nodes can read the traffic.
@@ -36,7 +50,7 @@ pub fn confine(network: &mut Record, nodes: &[Node]) -> Result<()> {
             Connect the nodes by a VPN, join them with its --data-path-addr, and omit the option";
         return Err(Error::unsupported("The option encrypted", reason));
     };
-    network.document[HOME] = node.id().into();
+    HOME.set(&mut network.document, node.id());
     Ok(())
 }
 
@@ -81,11 +95,12 @@ pub fn resolve(networks: &[Record], term: &str) -> Result<Record> {
 
 /// Checks a request to create a network. Returns a warning, or an empty string.
 pub fn check(spec: &Value, existing: &[Record]) -> Result<String> {
-    let spec: NetworkSpec = spec::parse(spec)?;
+    let spec: NetworkSpec = parse(spec)?;
     let NetworkSpec {
         name,
         driver,
         scope: _, // An overlay's scope is always the swarm.
+        enable_ipv4,
         enable_ipv6,
         ipam: Ipam { driver: ipam_driver, options: ipam_options, config: ranges },
         internal: _, // These two take effect when something joins the network.
@@ -105,6 +120,7 @@ pub fn check(spec: &Value, existing: &[Record]) -> Result<String> {
     let refusals = [
         (driver != "overlay", "Driver", "a network of the swarm must be an overlay"),
         (!["", "default"].contains(&ipam_driver.as_str()), "IPAM.Driver", SHARED),
+        (*enable_ipv4 == Some(false), "EnableIPv4=false", SHARED),
         (*enable_ipv6, "EnableIPv6", SHARED),
         (*config_only, "ConfigOnly", SHARED),
         (!config_from.is_empty(), "ConfigFrom", SHARED),
@@ -169,47 +185,59 @@ fn bounds(text: &str) -> Option<(u32, u32)> {
 ///
 /// Their engine resolves for them. Pods that an earlier release started still ask cluster DNS, so a
 /// second policy keeps the rule for those.
-pub(crate) fn close_cluster_dns(objects: &mut Vec<Value>) {
-    let Some(index) = objects.iter().position(|object| object["spec"]["egress"].is_array()) else {
-        return;
-    };
-    let rule = objects[index]["spec"]["egress"].as_array_mut().and_then(Vec::pop);
+pub(crate) fn close_cluster_dns(objects: &mut Vec<Object>) {
+    let found = objects.iter_mut().enumerate().find_map(|(index, object)| match object {
+        // The rule for cluster DNS is the last.
+        Object::NetworkPolicy(policy) => Some((index, policy.spec.egress.pop()?, policy)),
+        _ => None,
+    });
+    let Some((index, rule, policy)) = found else { return };
 
-    let mut policy = objects[index].clone();
-    let mut selector = policy["spec"]["podSelector"].take();
-    selector["matchExpressions"] =
-        json!([{"key": labels::EMBEDDED_DNS, "operator": "DoesNotExist"}]);
-    policy["metadata"]["name"] = format!("{}--dns", policy.name()).into();
-    policy["spec"] = json!({"podSelector": selector, "policyTypes": ["Egress"], "egress": [rule]});
-    objects.insert(index, policy);
+    let mut metadata = policy.metadata.clone();
+    metadata.name.push_str("--dns");
+    let mut pod_selector = policy.spec.pod_selector.clone();
+    pod_selector.match_expressions.push(LabelSelectorRequirement {
+        key: labels::EMBEDDED_DNS.to_owned(),
+        operator: Some(LabelSelectorOperator::DoesNotExist),
+        ..Default::default()
+    });
+
+    let spec = NetworkPolicySpec {
+        pod_selector,
+        policy_types: vec![PolicyType::Egress],
+        egress: vec![rule],
+        ..Default::default()
+    };
+    objects.insert(index, NetworkPolicy { metadata, spec, ..Default::default() }.into());
 }
 
 /// Returns the document that clients see. `pod_range` is the cluster's.
 pub fn describe(network: &Record, pod_range: &str) -> Value {
-    let spec = network.spec();
-    let flag = |name: &str| spec[name] == true;
-    let mut ranges = spec["IPAM"]["Config"].items().to_vec();
-    ranges.retain(|range| range["Subnet"].is_string());
-    if ranges.is_empty() {
-        ranges.push(json!({"Subnet": pod_range}));
+    let spec = spec_of(network);
+    let Verbatim { mut ipam, options, labels } = view(network.spec());
+    "default".clone_into(&mut ipam.driver);
+    ipam.config.retain(|range| !range.subnet.is_empty());
+    if ipam.config.is_empty() {
+        let subnet = pod_range.to_owned();
+        ipam.config.push(isopod_docker_types::IpamConfig { subnet, ..Default::default() });
     }
 
     json!({
-        "Name": network.name(),
+        "Name": spec.name,
         "Id": network.id(),
-        "Created": network.document["CreatedAt"],
+        "Created": CREATED_AT.json(&network.document),
         "Scope": "swarm",
-        "Driver": spec["Driver"],
+        "Driver": spec.driver,
         "EnableIPv4": true,
         "EnableIPv6": false,
-        "IPAM": {"Driver": "default", "Options": spec["IPAM"]["Options"], "Config": ranges},
-        "Internal": flag("Internal"),
-        "Attachable": flag("Attachable"),
-        "Ingress": flag("Ingress"),
+        "IPAM": ipam,
+        "Internal": spec.internal,
+        "Attachable": spec.attachable,
+        "Ingress": spec.ingress,
         "ConfigFrom": {"Network": ""},
         "ConfigOnly": false,
         "Containers": null,
-        "Options": spec["Options"],
-        "Labels": spec["Labels"],
+        "Options": options,
+        "Labels": labels,
     })
 }

@@ -2,16 +2,24 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use isopod_base::times::Timestamp;
-use isopod_kube_schema::{Object, Quantity};
+use isopod_kube_schema::Object;
+use isopod_kube_types::core::{
+    self, NodeAddress, NodeAddressType, NodeSystemInfo, Taint, TaintEffect,
+};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{
+    Condition, ConditionStatus, ConditionType, Conditions, Map, PartialObject, Quantity,
+    merge_patch, message,
+};
 use isopod_kube_workload::{MANAGER_LABEL, label_value};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use crate::document::{DESCRIPTION, NODE_STATUS, NodeDescription, NodeStatus, REMOVED};
+use crate::json::{read_object, view};
 use crate::labels::{ATTRIBUTE_PREFIX, AVAILABILITY, ENGINE_PREFIX, HOSTNAME, PORT};
 use crate::placement::{attribute_label, attribute_value};
-use crate::{Kind, Record, derive_id};
-
-const REMOVED: &str = "Removed";
+use crate::spec::{Availability, NodeSpec, Pairs, Platform, Role};
+use crate::{Kind, Record, derive_id, status};
 
 /// A member of the swarm.
 #[derive(Debug, Clone)]
@@ -22,19 +30,69 @@ pub struct Node {
     pub record: Record,
 }
 
+message! {
+    /// A Kubernetes Node without its images and volumes.
+    pub struct NodeView {
+        metadata: ObjectMeta = always("metadata"),
+        spec: core::NodeSpec = always("spec"),
+        status: Report = always("status"),
+    }
+}
+
+message! {
+    /// A part of a Node's status.
+    pub struct Report {
+        conditions: Conditions = omit_empty("conditions"),
+        addresses: Vec<NodeAddress> = omit_empty("addresses"),
+        capacity: Map<Quantity> = omit_empty("capacity"),
+        node_info: NodeSystemInfo = always("nodeInfo"),
+    }
+}
+
+message! {
+    /// A Node's conditions alone. The planners ask for them for every task.
+    struct Health {
+        status: HealthReport = always("status"),
+    }
+}
+
+message! {
+    struct HealthReport {
+        conditions: Conditions = omit_empty("conditions"),
+    }
+}
+
+impl NodeView {
+    /// Returns its condition `Ready`.
+    pub fn ready(&self) -> Option<&Condition> {
+        self.status.conditions.get(ConditionType::Ready)
+    }
+
+    fn address(&self) -> &str {
+        let mut addresses = self.status.addresses.iter();
+        let internal = addresses.find(|it| it.r#type == Some(NodeAddressType::InternalIp));
+        internal.map_or("", |it| &it.address)
+    }
+}
+
 /// Returns the ID of the node with this Kubernetes name. A node cannot claim another's.
 pub fn node_id(name: &str) -> String {
     derive_id(format!("node/{name}").as_bytes())
 }
 
 /// Returns the labels, as `KEY=VALUE`, with which a member registers its Node.
-pub fn own_labels(hostname: &str, availability: &str, port: u16, engine: &[Value]) -> Vec<String> {
+pub fn registration_labels(
+    hostname: &str,
+    availability: &str,
+    port: u16,
+    engine: &[String],
+) -> Vec<String> {
     let mut labels = vec![
         format!("{HOSTNAME}={}", label_value(hostname)),
         format!("{AVAILABILITY}={availability}"),
         format!("{PORT}={port}"),
     ];
-    for (key, value) in engine.iter().filter_map(|label| label.text().split_once('=')) {
+    for (key, value) in engine.iter().filter_map(|label| label.split_once('=')) {
         labels.push(format!("{ENGINE_PREFIX}{}={}", label_value(key), attribute_value(value)));
     }
     labels
@@ -47,28 +105,20 @@ impl Node {
         let pair = |object: Value| {
             let id = node_id(object.name());
             let stored = records.iter().find(|record| record.id() == id).cloned();
-            let record = stored.unwrap_or_else(|| {
-                let spec = json!({
-                    "Labels": {},
-                    "Role": if object.label(MANAGER_LABEL).is_some() { "manager" } else { "worker" },
-                    "Availability": object.label(AVAILABILITY).unwrap_or("active"),
-                });
-                let created = Timestamp::parse(object["metadata"]["creationTimestamp"].text());
-                Record::new(Kind::Node, &id, &id, spec, created.unwrap_or_default())
-            });
+            let record = stored.unwrap_or_else(|| first_record(&id, &read_object(&object)));
             Self { object, record }
         };
-        members.map(pair).filter(|node| node.record.document[REMOVED] != true).collect()
+        members.map(pair).filter(|node| REMOVED.get(&node.record.document) != Some(true)).collect()
     }
 
     /// Marks its record, so that the machine gets no task even if it registers its Node again.
     pub fn mark_removed(&mut self) {
-        self.record.document[REMOVED] = true.into();
+        REMOVED.set(&mut self.record.document, true);
     }
 
     /// Returns whether the reconciler has labelled a Node object as a manager.
     pub fn is_labelled_manager(object: &Value) -> bool {
-        object.label(&attribute_label("node.role")) == Some("manager")
+        object.label(&attribute_label("node.role")) == Some(Role::Manager.name())
     }
 
     /// Returns its ID.
@@ -86,104 +136,138 @@ impl Node {
         self.object.label(HOSTNAME).unwrap_or_default()
     }
 
-    /// Returns whether its spec makes it a manager.
-    pub fn is_manager(&self) -> bool {
-        self.record.spec()["Role"] == "manager"
+    /// Returns its spec.
+    #[doc(hidden)]
+    pub fn spec(&self) -> NodeSpec {
+        view(self.record.spec())
     }
 
-    /// Returns its availability.
-    pub fn availability(&self) -> &str {
-        self.record.spec()["Availability"].text()
+    /// Returns whether its spec makes it a manager.
+    pub fn is_manager(&self) -> bool {
+        self.spec().role == Some(Role::Manager)
     }
 
     /// Returns whether it has stopped reporting.
     pub fn is_down(&self) -> bool {
-        self.object.condition("Ready").is_some_and(|ready| ready["status"] == "Unknown")
-    }
-
-    /// Returns its IP address.
-    pub fn address(&self) -> &str {
-        let mut addresses = self.object["status"]["addresses"].items().iter();
-        addresses.find(|it| it["type"] == "InternalIP").map_or("", |it| it["address"].text())
+        let conditions = read_object::<Health>(&self.object).status.conditions;
+        conditions.get(ConditionType::Ready).is_some_and(|it| it.status == ConditionStatus::Unknown)
     }
 
     /// Returns the address at which it accepts joins as a manager.
     pub fn manager_address(&self) -> String {
         let port = self.object.label(PORT).and_then(|port| port.parse().ok());
-        let address = self.address().parse::<IpAddr>().ok().zip(port);
+        let address = self.view().address().parse::<IpAddr>().ok().zip(port);
         address.map(|it| SocketAddr::from(it).to_string()).unwrap_or_default()
     }
 
+    fn view(&self) -> NodeView {
+        read_object(&self.object)
+    }
+
+    /// Returns the labels of its Kubernetes Node.
+    pub(crate) fn labels(&self) -> Map {
+        read_object::<PartialObject>(&self.object).metadata.labels
+    }
+
     /// Returns its engine's labels.
-    pub fn engine_labels(&self) -> Value {
-        let labels = self.object["metadata"]["labels"].as_object().into_iter().flatten();
-        labels
-            .filter_map(|(key, value)| Some((key.strip_prefix(ENGINE_PREFIX)?, value.clone())))
-            .collect()
+    #[doc(hidden)]
+    pub fn labels_of_engine(&self) -> Pairs {
+        let own =
+            |(key, value): (String, _)| Some((key.strip_prefix(ENGINE_PREFIX)?.into(), value));
+        self.labels().into_iter().filter_map(own).collect()
+    }
+
+    /// Returns its platform. Docker names a node's architecture as `uname` does.
+    pub(crate) fn platform(&self) -> Platform {
+        let architecture = match self.view().status.node_info.architecture.as_str() {
+            "amd64" => "x86_64".to_owned(),
+            "arm64" => "aarch64".to_owned(),
+            other => other.to_owned(),
+        };
+        Platform { architecture, os: "linux".to_owned() }
     }
 
     /// Returns the document that clients see, without `ManagerStatus`.
     pub fn describe(&self) -> Value {
-        let status = &self.object["status"];
-        let mut document = self.record.document.clone();
-        let milli = |name: &str| {
-            status["capacity"][name].text().parse().map_or(0, |it: Quantity| it.millis() as i64)
-        };
-        let architecture = match status["nodeInfo"]["architecture"].text() {
-            "amd64" => "x86_64",
-            "arm64" => "aarch64",
-            other => other,
-        };
-        document["Description"] = json!({
-            "Hostname": self.hostname(),
-            "Platform": {"Architecture": architecture, "OS": "linux"},
-            "Resources": {"NanoCPUs": milli("cpu") * 1_000_000, "MemoryBytes": milli("memory") / 1000},
-            "Engine": {
+        let node = self.view();
+        let capacity = |name| node.status.capacity.get(name).copied().unwrap_or_default();
+        let description = NodeDescription {
+            hostname: self.hostname().to_owned(),
+            platform: self.platform(),
+            resources: json!({
+                "NanoCPUs": capacity("cpu").nanos() as i64,
+                "MemoryBytes": capacity("memory").units() as i64,
+            }),
+            engine: json!({
                 "EngineVersion": self.object.annotation("isopod.io/version"),
-                "Labels": self.engine_labels(),
+                "Labels": self.labels_of_engine(),
                 "Plugins": [{"Type": "Network", "Name": "overlay"}, {"Type": "Volume", "Name": "local"}],
-            },
-        });
-        document["Status"] = match self.object.condition("Ready") {
-            Some(ready) if ready["status"] == "True" => json!({"State": "ready"}),
-            Some(_) if self.is_down() => json!({"State": "down", "Message": "heartbeat failure"}),
-            ready => json!({"State": "unknown", "Message": ready.map(|it| &it["message"])}),
+            }),
         };
-        document["Status"]["Addr"] = self.address().into();
+
+        let (state, message) = match node.ready() {
+            Some(ready) if ready.is_true() => ("ready", ""),
+            Some(_) if self.is_down() => ("down", "heartbeat failure"),
+            ready => ("unknown", ready.map_or("", |ready| &ready.message)),
+        };
+        let addr = node.address().to_owned();
+        let status = NodeStatus { state: state.to_owned(), message: message.to_owned(), addr };
+
+        let mut document = self.record.document.clone();
+        DESCRIPTION.set(&mut document, description);
+        NODE_STATUS.set(&mut document, status);
         document
     }
 
     /// Returns the merge patch that gives the Node its spec's labels and taint, if it lacks them.
     pub fn patch(&self) -> Option<Value> {
-        let spec = self.record.spec();
-        let fixed =
-            [("id", self.id()), ("hostname", self.hostname()), ("role", spec["Role"].text())];
-        let fixed = fixed.map(|(name, value)| (format!("node.{name}"), value));
-        let given = spec["Labels"].as_object().into_iter().flatten();
-        let given = given.map(|(key, value)| (format!("node.labels.{key}"), value.text()));
-        let mut labels = Map::new();
-        let current = &self.object["metadata"]["labels"];
-        let keys = current.as_object().into_iter().flat_map(Map::keys);
-        labels.extend(
-            keys.filter(|it| it.starts_with(ATTRIBUTE_PREFIX)).map(|it| (it.clone(), Value::Null)),
-        );
-        for (attribute, value) in fixed.into_iter().chain(given) {
-            labels.insert(attribute_label(&attribute), attribute_value(value).into());
-        }
-        labels.retain(|key, value| current[key] != *value);
+        let NodeSpec { name: _ /* It only finds the node. */, labels, role, availability } =
+            self.spec();
+        let mut old = self.view();
+        let mut new = old.clone();
 
-        let effect = match self.availability() {
-            "drain" => Some("NoExecute"),
-            "pause" => Some("NoSchedule"),
-            _ => None,
-        };
-        let all = self.object["spec"]["taints"].items().iter().cloned();
-        let (own, mut taints): (Vec<_>, Vec<_>) = all.partition(|it| it["key"] == AVAILABILITY);
-        let has_taint = own.first().map(|taint| taint["effect"].text()) == effect;
-        taints.extend(effect.map(|effect| json!({"key": AVAILABILITY, "effect": effect})));
-        let version = &self.object["metadata"]["resourceVersion"];
-        (!labels.is_empty() || !has_taint).then(|| {
-            json!({"metadata": {"labels": labels, "resourceVersion": version}, "spec": {"taints": taints}})
-        })
+        let role = role.map_or("", Role::name);
+        let fixed = [("id", self.id()), ("hostname", self.hostname()), ("role", role)];
+        let fixed = fixed.map(|(name, value)| (format!("node.{name}"), value));
+        let given =
+            labels.iter().map(|(key, value)| (format!("node.labels.{key}"), value.as_str()));
+        new.metadata.labels.retain(|key, _| !key.starts_with(ATTRIBUTE_PREFIX));
+        for (attribute, value) in fixed.into_iter().chain(given) {
+            new.metadata.labels.insert(attribute_label(&attribute), attribute_value(value));
+        }
+        set_taint(&mut new.spec.taints, availability.unwrap_or_default());
+        if new == old {
+            return None;
+        }
+
+        // A patch replaces all taints, so it must name the version that it is based on.
+        old.metadata.resource_version.clear();
+        merge_patch(&old, &new)
+    }
+}
+
+/// Returns the record of a node that no manager has updated yet, from the labels that it gave itself.
+fn first_record(id: &str, node: &PartialObject) -> Record {
+    let labels = &node.metadata.labels;
+    let role = if labels.contains_key(MANAGER_LABEL) { Role::Manager } else { Role::Worker };
+    let availability = view(&json!(labels.get(AVAILABILITY)));
+    let created = status::timestamp(node.metadata.creation_timestamp).unwrap_or_default();
+    Record::new(Kind::Node, id, id, NodeSpec::initial(role, availability), created)
+}
+
+fn set_taint(taints: &mut Vec<Taint>, availability: Availability) {
+    let effect = match availability {
+        Availability::Active => None,
+        Availability::Pause => Some(TaintEffect::NoSchedule),
+        Availability::Drain => Some(TaintEffect::NoExecute),
+    };
+    let own = taints.iter().find(|taint| taint.key == AVAILABILITY);
+    if own.and_then(|taint| taint.effect.as_ref()) == effect.as_ref() {
+        return;
+    }
+
+    taints.retain(|taint| taint.key != AVAILABILITY);
+    if effect.is_some() {
+        taints.push(Taint { key: AVAILABILITY.to_owned(), effect, ..Default::default() });
     }
 }

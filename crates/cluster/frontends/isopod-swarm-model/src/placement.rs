@@ -63,7 +63,7 @@ pub(crate) fn spread_label(preference: &Preference) -> Option<String> {
 }
 
 fn constraint(expression: &str) -> Result<Constraint> {
-    let parsed = Constraint::parse(&expression.replacen("engine.labels.", "node.labels.", 1));
+    let parsed = expression.replacen("engine.labels.", "node.labels.", 1).parse::<Constraint>();
     let parsed = parsed.map_err(|reason| Error::rpc(400, "Unknown", reason))?;
     let operator = if expression.contains("==") { "==" } else { "!=" };
     let (attribute, value) = expression.split_once(operator).unwrap_or_default();

@@ -5,14 +5,19 @@
 //!
 //! The Kubernetes name derives from the swarm name, so the API server keeps names unique.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use isopod_base::times::Timestamp;
 use isopod_kube_schema::Object;
+use isopod_kube_types::core::{ConfigMap, Secret};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, Meta, PartialObject};
 use isopod_kube_workload::object_name;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 
+use crate::document::{CREATED_AT, ID, SPEC, UPDATED_AT, VERSION, Version};
+use crate::json::{edit_metadata, edit_object, read_object, view};
 use crate::labels::{self, NAMESPACE};
+use crate::spec::Pairs;
 use crate::{Error, Result};
 
 /// The format whose document is an annotation.
@@ -52,6 +57,20 @@ pub struct Record {
     pub object: Value,
 }
 
+/// The name that every kind of spec may have.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Named<'a> {
+    name: &'a str,
+}
+
+/// The labels that every kind of spec may have.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Labelled {
+    labels: Pairs,
+}
+
 impl Kind {
     /// Returns Docker's word for it.
     pub fn name(self) -> &'static str {
@@ -80,29 +99,33 @@ impl Kind {
 impl Record {
     /// Creates the first version of an object. `key` is its name, or its ID if it has no name.
     pub fn new(kind: Kind, key: &str, id: &str, spec: Value, now: Timestamp) -> Self {
-        let time = now.rfc3339_nanos();
-        let document = json!({
-            "ID": id, "Version": {"Index": 1}, "CreatedAt": time, "UpdatedAt": time, "Spec": spec,
-        });
-        let object = json!({
-            "apiVersion": "v1",
-            "kind": if kind.is_secret() { "Secret" } else { "ConfigMap" },
-            "metadata": {
-                "namespace": NAMESPACE,
-                "name": kind.object_name(key),
-                "labels": {labels::KIND: kind.name()},
-            },
-        });
+        let mut document = Value::Null;
+        ID.set(&mut document, id);
+        VERSION.set(&mut document, Version { index: 1 });
+        CREATED_AT.set(&mut document, now.rfc3339_nanos());
+        UPDATED_AT.set(&mut document, now.rfc3339_nanos());
+        SPEC.set(&mut document, spec);
+
+        let mut metadata = ObjectMeta::named(NAMESPACE, &kind.object_name(key));
+        metadata.labels.insert(labels::KIND, kind.name());
+        let object = match kind.is_secret() {
+            true => Secret { metadata, ..Default::default() }.to_json(),
+            false => ConfigMap { metadata, ..Default::default() }.to_json(),
+        };
         Self { kind, document, object }
     }
 
     /// Reads the record in a Kubernetes object.
     pub fn decode(kind: Kind, object: Value) -> Result<Self> {
-        let action = format!("read {} {NAMESPACE}/{}", object["kind"].text(), object.name());
-        let text = match object.annotation(labels::FORMAT) {
-            Some(IN_ANNOTATION) => object.annotation(labels::RECORD).unwrap_or_default().into(),
-            Some(IN_DATA) => (STANDARD.decode(object["data"][DOCUMENT_KEY].text()))
-                .map_err(|error| Error::internal(&action, &error))?,
+        let header: PartialObject = read_object(&object);
+        let action = format!("read {} {NAMESPACE}/{}", header.kind, header.name());
+        let text = match header.annotation(labels::FORMAT) {
+            Some(IN_ANNOTATION) => header.annotation(labels::RECORD).unwrap_or_default().into(),
+            Some(IN_DATA) => {
+                let secret = Secret::from_json(&object);
+                let mut secret = secret.map_err(|error| Error::internal(&action, &error))?;
+                secret.data.remove(DOCUMENT_KEY).unwrap_or_default().0
+            }
             _ => {
                 let message = format!("cannot {action}: it needs a newer isopod");
                 return Err(Error::new(500, message));
@@ -118,14 +141,17 @@ impl Record {
     pub fn encode(&self) -> Value {
         let mut object = self.object.clone();
         let text = self.document.to_string();
-        let annotations = &mut object["metadata"]["annotations"];
         if self.kind == Kind::Cluster {
-            annotations[labels::FORMAT] = IN_DATA.into();
-            annotations.as_object_mut().map(|pairs| pairs.remove(labels::RECORD));
-            object["data"][DOCUMENT_KEY] = STANDARD.encode(text).into();
+            edit_object(&mut object, |secret: &mut Secret| {
+                secret.metadata.annotations.insert(labels::FORMAT, IN_DATA);
+                secret.metadata.annotations.remove(labels::RECORD);
+                secret.data.insert(DOCUMENT_KEY, text.into_bytes());
+            });
         } else {
-            annotations[labels::FORMAT] = IN_ANNOTATION.into();
-            annotations[labels::RECORD] = text.into();
+            edit_metadata(&mut object, |metadata| {
+                metadata.annotations.insert(labels::FORMAT, IN_ANNOTATION);
+                metadata.annotations.insert(labels::RECORD, text);
+            });
         }
         object
     }
@@ -138,29 +164,36 @@ impl Record {
 
     /// Returns its ID.
     pub fn id(&self) -> &str {
-        self.document["ID"].text()
+        ID.json(&self.document).text()
     }
 
     /// Returns its spec.
     pub fn spec(&self) -> &Value {
-        &self.document["Spec"]
+        SPEC.json(&self.document)
     }
 
     /// Returns the name in its spec.
     pub fn name(&self) -> &str {
-        self.spec()["Name"].text()
+        view::<Named<'_>>(self.spec()).name
+    }
+
+    /// Returns the labels in its spec.
+    #[doc(hidden)]
+    pub fn labels(&self) -> Pairs {
+        view::<Labelled>(self.spec()).labels
     }
 
     /// Returns its version.
     pub fn version(&self) -> i64 {
-        self.document["Version"]["Index"].int()
+        VERSION.get(&self.document).unwrap_or_default().index
     }
 
     /// Replaces the spec, as a new version.
     pub fn revise(&mut self, spec: Value, now: Timestamp) {
-        self.document["Version"]["Index"] = (self.version() + 1).into();
-        self.document["UpdatedAt"] = now.rfc3339_nanos().into();
-        self.document["Spec"] = spec;
+        let index = self.version() + 1;
+        VERSION.set(&mut self.document, Version { index });
+        UPDATED_AT.set(&mut self.document, now.rfc3339_nanos());
+        SPEC.set(&mut self.document, spec);
     }
 }
 

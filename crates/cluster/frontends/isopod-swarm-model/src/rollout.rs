@@ -13,10 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
 
+use crate::document::PREVIOUS_SPEC;
 use crate::service::{UpdateState, UpdateStatus, roll_back};
 use crate::spec::{FailureAction, UpdateConfig, UpdateOrder};
+use crate::status::State;
 use crate::{Observed, Record, Task, labels};
 
 /// The state of a service's update.
@@ -74,10 +76,10 @@ impl<'a> Update<'a> {
     }
 
     /// Returns the slots of the pods that run another revision. A pod without a slot gives `None`.
-    fn outdated_slots(&self) -> BTreeSet<Option<&'a str>> {
-        let pods = self.observed.pods.iter().filter(|pod| !self.observed.is_archived(pod));
+    fn outdated_slots(&self) -> BTreeSet<Option<String>> {
+        let pods = self.observed.task_pods().filter(|pod| !self.observed.is_archived(pod));
         let outdated = pods.filter(|pod| pod.label(labels::REVISION) != Some(&self.revision));
-        outdated.map(|pod| self.observed.slot_of(pod)).collect()
+        outdated.map(|pod| self.observed.slot_of(&pod).map(str::to_owned)).collect()
     }
 
     /// Returns the task whose failure calls for the failure action.
@@ -119,7 +121,7 @@ impl<'a> Update<'a> {
         if !self.is_rollback() && self.config.failure_action == FailureAction::Rollback {
             let mut record = self.observed.service.0.clone();
             if roll_back(&mut record, &format!("update rolled back {cause}"), self.now).is_ok() {
-                record.document.as_object_mut().map(|fields| fields.remove("PreviousSpec"));
+                PREVIOUS_SPEC.remove(&mut record.document);
                 return Rollout { record: Some(record), ..Rollout::default() };
             }
         }
@@ -134,7 +136,7 @@ impl<'a> Update<'a> {
 
     /// Lets the update pass the slots that have failed, and completes it after the last slot.
     fn progress(&self) -> Rollout {
-        let is_running = |task: &&Task| task.state() == "running" && task.desired == "running";
+        let is_running = |task: &&Task| task.is(State::Running) && task.desired == "running";
         let running = Vec::from_iter(self.current_tasks().filter(is_running));
         let up = BTreeSet::from_iter(running.iter().map(|task| task.slot.as_str()));
         let ended =
@@ -145,7 +147,7 @@ impl<'a> Update<'a> {
         // With `start-first`, an old task stays for as long as its successor does not run.
         let mut outdated = self.outdated_slots();
         if self.config.order == UpdateOrder::StartFirst {
-            outdated.retain(|slot| slot.is_none_or(|slot| !down.contains(slot)));
+            outdated.retain(|slot| slot.as_deref().is_none_or(|slot| !down.contains(slot)));
         }
         let is_job = self.observed.service.mode().is_job();
         let lacks_tasks = !is_job && up.len() + down.len() < self.observed.desired_count();

@@ -100,17 +100,6 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// Copies the fields of `defaults` that `value` lacks, at any depth.
-pub(crate) fn fill(value: &mut Value, defaults: &Value) {
-    match defaults {
-        Value::Object(fields) if !fields.is_empty() => {
-            fields.iter().for_each(|(name, default)| fill(&mut value[name], default));
-        }
-        _ if value.is_null() => *value = defaults.clone(),
-        _ => {}
-    }
-}
-
 /// Returns a value of a type with every field. Each closed set gives its word number `word`.
 #[cfg(test)]
 pub(crate) fn sample(kind: &str, word: usize) -> Value {

@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_schema::Object;
 use isopod_kube_workload::digest;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::schema::fill;
+use crate::document::{
+    CREDENTIALS, ENDPOINT, Endpoint, HOMES, JOB_STATUS, JobStatus, PREVIOUS_SPEC, SPEC, TEMPLATES,
+    UPDATE_STATUS, Version,
+};
+use crate::json::{edit, fill, parse, view};
 use crate::spec::{
-    self, FIVE_SECONDS_NS, Port, PublishMode, ReplicatedJob, RestartPolicy, ServiceMode,
+    EndpointMode, FIVE_SECONDS_NS, Pairs, Port, PublishMode, ReplicatedJob, ServiceMode,
     ServiceSpec, UpdateConfig,
 };
 use crate::{Error, Record, Result};
@@ -20,10 +23,6 @@ const STOP_GRACE_PERIOD_NS: i64 = 10_000_000_000;
 const DYNAMIC_PORTS: std::ops::RangeInclusive<u64> = 30_000..=32_767;
 /// The field that says whether the service has registry credentials. Clients do not see it.
 pub const HAS_CREDENTIALS: &str = "HasCredentials";
-/// The field with the IDs of the secrets and configs that are templates. Clients do not see it.
-const TEMPLATES: &str = "Templates";
-/// The field with the IDs of the only nodes that its encrypted networks allow. It is hidden too.
-const HOMES: &str = "Homes";
 
 /// A view of a service's record.
 #[derive(Debug, Clone, Copy)]
@@ -47,20 +46,46 @@ pub enum Mode {
     GlobalJob,
 }
 
+/// The parts of a spec whose text counts, as they are stored.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Verbatim {
+    task_template: Value,
+    networks: Value,
+    endpoint_spec: Option<Value>,
+}
+
+/// The same for an `EndpointSpec`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct VerbatimEndpoint {
+    mode: EndpointMode,
+    ports: Value,
+}
+
+/// A spec's mode alone. The planners ask for it for every task.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ModeOnly {
+    mode: ServiceMode,
+}
+
 /// Docker's `UpdateStatus`.
+#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(crate) struct UpdateStatus {
-    pub(crate) state: UpdateState,
+pub struct UpdateStatus {
+    pub state: UpdateState,
     pub(crate) started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) completed_at: Option<String>,
     pub(crate) message: String,
 }
 
+#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum UpdateState {
+pub enum UpdateState {
     /// The service has no `UpdateStatus`.
     #[default]
     #[serde(skip)]
@@ -84,14 +109,14 @@ impl UpdateStatus {
     }
 
     pub(crate) fn store(&self, service: &mut Record) {
-        service.document["UpdateStatus"] = json!(self);
+        UPDATE_STATUS.set(&mut service.document, self.clone());
     }
 }
 
 impl Mode {
     /// Reads the mode of a spec.
     pub fn of(spec: &Value) -> Self {
-        Self::from_spec(&spec::parse(&spec["Mode"]).unwrap_or_default())
+        Self::from_spec(&view::<ModeOnly>(spec).mode)
     }
 
     pub(crate) fn from_spec(mode: &ServiceMode) -> Self {
@@ -132,19 +157,26 @@ impl Mode {
     }
 }
 
-impl<'a> Service<'a> {
+impl Service<'_> {
     /// Returns its mode.
     pub fn mode(self) -> Mode {
         Mode::of(self.0.spec())
     }
 
     /// Returns its spec, which was checked before it was stored.
-    pub(crate) fn spec(self) -> ServiceSpec {
-        spec::parse(self.0.spec()).unwrap_or_default()
+    #[doc(hidden)]
+    pub fn spec(self) -> ServiceSpec {
+        view(self.0.spec())
+    }
+
+    /// Returns its spec, and the previous one if it has one.
+    #[doc(hidden)]
+    pub fn specs(self) -> Vec<ServiceSpec> {
+        [self.0.spec(), PREVIOUS_SPEC.json(&self.0.document)].into_iter().flat_map(parse).collect()
     }
 
     pub(crate) fn update_status(self) -> UpdateStatus {
-        spec::parse(&self.0.document["UpdateStatus"]).unwrap_or_default()
+        UPDATE_STATUS.get(&self.0.document).unwrap_or_default()
     }
 
     pub(crate) fn state(self) -> UpdateState {
@@ -153,91 +185,66 @@ impl<'a> Service<'a> {
 
     /// Returns the `UpdateConfig` or, during a rollback, the `RollbackConfig`.
     pub(crate) fn update_config(self) -> UpdateConfig {
-        spec::parse(&self.update_policy()).unwrap_or_else(|_| UpdateConfig::implicit())
-    }
-
-    pub(crate) fn restart_config(self) -> RestartPolicy {
-        spec::parse(&self.restart_policy()).unwrap_or_default()
-    }
-
-    /// Returns [`Self::ports`] as types.
-    pub(crate) fn allocated_ports(self) -> Vec<Port> {
-        spec::parse(&self.0.document["Endpoint"]["Ports"]).unwrap_or_default()
-    }
-
-    /// Returns whether the secret or config with an ID is a template.
-    pub(crate) fn is_template(self, id: &str) -> bool {
-        self.0.document[TEMPLATES].items().iter().any(|known| known == id)
-    }
-
-    /// Returns the IDs of the nodes to which its networks confine it.
-    pub(crate) fn homes(self) -> Vec<&'a str> {
-        let homes = &self.0.document[HOMES];
-        self.attachments().iter().filter_map(|it| homes[it["Target"].text()].as_str()).collect()
-    }
-
-    /// Returns its `TaskTemplate`.
-    pub fn template(self) -> &'a Value {
-        &self.0.spec()["TaskTemplate"]
-    }
-
-    /// Returns its `ContainerSpec`.
-    pub fn container(self) -> &'a Value {
-        &self.template()["ContainerSpec"]
-    }
-
-    /// Returns its network attachments, which old clients put at the top of the spec.
-    pub fn attachments(self) -> &'a [Value] {
-        self.template().get("Networks").unwrap_or(&self.0.spec()["Networks"]).items()
+        let spec = self.spec();
+        let config = match self.state() {
+            UpdateState::RollbackStarted
+            | UpdateState::RollbackPaused
+            | UpdateState::RollbackCompleted => spec.rollback_config,
+            _ => spec.update_config,
+        };
+        config.unwrap_or_else(UpdateConfig::implicit)
     }
 
     /// Returns its ports, each ingress port with its number.
-    pub fn ports(self) -> &'a [Value] {
-        self.0.document["Endpoint"]["Ports"].items()
+    #[doc(hidden)]
+    pub fn allocated_ports(self) -> Vec<Port> {
+        view(&ENDPOINT.get(&self.0.document).unwrap_or_default().ports)
     }
 
-    /// Returns a digest that changes whenever its tasks must be replaced.
+    /// Returns the IDs of its secrets and configs that are templates.
+    pub(crate) fn templates(self) -> Vec<String> {
+        TEMPLATES.get(&self.0.document).unwrap_or_default()
+    }
+
+    /// Returns the IDs of the nodes to which its networks confine it.
+    pub(crate) fn homes(self) -> Vec<String> {
+        let homes = HOMES.get(&self.0.document).unwrap_or_default();
+        self.spec().attachments().iter().filter_map(|it| homes.get(&it.target).cloned()).collect()
+    }
+
+    /// Returns the iteration of a job.
+    pub(crate) fn iteration(self) -> Option<Version> {
+        Some(JOB_STATUS.get(&self.0.document)?.job_iteration)
+    }
+
+    /// Returns the text of its `TaskTemplate`.
+    pub(crate) fn template_text(self) -> String {
+        view::<Verbatim>(self.0.spec()).task_template.to_string()
+    }
+
+    /// Returns a digest that changes whenever its tasks must be replaced. It is a label of the pod
+    /// template, so its input must stay the same from one release to the next.
     pub fn revision(self) -> String {
-        let spec = self.0.spec();
-        let document = &self.0.document;
+        let Verbatim { task_template, networks, endpoint_spec } = view(self.0.spec());
+        let VerbatimEndpoint { mode, ports } = view(&endpoint_spec.unwrap_or_default());
         let parts = json!([
-            spec["TaskTemplate"],
-            spec["Networks"],
-            spec["EndpointSpec"]["Ports"],
-            spec["EndpointSpec"]["Mode"] == "dnsrr",
-            document["JobStatus"]["JobIteration"],
-            document[HAS_CREDENTIALS],
+            task_template,
+            networks,
+            ports,
+            mode == EndpointMode::Dnsrr,
+            self.iteration(),
+            CREDENTIALS.get(&self.0.document),
         ]);
         digest(parts.to_string().as_bytes(), 16)
-    }
-
-    /// Returns the state of its update, or an empty string.
-    pub fn update_state(self) -> &'a str {
-        self.0.document["UpdateStatus"]["State"].text()
-    }
-
-    /// Returns the `UpdateConfig` or, during a rollback, the `RollbackConfig`, with defaults.
-    pub fn update_policy(self) -> Value {
-        let is_rollback = self.update_state().starts_with("rollback");
-        let mut policy =
-            self.0.spec()[if is_rollback { "RollbackConfig" } else { "UpdateConfig" }].clone();
-        fill(&mut policy, &default_update_policy());
-        policy
-    }
-
-    /// Returns the `RestartPolicy`, with defaults.
-    pub fn restart_policy(self) -> Value {
-        let mut policy = self.template()["RestartPolicy"].clone();
-        fill(&mut policy, &default_restart_policy());
-        policy
     }
 
     /// Returns the document that clients see.
     pub fn describe(self, with_defaults: bool) -> Value {
         let mut document = self.0.document.clone();
-        for hidden in [HAS_CREDENTIALS, TEMPLATES, HOMES] {
-            document.as_object_mut().map(|fields| fields.remove(hidden));
-        }
+        CREDENTIALS.remove(&mut document);
+        TEMPLATES.remove(&mut document);
+        HOMES.remove(&mut document);
+
         if with_defaults {
             let defaults = json!({
                 "TaskTemplate": {
@@ -249,18 +256,18 @@ impl<'a> Service<'a> {
                 "UpdateConfig": default_update_policy(),
                 "RollbackConfig": default_update_policy(),
             });
-            fill(&mut document["Spec"], &defaults);
+            fill(SPEC.json_mut(&mut document), &defaults);
         }
         document
     }
 }
 
-fn default_update_policy() -> Value {
+pub(crate) fn default_update_policy() -> Value {
     json!({"Parallelism": 1, "FailureAction": "pause", "Monitor": FIVE_SECONDS_NS,
         "MaxFailureRatio": 0, "Order": "stop-first"})
 }
 
-fn default_restart_policy() -> Value {
+pub(crate) fn default_restart_policy() -> Value {
     json!({"Condition": "any", "Delay": FIVE_SECONDS_NS, "MaxAttempts": 0})
 }
 
@@ -268,55 +275,57 @@ fn default_restart_policy() -> Value {
 /// previous one. `files` are all secrets and configs. None of the facts can change later.
 #[doc(hidden)]
 pub fn note_references(service: &mut Record, files: &[Record], networks: &[Record]) {
-    let specs = [service.spec(), &service.document["PreviousSpec"]];
-    let specs = Vec::from_iter(specs.into_iter().flat_map(spec::parse::<ServiceSpec>));
+    let specs = Service(service).specs();
 
     let containers = specs.iter().filter_map(|spec| spec.task_template.container_spec.as_ref());
     let is_template =
         |id: &&str| files.iter().any(|file| file.id() == *id && crate::file::is_template(file));
     let ids = containers.flat_map(|container| container.references().map(|it| it.id));
     // After a paused update, a slot may restart with a spec that is older than both.
-    let earlier = service.document[TEMPLATES].items().iter().map(Value::text);
-    let templates = BTreeSet::from_iter(ids.chain(earlier).filter(is_template));
-    let templates = Value::from_iter(templates);
+    let earlier = Service(service).templates();
+    let ids = ids.chain(earlier.iter().map(String::as_str));
+    let templates = BTreeSet::from_iter(ids.filter(is_template).map(str::to_owned));
 
     let targets = Vec::from_iter(specs.iter().flat_map(ServiceSpec::attachments));
     let joined =
         networks.iter().filter(|network| targets.iter().any(|it| it.target == network.id()));
-    let homes = joined.filter_map(|network| Some((network.id(), crate::network::home(network)?)));
+    let home = |network: &Record| Some((network.id().to_owned(), crate::network::home(network)?));
 
-    service.document[HOMES] = homes.collect();
-    service.document[TEMPLATES] = templates;
+    HOMES.set(&mut service.document, Pairs::from_iter(joined.filter_map(home)));
+    TEMPLATES.set(&mut service.document, Vec::from_iter(templates));
 }
 
 /// Gives a spec the mode and the counts that Docker assumes.
 pub fn default_mode(spec: &mut Value) {
-    let mode = &mut spec["Mode"];
-    if let Some(job) = mode.get_mut("ReplicatedJob") {
-        let concurrency = job["MaxConcurrent"].as_u64().unwrap_or(1);
-        fill(job, &json!({"MaxConcurrent": concurrency, "TotalCompletions": concurrency}));
-    } else if mode.get("Global").or(mode.get("GlobalJob")).is_none() {
-        fill(mode, &json!({"Replicated": {"Replicas": 1}}));
-    }
+    edit(spec, |spec: &mut ServiceSpec| {
+        let ServiceMode { replicated, global, replicated_job, global_job } = &mut spec.mode;
+        if let Some(ReplicatedJob { max_concurrent, total_completions }) = replicated_job {
+            total_completions.get_or_insert(*max_concurrent.get_or_insert(1));
+        } else if global.is_none() && global_job.is_none() {
+            replicated.get_or_insert_default().replicas.get_or_insert(1);
+        }
+    });
 }
 
 /// Replaces a service's spec, and keeps the old one for a rollback.
 pub fn update(service: &mut Record, spec: Value, now: Timestamp) -> Result<()> {
-    if spec["Name"] != service.name() {
+    if parse::<ServiceSpec>(&spec)?.name != service.name() {
         return Err(Error::rpc(501, "Unimplemented", "renaming services is not supported"));
     }
     if Mode::of(&spec).name() != Service(service).mode().name() {
         return Err(Error::rpc(501, "Unimplemented", "service mode change is not allowed"));
     }
-    service.document["PreviousSpec"] = service.spec().clone();
-    service.document.as_object_mut().map(|fields| fields.remove("UpdateStatus"));
+
+    let previous = service.spec().clone();
+    PREVIOUS_SPEC.set(&mut service.document, previous);
+    UPDATE_STATUS.remove(&mut service.document);
     service.revise(spec, now);
     Ok(())
 }
 
 /// Swaps a service's spec with its previous one, and starts the rollback.
 pub fn roll_back(service: &mut Record, reason: &str, now: Timestamp) -> Result<()> {
-    let Some(previous) = service.document.get("PreviousSpec").cloned() else {
+    let Some(previous) = PREVIOUS_SPEC.get(&service.document) else {
         let id = service.id();
         return Err(Error::precondition(format_args!(
             "service {id} does not have a previous spec"
@@ -329,14 +338,26 @@ pub fn roll_back(service: &mut Record, reason: &str, now: Timestamp) -> Result<(
 
 /// Derives `Endpoint` and `JobStatus` from a new spec. `services` are all that exist.
 pub fn allocate(service: &mut Record, services: &[Record], now: Timestamp) -> Result<()> {
-    let spec = service.spec().get("EndpointSpec").cloned().unwrap_or(json!({}));
+    let spec = view::<Verbatim>(service.spec()).endpoint_spec.unwrap_or(json!({}));
+    let mut ports = view::<VerbatimEndpoint>(&spec).ports;
+    edit(&mut ports, |ports: &mut Vec<Port>| number_ports(ports, service, services))?;
+    ENDPOINT.set(&mut service.document, Endpoint { spec, ports, virtual_ips: None });
+
+    if Service(service).mode().is_job() {
+        let job_iteration = Version { index: service.version() };
+        let status = JobStatus { job_iteration, last_execution: now.rfc3339_nanos() };
+        JOB_STATUS.set(&mut service.document, status);
+    }
+    Ok(())
+}
+
+/// Checks a service's published ports, and gives a number to each ingress port that has none.
+fn number_ports(ports: &mut [Port], service: &Record, services: &[Record]) -> Result<()> {
     let others = Vec::from_iter(services.iter().filter(|other| other.id() != service.id()));
-    let mut ports = Service(service).spec().endpoint_spec.ports;
     let earlier = Service(service).allocated_ports();
     let taken = Vec::from_iter(others.iter().flat_map(|other| Service(other).allocated_ports()));
 
-    let mut documents = spec["Ports"].items().to_vec();
-    for (index, document) in documents.iter_mut().enumerate().take(ports.len()) {
+    for index in 0..ports.len() {
         let port = &ports[index];
         if port.published_port != 0 {
             check_port(port, &others)?;
@@ -346,23 +367,12 @@ pub fn allocate(service: &mut Record, services: &[Record], now: Timestamp) -> Re
             let same = earlier.iter().filter(|old| identity(old) == identity(port));
             let is_free = |number: &u64| {
                 DYNAMIC_PORTS.contains(number)
-                    && taken.iter().chain(&ports).all(|other| other.published_port != *number)
+                    && taken.iter().chain(&*ports).all(|other| other.published_port != *number)
             };
             let number = same.map(|old| old.published_port).chain(DYNAMIC_PORTS).find(is_free);
             let exhausted = || Error::precondition("all ports from 30000 to 32767 are published");
             ports[index].published_port = number.ok_or_else(exhausted)?;
-            document["PublishedPort"] = ports[index].published_port.into();
         }
-    }
-
-    service.document["Endpoint"] = json!({"Spec": spec});
-    if !documents.is_empty() {
-        service.document["Endpoint"]["Ports"] = documents.into();
-    }
-    if Service(service).mode().is_job() {
-        service.document["JobStatus"] = json!({
-            "JobIteration": {"Index": service.version()}, "LastExecution": now.rfc3339_nanos(),
-        });
     }
     Ok(())
 }

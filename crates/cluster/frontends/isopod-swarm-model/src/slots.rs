@@ -7,12 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_schema::Object;
+use isopod_kube_types::{Json, Meta};
 use serde_json::{Value, json};
 
+use crate::json::read_object;
+use crate::pod::{PodPatch, TaskPod};
 use crate::spec::{RestartCondition, RestartPolicy, UpdateOrder, duration};
-use crate::task::is_gated;
+use crate::status::State;
 use crate::{Mode, Observed, Task, derive_id, labels};
+
+/// A ReplicaSet removes the pods with the lowest cost first.
+const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+/// The label by which a Deployment tells its ReplicaSets apart.
+const TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// A change to carry out.
 #[derive(Debug, Clone)]
@@ -38,8 +45,13 @@ pub struct Plan {
 
 /// Returns the step that lets a pod go once its task has left the history, or its service is gone.
 pub fn release(pod: &Value) -> Option<Step> {
-    let patch = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [labels::FINALIZER]}});
-    pod.has_finalizer(labels::FINALIZER).then(|| Step::PatchPod(pod.name().to_owned(), patch))
+    remove_finalizer(&read_object(pod))
+}
+
+fn remove_finalizer(pod: &TaskPod) -> Option<Step> {
+    let mut patch = PodPatch::default();
+    patch.remove_finalizer(labels::FINALIZER);
+    pod.has_finalizer(labels::FINALIZER).then(|| Step::PatchPod(pod.name().into(), patch.to_json()))
 }
 
 /// Plans a service's next steps. `history_limit` is the number of tasks to keep for each slot.
@@ -50,23 +62,26 @@ pub fn plan(observed: &Observed<'_>, history_limit: usize, now: Timestamp) -> Pl
     if !plan.steps.is_empty() {
         return plan;
     }
-    let mut planner = Planner::new(observed, now);
-    let is_settled = planner.admit(&mut plan);
+
+    let pods = Vec::from_iter(observed.task_pods());
+    let mut planner = Planner::new(observed, &pods, now);
+    let is_settled = planner.admit(&pods, &mut plan);
     let forgotten = planner.expired(history_limit, is_settled);
-    for &pod in observed.pods.iter().filter(|pod| observed.is_archived(pod)) {
+
+    for pod in pods.iter().filter(|pod| observed.is_archived(pod)) {
         // A pod stays for its log and its anonymous volumes, as long as its task is in the history.
         // If a controller deletes it meanwhile, the finalizer makes its node keep the container.
-        let has_ended = ["Succeeded", "Failed"].contains(&pod["status"]["phase"].text());
+        let has_ended = pod.has_ended();
         let is_own = |task: &Task| task.pod == pod.name() && !forgotten.contains(&task.id);
         let is_kept = observed.history.iter().any(is_own);
         if !(pod.is_terminating() || has_ended && is_kept) {
             plan.steps.push(Step::DeletePod(pod.name().to_owned()));
         }
 
-        let node = pod["spec"]["nodeName"].text();
+        let node = &pod.spec.node_name;
         let is_unreachable = node.is_empty() || !has_ended && observed.is_lost(node);
         if !is_kept || is_unreachable {
-            plan.steps.extend(release(pod));
+            plan.steps.extend(remove_finalizer(pod));
         }
     }
     plan.steps.extend(forgotten.into_iter().map(Step::Forget));
@@ -78,8 +93,9 @@ struct Planner<'a> {
     now: Timestamp,
     revision: String,
     starts_first: bool,
+    restart_policy: RestartPolicy,
     /// The pods in each slot whose tasks have not ended.
-    occupants: BTreeMap<String, Vec<&'a Value>>,
+    occupants: BTreeMap<String, Vec<&'a TaskPod>>,
     /// The history of each slot, the oldest task first.
     history: BTreeMap<&'a str, Vec<&'a Task>>,
 }
@@ -92,9 +108,9 @@ enum Restart {
 }
 
 impl<'a> Planner<'a> {
-    fn new(observed: &'a Observed<'a>, now: Timestamp) -> Self {
+    fn new(observed: &'a Observed<'a>, pods: &'a [TaskPod], now: Timestamp) -> Self {
         let mut occupants = BTreeMap::<_, Vec<_>>::new();
-        for &pod in observed.pods.iter().filter(|pod| !observed.is_archived(pod)) {
+        for pod in pods.iter().filter(|pod| !observed.is_archived(pod)) {
             if let Some(slot) = observed.slot_of(pod) {
                 occupants.entry(slot.to_owned()).or_default().push(pod);
             }
@@ -112,12 +128,13 @@ impl<'a> Planner<'a> {
             now,
             revision: observed.service.revision(),
             starts_first,
+            restart_policy: observed.service.spec().task_template.restart_policy,
             occupants,
             history,
         }
     }
 
-    fn is_current(&self, pod: &Value) -> bool {
+    fn is_current(&self, pod: &TaskPod) -> bool {
         pod.label(labels::REVISION) == Some(&self.revision)
     }
 
@@ -126,7 +143,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the pods that keep a slot: all but those that are stopping.
-    fn holders(&self, slot: &str) -> impl Iterator<Item = &'a Value> {
+    fn holders(&self, slot: &str) -> impl Iterator<Item = &'a TaskPod> {
         self.occupants.get(slot).into_iter().flatten().copied().filter(|pod| !pod.is_terminating())
     }
 
@@ -139,54 +156,55 @@ impl<'a> Planner<'a> {
     }
 
     /// Plans the gated pods. Returns whether each of them has a slot.
-    fn admit(&mut self, plan: &mut Plan) -> bool {
+    fn admit(&mut self, pods: &'a [TaskPod], plan: &mut Plan) -> bool {
         let is_job = self.observed.service.mode().is_job();
-        let mut gated = self.observed.pods.clone();
+        let mut gated = Vec::from_iter(pods);
         gated.retain(|pod| {
-            is_gated(pod) && !pod.is_terminating() && (!is_job || self.is_current(pod))
+            pod.is_gated() && !pod.is_terminating() && (!is_job || self.is_current(pod))
         });
         gated.sort_by_key(|pod| !self.is_current(pod));
+
         let mut is_settled = true;
         for pod in gated {
-            let mut patch = json!({});
+            let mut patch = PodPatch::default();
             let slot = if let Some(slot) = self.observed.slot_of(pod) {
                 slot.to_owned()
             } else if let Some(slot) = self.choose_slot(pod) {
-                patch["metadata"]["labels"][labels::SLOT] = slot.as_str().into();
-                // A ReplicaSet then removes the highest slots first.
-                let cost = "controller.kubernetes.io/pod-deletion-cost";
-                patch["metadata"]["annotations"][cost] = (-number(&slot)).to_string().into();
+                patch.metadata.labels.insert(labels::SLOT, &slot);
+                // Scaling down then removes the highest slots.
+                patch.metadata.annotations.insert(DELETION_COST, (-number(&slot)).to_string());
                 self.occupants.entry(slot.clone()).or_default().push(pod);
                 slot
             } else {
                 is_settled = false;
                 continue;
             };
+
             if let Some(wait) = self.start(pod, &slot, &mut patch) {
                 plan.wake = Some(plan.wake.map_or(wait, |earlier| earlier.min(wait)));
             }
-            if patch != json!({}) {
-                patch["metadata"]["resourceVersion"] = pod["metadata"]["resourceVersion"].clone();
-                plan.steps.push(Step::PatchPod(pod.name().to_owned(), patch));
+            if patch != PodPatch::default() {
+                // The decision holds only for the pod as it was read.
+                patch.metadata.resource_version.clone_from(&pod.metadata.resource_version);
+                plan.steps.push(Step::PatchPod(pod.name().to_owned(), patch.to_json()));
             }
         }
         is_settled
     }
 
-    fn choose_slot(&self, pod: &Value) -> Option<String> {
+    fn choose_slot(&self, pod: &TaskPod) -> Option<String> {
         let mode = self.observed.service.mode();
         if !mode.is_job() && self.held_count() >= self.observed.desired_count() {
             // In a start-first update, the new pod joins the old one that will be removed next.
-            let is_older =
-                |other: &Value| other.label("pod-template-hash") != pod.label("pod-template-hash");
+            let is_older = |other: &TaskPod| other.label(TEMPLATE_HASH) != pod.label(TEMPLATE_HASH);
             let slots = self.occupants.keys().filter(|slot| self.is_held(slot));
             let outdated = slots.filter(|slot| self.holders(slot).all(is_older));
             let is_update = self.starts_first && self.is_current(pod);
             return outdated.max_by_key(|slot| number(slot)).filter(|_| is_update).cloned();
         }
+
         let is_vacant = |slot: &String| {
-            let is_done =
-                |task: &Task| task.revision == self.revision && task.state() == "complete";
+            let is_done = |task: &Task| task.revision == self.revision && task.is(State::Complete);
             let is_taken = self.holders(slot).any(|other| !mode.is_job() || self.is_current(other));
             !(is_taken || mode.is_job() && self.last_task(slot).is_some_and(is_done))
         };
@@ -200,46 +218,51 @@ impl<'a> Planner<'a> {
     }
 
     /// Makes a pod a task and opens its gate, as far as both are due. Returns the time to wait.
-    fn start(&self, pod: &Value, slot: &str, patch: &mut Value) -> Option<Duration> {
+    fn start(&self, pod: &TaskPod, slot: &str, patch: &mut PodPatch) -> Option<Duration> {
         let is_global = self.observed.service.mode().is_global();
         let Restart::At(due, restarts) = self.restart(pod, slot) else { return None };
         if is_global && self.observed.is_lost(slot) {
             return None;
         }
+
         if pod.label(labels::TASK).is_none() {
-            let metadata = &mut patch["metadata"];
-            metadata["labels"][labels::TASK] = derive_id(pod.uid().as_bytes()).into();
-            metadata["annotations"][labels::CREATED] = self.now.rfc3339_nanos().into();
-            metadata["annotations"][labels::RESTARTS] = json!(restarts).to_string().into();
+            let metadata = &mut patch.metadata;
+            metadata.labels.insert(labels::TASK, derive_id(pod.uid().as_bytes()));
+            metadata.annotations.insert(labels::CREATED, self.now.rfc3339_nanos());
+            metadata.annotations.insert(labels::RESTARTS, json!(restarts).to_string());
         }
-        let is_in_the_way = |other: &&Value| other.uid() != pod.uid() && !is_gated(other);
+
+        let is_in_the_way = |other: &&TaskPod| other.uid() != pod.uid() && !other.is_gated();
         if !self.starts_first && self.occupants.get(slot)?.iter().any(is_in_the_way) {
             return None;
         }
         if due > self.now {
             return Some(self.now.elapsed_at(due));
         }
-        patch["metadata"]["finalizers"] = json!([labels::FINALIZER]);
-        patch["spec"]["schedulingGates"] = json!([{"name": labels::GATE, "$patch": "delete"}]);
+
+        patch.metadata.finalizers.push(labels::FINALIZER.to_owned());
+        patch.open_gate();
         None
     }
 
-    fn restart(&self, pod: &Value, slot: &str) -> Restart {
+    /// Applies the restart policy as swarmkit's supervisor does (`manager/orchestrator/restart`): the
+    /// restarts of a slot count within `Window`, and start again from zero with each revision.
+    fn restart(&self, pod: &TaskPod, slot: &str) -> Restart {
         let is_same = |task: &&Task| pod.label(labels::REVISION) == Some(&task.revision);
         let last = self.last_task(slot).filter(is_same).filter(|task| task.is_over());
         let Some((last, ended)) = last.and_then(|task| Some((task, task.ended?))) else {
             return Restart::At(self.now, Vec::new());
         };
 
-        let policy = self.observed.service.restart_config();
-        let RestartPolicy { condition, delay: _, max_attempts, window } = policy;
+        let policy = &self.restart_policy;
+        let RestartPolicy { condition, delay: _, max_attempts, window } = *policy;
         let window = duration(window);
         let mut restarts = last.restarts.clone();
         restarts.retain(|time| window.is_zero() || time.elapsed_at(ended) < window);
 
         let is_due = match condition {
             RestartCondition::None => false,
-            RestartCondition::OnFailure => last.state() != "complete",
+            RestartCondition::OnFailure => !last.is(State::Complete),
             RestartCondition::Any => true,
         };
         if !is_due || max_attempts > 0 && restarts.len() as u64 >= max_attempts {

@@ -1,12 +1,12 @@
 //! Docker's `TaskStatus`, derived from the status of a task's pod.
 
 use isopod_base::times::Timestamp;
-use isopod_kube_types::core::{ContainerStateTerminated, ContainerStatus, Pod, PodPhase};
+use isopod_kube_types::core::{self, ContainerStateTerminated, ContainerStatus, Pod, PodPhase};
 use isopod_kube_types::{ConditionType, Meta, Time};
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::labels;
+use crate::spec::{Protocol, PublishMode};
 
 /// The reasons for which a waiting container rejects its task.
 const REJECTIONS: [&str; 6] = [
@@ -19,9 +19,10 @@ const REJECTIONS: [&str; 6] = [
 ];
 
 /// The states of swarmkit that a pod can show.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum State {
+pub(crate) enum State {
+    #[default]
     Pending,
     Preparing,
     /// The container runs, and has not passed its health check yet.
@@ -31,28 +32,98 @@ enum State {
     Failed,
     /// The node could not create the container.
     Rejected,
+    /// It was stopped.
+    Shutdown,
 }
 
-/// Returns Docker's `Status`, without the timestamp.
-pub(crate) fn describe(pod: &Pod) -> Value {
-    let (state, message, error) = state(pod);
-    let mut status = json!({"State": state, "Message": message, "Err": error, "PortStatus": {}});
+/// Docker's `TaskStatus`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct TaskStatus {
+    pub(crate) state: State,
+    pub(crate) message: String,
+    pub(crate) err: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) container_status: Option<TaskContainer>,
+    port_status: PortStatus,
+    /// It is only shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) timestamp: Option<String>,
+}
 
-    if let Some((_, id)) = container(pod).and_then(|it| it.container_id.split_once("://")) {
-        let code = terminated(pod).map_or(0, |end| end.exit_code);
-        status["ContainerStatus"] = json!({"ContainerID": id, "PID": 0, "ExitCode": code});
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct TaskContainer {
+    #[serde(rename = "ContainerID")]
+    pub(crate) container_id: String,
+    /// A pod's status does not have it.
+    #[serde(rename = "PID")]
+    pid: u32,
+    exit_code: i64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct PortStatus {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ports: Vec<HostPort>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct HostPort {
+    protocol: Protocol,
+    publish_mode: PublishMode,
+    target_port: i64,
+    published_port: i64,
+}
+
+impl State {
+    /// Returns whether the task ended by itself.
+    pub(crate) fn is_over(self) -> bool {
+        matches!(self, Self::Complete | Self::Failed | Self::Rejected)
+    }
+}
+
+impl TaskStatus {
+    /// Returns a pod's status, without the timestamp.
+    pub(crate) fn of(pod: &Pod) -> Self {
+        let (state, message, err) = state(pod);
+        let id = container(pod).and_then(|container| container.container_id.split_once("://"));
+        let container_status = id.map(|(_, id)| TaskContainer {
+            container_id: id.to_owned(),
+            pid: 0,
+            exit_code: terminated(pod).map_or(0, |end| end.exit_code),
+        });
+
+        let ports = pod.spec.containers.iter().flat_map(|container| &container.ports);
+        let ports = ports.filter(|_| state == State::Running).map(|port| HostPort {
+            protocol: match port.protocol {
+                Some(core::Protocol::Udp) => Protocol::Udp,
+                Some(core::Protocol::Sctp) => Protocol::Sctp,
+                _ => Protocol::Tcp,
+            },
+            publish_mode: PublishMode::Host,
+            target_port: port.container_port,
+            published_port: port.host_port,
+        });
+
+        let port_status = PortStatus { ports: ports.collect() };
+        Self {
+            state,
+            message: message.to_owned(),
+            err,
+            container_status,
+            port_status,
+            timestamp: None,
+        }
     }
 
-    let ports = pod.spec.containers.iter().flat_map(|container| &container.ports);
-    let ports = Vec::from_iter(ports.map(|port| {
-        let protocol = port.protocol.as_ref().map_or("TCP", |protocol| protocol.as_str());
-        json!({"Protocol": protocol.to_lowercase(), "PublishMode": "host",
-            "TargetPort": port.container_port, "PublishedPort": port.host_port})
-    }));
-    if state == State::Running && !ports.is_empty() {
-        status["PortStatus"]["Ports"] = ports.into();
+    pub(crate) fn shut_down(&mut self) {
+        self.state = State::Shutdown;
+        "shutdown".clone_into(&mut self.message);
+        self.err = None;
     }
-    status
 }
 
 /// Returns the time at which a pod was first running and healthy. The start of its container does

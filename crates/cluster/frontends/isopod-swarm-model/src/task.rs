@@ -2,14 +2,16 @@
 
 use isopod_base::times::Timestamp;
 use isopod_kube_schema::Object;
-use isopod_kube_types::Json;
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::Pod;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::engine_settings::without_nulls;
-use crate::labels::{self, GATE};
-use crate::{Kind, Mode, Node, Record, Service, network, node_id, placement, status};
+use crate::json::{edit, edit_metadata, read_object, view, without_nulls};
+use crate::pod::TaskPod;
+use crate::spec::{Availability, NetworkAttachment, TaskSpec};
+use crate::status::{self, State, TaskStatus};
+use crate::{Kind, Mode, Node, Record, Service, labels, network, node_id, placement};
 
 /// A task, from its pod or from the history.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -47,6 +49,13 @@ pub struct Task {
     pub output: String,
 }
 
+/// The `State` of a task's status alone, as a [`State`] or as text.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct StateOnly<T: Default> {
+    state: T,
+}
+
 /// A service with its pods and tasks.
 #[derive(Debug)]
 pub struct Observed<'a> {
@@ -77,8 +86,10 @@ impl<'a> Observed<'a> {
         let pods = pods.iter().filter(|pod| is_own(pod)).collect();
         let mut this = Self { service: Service(service), nodes, pods, history, live: Vec::new() };
         let revision = this.service.revision();
-        let live = this.pods.iter().filter(|pod| !this.is_archived(pod));
-        this.live = live.filter_map(|pod| this.task_of(pod, &revision, now)).collect();
+        let pods = this.task_pods().zip(&this.pods).filter(|(pod, _)| !this.is_archived(pod));
+        let live =
+            pods.filter_map(|(pod, json)| this.task_of(&pod, &read_object(json), &revision, now));
+        this.live = live.collect();
         this
     }
 
@@ -87,19 +98,27 @@ impl<'a> Observed<'a> {
         self.live.iter().chain(&self.history)
     }
 
+    /// Returns [`Self::pods`] as types.
+    pub(crate) fn task_pods(&self) -> impl Iterator<Item = TaskPod> {
+        self.pods.iter().map(|pod| read_object(pod))
+    }
+
     /// Returns whether a pod's task is in the history, or has been.
-    pub(crate) fn is_archived(&self, pod: &Value) -> bool {
+    pub(crate) fn is_archived(&self, pod: &TaskPod) -> bool {
         let Some(id) = pod.label(labels::TASK) else { return false };
-        !is_gated(pod) && !pod.has_finalizer(labels::FINALIZER)
+        !pod.is_gated() && !pod.has_finalizer(labels::FINALIZER)
             || self.history.iter().any(|task| task.id == id)
     }
 
     /// Returns the nodes on which a global service should have a task.
     pub fn eligible_nodes(&self) -> Vec<&Node> {
         let mut placement = placement::of(&self.service.spec().task_template).unwrap_or_default();
-        placement.constraints.extend(self.service.homes().into_iter().map(placement::on_node));
-        let is_usable = |node: &&Node| !node.is_down() && node.availability() != "drain";
-        self.nodes.iter().filter(is_usable).filter(|node| placement.admits(&node.object)).collect()
+        placement.constraints.extend(self.service.homes().iter().map(|id| placement::on_node(id)));
+
+        let is_usable =
+            |node: &&Node| !node.is_down() && node.spec().availability != Some(Availability::Drain);
+        let is_admitted = |node: &&Node| placement.admits_labels(&node.labels());
+        self.nodes.iter().filter(is_usable).filter(is_admitted).collect()
     }
 
     /// Returns the number of slots that should have a task.
@@ -115,10 +134,10 @@ impl<'a> Observed<'a> {
     /// Returns Docker's `ServiceStatus`.
     pub fn status(&self) -> Value {
         let revision = self.service.revision();
-        let running = self.live.iter().filter(|task| task.state() == "running").count();
+        let running = self.live.iter().filter(|task| task.is(State::Running)).count();
         let is_job = self.service.mode().is_job();
         let is_done =
-            |task: &&Task| is_job && task.revision == revision && task.state() == "complete";
+            |task: &&Task| is_job && task.revision == revision && task.is(State::Complete);
         let completed = self.tasks().filter(is_done).count();
         let desired = match self.service.mode() {
             Mode::ReplicatedJob { concurrency, .. } => concurrency as usize,
@@ -129,14 +148,8 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns a pod's slot, if it has one.
-    pub(crate) fn slot_of(&self, pod: &'a Value) -> Option<&'a str> {
-        if !self.service.mode().is_global() {
-            return pod.label(labels::SLOT);
-        }
-        let affinity = &pod["spec"]["affinity"]["nodeAffinity"];
-        let terms =
-            &affinity["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"];
-        terms[0]["matchFields"][0]["values"][0].as_str()
+    pub(crate) fn slot_of<'p>(&self, pod: &'p TaskPod) -> Option<&'p str> {
+        if self.service.mode().is_global() { pod.target_node() } else { pod.label(labels::SLOT) }
     }
 
     /// Returns whether a Node is down or has been removed.
@@ -144,10 +157,11 @@ impl<'a> Observed<'a> {
         !node.is_empty() && !self.nodes.iter().any(|it| it.name() == node && !it.is_down())
     }
 
-    fn task_of(&self, pod: &'a Value, revision: &str, now: Timestamp) -> Option<Task> {
+    /// Returns the task of a pod that has become one. `whole` is the same pod with its containers.
+    fn task_of(&self, pod: &TaskPod, whole: &Pod, revision: &str, now: Timestamp) -> Option<Task> {
         let annotation = |name| pod.annotation(name).unwrap_or_default();
-        let typed = Pod::from_json(pod).ok()?;
-        let terminated = status::terminated(&typed);
+        let terminated = status::terminated(whole);
+        let mut status = TaskStatus::of(whole);
         let mut task = Task {
             id: pod.label(labels::TASK)?.to_owned(),
             pod: pod.name().to_owned(),
@@ -155,18 +169,18 @@ impl<'a> Observed<'a> {
             revision: pod.label(labels::REVISION)?.to_owned(),
             spec: serde_json::from_str(annotation(labels::TASK_SPEC)).ok()?,
             iteration: annotation(labels::ITERATION).parse().ok(),
-            node: typed.spec.node_name.clone(),
-            address: typed.status.pod_ip.clone(),
-            status: status::describe(&typed),
+            node: pod.spec.node_name.clone(),
+            address: whole.status.pod_ip.clone(),
+            status: Value::Null,
             desired: if self.service.mode().is_job() { "complete" } else { "running" }.to_owned(),
             created: Timestamp::parse(annotation(labels::CREATED)).ok()?,
-            started: status::started(&typed),
+            started: status::started(whole),
             ended: None,
             restarts: serde_json::from_str(annotation(labels::RESTARTS)).unwrap_or_default(),
             output: terminated.map(|end| end.message.clone()).unwrap_or_default(),
         };
 
-        let is_over = task.is_over();
+        let is_over = status.state.is_over();
         // The DaemonSet controller deletes a pod that has ended by itself.
         let has_ended_first = is_over
             && self.service.mode() == Mode::Global
@@ -176,20 +190,18 @@ impl<'a> Observed<'a> {
             "shutdown".clone_into(&mut task.desired);
             if is_over
                 || task.node.is_empty()
-                || typed.metadata.deletion_grace_period_seconds == Some(0)
+                || pod.metadata.deletion_grace_period_seconds == Some(0)
             {
-                task.status["State"] = "shutdown".into();
-                task.status["Message"] = "shutdown".into();
-                task.status["Err"] = Value::Null;
+                status.shut_down();
                 task.ended = Some(now);
             }
         } else if is_over {
             let finished = terminated.and_then(|end| status::timestamp(end.finished_at));
             task.ended = finished.or(Some(now));
-            if task.state() != "complete" || !self.service.mode().is_job() {
+            if status.state != State::Complete || !self.service.mode().is_job() {
                 "shutdown".clone_into(&mut task.desired);
             }
-        } else if is_gated(pod) {
+        } else if pod.is_gated() {
             "ready".clone_into(&mut task.desired);
         }
 
@@ -197,23 +209,30 @@ impl<'a> Observed<'a> {
             "shutdown".clone_into(&mut task.desired);
             task.ended = Some(now);
         }
+        task.status = json!(status);
         Some(task)
     }
-}
-
-pub(crate) fn is_gated(pod: &Value) -> bool {
-    pod["spec"]["schedulingGates"].items().iter().any(|gate| gate["name"] == GATE)
 }
 
 impl Task {
     /// Returns Docker's word for its state.
     pub fn state(&self) -> &str {
-        self.status["State"].text()
+        view::<StateOnly<&str>>(&self.status).state
+    }
+
+    pub(crate) fn is(&self, state: State) -> bool {
+        view::<StateOnly<State>>(&self.status).state == state
     }
 
     /// Returns whether it ended by itself.
     pub fn is_over(&self) -> bool {
-        ["complete", "failed", "rejected"].contains(&self.state())
+        view::<StateOnly<State>>(&self.status).state.is_over()
+    }
+
+    /// Returns the ID of its container, once it has one.
+    #[doc(hidden)]
+    pub fn container_id(&self) -> Option<String> {
+        Some(view::<TaskStatus>(&self.status).container_status?.container_id)
     }
 
     /// Returns its node's ID, or an empty string.
@@ -232,22 +251,31 @@ impl Task {
     /// Returns its record for the history of a service.
     pub fn record(&self, service: &Record) -> Record {
         let mut record = Record::new(Kind::Task, &self.id, &self.id, json!(self), self.created);
-        record.object["metadata"]["labels"][labels::SERVICE] = service.id().into();
+        edit_metadata(&mut record.object, |it| it.labels.insert(labels::SERVICE, service.id()));
         record
     }
 
     /// Returns the document that clients see.
     pub fn describe(&self, service: Service<'_>, networks: &[Record]) -> Value {
         let changed = self.ended.or(self.started).map_or(self.created, |it| it.max(self.created));
-        let attachment = |attachment: &Value| {
-            let network = network::resolve(networks, attachment["Target"].text()).ok()?;
+        let mut status = self.status.clone();
+        edit(&mut status, |it: &mut TaskStatus| it.timestamp = Some(changed.rfc3339_nanos()));
+
+        let attachment = |attachment: &NetworkAttachment| {
+            let network = network::resolve(networks, &attachment.target).ok()?;
             let addresses = (!self.address.is_empty()).then(|| [format!("{}/32", self.address)]);
-            let spec = json!({"Name": network.name(), "Labels": network.spec()["Labels"], "Scope": "swarm",
-                "DriverConfiguration": {"Name": network.spec()["Driver"]}});
+            let spec = json!({
+                "Name": network.name(),
+                "Labels": view::<network::Verbatim>(network.spec()).labels,
+                "Scope": "swarm",
+                "DriverConfiguration": {"Name": network::spec_of(&network).driver},
+            });
             Some(json!({"Network": {"ID": network.id(), "Spec": spec}, "Addresses": addresses}))
         };
-        let attachments = self.spec["Networks"].as_array();
-        let mut document = json!({
+        let joined = view::<TaskSpec>(&self.spec).networks;
+        let attachments = Vec::from_iter(joined.iter().filter_map(attachment));
+
+        without_nulls(json!({
             "ID": self.id,
             "Version": {"Index": 1 + u8::from(self.started.is_some()) + u8::from(self.ended.is_some())},
             "CreatedAt": self.created.rfc3339_nanos(),
@@ -257,12 +285,10 @@ impl Task {
             "ServiceID": service.0.id(),
             "Slot": self.slot.parse::<u64>().ok().filter(|slot| *slot > 0),
             "NodeID": Some(self.node_id(service)).filter(|id| !id.is_empty()),
-            "Status": self.status,
+            "Status": status,
             "DesiredState": self.desired,
             "JobIteration": self.iteration.map(|index| json!({"Index": index})),
-            "NetworksAttachments": attachments.map(|all| Value::from_iter(all.iter().filter_map(attachment))),
-        });
-        document["Status"]["Timestamp"] = changed.rfc3339_nanos().into();
-        without_nulls(document)
+            "NetworksAttachments": (!joined.is_empty()).then_some(attachments),
+        }))
     }
 }

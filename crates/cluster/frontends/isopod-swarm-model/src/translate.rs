@@ -4,18 +4,27 @@
 //! pod a task: the scheduling gate, the single run, and the settings that only the engine knows.
 //!
 //! A controller replaces its pods when their template changes. So the template of a spec must stay
-//! the same from one release to the next; `tests/plans/released.json` holds those of the first.
+//! the same from one release to the next; `tests/plans/released.json` holds those of the first,
+//! and `tests/plans/objects.json` whole translations.
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::IntOrString;
+use isopod_kube_types::apps::UpdateStrategyType;
+use isopod_kube_types::core::{
+    DnsPolicy, ExecAction, NodeSelectorOperator, NodeSelectorRequirement, PodSchedulingGate,
+    PodSpec, PodTemplateSpec, Probe, RestartPolicy, ServiceType, TerminationMessagePolicy,
+    TopologySpreadConstraint, UnsatisfiableAction,
+};
 use isopod_kube_workload as workload;
 use serde_json::{Value, json};
-use workload::{Field, Omission, WORKLOAD_LABEL, Workload, object_name};
+use workload::{Field, Object, Omission, Workload, object_name};
 
-use crate::engine_settings::{self, without_nulls};
+use crate::document::CREDENTIALS;
+use crate::engine_settings::{self, ServiceIdentity, Settings};
+use crate::json::parse;
 use crate::labels::{self, NAMESPACE};
-use crate::service::{HAS_CREDENTIALS, UpdateState};
+use crate::service::UpdateState;
 use crate::spec::{
-    self, EndpointMode, EndpointSpec, NetworkAttachment, Port, Protocol, PublishMode, ServiceSpec,
+    EndpointMode, EndpointSpec, NetworkAttachment, Pairs, Port, Protocol, PublishMode, ServiceSpec,
     TaskSpec, UpdateConfig, UpdateOrder, duration,
 };
 use crate::{Error, Mode, Node, Record, Result, Service, container, network, placement};
@@ -37,7 +46,7 @@ pub fn translate(
     nodes: &[Node],
     tolerated: usize,
 ) -> Result<Vec<Value>> {
-    let spec: ServiceSpec = spec::parse(service.0.spec())?;
+    let spec: ServiceSpec = parse(service.0.spec())?;
     let container = spec.task_template.container()?;
     let workload = describe(service, &spec, networks, nodes)?;
     if workload.host_network && container.sysctls.keys().any(|name| name.starts_with("net.")) {
@@ -45,7 +54,7 @@ pub fn translate(
         return Err(Error::unsupported(field, "on the host network they would change the node"));
     }
 
-    let workload::Translation { mut objects, omissions } = workload::translate(&workload);
+    let (mut objects, omissions) = workload::objects(&workload);
     if let Some(Omission { field, reason }) = omissions.iter().find(|it| !is_covered(it.field)) {
         return Err(Error::unsupported(field.swarm_name(), reason));
     }
@@ -54,27 +63,42 @@ pub fn translate(
     let has_probes = check.is_none_or(|form| form != "NONE");
     let is_paused = matches!(service.state(), UpdateState::Paused | UpdateState::RollbackPaused);
     for object in &mut objects {
-        let kind = object["kind"].text().to_owned();
-        let spec = &mut object["spec"];
-        if let Some(template) = spec.get_mut("template") {
+        if let Some(template) = object.template_mut() {
             make_task(template, service, &workload, has_probes);
         }
-        match kind.as_str() {
-            "Service" if spec["type"] == "LoadBalancer" => {
-                spec["allocateLoadBalancerNodePorts"] = false.into();
-            }
-            "Deployment" => {
-                spec["paused"] = is_paused.into();
-                widen(&mut spec["strategy"], tolerated);
-            }
-            "DaemonSet" if is_paused => spec["updateStrategy"]["type"] = "OnDelete".into(),
-            "DaemonSet" => widen(&mut spec["updateStrategy"], tolerated),
-            "Job" => spec["template"]["spec"]["restartPolicy"] = "Never".into(),
-            _ => {}
-        }
+        adapt(object, is_paused, tolerated);
     }
     network::close_cluster_dns(&mut objects);
-    Ok(objects)
+    Ok(objects.into_iter().map(Object::encode).collect())
+}
+
+/// Gives an object the state of the service's update, and the settings in which swarm differs.
+fn adapt(object: &mut Object, is_paused: bool, tolerated: usize) {
+    match object {
+        Object::Service(service) if service.spec.r#type == Some(ServiceType::LoadBalancer) => {
+            service.spec.allocate_load_balancer_node_ports = Some(false);
+        }
+        Object::Deployment(deployment) => {
+            let spec = &mut deployment.spec;
+            spec.paused = is_paused;
+            // Even `false` is applied, so that it overrides a `kubectl rollout pause`.
+            spec.other.insert("paused", false.into());
+            if let Some(rolling) = &mut spec.strategy.rolling_update {
+                widen([&mut rolling.max_surge, &mut rolling.max_unavailable], tolerated);
+            }
+        }
+        Object::DaemonSet(daemon_set) => {
+            let strategy = &mut daemon_set.spec.update_strategy;
+            if is_paused {
+                strategy.r#type = Some(UpdateStrategyType::OnDelete);
+            } else if let Some(rolling) = &mut strategy.rolling_update {
+                widen([&mut rolling.max_surge, &mut rolling.max_unavailable], tolerated);
+            }
+        }
+        // Each attempt is a task, and so a pod, of its own.
+        Object::Job(job) => job.spec.template.spec.restart_policy = Some(RestartPolicy::Never),
+        _ => {}
+    }
 }
 
 /// Returns whether the engine or [`make_task`] provides a field that a plain pod cannot.
@@ -91,59 +115,86 @@ fn is_covered(field: Field) -> bool {
     )
 }
 
-/// Lets a rolling update pass the slots that will not become available.
-fn widen(strategy: &mut Value, slots: usize) {
-    let field =
-        if strategy["rollingUpdate"]["maxSurge"] == 0 { "maxUnavailable" } else { "maxSurge" };
-    if let Some(batch) = strategy["rollingUpdate"][field].as_u64() {
-        strategy["rollingUpdate"][field] = (batch + slots as u64).min(i32::MAX as u64).into();
-    } else if strategy["rollingUpdate"][field].is_null() {
-        strategy.as_object_mut().map(|fields| fields.remove("rollingUpdate"));
+/// Lets a rolling update pass the slots that will not become available. One of the two bounds is
+/// the size of a batch, and the other is zero.
+fn widen(bounds: [&mut Option<IntOrString>; 2], slots: usize) {
+    let slots = i64::try_from(slots).unwrap_or(i64::MAX);
+    for bound in bounds {
+        if let Some(IntOrString::Int(batch @ 1..)) = bound {
+            *batch = batch.saturating_add(slots).min(i32::MAX.into());
+        }
     }
 }
 
-fn make_task(template: &mut Value, service: Service<'_>, workload: &Workload, has_probes: bool) {
-    template["metadata"]["labels"][labels::REVISION] = service.revision().into();
-    let spec = &mut template["spec"];
-    spec["schedulingGates"] = json!([{"name": labels::GATE}]);
+fn make_task(
+    template: &mut PodTemplateSpec,
+    service: Service<'_>,
+    workload: &Workload,
+    has_probes: bool,
+) {
+    template.metadata.labels.insert(labels::REVISION, service.revision());
 
-    // A pod that names its node cannot have a gate.
-    if let Some(node) = spec.as_object_mut().and_then(|fields| fields.remove("nodeName")) {
-        let required = "requiredDuringSchedulingIgnoredDuringExecution";
-        spec["affinity"]["nodeAffinity"][required]["nodeSelectorTerms"][0]["matchFields"] =
-            json!([{"key": "metadata.name", "operator": "In", "values": [node]}]);
-    }
+    let spec = &mut template.spec;
+    let gate = PodSchedulingGate { name: labels::GATE.to_owned(), ..Default::default() };
+    spec.scheduling_gates.push(gate);
+    select_node_by_affinity(spec);
     if !workload.container.dns.servers.is_empty() {
-        spec["dnsPolicy"] = "None".into();
+        spec.dns_policy = Some(DnsPolicy::None);
     }
     if workload.placement.max_per_node > 1 {
-        let mut constraints = spec["topologySpreadConstraints"].items().to_vec();
-        constraints.push(limit_per_node(workload));
-        spec["topologySpreadConstraints"] = constraints.into();
+        spec.topology_spread_constraints.push(limit_per_node(workload));
     }
 
-    let container = &mut spec["containers"][0];
-    container["terminationMessagePolicy"] = "FallbackToLogsOnError".into();
-    if has_probes {
-        let probe = |kind: &str, seconds: u32| {
-            json!({"exec": {"command": [PROBE_COMMAND, kind]}, "periodSeconds": seconds,
-                "timeoutSeconds": 30, "failureThreshold": 2})
-        };
-        container["readinessProbe"] = probe("ready", 1);
-        container["livenessProbe"] = probe("live", 2);
+    for container in &mut spec.containers {
+        container.termination_message_policy =
+            Some(TerminationMessagePolicy::FallbackToLogsOnError);
+        if has_probes {
+            container.readiness_probe = Some(probe("ready", 1).into());
+            container.liveness_probe = Some(probe("live", 2).into());
+        }
+    }
+}
+
+/// A pod that names its node cannot have a gate, so it selects the node as a DaemonSet's does.
+fn select_node_by_affinity(spec: &mut PodSpec) {
+    if spec.node_name.is_empty() {
+        return;
+    }
+    let by_name = NodeSelectorRequirement {
+        key: "metadata.name".to_owned(),
+        operator: Some(NodeSelectorOperator::In),
+        values: vec![std::mem::take(&mut spec.node_name)],
+        ..Default::default()
+    };
+
+    let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
+    let terms = &mut affinity.required.get_or_insert_default().node_selector_terms;
+    terms.resize_with(1, Default::default);
+    terms[0].match_fields.push(by_name);
+}
+
+fn probe(kind: &str, period_seconds: i64) -> Probe {
+    let command = vec![PROBE_COMMAND.to_owned(), kind.to_owned()];
+    Probe {
+        exec: Some(ExecAction { command, ..Default::default() }.into()),
+        period_seconds,
+        timeout_seconds: 30,
+        failure_threshold: 2,
+        ..Default::default()
     }
 }
 
 /// With fewer nodes than `minDomains`, the scheduler measures the skew from zero. The greatest skew
 /// is then the greatest number of pods on a node.
-fn limit_per_node(workload: &Workload) -> Value {
-    json!({
-        "maxSkew": workload.placement.max_per_node,
-        "minDomains": i32::MAX,
-        "topologyKey": "kubernetes.io/hostname",
-        "whenUnsatisfiable": "DoNotSchedule",
-        "labelSelector": {"matchLabels": {WORKLOAD_LABEL: workload.object_name}},
-    })
+fn limit_per_node(workload: &Workload) -> TopologySpreadConstraint {
+    TopologySpreadConstraint {
+        max_skew: workload.placement.max_per_node.into(),
+        min_domains: Some(i32::MAX.into()),
+        topology_key: "kubernetes.io/hostname".to_owned(),
+        when_unsatisfiable: Some(UnsatisfiableAction::DoNotSchedule),
+        label_selector: Some(workload.selector().into()),
+        ..Default::default()
+    }
 }
 
 fn describe(
@@ -160,7 +211,8 @@ fn describe(
         update_config: _, // One of these two is `service.update_config()`.
         rollback_config: _,
         networks: _, // It is `spec.attachments()`.
-        endpoint_spec: EndpointSpec { mode: endpoint_mode, ports: _ /* `service.ports()` */ },
+        endpoint_spec:
+            EndpointSpec { mode: endpoint_mode, ports: _ /* `service.allocated_ports()` */ },
     } = spec;
     let TaskSpec {
         container_spec: _, // It is `task_template.container()`.
@@ -175,23 +227,27 @@ fn describe(
         force_update: _, // It only changes the revision.
     } = task_template;
 
-    let (mut container, mut settings) =
-        container::translate(task_template.container()?, resources)?;
-    if service.0.document[HAS_CREDENTIALS] == true {
+    let container_spec = task_template.container()?;
+    let (mut container, container_settings) = container::translate(container_spec, resources)?;
+    if CREDENTIALS.get(&service.0.document) == Some(true) {
         container.pull_secrets.push(credentials_name(service.0));
     }
+
     // A change of labels replaces the tasks only if a template may use them.
-    let uses_labels = service.container().to_string().contains(".Service.Labels");
-    let service_labels = if uses_labels { json!(service_labels) } else { json!({}) };
-    settings["service"] = json!({"ID": service.0.id(), "Name": name, "Labels": service_labels});
-    settings["log"] = engine_settings::log(log_driver);
+    let uses_labels = json!(container_spec).to_string().contains(".Service.Labels");
+    let service_labels = if uses_labels { service_labels.clone() } else { Pairs::new() };
+    let settings = Settings {
+        service: ServiceIdentity { id: service.0.id(), name, labels: service_labels },
+        log: engine_settings::log(log_driver),
+        container: container_settings,
+    };
 
     let mut workload = Workload {
         name: name.clone(),
         object_name: object_name(name),
         namespace: NAMESPACE.to_owned(),
         labels: [(labels::SERVICE.to_owned(), service.0.id().to_owned())].into(),
-        pod_annotations: annotations(service, settings),
+        pod_annotations: annotations(service, &settings),
         container,
         update: update_policy(&service.update_config()),
         placement: placement::of(task_template)?,
@@ -211,7 +267,8 @@ fn describe(
             workload::Mode::ReplicatedJob { completions, concurrency }
         }
         Mode::GlobalJob => {
-            let admitted = nodes.iter().filter(|node| workload.placement.admits(&node.object));
+            let admitted =
+                nodes.iter().filter(|node| workload.placement.admits_labels(&node.labels()));
             workload::Mode::GlobalJob(admitted.map(|node| node.name().to_owned()).collect())
         }
     };
@@ -228,7 +285,10 @@ fn attach(
     {
         let record = network::resolve(networks, target)?;
         let network = network::spec_of(&record);
-        workload.placement.constraints.extend(network::home(&record).map(placement::on_node));
+        workload
+            .placement
+            .constraints
+            .extend(network::home(&record).map(|id| placement::on_node(&id)));
         match network.driver.as_str() {
             "host" => workload.host_network = true,
             "overlay" => workload.networks.push(workload::Attachment {
@@ -268,14 +328,13 @@ fn update_policy(config: &UpdateConfig) -> workload::UpdatePolicy {
     }
 }
 
-fn annotations(service: Service<'_>, settings: Value) -> workload::Pairs {
+fn annotations(service: Service<'_>, settings: &Settings<'_>) -> Pairs {
     let mut pairs = vec![
-        (labels::TASK_SPEC, service.template().to_string()),
-        (labels::SETTINGS, without_nulls(settings).to_string()),
+        (labels::TASK_SPEC, service.template_text()),
+        (labels::SETTINGS, settings.encode()),
         ("isopod.io/restart-policy", "Never".to_owned()),
     ];
-    let iteration = service.0.document["JobStatus"]["JobIteration"].get("Index");
-    pairs.extend(iteration.map(|index| (labels::ITERATION, index.to_string())));
+    pairs.extend(service.iteration().map(|it| (labels::ITERATION, it.index.to_string())));
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::json::parse;
 use crate::spec::{
-    self, ContainerSpec, CredentialSpec, Driver, EndpointMode, EndpointSpec, Healthcheck,
-    Isolation, Mount, MountType, PublishMode, Requirements, Runtime, SeccompMode, SelinuxContext,
-    ServiceMode, ServiceSpec,
+    ContainerSpec, CredentialSpec, Driver, EndpointMode, EndpointSpec, Healthcheck, Isolation,
+    Mount, MountType, PublishMode, Requirements, Runtime, SeccompMode, SelinuxContext, ServiceMode,
+    ServiceSpec,
 };
-use crate::{Error, Kind, Mode, Record, Result, placement};
+use crate::{Error, Kind, Mode, Record, Result, file, placement};
 
 const CONTAINER: &str = "TaskTemplate.ContainerSpec";
 const MAX_TASKS: u32 = 100_000;
@@ -42,7 +43,7 @@ fn ensure(condition: bool, message: impl std::fmt::Display) -> Result<()> {
 
 /// Checks a decoded spec by itself. Returns warnings for the client.
 pub fn check_service(spec: &Value) -> Result<Vec<String>> {
-    let spec: ServiceSpec = spec::parse(spec)?;
+    let spec: ServiceSpec = parse(spec)?;
     let task = &spec.task_template;
     let has_other_spec = task.plugin_spec.is_some() || task.network_attachment_spec.is_some();
     if task.runtime != Runtime::Container || has_other_spec {
@@ -273,8 +274,8 @@ fn warnings(spec: &ServiceSpec, container: &ContainerSpec) -> Vec<String> {
 }
 
 /// Checks a container's references to secrets or configs against those that exist.
-pub fn check_references(kind: Kind, container: &Value, existing: &[Record]) -> Result<()> {
-    let container: ContainerSpec = spec::parse(container)?;
+#[doc(hidden)]
+pub fn check_files(kind: Kind, container: &ContainerSpec, existing: &[Record]) -> Result<()> {
     let word = kind.name();
     let mut targets = BTreeSet::new();
     for reference in container.references().filter(|reference| reference.kind == kind) {
@@ -287,7 +288,7 @@ pub fn check_references(kind: Kind, container: &Value, existing: &[Record]) -> R
         let record =
             record.ok_or_else(|| Error::invalid(format_args!("{word} not found: {name}")))?;
         // Earlier releases stored any driver's name.
-        if record.spec()["Templating"]["Name"].is_string() && !crate::file::is_template(record) {
+        if !file::template_driver(record).is_empty() && !file::is_template(record) {
             let field = format!("Templating of {word} {name}");
             return Err(Error::unsupported(&field, "the only driver is golang"));
         }

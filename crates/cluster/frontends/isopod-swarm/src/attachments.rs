@@ -8,41 +8,54 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
-use isopod_docker_types::{ContainerInspect, ContainerSummary};
+use isopod_docker_types::{
+    ContainerCreateResponse, ContainerInspect, ContainerSummary, NetworkDisconnectRequest,
+};
 use isopod_kube_client::{Key, Object, Resource};
+use isopod_kube_types::core::{ConfigMap, Pod, PodPhase};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{ConditionType, Json, Map};
+use isopod_swarm_model::attachment::NetworkChoice;
+use isopod_swarm_model::json::{edit, read_object, view};
 use isopod_swarm_model::labels::NAMESPACE;
 use isopod_swarm_model::{Error, Kind, Record, Result, attachment, network};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::cleanup::SERVICE_RANGE;
 use crate::daemon::{Daemon, Session, State};
 use crate::engine::{self, encode};
+use crate::grants::{Readers, allow_reading};
 use crate::http::{Call, Response, empty, respond};
 use crate::member::Paths;
-use crate::store::{Store, failure};
+use crate::store::Store;
 
 /// The ConfigMap from which workers learn the networks, and its Role and RoleBinding.
 const DIRECTORY: &str = "networks";
-const RBAC: &str = "rbac.authorization.k8s.io";
+/// Its key with the documents of the networks, named after the version of their format.
+const NETWORKS_KEY: &str = "v1";
+const POD_RANGE_KEY: &str = "pod-range";
 const START_TIMEOUT: Duration = Duration::from_secs(50);
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the objects that let every node read the networks, and nothing else of the swarm.
-pub(crate) fn directory(networks: &[Record], pod_range: &str) -> [Value; 3] {
-    let metadata = json!({"namespace": NAMESPACE, "name": DIRECTORY});
-    let version = format!("{RBAC}/v1");
+pub(crate) fn directory(networks: &[Record], pod_range: &str) -> Vec<Value> {
     let documents = Value::from_iter(networks.iter().map(|network| network.document.clone()));
-    [
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, 
-            "data": {"v1": documents.to_string(), "pod-range": pod_range}}),
-        json!({"apiVersion": version, "kind": "Role", "metadata": metadata, "rules": [
-            {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [DIRECTORY], "verbs": ["get"]}]}),
-        json!({"apiVersion": version, "kind": "RoleBinding", "metadata": metadata,
-            "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": DIRECTORY},
-            "subjects": [{"apiGroup": RBAC, "kind": "Group", "name": "system:nodes"}]}),
-    ]
+    let map = ConfigMap {
+        metadata: ObjectMeta::named(NAMESPACE, DIRECTORY),
+        data: Map::from([(NETWORKS_KEY, &*documents.to_string()), (POD_RANGE_KEY, pod_range)]),
+        ..Default::default()
+    };
+    let grant = allow_reading(&Resource::CONFIG_MAPS, DIRECTORY, Readers::AllNodes);
+    [map.to_json()].into_iter().chain(grant).collect()
+}
+
+async fn directory_entry(store: &Store, key: &str) -> Result<String> {
+    let mut map: ConfigMap =
+        store.get(&Resource::CONFIG_MAPS, &Key::new(NAMESPACE, DIRECTORY)).await?;
+    Ok(map.data.remove(key).unwrap_or_default())
 }
 
 /// Returns the swarm's networks, on a manager or a worker.
@@ -50,17 +63,15 @@ pub(crate) async fn networks(store: &Store, session: &Session) -> Result<Vec<Rec
     if session.member.is_manager {
         return store.list(Kind::Network).await;
     }
-    let directory = store.client.get(&Resource::CONFIG_MAPS, &Key::new(NAMESPACE, DIRECTORY)).await;
-    let documents: Vec<Value> =
-        serde_json::from_str(directory.map_err(failure)?["data"]["v1"].text()).unwrap_or_default();
+    let documents = directory_entry(store, NETWORKS_KEY).await?;
+    let documents: Vec<Value> = serde_json::from_str(&documents).unwrap_or_default();
     let record = |document| Record { kind: Kind::Network, document, object: Value::Null };
     Ok(documents.into_iter().map(record).collect())
 }
 
 /// Returns the range of pod addresses, as a worker learns it.
 pub(crate) async fn pod_range(store: &Store) -> Result<String> {
-    let directory = store.client.get(&Resource::CONFIG_MAPS, &Key::new(NAMESPACE, DIRECTORY)).await;
-    Ok(directory.map_err(failure)?["data"]["pod-range"].text().to_owned())
+    directory_entry(store, POD_RANGE_KEY).await
 }
 
 /// A member's view of the swarm's networks, for one request.
@@ -69,6 +80,15 @@ struct Overlays<'a> {
     session: Arc<Session>,
     store: Store,
     networks: Vec<Record>,
+}
+
+/// The body of `POST /networks/{name}/connect`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ConnectRequest {
+    container: Option<String>,
+    /// It reaches the engine as the client sent it, with a mark.
+    endpoint_config: Value,
 }
 
 /// The change of a container's networks that calls for a new pod.
@@ -94,43 +114,23 @@ pub(crate) async fn create_container(call: &Call) -> Result<Response> {
         return engine::forward(call).await;
     };
 
-    // The engine gets each overlay network under its name, with a mark.
-    let endpoints = request["NetworkingConfig"]["EndpointsConfig"].as_object();
-    let mut endpoints = endpoints.cloned().unwrap_or_default();
-    let mut marked = BTreeSet::new();
-    let mut joined = Vec::new();
-    for (term, mut settings) in foreign {
-        let Some(network) = overlays.find(&term) else { continue };
-        attachment::mark_endpoint(&mut settings, &network, &term, overlays.node_id())?;
-        if request["HostConfig"]["NetworkMode"] == term.as_str() {
-            request["HostConfig"]["NetworkMode"] = network.name().into();
-        }
-        endpoints.remove(&term);
-        // A client may name a network twice, and give the settings only the first time.
-        if marked.insert(network.name().to_owned()) {
-            joined.push((network, settings));
-        }
-    }
+    let joined = edit(&mut request, |choice| overlays.mark(choice, foreign))?;
     if joined.is_empty() {
         return engine::forward(call).await;
     }
 
-    endpoints.extend(joined.iter().map(|(it, settings)| (it.name().to_owned(), settings.clone())));
-    request["NetworkingConfig"] = json!({"EndpointsConfig": endpoints});
-
     // The container comes first, so that the sweep never finds a pod without one.
     let uri = call.head.uri.to_string();
-    let mut created = engine::request(overlays.paths, Method::POST, &uri, &request).await?;
-    if let Err(error) = overlays.replace_pod(created["Id"].text(), Change::Join).await {
-        let path = format!("/containers/{}?v=1", created["Id"].text());
+    let created = engine::request(overlays.paths, Method::POST, &uri, &request).await?;
+    let mut created: ContainerCreateResponse = view(&created);
+    if let Err(error) = overlays.replace_pod(&created.id, Change::Join).await {
+        let path = format!("/containers/{}?v=1", created.id);
         engine::request(overlays.paths, Method::DELETE, &path, &Value::Null).await.ok();
         return Err(error);
     }
 
-    let mut warnings = created["Warnings"].items().to_vec();
-    warnings.extend(joined.iter().flat_map(|(it, _)| network::warnings(it)).map(Value::from));
-    created["Warnings"] = warnings.into();
-    Ok(respond(201, &created))
+    created.warnings.extend(joined.iter().flat_map(network::warnings));
+    Ok(respond(201, &json!(created)))
 }
 
 /// `POST /networks/{name}/connect`
@@ -139,16 +139,18 @@ pub(crate) async fn connect(call: &Call, term: &str) -> Result<Response> {
         return engine::forward(call).await;
     };
     let mut request: Value = serde_json::from_slice(&call.body).unwrap_or_default();
-    let Some(container) = request["Container"].as_str().map(str::to_owned) else {
+    let Some(container) = view::<ConnectRequest>(&request).container else {
         return Err(Error::new(400, "invalid JSON: Container must name a container"));
     };
-    attachment::mark_endpoint(&mut request["EndpointConfig"], &network, term, overlays.node_id())?;
+    edit(&mut request, |request: &mut ConnectRequest| {
+        attachment::mark_endpoint(&mut request.endpoint_config, &network, term, overlays.node_id())
+    })?;
 
     let _attaching = call.daemon.attaching.read().await;
     let route = |action| format!("/networks/{}/{action}", network.name());
     engine::request(overlays.paths, Method::POST, &route("connect"), &request).await?;
     if let Err(error) = overlays.replace_pod(&container, Change::Join).await {
-        let request = json!({"Container": container});
+        let request = json!(NetworkDisconnectRequest { container, force: false });
         engine::request(overlays.paths, Method::POST, &route("disconnect"), &request).await.ok();
         return Err(error);
     }
@@ -161,8 +163,9 @@ pub(crate) async fn disconnect(call: &Call, term: &str) -> Result<Response> {
     let _attaching = call.daemon.attaching.read().await;
     let response = engine::forward(call).await?;
     if let Some((overlays, _)) = overlays.filter(|_| response.status().is_success()) {
-        let request: Value = serde_json::from_slice(&call.body).unwrap_or_default();
-        match overlays.replace_pod(request["Container"].text(), Change::Leave).await {
+        let request: NetworkDisconnectRequest =
+            serde_json::from_slice(&call.body).unwrap_or_default();
+        match overlays.replace_pod(&request.container, Change::Leave).await {
             // With `Force`, the container need not exist.
             Err(error) if error.status != 404 => return Err(error),
             _ => {}
@@ -204,6 +207,32 @@ impl<'a> Overlays<'a> {
         &self.session.member.node_id
     }
 
+    /// Gives the engine each overlay network among `named` under its name, with a mark. Returns them.
+    fn mark(&self, choice: &mut NetworkChoice, named: Vec<(String, Value)>) -> Result<Vec<Record>> {
+        let mut mode = choice.host_config.as_mut().and_then(|config| config.network_mode.as_mut());
+        let config = choice.networking_config.get_or_insert_default();
+        let endpoints = config.endpoints_config.get_or_insert_default();
+
+        let mut joined = Vec::<(Record, Value)>::new();
+        for (term, mut settings) in named {
+            let Some(network) = self.find(&term) else { continue };
+            attachment::mark_endpoint(&mut settings, &network, &term, self.node_id())?;
+            if let Some(mode) = mode.take_if(|mode| **mode == term) {
+                network.name().clone_into(mode);
+            }
+            endpoints.remove(&term);
+
+            // A client may name a network twice, and give the settings only the first time.
+            if joined.iter().all(|(other, _)| other.id() != network.id()) {
+                joined.push((network, settings));
+            }
+        }
+
+        let (networks, settings): (Vec<_>, Vec<_>) = joined.into_iter().unzip();
+        endpoints.extend(networks.iter().map(|network| network.name().to_owned()).zip(settings));
+        Ok(networks)
+    }
+
     /// Starts the pod for a container's present networks, and then removes its earlier ones.
     async fn replace_pod(&self, container: &str, change: Change) -> Result<()> {
         let path = format!("/containers/{}/json", encode(container));
@@ -233,30 +262,35 @@ impl<'a> Overlays<'a> {
         let mirror = Key::new(NAMESPACE, &mirror);
         let path = manifest(self.paths, pod.name());
         if !path.exists() {
-            self.wait(&mirror, Value::is_null).await?;
+            self.wait(&mirror, |pod| pod.is_none()).await?;
         }
 
         std::fs::create_dir_all(manifests(self.paths)).ok();
         isopod_base::files::replace(&path, pod.to_string().as_bytes(), 0o600)
             .map_err(|error| Error::internal("attach the container", &error))?;
-        self.wait(&mirror, |pod| pod.is_condition_true("Ready")).await
+        let is_ready = |pod: &Pod| pod.status.conditions.is_true(ConditionType::Ready);
+        self.wait(&mirror, |pod| pod.is_some_and(is_ready)).await
     }
 
-    /// Waits until a pod, or null for its absence, meets a condition.
-    async fn wait(&self, key: &Key, is_met: impl Fn(&Value) -> bool) -> Result<()> {
+    /// Waits until a pod, or its absence, meets a condition.
+    async fn wait(&self, key: &Key, is_met: impl Fn(Option<&Pod>) -> bool) -> Result<()> {
         let began = Instant::now();
         loop {
             let found = self.store.client.find(&Resource::PODS, key).await;
             // A worker may read only its own pods, so for it an absent one is forbidden.
             let is_known = found.as_ref().err().is_none_or(|error| error.code() == 403);
-            let pod = found.ok().flatten().unwrap_or_default();
-            if is_known && is_met(&pod) {
+            let pod = found.ok().flatten().as_ref().map(read_object::<Pod>);
+            if is_known && is_met(pod.as_ref()) {
                 return Ok(());
             }
-            let is_rejected = pod["status"]["phase"] == "Failed" && !is_met(&Value::Null);
+
+            let status = pod.unwrap_or_default().status;
+            let is_rejected = status.phase == Some(PodPhase::Failed) && !is_met(None);
             if is_rejected || began.elapsed() > START_TIMEOUT {
-                let cause =
-                    pod["status"]["message"].as_str().unwrap_or("its pod did not start in time");
+                let cause = match status.message.as_str() {
+                    "" => "its pod did not start in time",
+                    message => message,
+                };
                 return Err(Error::new(500, format_args!("cannot attach the container: {cause}")));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -14,7 +14,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use isopod_base::files::{replace, sync_directory};
 use isopod_base::id::random_bytes;
-use isopod_kube_client::Object;
+use isopod_swarm_model::document::UNLOCK_KEY;
+use isopod_swarm_model::json::view;
+use isopod_swarm_model::spec::{SwarmSpec, UnlockRequest};
 use isopod_swarm_model::{Error, Record, Result};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -25,8 +27,6 @@ use crate::daemon::{Daemon, Session, State};
 use crate::http::{Call, Response, empty};
 use crate::member::Paths;
 
-/// The field of the swarm's record with the unlock key.
-pub(crate) const KEY_FIELD: &str = "UnlockKey";
 const KEY_PREFIX: &str = "SWMKEY-1-";
 /// The start of the sealed file, with the version of its format.
 const MAGIC: &[u8] = b"isopod sealed keys 1\n";
@@ -51,25 +51,30 @@ pub(crate) fn forget_keys(paths: &Paths) {
 
 /// Gives the swarm's record an unlock key or removes it, as its spec says.
 pub(crate) fn update_key(swarm: &mut Record, rotate: bool) {
-    if swarm.spec()["EncryptionConfig"]["AutoLockManagers"] != true {
-        swarm.document[KEY_FIELD] = "".into();
-    } else if rotate || swarm.document[KEY_FIELD].text().is_empty() {
+    if !view::<SwarmSpec>(swarm.spec()).encryption_config.auto_lock_managers {
+        UNLOCK_KEY.set(&mut swarm.document, "");
+    } else if rotate || stored_key(swarm).is_empty() {
         let key = STANDARD_NO_PAD.encode(random_bytes::<32>());
-        swarm.document[KEY_FIELD] = format!("{KEY_PREFIX}{key}").into();
+        UNLOCK_KEY.set(&mut swarm.document, format!("{KEY_PREFIX}{key}"));
     }
+}
+
+/// Returns the swarm's unlock key, or an empty string.
+pub(crate) fn stored_key(swarm: &Record) -> String {
+    UNLOCK_KEY.get(&swarm.document).unwrap_or_default()
 }
 
 /// `POST /swarm/unlock`
 pub(crate) async fn unlock(call: &Call) -> Result<Response> {
     let daemon = &call.daemon;
-    let request = call.decode("UnlockRequest")?;
+    let UnlockRequest { unlock_key } = call.read("UnlockRequest")?;
     let _transition = daemon.transition.lock().await;
     let State::Locked(member) = daemon.state() else {
         daemon.manager().await?;
         return Err(Error::new(409, "swarm is not locked"));
     };
-    let key = parse_key(request["UnlockKey"].text())
-        .ok_or_else(|| Error::new(400, "invalid key string"))?;
+
+    let key = parse_key(&unlock_key).ok_or_else(|| Error::new(400, "invalid key string"))?;
     let failed = |error| Error::internal("unlock the keys", &error as &io::Error);
     let files = open(&daemon.paths, &key).map_err(failed)?;
     let files = files
@@ -94,7 +99,7 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, session: Arc<Session>) {
 
 /// Seals the keys with the swarm's unlock key or, if it has none, puts them back on the disk.
 pub(crate) fn settle(paths: &Paths, swarm: &Record) -> Result<()> {
-    let outcome = match parse_key(swarm.document[KEY_FIELD].text()) {
+    let outcome = match parse_key(&stored_key(swarm)) {
         Some(key) => seal(paths, &key),
         None if is_sealed(paths) => unseal(paths),
         None => Ok(()),

@@ -64,6 +64,7 @@ pub(crate) async fn run(paths: Paths) -> io::Result<Infallible> {
         state: Mutex::new(State::Inactive),
         tasks: Mutex::default(),
     });
+
     match Member::load(&daemon.paths) {
         Ok(None) => {}
         Ok(Some(member)) if autolock::is_sealed(&daemon.paths) => {
@@ -74,16 +75,12 @@ pub(crate) async fn run(paths: Paths) -> io::Result<Infallible> {
         Ok(Some(member)) => daemon.activate(member),
         Err(error) => daemon.set_state(State::Failed(error)),
     }
+
     let (_directory, path) = daemon.paths.socket("api.sock")?;
     std::fs::remove_file(&path).ok();
     let listener = UnixListener::bind(path)?;
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(http::serve(Arc::clone(&daemon), stream))),
-            // Descriptors may be free again soon.
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
-    }
+    let connection = |stream| http::serve(Arc::clone(&daemon), stream);
+    Ok(isopod_http::server::serve_forever(listener, usize::MAX, connection).await)
 }
 
 impl Daemon {

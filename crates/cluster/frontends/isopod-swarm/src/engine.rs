@@ -5,8 +5,8 @@ use std::io;
 use bytes::Bytes;
 use http::{Method, Request, header};
 use http_body_util::{BodyExt, Full};
-use hyper_util::rt::TokioIo;
-use isopod_kube_client::Object;
+use isopod_docker_types::ErrorResponse;
+use isopod_swarm_model::json::view;
 use isopod_swarm_model::{Error, Result};
 use serde_json::Value;
 use tokio::net::UnixStream;
@@ -57,7 +57,7 @@ pub(crate) async fn json(response: Response) -> Result<Value> {
     let document: Value = serde_json::from_slice(&body).unwrap_or_default();
     match status.is_success() {
         true => Ok(document),
-        false => Err(Error::new(status.as_u16(), document["message"].text())),
+        false => Err(Error::new(status.as_u16(), view::<ErrorResponse>(&document).message)),
     }
 }
 
@@ -68,11 +68,8 @@ async fn send(paths: &Paths, mut request: Request<Bytes>) -> Result<Response> {
     headers.remove(header::CONTENT_LENGTH);
     let exchange = async {
         let (_directory, path) = paths.socket("engine.sock")?;
-        let stream = TokioIo::new(UnixStream::connect(path).await?);
-        let handshake = hyper::client::conn::http1::handshake(stream).await;
-        let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-        tokio::spawn(connection);
-        sender.send_request(request.map(Full::new)).await.map_err(io::Error::other)
+        let stream = UnixStream::connect(path).await?;
+        isopod_http::http1::exchange(stream, request.map(Full::new)).await.map_err(io::Error::other)
     };
     let response = exchange.await.map_err(|error| Error::internal("call the engine", &error))?;
     Ok(response.map(|body| body.map_err(io::Error::other).boxed()))

@@ -5,7 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use http_body_util::BodyExt;
 use isopod_base::times::Timestamp;
-use isopod_kube_client::{Change, Informer, Object, Query, Resource};
+use isopod_docker_types::{EventActor, EventMessage};
+use isopod_kube_client::{Change, Informer, Query, Resource};
+use isopod_kube_types::{Meta, PartialObject};
+use isopod_swarm_model::document::{DESCRIPTION, ID, NODE_STATUS, SPEC, UPDATE_STATUS};
+use isopod_swarm_model::json::{read_object, view};
+use isopod_swarm_model::spec::{Availability, NodeSpec, Pairs, Role, ServiceSpec};
 use isopod_swarm_model::{Filters, Kind, Node, Record, Result};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
@@ -44,20 +49,11 @@ const OBJECT_FILTERS: [&str; 10] = [
     "service",
     "volume",
 ];
-/// The attributes that an update reports as `NAME.old` and `NAME.new`, with their fields.
-const CHANGES: [(&str, &str); 6] = [
-    ("replicas", "/Spec/Mode/Replicated/Replicas"),
-    ("image", "/Spec/TaskTemplate/ContainerSpec/Image"),
-    ("updatestate", "/UpdateStatus/State"),
-    ("availability", "/Spec/Availability"),
-    ("role", "/Spec/Role"),
-    ("state", "/Status/State"),
-];
 
 /// The recent events, and the subscribers to new ones.
 pub(crate) struct Events {
-    recent: Mutex<VecDeque<Arc<Value>>>,
-    sender: broadcast::Sender<Arc<Value>>,
+    recent: Mutex<VecDeque<Arc<EventMessage>>>,
+    sender: broadcast::Sender<Arc<EventMessage>>,
 }
 
 impl Default for Events {
@@ -75,24 +71,28 @@ impl Events {
             (_, Some(document)) if old != new => ("update", document),
             _ => return,
         };
-        let name = document["Spec"].get("Name").unwrap_or(&document["Description"]["Hostname"]);
-        let mut attributes = json!({"name": name.text()});
-        for (attribute, field) in CHANGES.into_iter().filter(|_| action == "update") {
-            let sides = [&old, &new].map(|side| side.as_ref().and_then(|it| it.pointer(field)));
-            for (side, value) in
-                ["old", "new"].into_iter().zip(sides).filter(|_| sides[0] != sides[1])
-            {
-                if let Some(value) = value {
-                    attributes[format!("{attribute}.{side}")] =
-                        value.to_string().trim_matches('"').into();
+
+        let mut attributes = Pairs::from([("name".to_owned(), name(kind, document))]);
+        if let (Some(old), Some(new)) = (&old, &new) {
+            for ((attribute, old), (_, new)) in facts(old).into_iter().zip(facts(new)) {
+                if old != new {
+                    attributes.extend(old.map(|old| (format!("{attribute}.old"), old)));
+                    attributes.extend(new.map(|new| (format!("{attribute}.new"), new)));
                 }
             }
         }
+
         let now = Timestamp::now();
-        let event = Arc::new(json!({
-            "Type": kind.name(), "Action": action, "Actor": {"ID": document["ID"], "Attributes": attributes},
-            "scope": "swarm", "time": now.seconds(), "timeNano": now.nanos() as i64,
-        }));
+        let event = Arc::new(EventMessage {
+            kind: kind.name().to_owned(),
+            action: action.to_owned(),
+            actor: EventActor { id: ID.get(document).unwrap_or_default(), attributes },
+            scope: "swarm".to_owned(),
+            time: now.seconds(),
+            time_nano: now.nanos() as i64,
+            ..EventMessage::default()
+        });
+
         let mut recent = lock(&self.recent);
         if recent.len() == BACKLOG {
             recent.pop_front();
@@ -100,6 +100,31 @@ impl Events {
         recent.push_back(Arc::clone(&event));
         self.sender.send(event).ok();
     }
+}
+
+/// Returns the name in a document's spec, or else a node's host name.
+fn name(kind: Kind, document: &Value) -> String {
+    let record = Record { kind, document: document.clone(), object: Value::Null };
+    match (record.name(), DESCRIPTION.get(document)) {
+        ("", Some(description)) => description.hostname,
+        (name, _) => name.to_owned(),
+    }
+}
+
+/// Returns the attributes that an update reports as `NAME.old` and `NAME.new`.
+fn facts(document: &Value) -> [(&'static str, Option<String>); 6] {
+    let service: ServiceSpec = view(SPEC.json(document));
+    let node: NodeSpec = view(SPEC.json(document));
+    let replicas = service.mode.replicated.and_then(|mode| mode.replicas);
+    let update_state = UPDATE_STATUS.get(document).map(|status| view(&json!(status.state)));
+    [
+        ("replicas", replicas.map(|count| count.to_string())),
+        ("image", service.task_template.container_spec.map(|container| container.image)),
+        ("updatestate", update_state),
+        ("availability", node.availability.map(Availability::name).map(str::to_owned)),
+        ("role", node.role.map(Role::name).map(str::to_owned)),
+        ("state", NODE_STATUS.get(document).map(|status| status.state)),
+    ]
 }
 
 /// Turns the changes of the swarm's objects into events.
@@ -121,18 +146,21 @@ pub(crate) async fn collect(daemon: Arc<Daemon>, session: Arc<Session>) {
 }
 
 fn report(events: &Events, kind: Kind, change: &Change, began: Timestamp) {
-    let document = |object: &Arc<Value>| match object["kind"].text() {
-        "Node" => Node::all(vec![Value::clone(object)], &[]).pop().map(|node| node.describe()),
-        _ => Record::decode(kind, Value::clone(object)).ok().map(|record| record.document),
+    let header: PartialObject = read_object(change.object());
+    let is_record = header.kind != Resource::NODES.kind;
+    let document = |object: &Arc<Value>| match is_record {
+        true => Record::decode(kind, Value::clone(object)).ok().map(|record| record.document),
+        false => Node::all(vec![Value::clone(object)], &[]).pop().map(|node| node.describe()),
     };
     let mut old = change.old.as_ref().and_then(document);
     let new = change.new.as_ref().and_then(document);
-    let created = change.object()["metadata"]["creationTimestamp"].seconds().unwrap_or(0);
-    if old.is_none() && created < began.seconds() {
+
+    // The first list reports every object as new.
+    if old.is_none() && header.created().seconds() < began.seconds() {
         return;
     }
     // A node's record is first stored at its first update.
-    if old.is_none() && kind == Kind::Node && change.object()["kind"] != "Node" {
+    if old.is_none() && kind == Kind::Node && is_record {
         old = Some(json!({}));
     }
     events.publish(kind, old, new);
@@ -151,11 +179,11 @@ pub(crate) async fn serve(call: &Call) -> Result<Response> {
     if !local.status().is_success() {
         return Ok(local);
     }
-    let line = move |event: Arc<Value>| {
-        let time = Timestamp::from_nanos(event["timeNano"].int().into());
+    let line = move |event: Arc<EventMessage>| {
+        let time = Timestamp::from_nanos(event.time_nano.into());
         let is_due =
             since.is_none_or(|since| time >= since) && until.is_none_or(|until| time <= until);
-        (is_due && matches(&filters, &event)).then(|| format!("{event}\n").into())
+        (is_due && matches(&filters, &event)).then(|| format!("{}\n", json!(event)).into())
     };
     let replays = since.is_some() || until.is_some() || call.parameter("since") == "0";
     let mut local = local.into_body();
@@ -181,16 +209,15 @@ pub(crate) async fn serve(call: &Call) -> Result<Response> {
     })
 }
 
-fn matches(filters: &Filters, event: &Value) -> bool {
-    let kind = event["Type"].text();
-    let actor = &event["Actor"];
+fn matches(filters: &Filters, event: &EventMessage) -> bool {
+    let EventActor { id, attributes } = &event.actor;
     let is_named = |key: &&str| {
-        let names = [actor["ID"].text(), actor["Attributes"]["name"].text()];
-        filters.passes(key, |term| *key == kind && names.iter().any(|name| name.starts_with(term)))
+        let names = || [id].into_iter().chain(attributes.get("name"));
+        filters.passes(key, |term| *key == event.kind && names().any(|name| name.starts_with(term)))
     };
-    filters.equals("type", kind)
-        && filters.equals("scope", "swarm")
-        && filters.equals("event", event["Action"].text())
-        && filters.has_labels("label", &actor["Attributes"])
+    filters.equals("type", &event.kind)
+        && filters.equals("scope", &event.scope)
+        && filters.equals("event", &event.action)
+        && filters.matches_labels("label", attributes)
         && OBJECT_FILTERS.iter().all(is_named)
 }

@@ -1,6 +1,5 @@
 //! Requests from the engine, and the responses to them.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
@@ -9,10 +8,12 @@ use http::{HeaderValue, StatusCode, header};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper_util::rt::TokioIo;
 use isopod_base::times::Timestamp;
-use isopod_swarm_model::{Error, Filters, Result};
-use serde_json::{Value, json};
+use isopod_docker_types::ErrorResponse;
+use isopod_http::server::Http;
+use isopod_swarm_model::{Error, Filters, Result, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
@@ -31,18 +32,18 @@ pub(crate) struct Call {
 
 /// Serves one connection.
 pub(crate) async fn serve(daemon: Arc<Daemon>, stream: UnixStream) {
-    let service = hyper::service::service_fn(|request| {
+    let handler = |request| {
         // A change runs to its end even if the client leaves.
         let answer = tokio::spawn(answer(Arc::clone(&daemon), request));
         async {
             let outcome =
                 answer.await.unwrap_or_else(|error| Err(Error::internal("answer", &error)));
-            let failure = |error: Error| respond(error.status, &json!({"message": error.message}));
-            Ok::<_, Infallible>(outcome.unwrap_or_else(failure))
+            outcome.unwrap_or_else(|Error { status, message }| {
+                respond(status, &serde_json::json!(ErrorResponse { message }))
+            })
         }
-    });
-    let connection = hyper::server::conn::http1::Builder::new();
-    connection.serve_connection(TokioIo::new(stream), service).await.ok();
+    };
+    Http::new().serve(stream, handler).await;
 }
 
 async fn answer(daemon: Arc<Daemon>, request: http::Request<Incoming>) -> Result<Response> {
@@ -104,6 +105,12 @@ impl Call {
         }
     }
 
+    /// Returns the body as a type. `structure` is its name in the schema.
+    pub(crate) fn read<T: DeserializeOwned>(&self, structure: &str) -> Result<T> {
+        json::parse(&self.decode(structure)?)
+    }
+
+    /// Returns the body in the form in which it is stored.
     pub(crate) fn decode(&self, structure: &str) -> Result<Value> {
         isopod_swarm_model::decode(&self.body, structure)
     }

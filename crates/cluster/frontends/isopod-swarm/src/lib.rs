@@ -18,6 +18,7 @@ mod cleanup;
 mod daemon;
 mod engine;
 mod events;
+mod grants;
 mod http;
 mod member;
 mod membership;

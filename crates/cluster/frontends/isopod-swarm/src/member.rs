@@ -49,6 +49,20 @@ pub(crate) struct Invitation {
     pub(crate) token: String,
 }
 
+/// The part of `member.json` that every version has.
+#[derive(Deserialize)]
+struct Header {
+    format: Option<u32>,
+}
+
+/// The part of `server.yaml` or `agent.yaml` that the member's own flags would hide.
+#[derive(Default, Deserialize)]
+struct Configuration {
+    /// One value, or a list.
+    #[serde(rename = "kubelet-arg")]
+    kubelet_arg: serde_json::Value,
+}
+
 impl Paths {
     /// Returns the directory whose existence tells the engine that it is in a swarm.
     pub(crate) fn state(&self) -> PathBuf {
@@ -109,12 +123,13 @@ impl Member {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             bytes => bytes.map_err(|error| Error::internal(&action, &error))?,
         };
-        let value: serde_json::Value =
-            serde_json::from_slice(&bytes).map_err(|error| Error::internal(&action, &error))?;
-        if value["format"] != FORMAT {
+
+        let unreadable = |error| Error::internal(&action, &error);
+        let Header { format } = serde_json::from_slice(&bytes).map_err(unreadable)?;
+        if format != Some(FORMAT) {
             return Err(Error::new(500, format_args!("cannot {action}: it needs a newer isopod")));
         }
-        serde_json::from_value(value).map_err(|error| Error::internal(&action, &error))
+        serde_json::from_slice(&bytes).map_err(unreadable)
     }
 
     pub(crate) fn save(&self, paths: &Paths) -> Result<()> {
@@ -174,8 +189,10 @@ impl Member {
 /// too, and reports its mistakes.
 fn kubelet_arguments(text: &str) -> Vec<String> {
     let document = isopod_yaml::parse_one(text, &isopod_yaml::Options::kubernetes());
-    let document = document.ok().and_then(|node| node.to_json().ok()).unwrap_or_default();
-    let value = &document["kubelet-arg"];
+    let document = document.ok().and_then(|node| node.to_json().ok());
+    let document = document.filter(serde_json::Value::is_object).unwrap_or_default();
+
+    let value = &isopod_swarm_model::json::view::<Configuration>(&document).kubelet_arg;
     let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
     items.iter().filter_map(|item| Some(item.as_str()?.to_owned())).collect()
 }

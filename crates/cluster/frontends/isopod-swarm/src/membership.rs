@@ -5,11 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_client::{Key, Object, Resource};
+use isopod_docker_types::Info;
+use isopod_kube_client::{Key, Resource};
+use isopod_kube_types::coordination::Lease;
+use isopod_kube_types::core::Namespace;
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Condition, Json};
 use isopod_netfilter::Subnet;
+use isopod_swarm_model::document::{DATA_PATH_PORT, DEFAULT_ADDR_POOL, POD_RANGE, SUBNET_SIZE};
+use isopod_swarm_model::json::edit;
 use isopod_swarm_model::labels::NAMESPACE;
-use isopod_swarm_model::{Error, Kind, Record, Result, cluster, decode, own_labels};
-use serde_json::{Value, json};
+use isopod_swarm_model::spec::{Availability, InitRequest, JoinRequest, NodeSpec, Role, SwarmSpec};
+use isopod_swarm_model::{
+    Error, Kind, NodeView, Record, Result, cluster, decode, registration_labels,
+};
 
 use crate::cleanup::SERVICE_RANGE;
 use crate::daemon::{Daemon, Session, State};
@@ -26,34 +35,58 @@ const DEFAULT_POD_RANGE: &str = "10.42.0.0/16";
 const KUBELET_PORT: u16 = 10250;
 const VXLAN_PORT: u16 = 8472;
 
+/// The settings for this node in a request to create or join a swarm.
+struct NodeSettings {
+    listen_addr: String,
+    advertise_addr: String,
+    data_path_addr: String,
+    availability: Availability,
+}
+
 /// `POST /swarm/init`
 pub(crate) async fn init(call: &Call) -> Result<Response> {
     let daemon = &call.daemon;
-    let mut request = call.decode("InitRequest")?;
+    let InitRequest {
+        listen_addr,
+        advertise_addr,
+        data_path_addr,
+        data_path_port,
+        force_new_cluster,
+        spec,
+        auto_lock_managers,
+        availability,
+        default_addr_pool: mut pools,
+        subnet_size,
+    } = call.read("InitRequest")?;
+
     let _transition = daemon.transition.lock().await;
-    if let (true, State::Active(session)) = (request["ForceNewCluster"] == true, daemon.state()) {
+    if let (true, State::Active(session)) = (force_new_cluster, daemon.state()) {
         return recover(daemon, &session.member).await;
     }
-    let mut member = prepare(daemon, &request, None).await?;
-    member.pod_range = pod_range(&request["DefaultAddrPool"])?;
-    let mut spec = cluster::complete(request["Spec"].take(), None)?;
-    if request["AutoLockManagers"] == true {
-        spec["EncryptionConfig"]["AutoLockManagers"] = true.into();
-    }
+    let settings = NodeSettings { listen_addr, advertise_addr, data_path_addr, availability };
+    let mut member = prepare(daemon, settings, None).await?;
+    member.pod_range = pod_range(&pools)?;
+
+    let mut spec = cluster::complete(spec, None)?;
+    edit(&mut spec, |it: &mut SwarmSpec| {
+        it.encryption_config.auto_lock_managers |= auto_lock_managers
+    });
     let mut swarm = Record::new(Kind::Cluster, "default", &new_id(), spec, Timestamp::now());
-    let document = &mut swarm.document;
-    document["DefaultAddrPool"] = request["DefaultAddrPool"].take();
-    if document["DefaultAddrPool"].is_null() {
-        document["DefaultAddrPool"] = json!(["10.0.0.0/8"]);
-    }
-    document["SubnetSize"] = request["SubnetSize"].as_u64().unwrap_or(24).into();
-    document["DataPathPort"] = request["DataPathPort"].as_u64().unwrap_or(VXLAN_PORT.into()).into();
-    document["PodRange"] = member.pod_range.as_deref().unwrap_or(DEFAULT_POD_RANGE).into();
     autolock::update_key(&mut swarm, false);
+
+    // Only the pod range has an effect. Clients read the others back, with Docker's defaults.
+    let document = &mut swarm.document;
+    POD_RANGE.set(document, member.pod_range.as_deref().unwrap_or(DEFAULT_POD_RANGE));
+    if pools.is_empty() {
+        pools.push("10.0.0.0/8".to_owned());
+    }
+    DEFAULT_ADDR_POOL.set(document, pools);
+    SUBNET_SIZE.set(document, subnet_size.unwrap_or(24));
+    DATA_PATH_PORT.set(document, data_path_port.unwrap_or(VXLAN_PORT.into()));
 
     let id = member.node_id.clone();
     let populate = async |store: &Store| populate(store, swarm).await;
-    enter(daemon, member, &request, populate).await?;
+    enter(daemon, member, availability, populate).await?;
     ok(id)
 }
 
@@ -80,7 +113,7 @@ async fn recover(daemon: &Arc<Daemon>, member: &Member) -> Result<Response> {
     for mut node in store.nodes().await? {
         if node.is_manager() && node.id() != member.node_id {
             let mut spec = node.record.spec().clone();
-            spec["Role"] = "worker".into();
+            edit(&mut spec, |spec: &mut NodeSpec| spec.role = Some(Role::Worker));
             node.record.revise(spec, Timestamp::now());
             store.put(&node.record).await?;
         }
@@ -91,13 +124,22 @@ async fn recover(daemon: &Arc<Daemon>, member: &Member) -> Result<Response> {
 /// `POST /swarm/join`
 pub(crate) async fn join(call: &Call) -> Result<Response> {
     let daemon = &call.daemon;
-    let request = call.decode("JoinRequest")?;
+    let JoinRequest {
+        listen_addr,
+        advertise_addr,
+        data_path_addr,
+        remote_addrs,
+        join_token: token,
+        availability,
+    } = call.read("JoinRequest")?;
+
     let _transition = daemon.transition.lock().await;
     check_inactive(daemon)?;
-    let token = request["JoinToken"].text().to_owned();
     let is_manager = tokens::is_for_manager(&token)?;
-    let manager = reach(request["RemoteAddrs"].items()).await?;
-    let mut member = prepare(daemon, &request, Some(manager)).await?;
+    let manager = reach(&remote_addrs).await?;
+
+    let settings = NodeSettings { listen_addr, advertise_addr, data_path_addr, availability };
+    let mut member = prepare(daemon, settings, Some(manager)).await?;
     member.is_manager = is_manager;
     member.invitation = Some(Invitation { manager: manager.to_string(), token });
     // The cluster's own advice names commands that make no token for a swarm.
@@ -105,7 +147,7 @@ pub(crate) async fn join(call: &Call) -> Result<Response> {
         true => Error::invalid("A valid join token is necessary to join this swarm"),
         false => error,
     };
-    enter(daemon, member, &request, async |_| Ok(())).await.map_err(explain)?;
+    enter(daemon, member, availability, async |_| Ok(())).await.map_err(explain)?;
     empty(200)
 }
 
@@ -150,18 +192,24 @@ fn check_inactive(daemon: &Daemon) -> Result<()> {
 }
 
 /// Checks that this machine is free, and chooses its addresses.
-async fn prepare(daemon: &Daemon, request: &Value, manager: Option<SocketAddr>) -> Result<Member> {
+async fn prepare(
+    daemon: &Daemon,
+    settings: NodeSettings,
+    manager: Option<SocketAddr>,
+) -> Result<Member> {
+    let NodeSettings { listen_addr, advertise_addr, data_path_addr, availability } = settings;
     check_inactive(daemon)?;
     check_free(&daemon.paths).await?;
-    let given = |field: &str, role: &str| {
-        let (host, port) = addresses::split(request[field].text())?;
+
+    let given = |text: &str, role: &str| {
+        let (host, port) = addresses::split(text)?;
         Ok::<_, Error>((
             (!host.is_empty()).then(|| addresses::resolve(role, host)).transpose()?,
             port,
         ))
     };
-    let (listen, listen_port) = given("ListenAddr", "listen address")?;
-    let (advertise, advertise_port) = given("AdvertiseAddr", "advertise address")?;
+    let (listen, listen_port) = given(&listen_addr, "listen address")?;
+    let (advertise, advertise_port) = given(&advertise_addr, "advertise address")?;
     let listen = listen.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     let listen = SocketAddr::new(listen, listen_port.unwrap_or(addresses::DEFAULT_PORT));
     if advertise_port.is_some_and(|port| port != listen.port()) {
@@ -175,12 +223,12 @@ async fn prepare(daemon: &Daemon, request: &Value, manager: Option<SocketAddr>) 
     }
     let specific = Some(listen.ip()).filter(|address| !address.is_unspecified());
     let advertise = advertise.or(specific).unwrap_or_else(|| addresses::own(manager));
-    let info = engine::get(&daemon.paths, "/info").await?;
-    let hostname = info["Name"].text();
-    let availability = request["Availability"].text();
-    let mut member = Member::new(hostname, listen, advertise);
-    member.data_path = given("DataPathAddr", "data path address")?.0.unwrap_or(advertise);
-    member.labels = own_labels(hostname, availability, listen.port(), info["Labels"].items());
+
+    let info: Info = engine::get_as(&daemon.paths, "/info").await?;
+    let mut member = Member::new(&info.name, listen, advertise);
+    member.data_path = given(&data_path_addr, "data path address")?.0.unwrap_or(advertise);
+    member.labels =
+        registration_labels(&info.name, availability.name(), listen.port(), &info.labels);
     Ok(member)
 }
 
@@ -206,12 +254,12 @@ async fn check_free(paths: &Paths) -> Result<()> {
 }
 
 /// Returns the first pool as the range of pod addresses, unless the default range lies in it.
-fn pod_range(pools: &Value) -> Result<Option<String>> {
+fn pod_range(pools: &[String]) -> Result<Option<String>> {
     let parse = |text: &str| {
         text.parse::<Subnet>()
             .map_err(|_| Error::new(400, format_args!("invalid base pool {text}")))
     };
-    let pools = pools.items().iter().map(|pool| parse(pool.text())).collect::<Result<Vec<_>>>()?;
+    let pools = pools.iter().map(|pool| parse(pool)).collect::<Result<Vec<_>>>()?;
     let default = parse(DEFAULT_POD_RANGE)?;
     let Some(pool) = pools.first().filter(|pool| !pool.covers(&default)) else { return Ok(None) };
     if pool.is_v6() || pool.prefix() > 24 || pool.overlaps(&parse(SERVICE_RANGE)?) {
@@ -223,20 +271,18 @@ fn pod_range(pools: &Value) -> Result<Option<String>> {
 }
 
 /// Returns the first of the managers that accepts a connection.
-async fn reach(managers: &[Value]) -> Result<SocketAddr> {
+async fn reach(managers: &[String]) -> Result<SocketAddr> {
     let mut failure = Error::new(400, "at least 1 RemoteAddr is required to join");
     for manager in managers {
-        let (host, port) = addresses::split(manager.text())?;
+        let (host, port) = addresses::split(manager)?;
         let connecting =
             tokio::net::TcpStream::connect((host, port.unwrap_or(addresses::DEFAULT_PORT)));
         let outcome = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         match outcome.unwrap_or_else(|late| Err(late.into())).and_then(|it| it.peer_addr()) {
             Ok(address) => return Ok(address),
             Err(error) => {
-                failure = Error::new(
-                    503,
-                    format_args!("cannot reach the manager {}: {error}", manager.text()),
-                )
+                failure =
+                    Error::new(503, format_args!("cannot reach the manager {manager}: {error}"))
             }
         }
     }
@@ -247,7 +293,7 @@ async fn reach(managers: &[Value]) -> Result<SocketAddr> {
 async fn enter(
     daemon: &Arc<Daemon>,
     mut member: Member,
-    request: &Value,
+    availability: Availability,
     populate: impl AsyncFnOnce(&Store) -> Result<()>,
 ) -> Result<()> {
     let paths = &daemon.paths;
@@ -260,7 +306,7 @@ async fn enter(
             if member.is_manager {
                 store.list(Kind::Node).await?;
                 populate(&store).await?;
-                let spec = json!({"Labels": {}, "Role": "manager", "Availability": request["Availability"]});
+                let spec = NodeSpec::initial(Role::Manager, availability);
                 let id = &member.node_id;
                 store.put(&Record::new(Kind::Node, id, id, spec, Timestamp::now())).await?;
             }
@@ -304,11 +350,11 @@ async fn unless_ended<T>(
 }
 
 async fn populate(store: &Store, mut swarm: Record) -> Result<()> {
-    store
-        .apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}))
-        .await?;
-    tokens::rotate(store, &mut swarm, "Worker").await?;
-    tokens::rotate(store, &mut swarm, "Manager").await?;
+    let namespace = Namespace { metadata: ObjectMeta::named("", NAMESPACE), ..Default::default() };
+    store.apply(&namespace.to_json()).await?;
+    tokens::rotate(store, &mut swarm, Role::Worker).await?;
+    tokens::rotate(store, &mut swarm, Role::Manager).await?;
+
     let ingress = br#"{"Name": "ingress", "Driver": "overlay", "Ingress": true}"#;
     let ingress = decode(ingress, "NetworkSpec")?;
     store.put(&Record::new(Kind::Network, "ingress", &new_id(), ingress, Timestamp::now())).await?;
@@ -319,12 +365,10 @@ async fn wait_until_ready(store: &Store, member: &Member) -> Result<()> {
     let node = Key::new("", &member.node_name);
     let lease = reconciler::lease();
     loop {
-        let node = store.client.find(&Resource::NODES, &node).await.ok().flatten();
-        let has_leader =
-            async || matches!(store.client.find(&Resource::LEASES, &lease).await, Ok(Some(_)));
-        if node.is_some_and(|it| it.is_condition_true("Ready"))
-            && (!member.is_manager || has_leader().await)
-        {
+        let node = store.get::<NodeView>(&Resource::NODES, &node).await;
+        let is_ready = node.is_ok_and(|node| node.ready().is_some_and(Condition::is_true));
+        let has_leader = async || store.get::<Lease>(&Resource::LEASES, &lease).await.is_ok();
+        if is_ready && (!member.is_manager || has_leader().await) {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

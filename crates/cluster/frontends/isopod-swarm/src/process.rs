@@ -109,7 +109,7 @@ pub(crate) async fn keep_running(paths: Paths, member: Member) {
             Err(error) => tracing::error!(%error, "cannot start the cluster's process"),
         }
         if began.elapsed() > RESTART_MAX {
-            backoff = Backoff::new(RESTART_MIN, RESTART_MAX, 0);
+            backoff.reset();
         }
         tokio::time::sleep(backoff.next_wait()).await;
     }

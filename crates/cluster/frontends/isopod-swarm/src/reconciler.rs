@@ -7,14 +7,19 @@ use std::time::{Duration, Instant};
 
 use isopod_base::times::Timestamp;
 use isopod_kube_client::{Informer, Key, Leadership, Object, Patch, Query, Resource, WorkQueue};
+use isopod_kube_types::Kind as _;
+use isopod_kube_types::core::Pod;
+use isopod_swarm_model::document::POD_RANGE;
+use isopod_swarm_model::json::{edit_metadata, read_object};
 use isopod_swarm_model::labels::{self, NAMESPACE};
 use isopod_swarm_model::slots::{self, Step};
 use isopod_swarm_model::{
-    Error, Kind, Node, Observed, Record, Result, Service, assignment, attachment, cluster, rollout,
-    translate,
+    Error, Kind, Node, NodeView, Observed, Record, Result, Service, assignment, attachment,
+    cluster, rollout, translate,
 };
 use serde_json::Value;
 use tokio::task::JoinSet;
+use tracing::Instrument;
 
 use crate::daemon::Session;
 use crate::store::{self, Store, adopt, failure, of_kind};
@@ -89,6 +94,7 @@ async fn lead(store: Store) {
     for informer in [&this.swarm, &this.services, &this.networks, &this.node_records, &this.nodes] {
         informer.synced().await;
     }
+
     let enqueue = |informer: &Informer, work: fn(&isopod_kube_client::Change) -> Option<Work>| {
         let queue = this.queue.clone();
         informer.on_change(move |change| work(change).into_iter().for_each(|work| queue.add(work)));
@@ -103,13 +109,16 @@ async fn lead(store: Store) {
     enqueue(&this.attached, |change| change.old.is_none().then_some(Work::Attachments));
     enqueue(&this.node_records, |_| Some(Work::Nodes));
     enqueue(&this.nodes, |change| {
+        // A heartbeat changes none of these.
         let essence = |node: &Arc<Value>| {
-            let ready = node.condition("Ready").map(|ready| ready["status"].clone());
-            (node["metadata"]["labels"].clone(), node["spec"].clone(), ready)
+            let node: NodeView = read_object(node);
+            let ready = node.ready().map(|ready| ready.status.clone());
+            (node.metadata.labels, node.spec, ready)
         };
         (change.old.as_ref().map(essence) != change.new.as_ref().map(essence))
             .then_some(Work::Nodes)
     });
+
     let workers = JoinSet::from_iter((0..WORKERS).map(|_| Arc::clone(&this).work()));
     workers.join_all().await;
 }
@@ -126,23 +135,29 @@ impl Reconciler {
     async fn work(self: Arc<Self>) {
         loop {
             let work = self.queue.next().await;
-            let outcome = match &work {
-                Work::Nodes => self.reconcile_nodes().await,
-                Work::Migration => self.migrate().await,
-                Work::Attachments => self.reconcile_attachments().await,
-                Work::Service(id) => self.reconcile_service(id).await,
-            };
-            match outcome {
-                Ok(wake) => {
-                    self.queue.done(&work);
-                    wake.into_iter().for_each(|delay| self.queue.add_after(work.clone(), delay));
+            self.reconcile(&work).instrument(tracing::info_span!("reconcile", ?work)).await;
+        }
+    }
+
+    async fn reconcile(&self, work: &Work) {
+        let outcome = match work {
+            Work::Nodes => self.reconcile_nodes().await,
+            Work::Migration => self.migrate().await,
+            Work::Attachments => self.reconcile_attachments().await,
+            Work::Service(id) => self.reconcile_service(id).await,
+        };
+
+        match outcome {
+            Ok(wake) => {
+                self.queue.done(work);
+                wake.into_iter().for_each(|delay| self.queue.add_after(work.clone(), delay));
+            }
+            Err(error) => {
+                // A stale cache causes these two, and the next attempt has a newer one.
+                if error.status != 404 && error != Error::out_of_sequence() {
+                    tracing::warn!("cannot reconcile: {error}");
                 }
-                Err(error) => {
-                    if error.status != 404 && error != Error::out_of_sequence() {
-                        tracing::warn!("cannot reconcile {work:?}: {error}");
-                    }
-                    self.queue.failed(&work);
-                }
+                self.queue.failed(work);
             }
         }
     }
@@ -185,15 +200,16 @@ impl Reconciler {
 
     async fn reconcile_attachments(&self) -> Result<Option<Duration>> {
         let networks = decode_all(Kind::Network, &self.networks.list())?;
-        let swarm = self.swarm()?;
-        let pod_range = swarm.as_ref().map_or("", |swarm| swarm.document["PodRange"].text());
-        let mut objects = attachments::directory(&networks, pod_range).to_vec();
+        let pod_range = self.swarm()?.and_then(|swarm| POD_RANGE.get(&swarm.document));
+        let mut objects = attachments::directory(&networks, &pod_range.unwrap_or_default());
         for pod in self.attached.list() {
+            let owner = read_object::<Pod>(&pod).as_controller();
             for mut object in attachment::objects(&pod, &networks) {
-                object["metadata"]["ownerReferences"] = [pod.as_controller()].into();
+                edit_metadata(&mut object, |it| it.owner_references = vec![owner.clone()]);
                 objects.push(object);
             }
         }
+
         let (earlier, since) = self.take_applied("");
         for object in objects.iter().filter(|object| !earlier.contains(object)) {
             self.store.apply(object).await?;

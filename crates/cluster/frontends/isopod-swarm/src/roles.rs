@@ -6,41 +6,45 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use http::Method;
-use isopod_kube_client::{Key, Object, Resource};
+use isopod_kube_client::{Key, Resource};
+use isopod_kube_types::core::Secret;
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, Map};
+use isopod_swarm_model::document::JOIN_TOKENS;
+use isopod_swarm_model::json::view;
 use isopod_swarm_model::labels::NAMESPACE;
+use isopod_swarm_model::spec::{NodeSpec, Role};
 use isopod_swarm_model::{Error, Kind, Node, Result};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::daemon::{Daemon, Session};
+use crate::grants::{Readers, allow_reading};
 use crate::member::{Invitation, Member};
 use crate::store::{Store, adopt, failure};
 use crate::{autolock, cleanup, membership, process, tokens};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const INVITATION_TTL_S: u32 = 24 * 3600;
-const RBAC: &str = "rbac.authorization.k8s.io";
+// The keys of an invitation's Secret.
+const MANAGER_KEY: &str = "manager";
+const TOKEN_KEY: &str = "token";
+const TOKEN_ID_KEY: &str = "id";
 
 /// Gives a worker the token with which it joins as a manager. `node` must have a stored record.
 pub(crate) async fn invite(store: &Store, node: &Node, manager: String) -> Result<()> {
     withdraw(store, node).await?;
     let (token, id) =
-        tokens::create(store, store.cluster().await?.id(), "Manager", INVITATION_TTL_S).await?;
+        tokens::create(store, store.cluster().await?.id(), Role::Manager, INVITATION_TTL_S).await?;
+
     let name = invitation_name(node.id());
-    let metadata = json!({"namespace": NAMESPACE, "name": name});
-    let version = format!("{RBAC}/v1");
-    let objects = [
-        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata,
-            "stringData": {"manager": manager, "token": token, "id": id}}),
-        json!({"apiVersion": version, "kind": "Role", "metadata": metadata, "rules": [
-            {"apiGroups": [""], "resources": ["secrets"], "resourceNames": [name], "verbs": ["get"]}]}),
-        json!({"apiVersion": version, "kind": "RoleBinding", "metadata": metadata,
-            "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": name},
-            "subjects": [{"apiGroup": RBAC, "kind": "User", "name": format!("system:node:{}", node.name())}]}),
-    ];
-    for mut object in objects {
+    let secret = Secret {
+        metadata: ObjectMeta::named(NAMESPACE, &name),
+        string_data: Map::from([(MANAGER_KEY, manager), (TOKEN_KEY, token), (TOKEN_ID_KEY, id)]),
+        ..Default::default()
+    };
+    let grant = allow_reading(&Resource::SECRETS, &name, Readers::Node(node.name()));
+    for mut object in [secret.to_json()].into_iter().chain(grant) {
         adopt(&node.record, &mut object);
         store.apply(&object).await?;
     }
@@ -50,8 +54,8 @@ pub(crate) async fn invite(store: &Store, node: &Node, manager: String) -> Resul
 /// Revokes a node's invitation, if it has one.
 pub(crate) async fn withdraw(store: &Store, node: &Node) -> Result<()> {
     let key = Key::new(NAMESPACE, &invitation_name(node.id()));
-    if let Some(secret) = store.client.find(&Resource::SECRETS, &key).await.map_err(failure)? {
-        tokens::revoke(store, &field(&secret, "id")).await?;
+    if let Some(secret) = store.get_optional(&Resource::SECRETS, &key).await? {
+        tokens::revoke(store, &entry(&secret, TOKEN_ID_KEY)).await?;
         store.delete(&Resource::SECRETS, &key.name).await?;
     }
     Ok(())
@@ -98,26 +102,28 @@ async fn promotion(store: &Store, member: &Member) -> Result<Option<Invitation>>
         return Ok(None);
     }
     let key = Key::new(NAMESPACE, &invitation_name(&member.node_id));
-    let secret = store.client.get(&Resource::SECRETS, &key).await.map_err(failure)?;
-    Ok(Some(Invitation { manager: field(&secret, "manager"), token: field(&secret, "token") }))
+    let secret = store.get(&Resource::SECRETS, &key).await?;
+    Ok(Some(Invitation { manager: entry(&secret, MANAGER_KEY), token: entry(&secret, TOKEN_KEY) }))
 }
 
 async fn demotion(daemon: &Daemon, store: &Store, member: &Member) -> Result<Option<Invitation>> {
     let own = store.find(Kind::Node, &member.node_id).await?;
-    if member.invitation.is_some() && own.spec()["Role"] == "manager" {
+    let role = view::<NodeSpec>(own.spec()).role;
+    if member.invitation.is_some() && role == Some(Role::Manager) {
         // It has joined, so the token must not outlive its purpose.
         let _transition = daemon.transition.lock().await;
         if Member::load(&daemon.paths)?.is_some_and(|stored| stored.invitation.is_some()) {
             Member { invitation: None, ..member.clone() }.save(&daemon.paths)?;
         }
     }
-    if own.spec()["Role"] != "worker" {
+    if role != Some(Role::Worker) {
         return Ok(None);
     }
+
     let nodes = store.nodes().await?;
     let other = nodes.iter().find(|node| node.is_manager() && !node.is_down());
     let manager = other.ok_or_else(|| Error::new(503, "no other manager is up"))?.manager_address();
-    let token = store.cluster().await?.document["JoinTokens"]["Worker"].text().to_owned();
+    let token = JOIN_TOKENS.get(&store.cluster().await?.document).unwrap_or_default().worker;
     Ok(Some(Invitation { manager, token }))
 }
 
@@ -158,7 +164,7 @@ fn invitation_name(node_id: &str) -> String {
     format!("promotion-{node_id}")
 }
 
-fn field(secret: &Value, name: &str) -> String {
-    let bytes = STANDARD.decode(secret["data"][name].text()).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).into_owned()
+fn entry(secret: &Secret, key: &str) -> String {
+    let bytes = secret.data.get(key).map_or(&[][..], |bytes| &bytes.0);
+    String::from_utf8_lossy(bytes).into_owned()
 }

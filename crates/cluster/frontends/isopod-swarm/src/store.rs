@@ -3,13 +3,17 @@
 use std::time::{Duration, Instant};
 
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
+use isopod_kube_types::meta::{DeleteOptions, DeletionPropagation, OwnerReference};
+use isopod_kube_types::{Json, Meta, PartialObject};
+use isopod_swarm_model::json::{edit_metadata, read_object};
 use isopod_swarm_model::labels::{self, NAMESPACE};
 use isopod_swarm_model::{Error, Kind, Node, Record, Result, select};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// The time that a read waits for a server that is starting, or for a new leader.
 const PATIENCE: Duration = Duration::from_secs(15);
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
+static WORKLOADS: [Resource; 3] = [Resource::DEPLOYMENTS, Resource::DAEMON_SETS, Resource::JOBS];
 
 /// A client of the cluster.
 #[derive(Clone)]
@@ -49,8 +53,15 @@ pub(crate) fn failure(error: isopod_kube_client::Error) -> Error {
 
 /// Makes a record the owner of an object, which the garbage collector then removes with it.
 pub(crate) fn adopt(owner: &Record, object: &mut Value) {
-    object["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": owner.object["kind"],
-        "name": owner.object.name(), "uid": owner.object.uid()}]);
+    let PartialObject { api_version, kind, metadata } = read_object(&owner.object);
+    let owner = OwnerReference {
+        api_version,
+        kind,
+        name: metadata.name,
+        uid: metadata.uid,
+        ..Default::default()
+    };
+    edit_metadata(object, |metadata| metadata.owner_references = vec![owner]);
 }
 
 impl Store {
@@ -65,6 +76,29 @@ impl Store {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Returns [`Self::objects`] as types.
+    pub(crate) async fn typed<T: Json + Default>(
+        &self,
+        resource: &Resource,
+        query: &Query,
+    ) -> Result<Vec<T>> {
+        Ok(self.objects(resource, query).await?.iter().map(read_object).collect())
+    }
+
+    /// Returns an object that must exist.
+    pub(crate) async fn get<T: Json + Default>(&self, resource: &Resource, key: &Key) -> Result<T> {
+        Ok(read_object(&self.client.get(resource, key).await.map_err(failure)?))
+    }
+
+    /// Returns an object, if it exists.
+    pub(crate) async fn get_optional<T: Json + Default>(
+        &self,
+        resource: &Resource,
+        key: &Key,
+    ) -> Result<Option<T>> {
+        Ok(self.client.find(resource, key).await.map_err(failure)?.as_ref().map(read_object))
     }
 
     async fn records(&self, kind: Kind, query: &Query) -> Result<Vec<Record>> {
@@ -125,7 +159,8 @@ impl Store {
 
     /// Deletes an object of the swarm and its dependents, if it exists.
     pub(crate) async fn delete(&self, resource: &Resource, name: &str) -> Result<()> {
-        let options = json!({"propagationPolicy": "Background"});
+        let propagation_policy = Some(DeletionPropagation::Background);
+        let options = DeleteOptions { propagation_policy, ..Default::default() }.to_json();
         match self.client.delete(resource, &Key::new(NAMESPACE, name), &options).await {
             Err(error) if !error.is_not_found() => Err(failure(error)),
             _ => Ok(()),
@@ -138,14 +173,13 @@ impl Store {
 
     /// Deletes the objects of a service's translation that are not `kept`.
     pub(crate) async fn prune(&self, service: &str, kept: &[Value]) -> Result<()> {
-        let workloads = [Resource::DEPLOYMENTS, Resource::DAEMON_SETS, Resource::JOBS];
-        for resource in
-            workloads.into_iter().chain([Resource::SERVICES, Resource::NETWORK_POLICIES])
-        {
-            for object in self.objects(&resource, &labelled(of_service(Some(service)))).await? {
-                if !kept.iter().any(|it| it["kind"] == object["kind"] && it.name() == object.name())
-                {
-                    self.delete(&resource, object.name()).await?;
+        let kept = Vec::from_iter(kept.iter().map(read_object::<PartialObject>));
+        let query = labelled(of_service(Some(service)));
+
+        for resource in WORKLOADS.iter().chain(&[Resource::SERVICES, Resource::NETWORK_POLICIES]) {
+            for object in self.typed::<PartialObject>(resource, &query).await? {
+                if !kept.iter().any(|it| it.kind == resource.kind && it.name() == object.name()) {
+                    self.delete(resource, object.name()).await?;
                 }
             }
         }
@@ -153,13 +187,18 @@ impl Store {
     }
 }
 
+/// Returns whether an object has a pod template.
+pub(crate) fn is_workload(object: &Value) -> bool {
+    let kind = read_object::<PartialObject>(object).kind;
+    WORKLOADS.iter().any(|resource| resource.kind == kind)
+}
+
 fn resource_of(object: &Value) -> Resource {
-    let api_version = object["apiVersion"].text();
-    let kind = object["kind"].text();
-    Resource::of_kind(api_version, kind).unwrap_or_else(|| Resource {
-        api_version: api_version.to_owned().into(),
-        kind: kind.to_owned().into(),
+    let PartialObject { api_version, kind, .. } = read_object(object);
+    Resource::of_kind(&api_version, &kind).unwrap_or_else(|| Resource {
         plural: format!("{}s", kind.to_lowercase()).into(),
+        api_version: api_version.into(),
+        kind: kind.into(),
         namespaced: true,
     })
 }

@@ -166,6 +166,25 @@ fn ranges_of_a_network_are_checked() {
 }
 
 #[test]
+fn a_network_cannot_do_without_ipv4() {
+    let check = |enabled| network::check(overlay("n", json!({"EnableIPv4": enabled})).spec(), &[]);
+    assert!(check(false).unwrap_err().message.contains("EnableIPv4=false is not supported"));
+    assert_eq!(check(true).unwrap(), "");
+}
+
+#[test]
+fn a_pod_with_an_odd_field_keeps_its_slot() {
+    let mut world = World::new(&json!({}), &json!({}));
+    let pod = world.running("one", "1", "up");
+    pod["spec"]["priority"] = "high".into();
+    pod["status"]["startTime"] = "yesterday".into();
+    world.gated("new");
+
+    assert_eq!(world.observe(|observed| observed.live.len()), 1);
+    assert_eq!(world.plan(), "start new in 2");
+}
+
+#[test]
 fn fields_without_effect_are_reported() {
     let big_mode =
         json!([{"SecretID": "s", "SecretName": "s", "File": {"Name": "s", "Mode": 0o4755}}]);

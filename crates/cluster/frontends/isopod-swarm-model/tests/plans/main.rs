@@ -1,6 +1,8 @@
 //! The planners on hand-made pods: cases that a cluster reaches only by chance, or slowly.
+#![allow(deprecated, reason = "the tests cover the released accessors too")]
 
 mod assignments;
+mod nodes;
 mod records;
 mod updates;
 

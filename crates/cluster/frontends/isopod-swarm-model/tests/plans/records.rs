@@ -1,6 +1,7 @@
-//! The objects that the first release stored.
+//! The objects that earlier releases stored.
 
-use isopod_swarm_model::{Kind, Record, Service, labels, translate};
+use isopod_docker_types::ContainerInspect;
+use isopod_swarm_model::{Kind, Node, Record, Service, attachment, labels, translate};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -26,6 +27,42 @@ fn pod_templates_are_those_of_the_first_release() {
         let template = &objects.last().unwrap()["spec"]["template"];
         assert_eq!(*template, released.templates[service.id()], "{}", service.name());
     }
+}
+
+/// The content of `objects.json`: what a release made of some services and of one container.
+#[derive(Deserialize)]
+struct Translations {
+    networks: Vec<Value>,
+    nodes: Vec<Value>,
+    services: Vec<Translation>,
+    container: ContainerInspect,
+    static_pod: Value,
+}
+
+#[derive(Deserialize)]
+struct Translation {
+    document: Value,
+    tolerated: usize,
+    objects: Vec<Value>,
+}
+
+/// A Job's name and a static pod's have a digest, so another one would run the job again, or take
+/// a container's address away.
+#[test]
+fn all_objects_are_those_of_the_last_release() {
+    let released: Translations = serde_json::from_str(include_str!("objects.json")).unwrap();
+    let record = |kind, document| Record { kind, document, object: Value::Null };
+    let networks =
+        Vec::from_iter(released.networks.into_iter().map(|it| record(Kind::Network, it)));
+    let nodes = Node::all(released.nodes, &[]);
+
+    for Translation { document, tolerated, objects } in released.services {
+        let service = record(Kind::Service, document);
+        assert_eq!(translate(Service(&service), &networks, &nodes, tolerated).unwrap(), objects);
+    }
+
+    let pod = attachment::pod_for(&released.container, &networks, "10.43.0.0/16").unwrap();
+    assert_eq!(pod, Some(released.static_pod));
 }
 
 #[test]

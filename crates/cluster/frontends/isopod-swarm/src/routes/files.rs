@@ -16,7 +16,7 @@ pub(super) async fn list(call: &Call, kind: Kind) -> Result<Response> {
     let filters = call.filters(&["id", "label", "name", "names"])?;
     let mut records = store.list(kind).await?;
     records.retain(|record| {
-        filters.admits(record.id(), record.name(), &record.spec()["Labels"])
+        filters.matches(record.id(), record.name(), &record.labels())
             && filters.equals("names", record.name())
     });
     ok(Value::from_iter(records.iter().map(file::describe)))

@@ -26,6 +26,8 @@ const LINE_LIMIT_BYTES: usize = 1 << 20;
 struct Reader {
     store: Store,
     service: Record,
+    /// Whether its tasks have a terminal, whose output has no frames.
+    has_tty: bool,
     output: mpsc::Sender<Bytes>,
     options: Options,
 }
@@ -68,11 +70,15 @@ fn respond(call: &Call, store: Store, service: Record, only: Option<String>) -> 
     if !options.stdout && !options.stderr {
         return Err(Error::new(400, "Bad parameters: you must choose at least one stream"));
     }
-    let content_type = match Service(&service).container()["TTY"] == true {
+
+    let has_tty = Service(&service).spec().task_template.container_spec.is_some_and(|it| it.tty);
+    let content_type = match has_tty {
         true => "application/vnd.docker.raw-stream",
         false => "application/vnd.docker.multiplexed-stream",
     };
-    stream(content_type, |output| Arc::new(Reader { store, service, output, options }).run(only))
+    stream(content_type, |output| {
+        Arc::new(Reader { store, service, has_tty, output, options }).run(only)
+    })
 }
 
 impl Reader {
@@ -84,9 +90,7 @@ impl Reader {
             let tasks = tasks::of(&self.store, std::slice::from_ref(&self.service)).await;
             let mut tasks = Vec::from_iter(tasks.into_iter().flatten().map(|(_, task)| task));
             tasks.retain(|task| only.as_ref().is_none_or(|id| *id == task.id));
-            tasks.retain(|task| {
-                task.status["ContainerStatus"].is_object() && seen.insert(task.id.clone())
-            });
+            tasks.retain(|task| task.container_id().is_some() && seen.insert(task.id.clone()));
             tasks.sort_by_key(|task| task.created);
             for task in tasks {
                 if self.options.follow && task.ended.is_none() {
@@ -169,7 +173,7 @@ impl Reader {
         }
         let length = u32::try_from(prefix.len() + content.len()).unwrap_or(u32::MAX);
         let header = [[1 + u8::from(is_stderr), 0, 0, 0], length.to_be_bytes()].concat();
-        let header = if service.container()["TTY"] == true { &[][..] } else { &header };
+        let header = if self.has_tty { &[][..] } else { &header };
         self.output.send([header, prefix.as_bytes(), content].concat().into()).await.ok();
     }
 }

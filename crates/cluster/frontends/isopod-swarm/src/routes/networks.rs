@@ -1,13 +1,20 @@
 //! Overlay networks, beside the engine's local ones.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use isopod_base::times::Timestamp;
-use isopod_docker_types::ContainerSummary;
+use isopod_docker_types::{
+    ContainerSummary, EndpointResource, NetworkCreateResponse, NetworkInspect, NetworksPruneReport,
+};
 use isopod_kube_client::{Object, Resource};
 use isopod_kube_workload::network_label;
+use isopod_swarm_model::document::{CONTAINERS, POD_RANGE};
+use isopod_swarm_model::json::{parse, view};
+use isopod_swarm_model::network::spec_of;
+use isopod_swarm_model::spec::{NetworkSpec, PublishMode};
 use isopod_swarm_model::{Error, Kind, Record, Result, Service, labels, network, select};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::daemon::State;
 use crate::http::{Call, Response, empty, ok, respond};
@@ -44,7 +51,7 @@ impl Visible {
                     networks: store.list(Kind::Network).await?,
                     services: store.list(Kind::Service).await?,
                     containers,
-                    pod_range: store.cluster().await?.document["PodRange"].text().to_owned(),
+                    pod_range: POD_RANGE.get(&store.cluster().await?.document).unwrap_or_default(),
                 });
             }
         };
@@ -67,24 +74,27 @@ impl Visible {
 
         let (mut networks, pod_range) = outcome?;
         networks.retain(|network| {
-            network.spec()["Attachable"] == true || !members(network, &containers).is_empty()
+            spec_of(network).attachable || !members(network, &containers).is_empty()
         });
         Ok(Self { networks, services: Vec::new(), containers, pod_range })
     }
 }
 
 /// Returns the `Containers` of a network's document.
-fn members(network: &Record, containers: &[ContainerSummary]) -> serde_json::Map<String, Value> {
+fn members(
+    network: &Record,
+    containers: &[ContainerSummary],
+) -> BTreeMap<String, EndpointResource> {
     let member = |container: &ContainerSummary| {
         let mut endpoints = container.network_settings.networks.values();
         let endpoint = endpoints.find(|endpoint| endpoint.network_id == network.id())?;
-        let document = json!({
-            "Name": container.names.first()?.trim_start_matches('/'),
-            "EndpointID": endpoint.endpoint_id,
-            "MacAddress": endpoint.mac_address,
-            "IPv4Address": format!("{}/{}", endpoint.ip_address, endpoint.ip_prefix_len),
-            "IPv6Address": "",
-        });
+        let document = EndpointResource {
+            name: container.names.first()?.trim_start_matches('/').to_owned(),
+            endpoint_id: endpoint.endpoint_id.clone(),
+            mac_address: endpoint.mac_address.clone(),
+            ipv4_address: format!("{}/{}", endpoint.ip_address, endpoint.ip_prefix_len),
+            ipv6_address: String::new(),
+        };
         (!endpoint.ip_address.is_empty()).then(|| (container.id.clone(), document))
     };
     containers.iter().filter_map(member).collect()
@@ -92,9 +102,13 @@ fn members(network: &Record, containers: &[ContainerSummary]) -> serde_json::Map
 
 /// Returns a service that needs a network.
 fn user<'a>(network: &Record, services: &'a [Record]) -> Option<&'a Record> {
-    services.iter().find(|service| match network.spec()["Ingress"] == true {
-        true => Service(service).ports().iter().any(|port| port["PublishMode"] == "ingress"),
-        false => Service(service).attachments().iter().any(|it| it["Target"] == network.id()),
+    let is_ingress = spec_of(network).ingress;
+    services.iter().find(|service| match is_ingress {
+        true => Service(service)
+            .allocated_ports()
+            .iter()
+            .any(|it| it.publish_mode == PublishMode::Ingress),
+        false => Service(service).spec().attachments().iter().any(|it| it.target == network.id()),
     })
 }
 
@@ -118,7 +132,7 @@ pub(super) async fn list(call: &Call) -> Result<Response> {
             };
             filters.prefixes("id", network.id())
                 && filters.passes("name", is_match)
-                && filters.has_labels("label", &network.spec()["Labels"])
+                && filters.matches_labels("label", &network.labels())
                 && filters.equals("driver", "overlay")
                 && filters.equals("scope", "swarm")
                 && filters.equals("type", "custom")
@@ -145,7 +159,7 @@ pub(super) async fn inspect(call: &Call, name: &str) -> Result<Response> {
     let mut document = network::describe(&network, &pod_range);
     let members = members(&network, &containers);
     if !members.is_empty() {
-        document["Containers"] = members.into();
+        CONTAINERS.set(&mut document, json!(members));
     }
     ok(document)
 }
@@ -153,16 +167,17 @@ pub(super) async fn inspect(call: &Call, name: &str) -> Result<Response> {
 /// `POST /networks/create`
 pub(super) async fn create(call: &Call) -> Result<Response> {
     let spec = call.decode("NetworkSpec")?;
-    if spec["Driver"] != "overlay" && spec["Scope"] != "swarm" {
+    let NetworkSpec { name, driver, scope, .. } = parse(&spec)?;
+    if driver != "overlay" && scope != "swarm" {
         return engine::forward(call).await;
     }
+
     let store = call.daemon.manager().await?;
     let _writing = call.daemon.writing.lock().await;
     let warning = network::check(&spec, &store.list(Kind::Network).await?)?;
-    let name = spec["Name"].text().to_owned();
     let taken = || Error::new(409, format_args!("network with name {name} already exists"));
     let local = engine::get(&call.daemon.paths, &format!("/networks/{name}")).await;
-    if local.is_ok_and(|local| local["Name"] == name.as_str()) {
+    if local.is_ok_and(|local| view::<NetworkInspect>(&local).name == name) {
         return Err(taken());
     }
 
@@ -170,9 +185,9 @@ pub(super) async fn create(call: &Call) -> Result<Response> {
     network::confine(&mut network, &store.nodes().await?)?;
     match store.put(&network).await {
         Err(error) if error.status == 409 => Err(taken()),
-        outcome => {
-            outcome.map(|network| respond(201, &json!({"Id": network.id(), "Warning": warning})))
-        }
+        outcome => outcome.map(|network| {
+            respond(201, &json!(NetworkCreateResponse { id: network.id().to_owned(), warning }))
+        }),
     }
 }
 
@@ -207,8 +222,9 @@ pub(super) async fn remove(call: &Call, name: &str) -> Result<Response> {
 
 /// `POST /networks/prune`
 pub(super) async fn prune(call: &Call) -> Result<Response> {
-    let mut deleted =
-        engine::json(engine::forward(call).await?).await?["NetworksDeleted"].items().to_vec();
+    let local = engine::json(engine::forward(call).await?).await?;
+    let mut deleted = view::<NetworksPruneReport>(&local).networks_deleted;
+
     let store = call.daemon.manager().await?;
     let filters = call.filters(&["label", "label!", "until"])?;
     // Which networks an age or a negation spares is the engine's rule, so those filters spare all.
@@ -216,9 +232,9 @@ pub(super) async fn prune(call: &Call) -> Result<Response> {
     let _writing = call.daemon.writing.lock().await;
     let services = store.list(Kind::Service).await?;
     for network in store.list(Kind::Network).await? {
-        let is_chosen = is_plain && filters.has_labels("label", &network.spec()["Labels"]);
+        let is_chosen = is_plain && filters.matches_labels("label", &network.labels());
         if is_chosen
-            && network.spec()["Ingress"] != true
+            && !spec_of(&network).ingress
             && user(&network, &services).is_none()
             && !has_containers(&store, &network).await?
         {

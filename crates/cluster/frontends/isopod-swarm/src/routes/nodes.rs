@@ -1,12 +1,17 @@
 //! Nodes.
 
 use isopod_base::times::Timestamp;
-use isopod_kube_client::{Object, Query, Resource};
+use isopod_kube_client::{Query, Resource};
+use isopod_kube_types::Meta;
+use isopod_kube_types::coordination::Lease;
+use isopod_swarm_model::document::{MANAGER_STATUS, ManagerStatus};
+use isopod_swarm_model::json::parse;
+use isopod_swarm_model::spec::{NodeSpec, Role};
 use isopod_swarm_model::{Error, Kind, Node, Result, select};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::http::{Call, Response, empty, ok};
-use crate::store::{Store, failure};
+use crate::store::Store;
 use crate::{reconciler, roles};
 
 /// The label of the Lease that each server has in `kube-system`.
@@ -14,17 +19,17 @@ const SERVER_LABEL: &str = "isopod.io/server";
 
 /// The state of the managers.
 struct Managers {
-    servers: Vec<Value>,
+    servers: Vec<Lease>,
     leader: String,
 }
 
 impl Managers {
     async fn read(store: &Store) -> Result<Self> {
         let query = Query { labels: SERVER_LABEL.into(), ..Query::in_namespace("kube-system") };
-        let servers = store.objects(&Resource::LEASES, &query).await?;
-        let lease =
-            store.client.find(&Resource::LEASES, &reconciler::lease()).await.map_err(failure)?;
-        let leader = lease.unwrap_or_default()["spec"]["holderIdentity"].text().to_owned();
+        let servers = store.typed(&Resource::LEASES, &query).await?;
+        let lease: Option<Lease> =
+            store.get_optional(&Resource::LEASES, &reconciler::lease()).await?;
+        let leader = lease.and_then(|lease| lease.spec.holder_identity).unwrap_or_default();
         Ok(Self { servers, leader })
     }
 
@@ -32,18 +37,19 @@ impl Managers {
     fn is_reachable(&self, node: &Node) -> Option<bool> {
         let lease =
             self.servers.iter().find(|lease| lease.label(SERVER_LABEL) == Some(node.name()))?;
-        Some(!lease["spec"]["holderIdentity"].text().is_empty() && !node.is_down())
+        let is_held = lease.spec.holder_identity.as_ref().is_some_and(|holder| !holder.is_empty());
+        Some(is_held && !node.is_down())
     }
 
     fn describe(&self, node: &Node) -> Value {
         let mut document = node.describe();
         if let Some(is_reachable) = self.is_reachable(node) {
-            let reachability = if is_reachable { "reachable" } else { "unreachable" };
-            document["ManagerStatus"] =
-                json!({"Reachability": reachability, "Addr": node.manager_address()});
-            if self.leader == node.name() {
-                document["ManagerStatus"]["Leader"] = true.into();
-            }
+            let status = ManagerStatus {
+                leader: self.leader == node.name(),
+                reachability: if is_reachable { "reachable" } else { "unreachable" }.to_owned(),
+                addr: node.manager_address(),
+            };
+            MANAGER_STATUS.set(&mut document, status);
         }
         document
     }
@@ -65,9 +71,10 @@ pub(super) async fn list(call: &Call) -> Result<Response> {
     let mut nodes = store.nodes().await?;
     let managers = Managers::read(&store).await?;
     nodes.retain(|node| {
-        filters.admits(node.id(), node.hostname(), &node.engine_labels())
-            && filters.has_labels("node.label", &node.record.spec()["Labels"])
-            && filters.equals("role", node.record.spec()["Role"].text())
+        let spec = node.spec();
+        filters.matches(node.id(), node.hostname(), &node.labels_of_engine())
+            && filters.matches_labels("node.label", &spec.labels)
+            && filters.equals("role", spec.role.map_or("", Role::name))
             && filters.equals("membership", "accepted")
     });
     ok(Value::from_iter(nodes.iter().map(|node| managers.describe(node))))
@@ -88,12 +95,15 @@ pub(super) async fn update(call: &Call, name: &str) -> Result<Response> {
     let nodes = store.nodes().await?;
     let mut node = find(&nodes, name)?;
     call.check_version("node", node.record.version())?;
-    if let Some(field) = ["Role", "Availability"].into_iter().find(|field| spec[field].is_null()) {
-        return Err(Error::new(400, format_args!("invalid {field}: \"\"")));
-    }
+
+    let NodeSpec { name: _, labels: _ /* The leader applies them. */, role, availability } =
+        parse(&spec)?;
+    let role = role.ok_or_else(|| Error::new(400, "invalid Role: \"\""))?;
+    availability.ok_or_else(|| Error::new(400, "invalid Availability: \"\""))?;
+
     let managers = Managers::read(&store).await?;
-    let is_promoted = spec["Role"] == "manager" && managers.is_reachable(&node).is_none();
-    let is_demoted = spec["Role"] == "worker" && node.is_manager();
+    let is_promoted = role == Role::Manager && managers.is_reachable(&node).is_none();
+    let is_demoted = role == Role::Worker && node.is_manager();
     let others = Vec::from_iter(nodes.iter().filter(|it| it.is_manager() && it.id() != node.id()));
     let servers = others.iter().filter(|other| managers.is_reachable(other).is_some()).count();
     let up =
@@ -106,6 +116,7 @@ pub(super) async fn update(call: &Call, name: &str) -> Result<Response> {
             "can't remove member from the raft: this would result in a loss of quorum",
         ));
     }
+
     node.record.revise(spec, Timestamp::now());
     node.record = store.put(&node.record).await?;
     if let Some(manager) = up.first().filter(|_| is_promoted) {

@@ -1,14 +1,20 @@
 //! Services.
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use isopod_base::times::Timestamp;
+use isopod_docker_types::AuthConfig;
 use isopod_kube_client::{Object, Resource};
+use isopod_kube_types::core::{self, Secret};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, Map, Meta};
+use isopod_swarm_model::document::{CREDENTIALS, ENDPOINT, Endpoint, SERVICE_STATUS, VirtualIp};
+use isopod_swarm_model::json::{edit, parse};
 use isopod_swarm_model::labels::{self, NAMESPACE};
-use isopod_swarm_model::service::{self, HAS_CREDENTIALS};
+use isopod_swarm_model::spec::{ContainerSpec, PublishMode, ServiceSpec};
 use isopod_swarm_model::{
-    Error, Kind, Observed, Record, Result, Service, check_references, check_service,
-    credentials_name, network, translate,
+    Error, Kind, Observed, Record, Result, Service, check_files, check_service, credentials_name,
+    network, service, translate,
 };
 use serde_json::{Value, json};
 
@@ -22,16 +28,17 @@ pub(super) async fn list(call: &Call) -> Result<Response> {
     let filters = call.filters(&["id", "label", "mode", "name", "runtime"])?;
     let mut services = store.list(Kind::Service).await?;
     services.retain(|service| {
-        filters.admits(service.id(), service.name(), &service.spec()["Labels"])
+        filters.matches(service.id(), service.name(), &service.labels())
             && filters.equals("mode", Service(service).mode().name())
             && filters.equals("runtime", "container")
     });
     let mut documents = describe(&store, &services, false).await?;
     if call.flag("status") {
-        let (nodes, (pods, history)) = (store.nodes().await?, store.tasks(None).await?);
+        let nodes = store.nodes().await?;
+        let (pods, history) = store.tasks(None).await?;
         for (service, document) in services.iter().zip(&mut documents) {
             let observed = Observed::new(service, &nodes, &pods, &history, Timestamp::now());
-            document["ServiceStatus"] = observed.status();
+            SERVICE_STATUS.set(document, observed.status());
         }
     }
     ok(documents)
@@ -47,18 +54,23 @@ pub(super) async fn inspect(call: &Call, name: &str) -> Result<Response> {
 /// Returns the services' documents with their virtual IPs. Each has one for all of its networks.
 async fn describe(store: &Store, services: &[Record], with_defaults: bool) -> Result<Vec<Value>> {
     let query = store::labelled(store::of_service(None));
-    let mut virtual_ips = store.objects(&Resource::SERVICES, &query).await?;
+    let mut virtual_ips: Vec<core::Service> = store.typed(&Resource::SERVICES, &query).await?;
     virtual_ips.retain(|object| object.name().ends_with("--vip"));
+
     let describe = |service: &Record| {
         let mut document = Service(service).describe(with_defaults);
         if let Some(own) =
             virtual_ips.iter().find(|it| it.label(labels::SERVICE) == Some(service.id()))
         {
-            let address = format!("{}/32", own["spec"]["clusterIP"].text());
-            let entry =
-                |attachment: &Value| json!({"NetworkID": attachment["Target"], "Addr": address});
-            document["Endpoint"]["VirtualIPs"] =
-                Service(service).attachments().iter().map(entry).collect();
+            let addr = format!("{}/32", own.spec.cluster_ip);
+            let spec = Service(service).spec();
+            let entries = spec.attachments().iter().map(|attachment| VirtualIp {
+                network_id: attachment.target.clone(),
+                addr: addr.clone(),
+            });
+            edit(ENDPOINT.json_mut(&mut document), |endpoint: &mut Endpoint| {
+                endpoint.virtual_ips = Some(entries.collect());
+            });
         }
         document
     };
@@ -71,11 +83,14 @@ pub(super) async fn create(call: &Call) -> Result<Response> {
     let mut spec = call.decode("ServiceSpec")?;
     let id = new_id();
     let _writing = call.daemon.writing.lock().await;
-    if spec["Name"].is_null() {
-        spec["Name"] = format!("service_{}", &id[..8]).into();
-    }
+    let name = edit(&mut spec, |spec: &mut ServiceSpec| {
+        if spec.name.is_empty() {
+            spec.name = format!("service_{}", &id[..8]);
+        }
+        spec.name.clone()
+    });
     let warnings = prepare(&store, &mut spec).await?;
-    let name = spec["Name"].text().to_owned();
+
     let taken = || {
         Error::exists(format_args!(
             "name conflicts with an existing object: service {name} already exists"
@@ -134,24 +149,26 @@ pub(super) async fn remove(call: &Call, name: &str) -> Result<Response> {
 async fn prepare(store: &Store, spec: &mut Value) -> Result<Option<Vec<String>>> {
     let mut warnings = check_service(spec)?;
     service::default_mode(spec);
-    let container = &spec["TaskTemplate"]["ContainerSpec"];
-    for (kind, field) in [(Kind::Secret, "Secrets"), (Kind::Config, "Configs")] {
-        if container[field].is_array() {
-            check_references(kind, container, &store.list(kind).await?)?;
-        }
+
+    let typed: ServiceSpec = parse(spec)?;
+    let container = typed.task_template.container()?;
+    for kind in file_kinds(container) {
+        check_files(kind, container, &store.list(kind).await?)?;
     }
+
     let networks = store.list(Kind::Network).await?;
-    for path in ["/TaskTemplate/Networks", "/Networks"] {
-        for attachment in spec.pointer_mut(path).and_then(Value::as_array_mut).into_iter().flatten()
-        {
-            let network = network::resolve(&networks, attachment["Target"].text())?;
-            attachment["Target"] = network.id().into();
+    edit(spec, |spec: &mut ServiceSpec| {
+        for attachment in spec.task_template.networks.iter_mut().chain(&mut spec.networks) {
+            let network = network::resolve(&networks, &attachment.target)?;
+            network.id().clone_into(&mut attachment.target);
             warnings.extend(network::warnings(&network));
         }
-    }
-    let needs_ingress =
-        spec["EndpointSpec"]["Ports"].items().iter().any(|it| it["PublishMode"] == "ingress");
-    if needs_ingress && networks.iter().all(|network| network.spec()["Ingress"] != true) {
+        Ok::<_, Error>(())
+    })?;
+
+    let mut ports = typed.endpoint_spec.ports.iter();
+    let needs_ingress = ports.any(|port| port.publish_mode == PublishMode::Ingress);
+    if needs_ingress && !networks.iter().any(|record| network::spec_of(record).ingress) {
         return Err(Error::precondition(
             "service needs ingress network, but no ingress network is present",
         ));
@@ -159,18 +176,27 @@ async fn prepare(store: &Store, spec: &mut Value) -> Result<Option<Vec<String>>>
     Ok(Some(warnings).filter(|warnings| !warnings.is_empty()))
 }
 
+/// Returns which of secrets and configs a container refers to. Listing them is costly.
+fn file_kinds(container: &ContainerSpec) -> Vec<Kind> {
+    let secret = (!container.secrets.is_empty()).then_some(Kind::Secret);
+    let config = (!container.configs.is_empty()).then_some(Kind::Config);
+    secret.into_iter().chain(config).collect()
+}
+
 /// Stores a service, once its objects are known to be valid.
 async fn save(call: &Call, store: &Store, mut service: Record) -> Result<()> {
     service::allocate(&mut service, &store.list(Kind::Service).await?, Timestamp::now())?;
     let credentials = credentials(call, &service);
     if credentials.is_some() {
-        service.document[HAS_CREDENTIALS] = true.into();
+        CREDENTIALS.set(&mut service.document, true);
     }
 
+    let specs = Service(&service).specs();
+    let containers = specs.iter().filter_map(|spec| spec.task_template.container_spec.as_ref());
+    let used = Vec::from_iter(containers.flat_map(file_kinds));
     let mut files = Vec::new();
-    let specs = [service.spec(), &service.document["PreviousSpec"]];
-    for (kind, field) in [(Kind::Secret, "Secrets"), (Kind::Config, "Configs")] {
-        if specs.iter().any(|spec| spec["TaskTemplate"]["ContainerSpec"][field].is_array()) {
+    for kind in [Kind::Secret, Kind::Config] {
+        if used.contains(&kind) {
             files.extend(store.list(kind).await?);
         }
     }
@@ -179,9 +205,10 @@ async fn save(call: &Call, store: &Store, mut service: Record) -> Result<()> {
 
     let nodes = store.nodes().await?;
     let objects = translate(Service(&service), &networks, &nodes, 0)?;
-    if let Some(workload) = objects.iter().find(|object| object["spec"]["template"].is_object()) {
+    if let Some(workload) = objects.iter().find(|object| store::is_workload(object)) {
         store.validate(workload).await?;
     }
+
     let Some(mut secret) = credentials else { return store.put(&service).await.map(drop) };
     // The first pull needs the credentials, so they come first. A new record cannot own them yet.
     store.apply(&secret).await?;
@@ -196,26 +223,34 @@ async fn save(call: &Call, store: &Store, mut service: Record) -> Result<()> {
     store.apply(&secret).await.map(drop)
 }
 
-/// Returns the image pull Secret for a request's `X-Registry-Auth`, if that has a password.
+/// Returns the image pull Secret for a request's `X-Registry-Auth`, if that has a password or
+/// a token.
 fn credentials(call: &Call, service: &Record) -> Option<Value> {
     let header = call.head.headers.get("x-registry-auth")?.to_str().ok()?;
     let header = header.trim_end_matches('=').replace('+', "-").replace('/', "_");
-    let given: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(header).ok()?).ok()?;
-    let field = |name: &str| {
-        let mut fields = given.as_object().into_iter().flatten();
-        fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value.text())
-    };
-    if field("password").is_empty() && field("identitytoken").is_empty() {
+    let AuthConfig {
+        username,
+        password,
+        identity_token,
+        registry_token,
+        auth: _, // As in Docker's daemon, these two have no effect.
+        email: _,
+        server_address: _, // The image names the registry.
+    } = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(header).ok()?).ok()?;
+    if [&password, &identity_token, &registry_token].iter().all(|it| it.is_empty()) {
         return None;
     }
-    let image =
-        isopod_registry::Reference::parse(Service(service).container()["Image"].text()).ok()?;
+
+    let image = Service(service).spec().task_template.container_spec?.image;
+    let image = isopod_registry::Reference::parse(&image).ok()?;
     let entry =
-        Value::from_iter(["username", "password", "identitytoken"].map(|name| (name, field(name))));
+        AuthConfig { username, password, identity_token, registry_token, ..Default::default() };
     let config = json!({"auths": {image.domain(): entry}});
-    Some(json!({
-        "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/dockerconfigjson",
-        "metadata": {"namespace": NAMESPACE, "name": credentials_name(service)},
-        "data": {".dockerconfigjson": STANDARD.encode(config.to_string())},
-    }))
+    let secret = Secret {
+        metadata: ObjectMeta::named(NAMESPACE, &credentials_name(service)),
+        r#type: "kubernetes.io/dockerconfigjson".to_owned(),
+        data: Map::from([(".dockerconfigjson", config.to_string().into_bytes())]),
+        ..Default::default()
+    };
+    Some(secret.to_json())
 }

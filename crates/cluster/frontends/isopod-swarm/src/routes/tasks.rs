@@ -10,7 +10,9 @@ use crate::store::Store;
 /// Returns the tasks of some services, each with the index of its service.
 pub(super) async fn of(store: &Store, services: &[Record]) -> Result<Vec<(usize, Task)>> {
     let only = Some(services).filter(|all| all.len() == 1).map(|all| all[0].id());
-    let (nodes, (pods, history)) = (store.nodes().await?, store.tasks(only).await?);
+    let nodes = store.nodes().await?;
+    let (pods, history) = store.tasks(only).await?;
+
     let mut tasks = Vec::new();
     for (index, service) in services.iter().enumerate() {
         let observed = Observed::new(service, &nodes, &pods, &history, Timestamp::now());
@@ -42,7 +44,7 @@ pub(super) async fn list(call: &Call) -> Result<Response> {
     let chosen = Vec::from_iter(chosen.collect::<Result<Vec<_>>>()?.into_iter().map(str::to_owned));
     services.retain(|service| {
         (chosen.is_empty() || chosen.iter().any(|id| id == service.id()))
-            && filters.has_labels("label", &service.spec()["Labels"])
+            && filters.matches_labels("label", &service.labels())
     });
     let mut nodes = Vec::new();
     for term in filters.values("node") {

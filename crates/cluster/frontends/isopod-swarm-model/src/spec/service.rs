@@ -1,60 +1,12 @@
-//! A `ServiceSpec` and a `NetworkSpec` as types.
-//!
-//! They are read from documents that [`crate::decode`] has normalized. A test keeps them in step
-//! with `schema.txt`, so a new field there needs one here, and the translation destructures these
-//! types without `..`, so that a new field here needs a decision.
+//! A `ServiceSpec`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::{Driver, Empty, FIVE_SECONDS_NS, Pairs, duration};
 use crate::{Error, Result};
-
-pub(crate) type Pairs = BTreeMap<String, String>;
-
-/// The default of `RestartPolicy.Delay` and `UpdateConfig.Monitor`.
-pub(crate) const FIVE_SECONDS_NS: i64 = 5_000_000_000;
-
-/// Reads a normalized document.
-pub(crate) fn parse<T: DeserializeOwned>(document: &Value) -> Result<T> {
-    T::deserialize(document).map_err(|error| Error::new(400, format_args!("invalid JSON: {error}")))
-}
-
-/// Converts nanoseconds. A negative number counts as zero.
-pub(crate) fn duration(nanoseconds: i64) -> Duration {
-    Duration::from_nanos(nanoseconds.try_into().unwrap_or(0))
-}
-
-/// Declares structures with Go's field names, in which every field may be absent.
-macro_rules! structures {
-    ($($(#[$outer:meta])* struct $name:ident {
-        $($(#[$inner:meta])* $field:ident: $kind:ty,)*
-    })*) => {$(
-        $(#[$outer])*
-        #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
-        #[serde(default, rename_all = "PascalCase")]
-        #[cfg_attr(test, serde(deny_unknown_fields))]
-        pub(crate) struct $name {
-            $($(#[$inner])* pub(crate) $field: $kind,)*
-        }
-    )*};
-}
-
-/// Declares closed sets of words. The first word is the default.
-macro_rules! words {
-    ($(enum $name:ident { $first:ident $(, $other:ident)* })*) => {$(
-        #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-        #[serde(rename_all = "kebab-case")]
-        pub(crate) enum $name {
-            #[default]
-            $first,
-            $($other,)*
-        }
-    )*};
-}
 
 words! {
     enum Runtime { Container, Plugin, Attachment }
@@ -301,11 +253,6 @@ structures! {
         driver_opts: Pairs,
     }
 
-    struct Driver {
-        name: String,
-        options: Pairs,
-    }
-
     struct ServiceMode {
         replicated: Option<Replicated>,
         global: Option<Empty>,
@@ -344,48 +291,11 @@ structures! {
         published_port: u64,
         publish_mode: PublishMode,
     }
-
-    struct Empty {}
-
-    struct NetworkSpec {
-        name: String,
-        driver: String,
-        scope: String,
-        #[serde(rename = "EnableIPv6")]
-        enable_ipv6: bool,
-        #[serde(rename = "IPAM")]
-        ipam: Ipam,
-        internal: bool,
-        attachable: bool,
-        ingress: bool,
-        config_only: bool,
-        config_from: ConfigFrom,
-        options: Pairs,
-        labels: Pairs,
-    }
-
-    struct Ipam {
-        driver: String,
-        options: Pairs,
-        config: Vec<IpamConfig>,
-    }
-
-    struct IpamConfig {
-        subnet: String,
-        #[serde(rename = "IPRange")]
-        ip_range: String,
-        gateway: String,
-        auxiliary_addresses: Pairs,
-    }
-
-    struct ConfigFrom {
-        network: String,
-    }
 }
 
 impl ServiceSpec {
     /// Returns the networks, wherever the client put them.
-    pub(crate) fn attachments(&self) -> &[NetworkAttachment] {
+    pub fn attachments(&self) -> &[NetworkAttachment] {
         let own = &self.task_template.networks;
         if own.is_empty() { &self.networks } else { own }
     }
@@ -393,7 +303,7 @@ impl ServiceSpec {
 
 impl TaskSpec {
     /// Returns the container, or Docker's error for a task without one.
-    pub(crate) fn container(&self) -> Result<&ContainerSpec> {
+    pub fn container(&self) -> Result<&ContainerSpec> {
         let missing = || Error::new(400, "mismatched Runtime and *Spec fields");
         self.container_spec.as_ref().ok_or_else(missing)
     }
@@ -458,26 +368,5 @@ impl UpdateConfig {
 
     pub(crate) fn monitor(&self) -> Duration {
         duration(self.monitor.unwrap_or(FIVE_SECONDS_NS))
-    }
-}
-
-impl NetworkSpec {
-    /// Returns whether it has the option `encrypted`, with any value but `false`.
-    pub(crate) fn is_encrypted(&self) -> bool {
-        self.options.get("encrypted").is_some_and(|value| value != "false")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::schema::sample;
-
-    #[test]
-    fn the_types_have_every_field_and_word_of_the_schema() {
-        for word in 0..6 {
-            parse::<ServiceSpec>(&sample("ServiceSpec", word)).unwrap();
-            parse::<NetworkSpec>(&sample("NetworkSpec", word)).unwrap();
-        }
     }
 }
