@@ -12,10 +12,12 @@ use futures_util::{StreamExt, stream};
 use http::Method;
 use isopod_command::{Operands, Parsed, text};
 use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
-use isopod_kube_network::addresses_of;
+use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
 use isopod_kube_overlay::diagnosis::{Problem, diagnose};
 use isopod_kube_overlay::probe::Path;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::NodeAddressType;
 use serde_json::{Value, json};
 
 use crate::Action;
@@ -80,8 +82,8 @@ fn run(flags: &Parsed) -> Result<()> {
 /// Returns the numbers of nodes and of tested paths, and the problems.
 async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
     let client = Client::new(config, "isopod-doctor")?;
-    let mut nodes = client.list(&Resource::NODES, &Query::default()).await?;
-    nodes.retain(|node| Member::read(node).is_some());
+    let mut nodes = nodes(&client).await?;
+    nodes.retain(|node| Member::of(node).is_some());
     if nodes.len() < 2 {
         return Ok((nodes.len(), 0, BTreeSet::new()));
     }
@@ -91,7 +93,9 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
         let answer = tokio::time::timeout(NODE_TIMEOUT, ask(&client, config, node, &route)).await;
         (node.name(), answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer"))))
     });
-    let (mut count, mut problems) = (0, BTreeSet::new());
+
+    let mut count = 0;
+    let mut problems = BTreeSet::new();
     for (node, answer) in answers.buffer_unordered(PARALLEL_NODES).collect::<Vec<_>>().await {
         match answer {
             Ok(paths) => {
@@ -117,9 +121,10 @@ async fn examine_ingress(config: &Config) -> Result<Option<Problem>> {
     }
 
     let client = Client::new(config, "isopod-doctor")?;
-    let nodes = client.list(&Resource::NODES, &Query::default()).await?;
+    let nodes = nodes(&client).await?;
     let is_local = |address: &IpAddr| UdpSocket::bind((*address, 0)).is_ok();
-    let Some(node) = nodes.iter().find(|it| addresses_of(it, "InternalIP").iter().any(is_local))
+    let Some(node) =
+        nodes.iter().find(|it| it.addresses(NodeAddressType::InternalIp).iter().any(is_local))
     else {
         return Ok(None);
     };
@@ -142,15 +147,20 @@ async fn examine_ingress(config: &Config) -> Result<Option<Problem>> {
     }))
 }
 
+async fn nodes(client: &Client) -> Result<Vec<NodeView>> {
+    let nodes = client.list(&Resource::NODES, &Query::default()).await?;
+    Ok(nodes.iter().map(NodeView::decode).collect())
+}
+
 /// Asks through the API server. An agent's credentials may not do that, and go to the node itself.
-async fn ask(client: &Client, config: &Config, node: &Value, route: &str) -> Result<Vec<Path>> {
+async fn ask(client: &Client, config: &Config, node: &NodeView, route: &str) -> Result<Vec<Path>> {
     let proxied = format!("/api/v1/nodes/{}/proxy{route}", node.name());
     let answer: Result<Value, Error> = match client.send(Method::GET, &proxied, &Value::Null).await
     {
         Err(error) if error.code() == 403 && config.identity.is_some() => {
-            let address = Member::read(node).map(|member| member.addresses[0]).ok_or(error)?;
-            let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].int() as u16;
-            let (ca, identity) = (config.ca.clone(), config.identity.clone());
+            let address = Member::of(node).map(|member| member.addresses[0]).ok_or(error)?;
+            let port = node.kubelet_port().unwrap_or_default();
+            let Config { ca, identity, .. } = config.clone();
             let server = format!("https://{}", SocketAddr::new(address, port));
             let direct = Config { server, ca, identity, ..Config::default() };
             Client::new(&direct, "isopod-doctor")?.send(Method::GET, route, &Value::Null).await

@@ -5,7 +5,7 @@
 //! result is a complete diagnosis from the API alone.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use isopod_diagnosis::{Observation, Problem, Report};
 use serde_json::Value;
@@ -201,7 +201,7 @@ impl Cluster {
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        isopod_base::lock(&self.notes)
     }
 
     pub(crate) fn checks(&self, what: &[&str]) {

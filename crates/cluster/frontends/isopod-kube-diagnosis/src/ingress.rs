@@ -48,8 +48,8 @@ impl Cluster {
         let mut problems = Vec::new();
         for fault in &self.ingress_faults {
             // Backends are examined here, in more detail.
-            let is_harmless =
-                ["IgnoredAnnotation", "InvalidBackend"].contains(&fault.reason.as_str());
+            let is_harmless = ["IgnoredAnnotation", "IgnoredFields", "InvalidBackend"]
+                .contains(&fault.reason.as_str());
             if fault.namespace == object.namespace() && fault.name == object.name() && !is_harmless
             {
                 let edit = self.kubectl(object, &format!("edit {}", object.label()));

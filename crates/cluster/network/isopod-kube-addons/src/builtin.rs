@@ -3,11 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use isopod_kube_client::{Client, Key, Object, Resource};
-use serde_json::{Value, json};
+use isopod_kube_client::{Client, Key, Resource};
+use isopod_kube_network::decode;
+use isopod_kube_types::core::{Protocol, ServicePort};
+use isopod_kube_types::discovery::EndpointPort;
+use isopod_kube_types::{IntOrString, Json, Kind, Meta, PartialObject};
+use serde_json::Value;
 
-use crate::context::{Context, settle, started_queue};
-use crate::{Result, dns, ingress, storage};
+use crate::context::{Context, delete_options, settle, started_queue};
+use crate::error::{Error, Result};
+use crate::{dns, ingress, storage};
 
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 const MANAGER: &str = "isopod-addons";
@@ -23,23 +28,35 @@ pub(crate) enum Existing {
     Update,
 }
 
+/// A built-in object, ready to be written.
+pub(crate) struct BuiltIn {
+    resource: Resource,
+    key: Key,
+    json: Value,
+    existing: Existing,
+}
+
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     let Some(server) = &context.options.server else { return Ok(()) };
     wait_for_node(&context).await;
+
     let dns = dns::service(&context.options.cluster_dns);
+    let storage_class = |class| BuiltIn::new(Resource::STORAGE_CLASSES, class, Existing::Keep);
     let objects = [
-        ("coredns", Resource::SERVICES, dns, Existing::Update),
-        ("traefik", Resource::INGRESS_CLASSES, ingress::class(), Existing::Keep),
-        ("local-storage", Resource::STORAGE_CLASSES, storage::default_class(), Existing::Keep),
-        ("local-storage", Resource::STORAGE_CLASSES, storage::sized_class(), Existing::Keep),
+        ("coredns", BuiltIn::new(Resource::SERVICES, dns, Existing::Update)),
+        ("traefik", BuiltIn::new(Resource::INGRESS_CLASSES, ingress::class(), Existing::Keep)),
+        ("local-storage", storage_class(storage::default_class())),
+        ("local-storage", storage_class(storage::sized_class())),
     ];
+
     let mut tasks = tokio::task::JoinSet::new();
-    for (addon, resource, object, existing) in objects {
-        let (client, is_disabled) = (server.client.clone(), context.is_disabled(addon));
+    for (addon, object) in objects {
+        let client = server.client.clone();
+        let is_disabled = context.is_disabled(addon);
         tasks.spawn(async move {
             match is_disabled {
-                true => uninstall(&client, &resource, &object.key()).await,
-                false => install(&client, &resource, object, existing).await,
+                true => uninstall(&client, &object.resource, &object.key).await,
+                false => object.install(&client).await,
             }
         });
     }
@@ -54,7 +71,7 @@ pub(crate) async fn wait_for_node(context: &Context) {
     }
     let joined = Arc::new(tokio::sync::Notify::new());
     let notify = Arc::clone(&joined);
-    context.informers.get(&Resource::NODES).on_change(move |change| {
+    context.informers.nodes().on_change(move |change| {
         if change.object().annotation(ROLE_ANNOTATION).is_some() {
             notify.notify_one();
         }
@@ -62,30 +79,30 @@ pub(crate) async fn wait_for_node(context: &Context) {
     joined.notified().await;
 }
 
-/// Creates a built-in object, and retries until the server has it.
-pub(crate) async fn install(
-    client: &Client,
-    resource: &Resource,
-    mut object: Value,
-    existing: Existing,
-) {
-    object["apiVersion"] = resource.api_version.as_ref().into();
-    object["kind"] = resource.kind.as_ref().into();
-    object["metadata"]["labels"][MANAGED_BY] = MANAGER.into();
-    let queue = started_queue();
-    loop {
-        queue.next().await;
-        let result = match existing {
-            Existing::Keep => client.create(resource, &object).await,
-            Existing::Update => client.apply(resource, &object, MANAGER).await,
-        };
-        match result {
-            Err(error) if error.reason() != "AlreadyExists" => {
-                let error =
-                    format!("{} {}: {}", resource.kind, object.key(), isopod_base::chain(&error));
-                settle(&queue, &(), "create a built-in object", Err(error.into()));
+impl BuiltIn {
+    pub(crate) fn new(resource: Resource, mut object: impl Kind, existing: Existing) -> Self {
+        object.meta_mut().labels.insert(MANAGED_BY, MANAGER);
+        Self { resource, key: object.key(), json: object.to_json(), existing }
+    }
+
+    /// Creates the object, and retries until the server has it.
+    pub(crate) async fn install(&self, client: &Client) {
+        let Self { resource, key, json, existing } = self;
+        let queue = started_queue();
+        loop {
+            queue.next().await;
+            let result = match existing {
+                Existing::Keep => client.create(resource, json).await,
+                Existing::Update => client.apply(resource, json, MANAGER).await,
+            };
+            match result {
+                Err(source) if source.reason() != "AlreadyExists" => {
+                    let kind = resource.kind.to_string();
+                    let error = Error::BuiltIn { kind, key: key.clone(), source };
+                    settle(&queue, &(), "create a built-in object", Err(error));
+                }
+                _ => return,
             }
-            _ => return,
         }
     }
 }
@@ -93,15 +110,37 @@ pub(crate) async fn install(
 /// Deletes the object of an add-on that is turned off, unless somebody else made it.
 pub(crate) async fn uninstall(client: &Client, resource: &Resource, key: &Key) {
     let attempt = async || -> Result<()> {
-        if let Some(object) = client.find(resource, key).await?
+        if let Some(object) =
+            client.find(resource, key).await?.as_ref().map(decode::<PartialObject>)
             && object.label(MANAGED_BY) == Some(MANAGER)
         {
-            let options = json!({"preconditions": {"uid": object.uid()}});
+            let options = delete_options(&object).to_json();
             client.delete(resource, key, &options).await?;
         }
         Ok(())
     };
     while attempt().await.is_err() {
         tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+}
+
+/// Returns a port of a built-in Service. Its target is the default, and the slices have the real one.
+pub(crate) fn service_port(name: &str, protocol: Protocol, number: u16) -> ServicePort {
+    ServicePort {
+        name: name.into(),
+        protocol: Some(protocol),
+        port: number.into(),
+        target_port: IntOrString::Int(number.into()),
+        ..ServicePort::default()
+    }
+}
+
+/// Returns the port of a slice that belongs to a [`service_port`].
+pub(crate) fn slice_port(name: &str, protocol: Protocol, number: u16) -> EndpointPort {
+    EndpointPort {
+        name: Some(name.into()),
+        protocol: Some(protocol),
+        port: Some(number.into()),
+        ..EndpointPort::default()
     }
 }

@@ -3,21 +3,24 @@
 use std::hash::Hash;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
-use isopod_kube_client::{Client, Informer, Informers, Key, Object, Recorder, Resource, WorkQueue};
-use isopod_kube_network::{Node, Shared, addresses_of, service_of};
-use serde_json::{Value, json};
+use isopod_kube_client::{Client, Key, WorkQueue};
+use isopod_kube_network::{Node, NodeView, owning_service};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::NodeAddressType;
+use isopod_kube_types::meta::{DeleteOptions, Preconditions};
 use tokio::io::unix::AsyncFd;
 
-use crate::{Options, Result};
-
-const SERVICE_INDEX: &str = "service";
+use crate::Options;
+use crate::events::Events;
+use crate::informers::Informers;
 
 /// The connection to the cluster, and the settings.
 pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) informers: Informers,
-    pub(crate) recorder: Recorder,
+    pub(crate) events: Events,
     pub(crate) options: Options,
 }
 
@@ -35,106 +38,57 @@ impl Context {
         self.options.node_name.as_deref().unwrap_or_default()
     }
 
-    pub(crate) fn node_object(&self) -> Shared {
-        let nodes = self.informers.get(&Resource::NODES);
-        nodes.get(&Key::new("", self.node_name())).unwrap_or_default()
+    /// Returns this machine's Node, which is empty until the agent has registered it.
+    pub(crate) fn node_view(&self) -> Arc<NodeView> {
+        self.informers.nodes().get(&Key::new("", self.node_name())).unwrap_or_default()
     }
 
     pub(crate) fn node(&self) -> Node {
-        let mut node = Node::read(self.node_name(), &self.node_object());
+        let mut node = Node { name: self.node_name().to_owned(), ..Node::of(&self.node_view()) };
         node.addresses.extend(&self.options.node_ips);
         node
     }
 
-    /// Calls `changed` when a node comes, goes, is lost, or gets other addresses or pod ranges.
+    /// Calls `changed` when a node comes, goes, is lost, or gets other addresses, pod ranges or
+    /// another zone.
     pub(crate) fn on_node_change(&self, changed: impl Fn() + Send + 'static) {
-        self.informers.get(&Resource::NODES).on_change(move |change| {
-            let read = |side: &Option<Shared>| side.as_ref().map(|node| Node::read("", node));
-            if read(&change.old) != read(&change.new) {
+        self.informers.nodes().on_change(move |change| {
+            if change.differs(Node::of) || change.differs(NodeView::zone) {
                 changed();
             }
         });
     }
 
-    /// Returns the informer of EndpointSlices, indexed for [`slices_of`].
-    pub(crate) fn slices(&self) -> Informer {
-        let slices = self.informers.get(&Resource::ENDPOINT_SLICES);
-        index_slices(&slices);
-        slices
-    }
-
     /// Calls `changed` with the key of each Service that changes, or whose slices do.
     pub(crate) fn on_service_change(&self, changed: impl Fn(Key) + Clone + Send + 'static) {
         let also = changed.clone();
-        self.informers
-            .get(&Resource::SERVICES)
-            .on_change(move |change| also(change.object().key()));
-        self.slices().on_change(move |change| {
-            change.sides().filter_map(|slice| service_of(slice)).for_each(&changed);
+        self.informers.services().on_change(move |change| also(change.object().key()));
+        self.informers.slices().on_change(move |change| {
+            change.sides().filter_map(|slice| owning_service(slice)).for_each(&changed);
         });
     }
 
     /// Waits for the first lists of Services, EndpointSlices and Nodes.
     pub(crate) async fn services_synced(&self) {
-        for resource in [Resource::SERVICES, Resource::ENDPOINT_SLICES, Resource::NODES] {
-            self.informers.get(&resource).synced().await;
-        }
+        self.informers.services().synced().await;
+        self.informers.slices().synced().await;
+        self.informers.nodes().synced().await;
     }
 
     /// Returns the addresses at which clients outside the cluster reach this node.
     pub(crate) fn public_addresses(&self) -> Vec<IpAddr> {
-        let node = self.node_object();
-        let choices = [addresses_of(&node, "ExternalIP"), addresses_of(&node, "InternalIP")];
-        let chosen = choices.into_iter().find(|addresses| !addresses.is_empty());
+        let node = self.node_view();
+        let kinds = [NodeAddressType::ExternalIp, NodeAddressType::InternalIp];
+        let mut choices = kinds.into_iter().map(|kind| node.addresses(kind));
+        let chosen = choices.find(|addresses| !addresses.is_empty());
         chosen.unwrap_or_else(|| self.options.node_ips.clone())
     }
-
-    /// Lists `own` in an object's `status.loadBalancer`, beside the addresses of other nodes.
-    /// A lost node cannot withdraw its own, so the others do.
-    pub(crate) async fn publish(
-        &self,
-        resource: &Resource,
-        object: &Value,
-        own: &[IpAddr],
-    ) -> Result<()> {
-        let entries = object["status"]["loadBalancer"]["ingress"].items();
-        let listed: Vec<IpAddr> =
-            entries.iter().filter_map(|e| e["ip"].text().parse().ok()).collect();
-        let mut addresses = if self.node().is_lost { Vec::new() } else { own.to_vec() };
-        for node in self.informers.get(&Resource::NODES).list() {
-            let node = Node::read(node.name(), &node);
-            if node.name != self.node_name() && !node.is_lost {
-                addresses.extend(node.addresses.iter().filter(|address| listed.contains(address)));
-            }
-        }
-        addresses.sort_unstable();
-        addresses.dedup();
-        if addresses == listed && listed.len() == entries.len() {
-            return Ok(());
-        }
-        let mut object = object.clone();
-        let entries: Vec<_> = addresses.iter().map(|address| json!({"ip": address})).collect();
-        object["status"]["loadBalancer"] = json!({"ingress": entries});
-        match self.client.update_status(resource, &object).await {
-            Ok(written) => self.informers.get(resource).observe(written),
-            // The change that won brings another pass.
-            Err(error) if error.is_not_found() || error.is_conflict() => {}
-            Err(error) => return Err(error.into()),
-        }
-        Ok(())
-    }
 }
 
-/// Prepares a cache of EndpointSlices for [`slices_of`].
-pub(crate) fn index_slices(slices: &Informer) {
-    slices.add_index(SERVICE_INDEX, |slice| {
-        Vec::from_iter(service_of(slice).map(|key| key.to_string()))
-    });
-}
-
-/// Returns the slices of a Service from the informer of [`Context::slices`].
-pub(crate) fn slices_of(slices: &Informer, service: &Key) -> Vec<Shared> {
-    slices.indexed(SERVICE_INDEX, &service.to_string())
+/// Returns options that delete an object, but not a later one of the same name.
+pub(crate) fn delete_options(object: &dyn Meta) -> DeleteOptions {
+    let only = Preconditions { uid: Some(object.uid().to_owned()), ..Preconditions::default() };
+    DeleteOptions { preconditions: Some(Box::new(only)), ..DeleteOptions::default() }
 }
 
 /// Returns a queue for a reconciler of the whole state, with its first pass due.
@@ -145,14 +99,15 @@ pub(crate) fn started_queue() -> WorkQueue<()> {
 }
 
 /// Ends the work on a key. A failure is logged and retried with back-off.
-pub(crate) fn settle<K>(queue: &WorkQueue<K>, key: &K, action: &str, result: Result<()>)
+pub(crate) fn settle<K, E>(queue: &WorkQueue<K>, key: &K, action: &str, result: Result<(), E>)
 where
     K: Clone + Ord + Hash,
+    E: std::error::Error + 'static,
 {
     match result {
         Ok(()) => queue.done(key),
         Err(error) => {
-            tracing::warn!("cannot {action}: {}", isopod_base::chain(&*error));
+            tracing::warn!("cannot {action}: {}", isopod_base::chain(&error));
             queue.failed(key);
         }
     }
@@ -177,8 +132,4 @@ impl Drop for Task {
 #[expect(deprecated, reason = "the replacement is unsafe, and an `OwnedFd` cannot be closed early")]
 pub(crate) fn register(fd: OwnedFd) -> std::io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::new(fd)
-}
-
-pub(crate) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

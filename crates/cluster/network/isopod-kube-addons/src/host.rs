@@ -7,7 +7,7 @@ use isopod_kube_network::services::MARK;
 use isopod_netfilter::{Batch, INET, Rule, Subnet, octets, ruleset};
 use isopod_netlink::{ACK, CREATE, REPLACE, Socket, Writer};
 
-use crate::Result;
+use crate::error::Result;
 
 const RTM_NEWROUTE: u16 = 24;
 const RTM_DELROUTE: u16 = 25;

@@ -16,15 +16,19 @@ mod builtin;
 mod certificates;
 mod context;
 mod dns;
+mod error;
+mod events;
 mod health;
 mod host;
 mod http;
+mod informers;
 mod ingress;
 mod manifests;
 mod metrics;
 mod overlay;
 mod policy;
 mod services;
+mod status;
 mod storage;
 mod table;
 
@@ -34,17 +38,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use isopod_confine::Launch;
-use isopod_kube_client::{Client, Informers, Recorder};
+use isopod_kube_client::{Client, Recorder};
 use isopod_kube_overlay::Backend;
 use isopod_netfilter::Subnet;
 use isopod_proxy::issuer::AcmeOptions;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tracing::Instrument;
 
 use crate::context::Context;
+use crate::error::Error;
+use crate::events::Events;
+use crate::informers::Informers;
 
+/// The result of the public functions, whose signatures are released.
 type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
-type Addon = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
+type Addon = Pin<Box<dyn Future<Output = error::Result<()>> + Send>>;
 
 /// The settings of the add-ons.
 #[derive(Clone)]
@@ -129,7 +138,7 @@ pub fn reset_host(service_range: Subnet, dns: IpAddr) -> Result<()> {
     host::Route::Services(service_range).remove();
     host::Route::Local(dns).remove();
     isopod_kube_overlay::disconnect()?;
-    host::exempt_services(false)
+    Ok(host::exempt_services(false)?)
 }
 
 /// Runs the add-ons in this process. `client` is that of the node's part. An add-on that fails is
@@ -142,8 +151,9 @@ pub async fn run(client: Client, options: Options) -> Result<()> {
 pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Result<()> {
     let recorder =
         Recorder::start(&client, "isopod-addons", options.node_name.as_deref().unwrap_or_default());
-    let context =
-        Arc::new(Context { informers: Informers::new(&client), client, recorder, options });
+    let informers = Informers::new(&client);
+    let context = Arc::new(Context { client, informers, events: Events(recorder), options });
+
     let dns_sockets = dns::bind(&context);
     let dns_slices = dns_sockets.iter().flatten().flat_map(dns::Sockets::slice).collect();
     let (policy_sender, policies) = watch::channel(None);
@@ -161,15 +171,17 @@ pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Re
         ("local-storage", Box::pin(storage::run(context.clone()))),
         ("manifests", Box::pin(manifests::run(context.clone()))),
     ];
+
     let mut tasks = JoinSet::new();
     for (name, addon) in addons {
-        tasks.spawn(async move { (name, addon.await) });
+        let span = tracing::info_span!("addon", name);
+        tasks.spawn(async move { (name, addon.instrument(span).await) });
     }
     while let Some(ended) = tasks.join_next().await {
         match ended? {
-            (_, Err(error)) if error.is::<tokio::task::JoinError>() => return Err(error),
+            (_, Err(Error::Panic(error))) => return Err(error.into()),
             (addon, Err(error)) => {
-                tracing::error!(addon, "stopped: {}", isopod_base::chain(&*error))
+                tracing::error!(addon, "stopped: {}", isopod_base::chain(&error))
             }
             (_, Ok(())) => {}
         }

@@ -2,61 +2,72 @@
 //!
 //! A node without peers has no device, route, table or subscription to the kernel.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use isopod_kube_client::Resource;
 use isopod_kube_network::overlay::{self, Member, TABLE};
 use isopod_kube_overlay::Backend;
-use serde_json::json;
+use isopod_kube_types::Kind;
+use isopod_kube_types::core::{Node, ObjectReference};
 use tokio::task::spawn_blocking;
 
-use crate::Result;
 use crate::context::{Context, Task, settle, started_queue};
+use crate::error::{Error, Result};
 use crate::table::{PlannedTable, watch_netlink, watch_ruleset};
 
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     if context.options.node_name.is_none() {
         return Ok(());
     }
-    let (backend, mut table) = (context.options.backend, PlannedTable::new(TABLE));
+    let backend = context.options.backend;
+    let mut table = PlannedTable::new(TABLE);
     if backend == Backend::None {
         return disconnect(&mut table);
     }
-    let (nodes, queue) = (context.informers.get(&Resource::NODES), started_queue());
+
+    let nodes = context.informers.nodes();
+    let queue = started_queue();
     let on_node = queue.clone();
     context.on_node_change(move || on_node.add(()));
     // The routes of the previous process stay in force until all nodes are known.
     nodes.synced().await;
+
     let mut watches = None;
     loop {
         queue.next().await;
-        let own = Member::read(&context.node_object());
-        let peers = |own| overlay::peers(own, &nodes.list(), &context.options.cluster_cidrs);
+        let own = Member::of(&context.node_view());
+        let peers = |own| overlay::peers_among(own, &nodes.list(), &context.options.cluster_cidrs);
         let peers = own.as_ref().map(peers).unwrap_or_default();
         let Some(own) = own.filter(|_| !peers.is_empty()) else {
             watches = None;
             settle(&queue, &(), "remove the routes to other nodes", disconnect(&mut table));
             continue;
         };
+
         watches.get_or_insert_with(|| {
-            let (on_ruleset, on_link) = (queue.clone(), queue.clone());
-            let (open, is_relevant) =
-                (isopod_kube_overlay::subscribe, isopod_kube_overlay::is_relevant_event);
+            let on_ruleset = queue.clone();
+            let on_link = queue.clone();
+            let open = isopod_kube_overlay::subscribe;
+            let is_relevant = isopod_kube_overlay::is_relevant_event;
             [
                 Task::spawn(watch_ruleset(move || on_ruleset.add(()))),
                 Task::spawn(watch_netlink(open, is_relevant, move || on_link.add(()))),
             ]
         });
+
         let result;
         (result, table) =
             spawn_blocking(move || (connect(backend, &own, &peers, &mut table), table)).await?;
         if let Err(error) = &result {
             // `kubectl describe` expects a node's name as the UID.
-            let name = context.node_name();
-            let node = json!({"kind": "Node", "metadata": {"name": name, "uid": name}});
-            let message = isopod_base::chain(&**error).to_string();
-            context.recorder.warning(&node, "PodNetworkFailed", &message);
+            let name = context.node_name().to_owned();
+            let node = ObjectReference {
+                kind: Node::KIND.into(),
+                uid: name.clone(),
+                name,
+                ..ObjectReference::default()
+            };
+            let message = isopod_base::chain(error).to_string();
+            context.events.warning(&node, "PodNetworkFailed", &message);
         }
         settle(&queue, &(), "route pod traffic to other nodes", result);
     }
@@ -72,19 +83,13 @@ fn connect(
     if backend == Backend::Vxlan {
         table.apply(overlay::plan(own, peers))?;
     }
-    let unreachable: BTreeMap<_, _> = isopod_kube_overlay::connect(backend, own, peers)?;
+    let mut unreachable = isopod_kube_overlay::connect(backend, own, peers)?;
     if backend != Backend::Vxlan {
         table.delete()?;
     }
-    match unreachable.first_key_value() {
+    match unreachable.pop_first() {
         None => Ok(()),
-        Some((name, reason)) => {
-            let others = match unreachable.len() - 1 {
-                0 => String::new(),
-                count => format!(" and {count} more"),
-            };
-            Err(format!("no route to the pods of node {name}{others}: {reason}").into())
-        }
+        Some((node, reason)) => Err(Error::NoRoute { node, others: unreachable.len(), reason }),
     }
 }
 

@@ -4,17 +4,22 @@ use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::sync::{Arc, Mutex};
 
-use isopod_kube_client::{Key, Object, Resource, WorkQueue};
+use isopod_base::lock;
+use isopod_kube_client::{Key, WorkQueue};
 use isopod_kube_network::services::{self, Frontend, Planner, TABLE};
-use isopod_kube_network::{Node, Shared, UDP};
+use isopod_kube_network::{Node, UDP};
+use isopod_kube_types::discovery::EndpointSlice;
+use isopod_kube_types::{Kind, Meta};
 use isopod_netfilter::conntrack::{self, Flow};
 use isopod_netfilter::{Batch, INET, Subnet, ruleset};
 use tokio::task::spawn_blocking;
 
-use crate::context::{Context, Task, lock, settle, slices_of};
+use crate::context::{Context, Task, settle};
+use crate::dns;
+use crate::error::{Error, Result};
 use crate::host::{self, Route};
+use crate::informers::slices_of;
 use crate::table::{Table, watch_ruleset};
-use crate::{Result, dns};
 
 /// Attempts to delete affinity entries, which may expire between the listing and the deletion.
 const PURGE_ATTEMPTS: usize = 3;
@@ -31,13 +36,14 @@ struct Proxy {
     context: Arc<Context>,
     service_cidrs: Vec<Subnet>,
     /// The endpoints of the built-in DNS server, which are this node's own and not in the API.
-    dns_slices: Vec<Shared>,
+    dns_slices: Vec<Arc<EndpointSlice>>,
     node: Node,
+    zone: Option<String>,
     planner: Planner,
     table: Table,
 }
 
-pub(crate) async fn run(context: Arc<Context>, dns_slices: Vec<Shared>) -> Result<()> {
+pub(crate) async fn run(context: Arc<Context>, dns_slices: Vec<Arc<EndpointSlice>>) -> Result<()> {
     let cidrs = context.options.service_cidrs.iter().map(|cidr| cidr.parse());
     let service_cidrs: Vec<Subnet> = cidrs.collect::<Result<_, _>>()?;
     // Linux turns an IPv6 route through the loopback interface into a reject route.
@@ -55,21 +61,33 @@ pub(crate) async fn run(context: Arc<Context>, dns_slices: Vec<Shared>) -> Resul
         tracing::warn!("cannot add a route to the Service range: {error}");
     }
 
-    let (queue, changed) = (WorkQueue::new(), Arc::new(Mutex::new(BTreeSet::new())));
-    let (on_service, on_node, on_ruleset) = (queue.clone(), queue.clone(), queue.clone());
+    report_ignored_fields(&context);
+    let queue = WorkQueue::new();
+    let changed = Arc::new(Mutex::new(BTreeSet::new()));
+    let on_service = queue.clone();
     let keys = Arc::clone(&changed);
     context.on_service_change(move |key| {
         lock(&keys).insert(key);
         on_service.add(Job::Update);
     });
+    let on_node = queue.clone();
     context.on_node_change(move || on_node.add(Job::Update));
+    let on_ruleset = queue.clone();
     let _watch = Task::spawn(watch_ruleset(move || on_ruleset.add(Job::Verify)));
+
     // The rules of the previous process stay in force until the whole state is known.
     context.services_synced().await;
     queue.add(Job::Verify);
 
-    let (node, planner, table) = (context.node(), Planner::default(), Table::new(TABLE));
-    let mut proxy = Proxy { context, service_cidrs, dns_slices, node, planner, table };
+    let mut proxy = Proxy {
+        node: context.node(),
+        zone: None,
+        context,
+        service_cidrs,
+        dns_slices,
+        planner: Planner::default(),
+        table: Table::new(TABLE),
+    };
     loop {
         let job = queue.next().await;
         let keys = std::mem::take(&mut *lock(&changed));
@@ -79,21 +97,34 @@ pub(crate) async fn run(context: Arc<Context>, dns_slices: Vec<Shared>) -> Resul
     }
 }
 
+fn report_ignored_fields(context: &Context) {
+    let events = context.events.clone();
+    context.informers.services().on_change(move |change| {
+        if let Some(service) =
+            change.new.as_ref().filter(|_| change.differs(services::ignored_fields))
+        {
+            events.ignored_fields(&service.reference(), &services::ignored_fields(service));
+        }
+    });
+}
+
 impl Proxy {
     fn reconcile(&mut self, job: Job, changed: BTreeSet<Key>) -> Result<()> {
         self.plan(changed);
         if job == Job::Verify {
             self.table.verify();
         }
+
         let is_replaced = self.table.is_unknown();
         let update =
             if is_replaced { self.planner.take_everything() } else { self.planner.take_update() };
         let layout = self.planner.layout(&self.node, &self.service_cidrs);
         self.table.commit(layout, &update.removed, &update.added)?;
+
         if update.has_stale_affinity && (0..PURGE_ATTEMPTS).all(|_| self.purge_affinity().is_err())
         {
             self.table.forget();
-            return Err("the session affinity entries cannot be updated".into());
+            return Err(Error::StaleAffinity);
         }
         if is_replaced || !update.stale_flows.is_empty() {
             conntrack::delete_where(&|flow| self.is_stale(flow, &update.stale_flows))?;
@@ -102,21 +133,24 @@ impl Proxy {
     }
 
     fn plan(&mut self, mut changed: BTreeSet<Key>) {
-        let (services, slices) =
-            (self.context.informers.get(&Resource::SERVICES), self.context.slices());
+        let services = self.context.informers.services();
         let node = self.context.node();
-        if node != self.node {
+        let zone = self.context.node_view().zone().map(str::to_owned);
+        if node != self.node || zone != self.zone {
             changed.extend(services.list().iter().map(|service| service.key()));
             self.node = node;
+            self.zone = zone;
         }
+
         for key in changed {
             let slices = if key == dns::service_key() && !self.dns_slices.is_empty() {
                 self.dns_slices.clone()
             } else {
-                slices_of(&slices, &key)
+                slices_of(self.context.informers.slices(), &key)
             };
-            let claims =
-                services.get(&key).map(|service| services::claims(&service, &slices, &self.node));
+            let claims = services.get(&key).map(|service| {
+                services::claims_of(&service, &slices, &self.node, self.zone.as_deref())
+            });
             let mut claims = claims.unwrap_or_default();
             crate::balancer::ports::narrow(&mut claims, &self.node.addresses);
             self.planner.set(key, claims);
@@ -139,7 +173,8 @@ impl Proxy {
         if flow.original.protocol != UDP {
             return false;
         }
-        let (address, port) = (flow.original.destination.ip(), flow.original.destination.port());
+        let address = flow.original.destination.ip();
+        let port = flow.original.destination.port();
         let mut frontend = Frontend { address, protocol: UDP, port };
         if !changed.contains(&frontend)
             && !self.service_cidrs.iter().any(|cidr| cidr.contains(address))

@@ -12,8 +12,8 @@ use rustix::io::Errno;
 use rustix::net::netlink::NETFILTER;
 use rustix::net::{RecvFlags, recv};
 
-use crate::Result;
 use crate::context::register;
+use crate::error::Result;
 
 const NFNLGRP_NFTABLES: u32 = 7;
 /// `NFT_MSG_NEWTABLE` to `NFT_MSG_DELRULE`: tables, chains and rules, but not sets.

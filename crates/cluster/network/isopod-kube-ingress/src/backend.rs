@@ -1,13 +1,15 @@
 //! From a rule's backend to the endpoints of a Service's port.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use isopod_kube_network::{Shared, TCP, endpoints, protocol_of, usable};
-use isopod_kube_schema::{Key, Object};
+use isopod_kube_network::{TCP, endpoints_of, protocol_number, usable};
+use isopod_kube_types::core::{IpFamily, Service, ServicePort, ServiceType};
+use isopod_kube_types::{Key, Meta};
 use isopod_proxy::Protocol;
-use serde_json::Value;
 
-use crate::Objects;
+use crate::Cluster;
+use crate::spec::{PortReference, ServiceBackend};
 
 const SERVERS_SCHEME: &str = "traefik.ingress.kubernetes.io/service.serversscheme";
 
@@ -35,9 +37,22 @@ pub struct Backend {
 
 /// A backend whose Service and port exist.
 pub(crate) struct Resolved {
-    pub(crate) service: Shared,
+    pub(crate) service: Arc<Service>,
     pub(crate) protocol: Protocol,
     pub(crate) endpoints: Vec<SocketAddr>,
+}
+
+/// The reason why a backend has no endpoints. It is the message of an Event.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackendError {
+    #[error("Only Services can be backends")]
+    NoService,
+    #[error("Service {0} does not exist")]
+    Missing(String),
+    #[error("Service {0} has the type ExternalName, which is not supported")]
+    ExternalName(String),
+    #[error("Service {service} has no TCP port {port}")]
+    NoPort { service: String, port: String },
 }
 
 impl Backend {
@@ -51,36 +66,39 @@ impl Backend {
     }
 }
 
-/// Finds a backend's endpoints. The error is the message of an Event.
+/// Finds a backend's endpoints.
 pub(crate) fn resolve(
     namespace: &str,
-    backend: &Value,
-    objects: &dyn Objects,
-) -> Result<Resolved, String> {
-    let name = backend["service"]["name"].as_str().ok_or("Only Services can be backends")?;
-    let found = objects.service(&Key::new(namespace, name));
-    let (service, slices) = found.ok_or_else(|| format!("Service {name} does not exist"))?;
-    if service["spec"]["type"] == "ExternalName" {
-        return Err(format!("Service {name} has the type ExternalName, which is not supported"));
+    backend: Option<ServiceBackend<'_>>,
+    cluster: &dyn Cluster,
+) -> Result<Resolved, BackendError> {
+    let ServiceBackend { name, port: asked } = backend.ok_or(BackendError::NoService)?;
+    let found = cluster.service(&Key::new(namespace, name));
+    let (service, slices) = found.ok_or_else(|| BackendError::Missing(name.into()))?;
+    if service.spec.r#type == Some(ServiceType::ExternalName) {
+        return Err(BackendError::ExternalName(name.into()));
     }
 
-    let asked = &backend["service"]["port"];
-    let (field, value) =
-        asked.get("name").map_or(("port", &asked["number"]), |name| ("name", name));
-    let mut ports = service["spec"]["ports"].items().iter();
-    let port = ports.find(|port| port[field] == *value && protocol_of(port) == TCP);
-    let port = port.ok_or_else(|| format!("Service {name} has no TCP port {value}"))?;
+    let is_asked = |port: &ServicePort| match asked {
+        PortReference::Name(name) => port.name == name,
+        PortReference::Number(number) => port.port == number,
+    };
+    let is_tcp = |port: &ServicePort| protocol_number(port.protocol.as_ref()) == Some(TCP);
+    let Some(port) = service.spec.ports.iter().find(|port| is_asked(port) && is_tcp(port)) else {
+        return Err(BackendError::NoPort { service: name.into(), port: asked.to_string() });
+    };
 
-    let protocol = match service.annotation(SERVERS_SCHEME).or(port["appProtocol"].as_str()) {
+    let protocol = match service.annotation(SERVERS_SCHEME).or(port.app_protocol.as_deref()) {
         Some("h2c" | "kubernetes.io/h2c") => Protocol::H2c,
         Some("https" | "kubernetes.io/wss") => Protocol::Https,
-        None if port["port"] == 443 || port["name"].text().starts_with("https") => Protocol::Https,
+        None if port.port == 443 || port.name.starts_with("https") => Protocol::Https,
         _ => Protocol::Http,
     };
 
-    let mut all = endpoints(&slices, port["name"].text());
-    if let Some(family) = service["spec"]["ipFamilies"][0].as_str() {
-        all.retain(|endpoint| endpoint.address.is_ipv6() == (family == "IPv6"));
+    // A dual-stack pod is in the slices of both families, and must count once.
+    let mut all = endpoints_of(&slices, port);
+    if let Some(family) = service.spec.ip_families.first() {
+        all.retain(|endpoint| endpoint.address.is_ipv6() == (*family == IpFamily::Ipv6));
     }
     let endpoints = usable(all.iter());
     Ok(Resolved { service, protocol, endpoints })

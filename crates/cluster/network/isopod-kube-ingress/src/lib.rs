@@ -14,16 +14,22 @@
 
 mod annotations;
 mod backend;
+mod compat;
 mod middlewares;
 mod proxy;
 mod references;
 mod routes;
+mod spec;
 #[cfg(test)]
 mod tests;
 
 pub use backend::{Backend, Scheme};
-pub use proxy::{Proxy, Source};
-pub use references::{Objects, secrets_of, services_of};
+#[expect(deprecated, reason = "released names")]
+pub use compat::{Objects, secrets_of, services_of};
 #[doc(hidden)]
-pub use references::{Reach, Surroundings, automatic_hosts, secret_text};
+pub use middlewares::TraefikMiddleware;
+pub use proxy::{Proxy, Source};
+pub use references::{Cluster, referenced_secrets, referenced_services};
+#[doc(hidden)]
+pub use references::{Reach, automatic_hosts, secret_text};
 pub use routes::{Problem, Routes};

@@ -1,25 +1,58 @@
 //! Finds Traefik's `Middleware` objects, and turns them into the options that its labels have.
 
-use isopod_kube_network::Shared;
-use isopod_kube_schema::{Key, Object};
+use std::sync::Arc;
+
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Key, Meta, message};
 use isopod_proxy::settings::Definition;
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{Objects, secret_text};
+use crate::{Cluster, secret_text};
 
 const PROVIDER: &str = "@kubernetescrd";
 /// The key of the Secret of `basicAuth`. Nodes may read no other kind of Secret for it.
 const USERS: &str = "users";
 
+message! {
+    /// Traefik's `Middleware`. Its spec stays JSON: the proxy parses the same options from labels,
+    /// and refuses those that it does not know.
+    pub struct TraefikMiddleware is "traefik.io/v1alpha1" "Middleware" {
+        metadata: ObjectMeta = omit_empty("metadata"),
+        spec: Value = omit_empty("spec"),
+    }
+}
+
+/// An item of a Middleware's `chain.middlewares`.
+#[derive(Deserialize)]
+struct ChainMember {
+    name: String,
+    namespace: Option<String>,
+}
+
+/// The reason why a reference leads to no usable Middleware.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LookupError {
+    #[error("write it as NAMESPACE-NAME@kubernetescrd")]
+    Malformed,
+    #[error("no such traefik.io/v1alpha1 Middleware exists")]
+    Missing,
+    #[error("several Middlewares have that name")]
+    Ambiguous,
+    #[error("basicAuth works only in the namespace of the Ingress")]
+    ForeignSecret,
+    #[error("Secret {0} must exist, with {USERS} as its only key")]
+    UnusableSecret(String),
+}
+
 /// Returns the definition of `NAMESPACE-NAME@kubernetescrd` for an Ingress in `namespace`.
 pub(crate) fn look_up(
     reference: &str,
     namespace: &str,
-    middlewares: &[Shared],
-    objects: &dyn Objects,
-) -> Result<Definition, String> {
-    let name =
-        reference.strip_suffix(PROVIDER).ok_or("write it as NAMESPACE-NAME@kubernetescrd")?;
+    middlewares: &[Arc<TraefikMiddleware>],
+    cluster: &dyn Cluster,
+) -> Result<Definition, LookupError> {
+    let name = reference.strip_suffix(PROVIDER).ok_or(LookupError::Malformed)?;
     let mut matches = Vec::from_iter(middlewares.iter().filter(|it| full_name(&it.key()) == name));
     // `a-b-c` may be `c` in `a-b` or `b-c` in `a`, and no namespace may replace another's guard.
     if matches.iter().any(|middleware| middleware.namespace() == namespace) {
@@ -27,21 +60,21 @@ pub(crate) fn look_up(
     }
     let middleware = match matches[..] {
         [one] => one,
-        [] => return Err("no such traefik.io/v1alpha1 Middleware exists".into()),
-        _ => return Err("several Middlewares have that name".into()),
+        [] => return Err(LookupError::Missing),
+        _ => return Err(LookupError::Ambiguous),
     };
 
     let mut definition = Definition::new();
-    flatten("", &middleware["spec"], middleware.namespace(), &mut definition);
+    flatten("", &middleware.spec, middleware.namespace(), &mut definition);
 
     if let Some(secret) = definition.remove("basicauth.secret") {
         if middleware.namespace() != namespace {
-            return Err("basicAuth works only in the namespace of the Ingress".into());
+            return Err(LookupError::ForeignSecret);
         }
         let users =
-            objects.secret(&Key::new(namespace, &secret)).and_then(|it| secret_text(&it, USERS));
-        let missing = || format!("Secret {secret} must exist, with {USERS} as its only key");
-        definition.insert("basicauth.users".into(), users.ok_or_else(missing)?);
+            cluster.secret(&Key::new(namespace, &secret)).and_then(|it| secret_text(&it, USERS));
+        let users = users.ok_or(LookupError::UnusableSecret(secret))?;
+        definition.insert("basicauth.users".into(), users);
     }
     Ok(definition)
 }
@@ -71,13 +104,15 @@ fn flatten(path: &str, value: &Value, namespace: &str, definition: &mut Definiti
 
 /// Returns a scalar as text, and a member of a chain as a reference.
 fn item_text(item: &Value, namespace: &str) -> String {
-    match (item, item["name"].as_str()) {
-        (Value::String(text), _) => text.clone(),
-        (_, Some(name)) if name.contains('@') => name.to_owned(),
-        (_, Some(name)) => {
-            let key = Key::new(item["namespace"].as_str().unwrap_or(namespace), name);
+    if let Value::String(text) = item {
+        return text.clone();
+    }
+    match ChainMember::deserialize(item) {
+        Ok(member) if member.name.contains('@') => member.name,
+        Ok(member) => {
+            let key = Key::new(member.namespace.as_deref().unwrap_or(namespace), &member.name);
             full_name(&key) + PROVIDER
         }
-        (other, None) => other.to_string(),
+        Err(_) => item.to_string(),
     }
 }

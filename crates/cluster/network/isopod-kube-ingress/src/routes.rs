@@ -1,15 +1,15 @@
 //! From Ingresses to the proxy's configuration. It does no IO.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use isopod_kube_network::Shared;
-use isopod_kube_schema::{Key, Object};
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Key, Meta};
 use isopod_proxy::{Certificate, Config, Middleware, PathMatch, Pattern, Route, Router};
-use serde_json::Value;
 
-use crate::annotations::{self, Annotations, Fault, Settings, Sources};
+use crate::annotations::{self, Annotations, Fault, Settings};
 use crate::backend::{self, Backend};
-use crate::references::{Objects, Reach, Surroundings, paths, secret_text};
+use crate::references::{Cluster, Reach, secret_text};
+use crate::spec::{CertificateSource, Path, PathKind, Spec};
 
 const HTTPS_PORT: u16 = 443;
 
@@ -34,34 +34,25 @@ pub struct Routes {
     pub problems: Vec<Problem>,
 }
 
-/// A cluster without Middlewares and NetworkPolicies.
-struct Bare;
-
-impl Surroundings for Bare {}
-
 impl Routes {
     /// Builds the table. Where Ingresses conflict, the oldest wins.
-    pub fn new(ingresses: &[Shared], objects: &dyn Objects) -> Self {
-        Self::within(ingresses, objects, &Bare)
-    }
-
-    /// Like [`Self::new`], with Middlewares and NetworkPolicies.
-    #[doc(hidden)]
-    pub fn within(
-        ingresses: &[Shared],
-        objects: &dyn Objects,
-        surroundings: &dyn Surroundings,
-    ) -> Self {
-        let mut ingresses = ingresses.to_vec();
-        ingresses.sort_by_key(|ingress| ingress["metadata"]["creationTimestamp"].seconds());
+    pub fn build(ingresses: &[Arc<Ingress>], cluster: &dyn Cluster) -> Self {
+        let mut ingresses = Vec::from_iter(ingresses);
+        ingresses.sort_by_key(|ingress| ingress.created());
 
         let mut routes = Self::default();
-        for ingress in &ingresses {
-            match routes.routes_of(ingress, Sources { objects, surroundings }) {
+        for ingress in ingresses {
+            let spec = Spec::of(ingress);
+            match routes.routes_of(ingress, &spec, cluster) {
                 Ok(own) => routes.config.routes.extend(own),
-                Err(fault) => routes.refuse(ingress, &fault),
+                Err(fault) => routes.refuse(ingress, &spec, &fault),
             }
-            routes.add_certificates(ingress, objects);
+            routes.add_certificates(ingress, &spec, cluster);
+
+            if !spec.ignored.is_empty() {
+                let message = format!("These fields have no effect: {}", spec.ignored.join(", "));
+                routes.report(ingress, "IgnoredFields", message);
+            }
         }
         routes
     }
@@ -82,7 +73,7 @@ impl Routes {
         self.config
     }
 
-    fn report(&mut self, ingress: &Value, reason: &'static str, message: String) {
+    fn report(&mut self, ingress: &Ingress, reason: &'static str, message: String) {
         let problem = Problem { ingress: ingress.key(), reason, message };
         let own = self.problems.iter().rev().take_while(|other| other.ingress == problem.ingress);
         if own.into_iter().all(|other| *other != problem) {
@@ -90,28 +81,33 @@ impl Routes {
         }
     }
 
-    fn report_ignored(&mut self, ingress: &Value, settings: &Settings) {
+    fn report_ignored(&mut self, ingress: &Ingress, settings: &Settings) {
         for ignored in &settings.ignored {
             self.report(ingress, "IgnoredAnnotation", format!("The {ignored} has no effect"));
         }
     }
 
-    fn routes_of(&mut self, ingress: &Value, sources: Sources<'_>) -> Result<Vec<Route>, Fault> {
-        let settings = annotations::of_ingress(ingress, sources)?;
+    fn routes_of(
+        &mut self,
+        ingress: &Ingress,
+        spec: &Spec<'_>,
+        cluster: &dyn Cluster,
+    ) -> Result<Vec<Route>, Fault> {
+        let settings = annotations::of_ingress(ingress, cluster)?;
         self.report_ignored(ingress, &settings);
         let annotations = Annotations::of(ingress);
         let has_patterns = annotations.has_patterns();
         let priority = annotations.priority();
 
         let mut routes = Vec::new();
-        for (host, path, backend) in paths(ingress) {
+        for path in &spec.paths {
             let matcher = path_match(path, has_patterns, settings.matches_exactly)?;
-            let mut route = Route::new(ingress.key().to_string(), host, matcher);
+            let mut route = Route::new(ingress.key().to_string(), path.host, matcher);
             route.priority = priority;
             route.serves_http = !settings.refuses_http;
             route.serves_https = !settings.refuses_https;
 
-            let service = self.add_backend(&mut route, ingress, backend, sources)?;
+            let service = self.add_backend(&mut route, ingress, path, cluster)?;
             route.protocol = settings.protocol.unwrap_or(route.protocol);
             route.sticky = settings.sticky.clone().or(service.sticky);
 
@@ -135,21 +131,21 @@ impl Routes {
     fn add_backend(
         &mut self,
         route: &mut Route,
-        ingress: &Value,
-        backend: &Value,
-        sources: Sources<'_>,
+        ingress: &Ingress,
+        path: &Path<'_>,
+        cluster: &dyn Cluster,
     ) -> Result<Settings, Fault> {
-        let resolved = match backend::resolve(ingress.namespace(), backend, sources.objects) {
+        let resolved = match backend::resolve(ingress.namespace(), path.service, cluster) {
             Ok(resolved) => resolved,
-            Err(message) => {
-                self.report(ingress, "InvalidBackend", message);
+            Err(error) => {
+                self.report(ingress, "InvalidBackend", error.to_string());
                 return Ok(Settings::default());
             }
         };
         route.protocol = resolved.protocol;
 
         for endpoint in resolved.endpoints {
-            match sources.surroundings.reach(ingress.namespace(), endpoint) {
+            match cluster.reach(ingress.namespace(), endpoint) {
                 Reach::Open => route.endpoints.push(endpoint),
                 Reach::Undecided => {}
                 Reach::Blocked(policy) => {
@@ -164,50 +160,47 @@ impl Routes {
             }
         }
 
-        let settings = annotations::of_service(&resolved.service, sources)?;
+        let settings = annotations::of_service(&resolved.service, cluster)?;
         self.report_ignored(ingress, &settings);
         Ok(settings)
     }
 
     /// Keeps the paths of a faulty Ingress, so that no other rule leads to its backends unguarded.
-    fn refuse(&mut self, ingress: &Value, fault: &Fault) {
+    fn refuse(&mut self, ingress: &Ingress, spec: &Spec<'_>, fault: &Fault) {
         self.report(ingress, fault.reason(), format!("The Ingress is not served: {fault}"));
 
         let annotations = Annotations::of(ingress);
-        for (host, path, _) in paths(ingress).filter(|_| !annotations.is_canary()) {
+        for path in spec.paths.iter().filter(|_| !annotations.is_canary()) {
             let (matcher, priority) = match path_match(path, annotations.has_patterns(), false) {
                 Ok(matcher) => (matcher, annotations.priority()),
                 // Of a pattern that cannot be read, all that starts like it must close.
                 Err(_) => {
-                    let mut pieces =
-                        path["path"].text().split(['(', '[', '\\', '.', '*', '?', '+', '{']);
+                    let mut pieces = path.text.split(['(', '[', '\\', '.', '*', '?', '+', '{']);
                     (PathMatch::Text(pieces.next().unwrap_or_default().to_owned()), Some(i64::MAX))
                 }
             };
-            let mut route = Route::new(ingress.key().to_string(), host, matcher);
+            let mut route = Route::new(ingress.key().to_string(), path.host, matcher);
             route.priority = priority;
             route.middlewares.push(Middleware::Refuse);
             self.config.routes.push(route);
         }
     }
 
-    fn add_certificates(&mut self, ingress: &Value, objects: &dyn Objects) {
-        for entry in ingress["spec"]["tls"].items() {
-            let Some(name) = entry["secretName"].as_str() else { continue };
-            let mut hosts = Vec::from_iter(entry["hosts"].items().iter().map(Object::text));
+    fn add_certificates(&mut self, ingress: &Ingress, spec: &Spec<'_>, cluster: &dyn Cluster) {
+        for &CertificateSource { hosts, secret: name } in &spec.certificates {
+            let mut hosts = hosts.to_vec();
             if hosts.is_empty() {
-                hosts = paths(ingress).map(|(host, ..)| host).collect();
+                hosts = spec.paths.iter().map(|path| path.host.to_owned()).collect();
             }
 
-            let Some(secret) = objects.secret(&Key::new(ingress.namespace(), name)) else {
+            let Some(secret) = cluster.secret(&Key::new(ingress.namespace(), name)) else {
                 let message = format!("Cannot use Secret {name}: it does not exist");
                 self.report(ingress, "InvalidCertificate", message);
                 continue;
             };
             let [chain, key] =
                 ["tls.crt", "tls.key"].map(|it| secret_text(&secret, it).unwrap_or_default());
-            let certificate =
-                Certificate::new(hosts.into_iter().map(String::from).collect(), chain, key);
+            let certificate = Certificate::new(hosts, chain, key);
             match certificate.check() {
                 Ok(_) => self.config.certificates.push(certificate),
                 Err(error) => {
@@ -222,15 +215,15 @@ impl Routes {
     }
 }
 
-fn path_match(path: &Value, has_patterns: bool, is_exact: bool) -> Result<PathMatch, Fault> {
-    let text = path["path"].text().to_owned();
-    Ok(match path["pathType"].as_str() {
-        None => PathMatch::Fallback,
-        Some("Exact") => PathMatch::Exact(text),
-        Some(_) if has_patterns && text != "/" => PathMatch::Pattern(pattern(&text)?),
-        Some("Prefix") => PathMatch::Prefix(text),
-        Some(_) if is_exact => PathMatch::Exact(text),
-        Some(_) => PathMatch::Text(text),
+fn path_match(path: &Path<'_>, has_patterns: bool, is_exact: bool) -> Result<PathMatch, Fault> {
+    let text = path.text.to_owned();
+    Ok(match path.kind {
+        PathKind::DefaultBackend => PathMatch::Fallback,
+        PathKind::Exact => PathMatch::Exact(text),
+        _ if has_patterns && text != "/" => PathMatch::Pattern(pattern(&text)?),
+        PathKind::Prefix => PathMatch::Prefix(text),
+        PathKind::ImplementationSpecific if is_exact => PathMatch::Exact(text),
+        PathKind::ImplementationSpecific => PathMatch::Text(text),
     })
 }
 

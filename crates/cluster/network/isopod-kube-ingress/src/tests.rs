@@ -5,31 +5,35 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use isopod_kube_network::Shared;
-use isopod_kube_schema::Key;
+use isopod_kube_types::core::{Secret, Service};
+use isopod_kube_types::discovery::EndpointSlice;
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Json, Key};
 use serde_json::{Value, json};
 
-use crate::{Objects, Reach, Routes, Surroundings, automatic_hosts};
+use crate::{Cluster, Reach, Routes, TraefikMiddleware, automatic_hosts};
 
 const USERS: &str = "me:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
 
-struct Cluster;
+fn typed<T: Json>(json: Value) -> Arc<T> {
+    Arc::new(T::from_json(&json).unwrap())
+}
 
-impl Objects for Cluster {
-    fn service(&self, key: &Key) -> Option<(Shared, Vec<Shared>)> {
+struct Shop;
+
+impl Cluster for Shop {
+    fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
         let service = json!({"metadata": {"name": key.name}, "spec": {"ports": [{"port": 80}]}});
         let slice = json!({"ports": [{"port": 8080}], "endpoints": [{"addresses": ["10.42.0.2"]}]});
-        Some((Arc::new(service), vec![Arc::new(slice)]))
+        Some((typed(service), vec![typed(slice)]))
     }
 
     /// A Secret has one key, which is its name.
-    fn secret(&self, key: &Key) -> Option<Shared> {
-        Some(Arc::new(json!({"data": {&key.name: STANDARD.encode(USERS)}})))
+    fn secret(&self, key: &Key) -> Option<Arc<Secret>> {
+        Some(typed(json!({"data": {&key.name: STANDARD.encode(USERS)}})))
     }
-}
 
-impl Surroundings for Cluster {
-    fn middlewares(&self) -> Vec<Shared> {
+    fn middlewares(&self) -> Vec<Arc<TraefikMiddleware>> {
         let chain = json!({"chain": {"middlewares": [{"name": "strip"}, {"name": "zip", "namespace": "x"}]}});
         let all = [
             ("shop", "login", json!({"basicAuth": {"secret": "users"}})),
@@ -42,7 +46,7 @@ impl Surroundings for Cluster {
             ("x-y", "z", json!({"compress": {}})),
         ];
         let object = |(namespace, name, spec)| json!({"metadata": {"namespace": namespace, "name": name}, "spec": spec});
-        all.map(object).map(Arc::new).into()
+        all.map(object).map(typed).into()
     }
 
     fn reach(&self, namespace: &str, _: SocketAddr) -> Reach {
@@ -55,7 +59,7 @@ impl Surroundings for Cluster {
 }
 
 /// Returns an Ingress for a path. Its annotations are `NAME=VALUE`, with short domains.
-fn ingress(namespace: &str, path: &str, annotations: &str) -> Shared {
+fn ingress(namespace: &str, path: &str, annotations: &str) -> Arc<Ingress> {
     let pairs = annotations.split_whitespace().filter_map(|pair| pair.split_once('='));
     let annotations = Value::from_iter(pairs.map(|(name, value)| {
         let name = name.replace("nginx/", "nginx.ingress.kubernetes.io/");
@@ -67,14 +71,12 @@ fn ingress(namespace: &str, path: &str, annotations: &str) -> Shared {
     }));
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
     let paths = json!([{"path": path, "pathType": "Prefix", "backend": backend}]);
-    Arc::new(
-        json!({"metadata": {"namespace": namespace, "name": "web", "annotations": annotations},
-        "spec": {"rules": [{"host": "shop.test", "http": {"paths": paths}}]}}),
-    )
+    typed(json!({"metadata": {"namespace": namespace, "name": "web", "annotations": annotations},
+        "spec": {"rules": [{"host": "shop.test", "http": {"paths": paths}}]}}))
 }
 
-fn build(ingresses: &[Shared]) -> Routes {
-    Routes::within(ingresses, &Cluster, &Cluster)
+fn build(ingresses: &[Arc<Ingress>]) -> Routes {
+    Routes::build(ingresses, &Shop)
 }
 
 #[test]
@@ -295,5 +297,28 @@ fn certificates_are_automatic_only_on_request() {
             count,
             "{annotations}"
         );
+    }
+}
+
+#[test]
+fn each_part_of_a_spec_is_served_or_reported() {
+    let service = |port: Value| json!({"service": {"name": "web", "port": port}});
+    let web = service(json!({"number": 80}));
+    let rule = |path: Value| json!({"rules": [{"http": {"paths": [path]}}]});
+    for (spec, endpoints, message) in [
+        (json!({"defaultBackend": web, "rules": [{"host": "shop.test"}], "tls": [{}]}), 1, ""),
+        (json!({"defaultBackend": web, "later": 1}), 1, "no effect: spec.later"),
+        (rule(json!({"pathType": "Glob", "backend": web})), 1, r#"paths[0].pathType "Glob""#),
+        (json!({"defaultBackend": {"resource": {"kind": "Bucket"}}}), 0, "Only Services"),
+        (json!({"defaultBackend": service(json!({"name": "h"}))}), 0, r#"no TCP port "h""#),
+        (json!({"defaultBackend": service(json!({"number": 81}))}), 0, "no TCP port 81"),
+    ] {
+        let routes = build(&[typed(json!({"spec": spec}))]);
+        let backend = routes.backend("shop.test", "/a", false).unwrap();
+        assert_eq!(backend.endpoints.len(), endpoints, "{spec}");
+
+        let reported = String::from_iter(routes.problems.iter().map(|it| it.message.as_str()));
+        assert!(reported.contains(message), "{reported}");
+        assert_eq!(reported.is_empty(), message.is_empty(), "{reported}");
     }
 }

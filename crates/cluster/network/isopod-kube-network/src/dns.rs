@@ -3,22 +3,29 @@
 //! Records are derived from the API objects for each query, so there is no zone to keep current.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use isopod_kube_schema::{Key, Object};
-use serde_json::Value;
+use isopod_kube_types::core::{Protocol, Service, ServiceType};
+use isopod_kube_types::discovery::EndpointSlice;
+use isopod_kube_types::{Key, Meta};
 
-use crate::{Shared, parse_all, port_number, service_of};
+#[expect(deprecated, reason = "released names")]
+pub use crate::compat::{Objects, Zone, addresses_in};
+use crate::endpoints::{addressed_endpoints, is_ready};
+use crate::{cluster_ips, owning_service, valid_port};
 
 const SPECIFICATION_VERSION: &str = "1.1.0";
 
 /// Access to the cluster's Services and EndpointSlices.
-pub trait Objects {
+pub trait Catalog {
     /// Returns a Service.
-    fn service(&self, key: &Key) -> Option<Shared>;
+    fn service(&self, key: &Key) -> Option<Arc<Service>>;
     /// Returns the slices of a Service.
-    fn slices(&self, service: &Key) -> Vec<Shared>;
-    /// Returns the Services and the slices that have an address.
-    fn with_address(&self, address: IpAddr) -> Vec<Shared>;
+    fn slices(&self, service: &Key) -> Vec<Arc<EndpointSlice>>;
+    /// Returns the Service that has a cluster IP.
+    fn service_at(&self, address: IpAddr) -> Option<Key>;
+    /// Returns the slices that have an address among their [`endpoint_addresses`].
+    fn slices_at(&self, address: IpAddr) -> Vec<Arc<EndpointSlice>>;
     /// Returns whether a namespace has a Service.
     fn has_services(&self, namespace: &str) -> bool;
 }
@@ -40,14 +47,27 @@ pub enum Record {
 
 /// The cluster's zone.
 #[derive(Clone, Copy)]
-pub struct Zone<'a> {
+#[non_exhaustive]
+pub struct ClusterZone<'a> {
     /// The cluster domain, such as `cluster.local`.
     pub domain: &'a str,
     /// The cluster's objects.
-    pub objects: &'a dyn Objects,
+    pub catalog: &'a dyn Catalog,
 }
 
-impl Zone<'_> {
+/// A port of a Service or of a slice, as SRV records need it.
+struct Port<'a> {
+    name: &'a str,
+    protocol: Option<&'a Protocol>,
+    number: i64,
+}
+
+impl<'a> ClusterZone<'a> {
+    /// Returns the zone of a domain.
+    pub fn new(domain: &'a str, catalog: &'a dyn Catalog) -> Self {
+        Self { domain, catalog }
+    }
+
     /// Returns whether a lowercase name is in the zone.
     pub fn contains(&self, name: &str) -> bool {
         name.strip_suffix(self.domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
@@ -58,11 +78,11 @@ impl Zone<'_> {
         let labels: Vec<_> = name.strip_suffix(self.domain)?.split_terminator('.').collect();
         let mut records = match labels[..] {
             [] | ["svc" | "pod"] | [_, "pod"] => return Some(Vec::new()),
-            [namespace, "svc"] => return self.objects.has_services(namespace).then(Vec::new),
+            [namespace, "svc"] => return self.catalog.has_services(namespace).then(Vec::new),
             ["dns-version"] => vec![Record::Text(SPECIFICATION_VERSION)],
             [address, _, "pod"] => vec![Record::Address(parse_dashed(address)?)],
             [ref prefix @ .., service, namespace, "svc"] => {
-                self.service_records(prefix, &*self.objects.service(&Key::new(namespace, service))?)
+                self.service_records(prefix, &*self.catalog.service(&Key::new(namespace, service))?)
             }
             _ => return None,
         };
@@ -71,38 +91,38 @@ impl Zone<'_> {
         Some(records).filter(|records| !records.is_empty())
     }
 
-    fn service_records(&self, prefix: &[&str], service: &Value) -> Vec<Record> {
-        let spec = &service["spec"];
-        if spec["type"] == "ExternalName" {
-            let target = spec["externalName"].text().trim_end_matches('.');
+    /// Returns the records of a name below a Service. `prefix` is nothing for the Service itself,
+    /// the host name of an endpoint, or `_PORT` and `_PROTOCOL`.
+    fn service_records(&self, prefix: &[&str], service: &Service) -> Vec<Record> {
+        let spec = &service.spec;
+        if spec.r#type == Some(ServiceType::ExternalName) {
+            let target = spec.external_name.trim_end_matches('.');
             let record =
                 target.parse().map_or_else(|_| Record::Alias(target.into()), Record::Address);
             return if prefix.is_empty() { vec![record] } else { Vec::new() };
         }
-        let is_asked = |port: &&Value| match prefix {
-            [name, protocol] => {
-                name.strip_prefix('_').is_some_and(|name| !name.is_empty() && port["name"] == name)
-                    && protocol.strip_prefix('_') == Some(&port["protocol"].text().to_lowercase())
-            }
-            _ => true,
-        };
+
         let mut records = Vec::new();
-        let mut add = |name: &str, address: IpAddr, ports: &Value| {
+        let mut add = |name: &str, address: IpAddr, ports: &[Port<'_>]| {
             records.extend((prefix.len() < 2).then_some(Record::Address(address)));
-            let ports = ports.items().iter().filter(is_asked);
-            let numbers = ports.filter_map(|port| port_number(&port["port"]));
+            let asked = ports.iter().filter(|port| port.is_named_by(prefix));
+            let numbers = asked.filter_map(|port| valid_port(port.number));
             records.extend(numbers.map(|port| Record::Service(name.to_owned(), port)));
         };
-        let (name, cluster_ips) = (self.name_of(&service.key()), parse_all(&spec["clusterIPs"]));
+
+        let name = self.name_of(&service.key());
+        let cluster_ips = cluster_ips(spec);
         match prefix {
             [] | [_, _] if !cluster_ips.is_empty() => {
-                cluster_ips.into_iter().for_each(|address| add(&name, address, &spec["ports"]));
+                let ports = Port::of_service(service);
+                cluster_ips.into_iter().for_each(|address| add(&name, address, &ports));
             }
             [] | [_] | [_, _] => {
-                for slice in self.objects.slices(&service.key()) {
+                for slice in self.catalog.slices(&service.key()) {
+                    let ports = Port::of_slice(&slice);
                     for (host, address) in ready_hosts(&slice) {
                         if prefix.len() != 1 || prefix[0] == host {
-                            add(&format!("{host}.{name}"), address, &slice["ports"]);
+                            add(&format!("{host}.{name}"), address, &ports);
                         }
                     }
                 }
@@ -114,17 +134,20 @@ impl Zone<'_> {
 
     /// Returns the PTR records of a cluster IP or of an endpoint's address.
     pub fn pointers(&self, address: IpAddr) -> Vec<Record> {
-        let (mut named, mut unnamed) = (Vec::new(), Vec::new());
-        for object in self.objects.with_address(address) {
-            if object["kind"] == "Service" {
-                return vec![Record::Pointer(self.name_of(&object.key()))];
-            }
-            let Some(service) = service_of(&object) else { continue };
-            for (host, _) in ready_hosts(&object).filter(|(_, other)| *other == address) {
+        if let Some(service) = self.catalog.service_at(address) {
+            return vec![Record::Pointer(self.name_of(&service))];
+        }
+
+        let mut named = Vec::new();
+        let mut unnamed = Vec::new();
+        for slice in self.catalog.slices_at(address) {
+            let Some(service) = owning_service(&slice) else { continue };
+            for (host, _) in ready_hosts(&slice).filter(|(_, other)| *other == address) {
                 let list = if host == dashed(address) { &mut unnamed } else { &mut named };
                 list.push(Record::Pointer(format!("{host}.{}", self.name_of(&service))));
             }
         }
+
         // Clustered software expects a pod's address to lead back to its own host name.
         let mut records = if named.is_empty() { unnamed } else { named };
         records.sort_unstable();
@@ -137,21 +160,43 @@ impl Zone<'_> {
     }
 }
 
-/// Returns the addresses in a Service or an EndpointSlice, in canonical form.
-pub fn addresses_in(object: &Value) -> Vec<String> {
-    let endpoints = object["endpoints"].items().iter().map(|endpoint| &endpoint["addresses"]);
-    let all = endpoints.chain([&object["spec"]["clusterIPs"]]).flat_map(parse_all::<IpAddr>);
-    all.map(|address| address.to_string()).collect()
+impl<'a> Port<'a> {
+    fn of_service(service: &'a Service) -> Vec<Self> {
+        let ports = service.spec.ports.iter().map(|port| Self {
+            name: &port.name,
+            protocol: port.protocol.as_ref(),
+            number: port.port,
+        });
+        ports.collect()
+    }
+
+    fn of_slice(slice: &'a EndpointSlice) -> Vec<Self> {
+        let ports = slice.ports.iter().map(|port| Self {
+            name: port.name.as_deref().unwrap_or_default(),
+            protocol: port.protocol.as_ref(),
+            number: port.port.unwrap_or_default(),
+        });
+        ports.collect()
+    }
+
+    /// Returns whether a prefix asks for this port. One without `_PORT._PROTOCOL` asks for all.
+    fn is_named_by(&self, prefix: &[&str]) -> bool {
+        let [name, protocol] = prefix else { return true };
+        let own_protocol = self.protocol.unwrap_or(&Protocol::Tcp).as_str().to_lowercase();
+        name.strip_prefix('_').is_some_and(|name| !name.is_empty() && name == self.name)
+            && protocol.strip_prefix('_') == Some(&own_protocol)
+    }
 }
 
-fn ready_hosts(slice: &Value) -> impl Iterator<Item = (String, IpAddr)> {
-    let ready = slice["endpoints"].items().iter().filter(|e| e["conditions"]["ready"] != false);
-    ready.filter_map(|endpoint| {
-        let address = endpoint["addresses"][0].text().parse().ok()?;
-        Some((
-            endpoint["hostname"].as_str().map_or_else(|| dashed(address), str::to_owned),
-            address,
-        ))
+/// Returns the addresses by which reverse queries find a slice.
+pub fn endpoint_addresses(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
+    addressed_endpoints(slice).map(|(address, _)| address)
+}
+
+fn ready_hosts(slice: &EndpointSlice) -> impl Iterator<Item = (String, IpAddr)> {
+    let ready = addressed_endpoints(slice).filter(|(_, endpoint)| is_ready(endpoint));
+    ready.map(|(address, endpoint)| {
+        (endpoint.hostname.clone().unwrap_or_else(|| dashed(address)), address)
     })
 }
 

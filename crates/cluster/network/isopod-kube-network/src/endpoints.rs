@@ -1,11 +1,15 @@
 //! The endpoints of a Service's port, from its EndpointSlices.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use isopod_kube_schema::{Key, Object};
-use serde_json::Value;
+use isopod_kube_types::core::ServicePort;
+use isopod_kube_types::discovery::{
+    self, AddressType, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice,
+};
+use isopod_kube_types::{Key, Meta};
 
-use crate::{Shared, port_number};
+use crate::{protocol_number, valid_port};
 
 /// The label by which an EndpointSlice names its Service.
 pub const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
@@ -21,31 +25,66 @@ pub struct Endpoint<'a> {
     pub is_ready: bool,
 }
 
+/// An endpoint with the clients that should prefer it.
+pub(crate) type Hinted<'a> = (Endpoint<'a>, Option<&'a EndpointHints>);
+
 /// Returns the key of the Service that a slice belongs to.
-pub fn service_of(slice: &Value) -> Option<Key> {
+pub fn owning_service(slice: &EndpointSlice) -> Option<Key> {
     Some(Key::new(slice.namespace(), slice.label(SERVICE_NAME_LABEL)?))
 }
 
-/// Returns the endpoints of the port with this name, in both address families.
-pub fn endpoints<'a>(slices: &'a [Shared], port_name: &str) -> Vec<Endpoint<'a>> {
+/// Returns the endpoints of a Service's port, in both address families.
+pub fn endpoints_of<'a>(slices: &'a [Arc<EndpointSlice>], port: &ServicePort) -> Vec<Endpoint<'a>> {
+    hinted_endpoints(slices, port).into_iter().map(|(endpoint, _)| endpoint).collect()
+}
+
+/// Like [`endpoints_of`], with the hints. As in kube-proxy, both name and protocol must match.
+pub(crate) fn hinted_endpoints<'a>(
+    slices: &'a [Arc<EndpointSlice>],
+    port: &ServicePort,
+) -> Vec<Hinted<'a>> {
+    let is_target = |target: &&EndpointPort| {
+        target.name.as_deref().unwrap_or_default() == port.name
+            && protocol_number(target.protocol.as_ref()) == protocol_number(port.protocol.as_ref())
+    };
+
     let mut found = Vec::new();
     for slice in slices {
-        let port = slice["ports"].items().iter().find(|port| port["name"].text() == port_name);
-        let Some(port) = port.and_then(|port| port_number(&port["port"])) else { continue };
-        for endpoint in slice["endpoints"].items() {
-            let conditions = &endpoint["conditions"];
-            let is_ready = conditions["ready"] != false;
-            let is_draining = conditions["terminating"] == true && conditions["serving"] != false;
-            // The addresses of one endpoint are interchangeable, so the first stands for all.
-            if let Ok(address) = endpoint["addresses"][0].text().parse()
-                && (is_ready || is_draining)
-            {
-                let (address, node) = (SocketAddr::new(address, port), endpoint["nodeName"].text());
-                found.push(Endpoint { address, node, is_ready });
+        let target = slice.ports.iter().find(is_target);
+        let Some(number) = target.and_then(|target| valid_port(target.port?)) else { continue };
+
+        for (address, entry) in addressed_endpoints(slice) {
+            let EndpointConditions { serving, terminating, .. } = entry.conditions;
+            let is_ready = is_ready(entry);
+            let is_draining = terminating == Some(true) && serving != Some(false);
+            if is_ready || is_draining {
+                let address = SocketAddr::new(address, number);
+                let node = entry.node_name.as_deref().unwrap_or_default();
+                found.push((Endpoint { address, node, is_ready }, entry.hints.as_deref()));
             }
         }
     }
     found
+}
+
+/// Returns the endpoints of a slice, each with its address.
+///
+/// The addresses of one endpoint are interchangeable, so the first stands for all. A slice of the
+/// type `FQDN` has none, as in kube-proxy: validation lets its names look like any address, even
+/// a loopback or link-local one.
+pub(crate) fn addressed_endpoints(
+    slice: &EndpointSlice,
+) -> impl Iterator<Item = (IpAddr, &discovery::Endpoint)> {
+    let entries = match slice.address_type {
+        Some(AddressType::Ipv4 | AddressType::Ipv6) | None => slice.endpoints.as_slice(),
+        Some(AddressType::Fqdn | AddressType::Other(_)) => &[],
+    };
+    entries.iter().filter_map(|entry| Some((entry.addresses.first()?.parse().ok()?, entry)))
+}
+
+/// Returns whether an endpoint is ready, which it is unless it says otherwise.
+pub(crate) fn is_ready(endpoint: &discovery::Endpoint) -> bool {
+    endpoint.conditions.ready != Some(false)
 }
 
 /// Returns the sorted addresses of the ready endpoints or, if none is ready, of the terminating ones.

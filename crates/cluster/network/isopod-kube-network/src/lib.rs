@@ -5,15 +5,18 @@
 //!
 //! ```
 //! use isopod_kube_network::{Node, services};
-//! use isopod_kube_schema::Object;
+//! use isopod_kube_types::{Json, Meta, core::Service};
 //!
-//! let service = serde_json::json!({"metadata": {"name": "web"},
-//!     "spec": {"clusterIPs": ["10.43.0.7"], "ports": [{"port": 80, "protocol": "TCP"}]}});
+//! let service = Service::from_json(&serde_json::json!({"metadata": {"name": "web"},
+//!     "spec": {"clusterIPs": ["10.43.0.7"], "ports": [{"port": 80, "protocol": "TCP"}]}}))?;
 //! let mut planner = services::Planner::default();
-//! planner.set(service.key(), services::claims(&service, &[], &Node::default()));
+//! planner.set(service.key(), services::claims_of(&service, &[], &Node::default(), None));
 //! assert_eq!(planner.take_update().added[0].set, "rejected4");
+//! # Ok::<(), isopod_kube_types::DecodeError>(())
 //! ```
 
+mod compat;
+mod decode;
 pub mod dns;
 mod endpoints;
 mod node;
@@ -22,16 +25,20 @@ pub mod policy;
 pub mod services;
 mod table;
 
-pub use endpoints::{Endpoint, SERVICE_NAME_LABEL, endpoints, service_of, usable};
-pub use node::{Node, addresses_of};
+#[expect(deprecated, reason = "released names")]
+pub use compat::{
+    Shared, addresses_of, endpoints, parse_all, port_number, protocol_of, service_of,
+};
+#[doc(hidden)]
+pub use decode::{decode, unknown_fields};
+pub use endpoints::{Endpoint, SERVICE_NAME_LABEL, endpoints_of, owning_service, usable};
+pub use node::{Node, NodeView};
 pub use table::{Chain, Element, Layout, Plan, transaction};
 
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::str::FromStr;
 
-use serde_json::Value;
-
-/// An object as informers hold it.
-pub type Shared = Arc<Value>;
+use isopod_kube_types::core::{Protocol, ServiceSpec};
 
 /// The number of TCP in the IP header.
 pub const TCP: u8 = 6;
@@ -39,22 +46,31 @@ pub const TCP: u8 = 6;
 pub const UDP: u8 = 17;
 const SCTP: u8 = 132;
 
-/// Returns the number of the protocol in a port's `protocol` field, which defaults to TCP.
-pub fn protocol_of(port: &Value) -> u8 {
-    match port["protocol"].as_str() {
-        Some("UDP") => UDP,
-        Some("SCTP") => SCTP,
-        _ => TCP,
+/// Returns the number of a port's protocol, which defaults to TCP. An unknown one has none.
+pub fn protocol_number(protocol: Option<&Protocol>) -> Option<u8> {
+    match protocol {
+        Some(Protocol::Tcp) | None => Some(TCP),
+        Some(Protocol::Udp) => Some(UDP),
+        Some(Protocol::Sctp) => Some(SCTP),
+        Some(Protocol::Other(_)) => None,
     }
 }
 
-/// Reads a port number. A missing or zero one is `None`.
-pub fn port_number(value: &Value) -> Option<u16> {
-    u16::try_from(value.as_u64()?).ok().filter(|&port| port != 0)
+/// Returns a port number, unless it is out of range or zero, which the API uses for "not set".
+pub fn valid_port(number: i64) -> Option<u16> {
+    u16::try_from(number).ok().filter(|&port| port != 0)
 }
 
-/// Parses the strings of an array, and skips malformed ones.
-pub fn parse_all<T: std::str::FromStr>(list: &Value) -> Vec<T> {
-    let texts = list.as_array().into_iter().flatten().filter_map(Value::as_str);
-    texts.filter_map(|text| text.trim().parse().ok()).collect()
+/// Returns the cluster IPs of a Service. A headless one has none.
+pub fn cluster_ips(spec: &ServiceSpec) -> Vec<IpAddr> {
+    // `clusterIP` repeats the first of the list, and is all that a server before 1.20 wrote.
+    match spec.cluster_ips.as_slice() {
+        [] => Vec::from_iter(spec.cluster_ip.parse()),
+        listed => parse_valid(listed),
+    }
+}
+
+/// Parses addresses or ranges, and skips malformed ones. Validation allows blanks around some.
+fn parse_valid<T: FromStr>(texts: &[impl AsRef<str>]) -> Vec<T> {
+    texts.iter().filter_map(|text| text.as_ref().trim().parse().ok()).collect()
 }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::NodeAddressType;
 use isopod_netfilter::Direction::{Destination, Source};
 use isopod_netfilter::{Field, Hook, Rule, Subnet, octets};
-use serde_json::Value;
 
+#[expect(deprecated, reason = "a released name")]
+pub use crate::compat::peers;
 use crate::table::suffix;
-use crate::{Element, Plan, Shared, UDP, addresses_of, parse_all};
+use crate::{Element, NodeView, Plan, UDP};
 
 /// The name of the table, in the `inet` family.
 pub const TABLE: &str = "isopod-kube-overlay";
@@ -35,10 +38,10 @@ pub struct Member {
 }
 
 impl Member {
-    /// Reads a Node, unless it lacks an address or a pod range.
-    pub fn read(node: &Value) -> Option<Self> {
-        let cidrs: Vec<Subnet> = parse_all(&node["spec"]["podCIDRs"]);
-        let mut addresses = addresses_of(node, "InternalIP");
+    /// Returns a node as a member, unless it lacks an address or a pod range.
+    pub fn of(node: &NodeView) -> Option<Self> {
+        let cidrs = node.pod_cidrs();
+        let mut addresses = node.addresses(NodeAddressType::InternalIp);
         addresses.retain(|address| !address.is_loopback() && !address.is_unspecified());
         (!addresses.is_empty() && !cidrs.is_empty()).then(|| Self {
             name: node.name().to_owned(),
@@ -62,13 +65,16 @@ pub fn gateway(pod_cidr: &Subnet) -> IpAddr {
 ///
 /// A node may register with any pod range. So a range counts only inside the cluster's ranges, and
 /// only if it overlaps neither ours nor that of an older node.
-pub fn peers(own: &Member, nodes: &[Shared], cluster_cidrs: &[Subnet]) -> Vec<Member> {
+pub fn peers_among(own: &Member, nodes: &[Arc<NodeView>], cluster_cidrs: &[Subnet]) -> Vec<Member> {
     let mut nodes = Vec::from_iter(nodes);
-    nodes.sort_by_key(|node| (node["metadata"]["creationTimestamp"].text(), node.name()));
+    nodes.sort_by_key(|node| (node.created(), node.name()));
+
+    // The ranges that are taken are disjoint, so only the last that starts within or before a new
+    // range can overlap it.
     let start = |cidr: &Subnet| (cidr.is_v6(), cidr.first());
     let mut taken = BTreeMap::from_iter(own.pod_cidrs.iter().map(|cidr| (start(cidr), *cidr)));
     let mut peers = Vec::new();
-    for peer in nodes.into_iter().filter_map(|node| Member::read(node)) {
+    for peer in nodes.into_iter().filter_map(|node| Member::of(node)) {
         let is_free = |cidr: &Subnet| {
             let before = taken.range(..=(cidr.is_v6(), cidr.last())).next_back();
             cluster_cidrs.iter().any(|cluster| cluster.covers(cidr))
@@ -88,21 +94,25 @@ pub fn peers(own: &Member, nodes: &[Shared], cluster_cidrs: &[Subnet]) -> Vec<Me
 /// only nodes may send it, and not their pods, whose traffic leaves with the node's address.
 pub fn plan(own: &Member, peers: &[Member]) -> Plan {
     let mut plan = Plan::default();
-    let (layout, vxlan) = (&mut plan.layout, || Rule::new().protocol(UDP).port(VXLAN_PORT));
+    let layout = &mut plan.layout;
+    let vxlan = || Rule::new().protocol(UDP).port(VXLAN_PORT);
     let from_pod = || vxlan().interface(Source, POD_BRIDGE);
+
     layout.hook("input", "filter", Hook::Input, FILTER_PRIORITY);
     layout.hook("forward", "filter", Hook::Forward, FILTER_PRIORITY);
     layout.add_rule("input", from_pod().drop());
+
     // The reply to any other source would bypass the tunnel, and fail a reverse path check.
     layout.hook("postrouting", "nat", Hook::Postrouting, SNAT_PRIORITY);
     for &pods in &own.pod_cidrs {
         let tunnelled = Rule::new().interface(Destination, DEVICE).family(pods.is_v6());
         layout.add_rule("postrouting", tunnelled.outside_subnet(Source, pods).masquerade());
     }
+
     for v6 in [false, true] {
         let set = format!("nodes{}", suffix(v6));
-        let (source, destination) =
-            ([Field::Address(Source, v6)], [Field::Address(Destination, v6)]);
+        let source = [Field::Address(Source, v6)];
+        let destination = [Field::Address(Destination, v6)];
         layout.add_set(&set, &source, &[]);
         layout.add_rule("input", vxlan().family(v6).outside_set(&source, &set).counter().drop());
         layout.add_rule("forward", from_pod().family(v6).in_set(&destination, &set).drop());
@@ -132,11 +142,13 @@ mod tests {
             ("i-peer", "192.0.2.9", "10.42.1.0/24"),
         ];
         let nodes = nodes.map(|(name, address, cidr)| {
-            Shared::new(json!({"metadata": {"name": name}, "spec": {"podCIDRs": [cidr]},
-                "status": {"addresses": [{"type": "InternalIP", "address": address}]}}))
+            Arc::new(NodeView::decode(
+                &json!({"metadata": {"name": name}, "spec": {"podCIDRs": [cidr]},
+                "status": {"addresses": [{"type": "InternalIP", "address": address}]}}),
+            ))
         });
-        let own = Member::read(&nodes[0]).unwrap();
-        let peers = peers(&own, &nodes, &["10.42.0.0/16".parse().unwrap()]);
+        let own = Member::of(&nodes[0]).unwrap();
+        let peers = peers_among(&own, &nodes, &["10.42.0.0/16".parse().unwrap()]);
         assert_eq!(Vec::from_iter(peers.iter().map(|peer| &*peer.name)), ["b-peer", "i-peer"]);
     }
 }

@@ -4,12 +4,14 @@
 //! the kernel and never to the API. Every call blocks.
 //!
 //! ```no_run
-//! # fn example(node: &serde_json::Value, nodes: &[isopod_kube_network::Shared]) -> std::io::Result<()> {
-//! use isopod_kube_network::overlay::{Member, peers};
+//! # use std::sync::Arc;
+//! # use isopod_kube_network::NodeView;
+//! # fn example(node: &NodeView, nodes: &[Arc<NodeView>]) -> std::io::Result<()> {
+//! use isopod_kube_network::overlay::{Member, peers_among};
 //! use isopod_kube_overlay::Backend;
 //!
-//! let own = Member::read(node).expect("a registered node");
-//! let peers = peers(&own, nodes, &["10.42.0.0/16".parse().expect("a CIDR")]);
+//! let own = Member::of(node).expect("a registered node");
+//! let peers = peers_among(&own, nodes, &["10.42.0.0/16".parse().expect("a CIDR")]);
 //! let unreachable = isopod_kube_overlay::connect(Backend::Vxlan, &own, &peers)?;
 //! # Ok(()) }
 //! ```

@@ -12,7 +12,11 @@ use isopod_certificates::Description;
 use isopod_diagnosis::{Certificate, Report};
 use isopod_kube_client::{Key, Object, Query, Resource};
 use isopod_kube_diagnosis::{Cluster, IngressFault};
-use isopod_kube_ingress::{Objects, Routes, Surroundings, secrets_of};
+use isopod_kube_ingress::{Routes, TraefikMiddleware, referenced_secrets, secret_text};
+use isopod_kube_types::core::{Secret, Service};
+use isopod_kube_types::discovery::EndpointSlice;
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Json, Meta, decode_lossy};
 use serde_json::Value;
 
 use crate::session::Session;
@@ -29,25 +33,23 @@ const CHART_LABEL: &str = "app.kubernetes.io/name";
 
 #[derive(Default)]
 struct Fetched {
-    services: BTreeMap<Key, Arc<Value>>,
-    secrets: BTreeMap<Key, Arc<Value>>,
-    middlewares: Vec<Arc<Value>>,
+    services: BTreeMap<Key, Arc<Service>>,
+    secrets: BTreeMap<Key, Arc<Secret>>,
+    middlewares: Vec<Arc<TraefikMiddleware>>,
     /// The Secrets that the controller has asked for.
     wanted: RefCell<BTreeSet<Key>>,
 }
 
-impl Surroundings for Fetched {
-    fn middlewares(&self) -> Vec<Arc<Value>> {
+impl isopod_kube_ingress::Cluster for Fetched {
+    fn middlewares(&self) -> Vec<Arc<TraefikMiddleware>> {
         self.middlewares.clone()
     }
-}
 
-impl Objects for Fetched {
-    fn service(&self, key: &Key) -> Option<(Arc<Value>, Vec<Arc<Value>>)> {
+    fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
         Some((Arc::clone(self.services.get(key)?), Vec::new()))
     }
 
-    fn secret(&self, key: &Key) -> Option<Arc<Value>> {
+    fn secret(&self, key: &Key) -> Option<Arc<Secret>> {
         self.wanted.borrow_mut().insert(key.clone());
         self.secrets.get(key).cloned()
     }
@@ -59,31 +61,30 @@ pub(super) async fn judge(
     cluster: &mut Cluster,
     report: &mut Report,
 ) {
-    let objects = Vec::from_iter(objects.into_iter().map(Arc::new));
     let of_kind = |kind: &'static str| objects.iter().filter(move |object| object["kind"] == kind);
     let mut fetched = Fetched::default();
-    fetched.services.extend(of_kind("Service").map(|service| (service.key(), Arc::clone(service))));
+    fetched.services.extend(of_kind("Service").map(|service| (service.key(), typed(service))));
 
-    let is_built_in =
-        |class: &Arc<Value>| class.name() == CLASS && class.label(CHART_LABEL).is_none();
+    let is_built_in = |class: &Value| class.name() == CLASS && class.label(CHART_LABEL).is_none();
     let has_controller = of_kind("IngressClass").any(is_built_in);
-    let is_served = |ingress: &&Arc<Value>| {
-        let class = ingress["spec"]["ingressClassName"].as_str();
+    let is_served = |ingress: &&Arc<Ingress>| {
+        let class = ingress.spec.ingress_class_name.as_deref();
         has_controller
             && class.or(ingress.annotation(CLASS_ANNOTATION)).is_none_or(|name| name == CLASS)
     };
-    let served = Vec::from_iter(of_kind("Ingress").filter(is_served).cloned());
+    let ingresses: Vec<Arc<Ingress>> = of_kind("Ingress").map(typed).collect();
+    let served = Vec::from_iter(ingresses.iter().filter(is_served).cloned());
     let keys = served.iter().map(|ingress| ingress.key());
     cluster.built_in_ingresses.extend(keys.map(|key| (key.namespace, key.name)));
 
     let mut is_complete = true;
-    let names_middlewares = |object: &Arc<Value>| {
+    let names_middlewares = |object: &Value| {
         let annotations = object["metadata"]["annotations"].as_object().into_iter().flatten();
         annotations.map(|(name, _)| name).any(|name| name.ends_with(".middlewares"))
     };
     if objects.iter().any(names_middlewares) {
         match session.client.list(&MIDDLEWARES, &Query::default()).await {
-            Ok(all) => fetched.middlewares.extend(all.into_iter().map(Arc::new)),
+            Ok(all) => fetched.middlewares.extend(all.iter().map(typed)),
             Err(error) => is_complete = error.is_not_found(),
         }
     }
@@ -91,9 +92,12 @@ pub(super) async fn judge(
     // A Middleware may name a Secret too. The controller gives up on an Ingress at the first one
     // that is missing, so it takes several rounds to learn of all.
     let mut asked = BTreeSet::new();
-    fetched.wanted.get_mut().extend(of_kind("Ingress").flat_map(|ingress| secrets_of(ingress)));
+    fetched
+        .wanted
+        .get_mut()
+        .extend(ingresses.iter().flat_map(|ingress| referenced_secrets(ingress)));
     let routes = loop {
-        let routes = Routes::within(&served, &fetched, &fetched);
+        let routes = Routes::build(&served, &fetched);
         let new = Vec::from_iter(
             fetched.wanted.take().into_iter().filter(|key| asked.insert(key.clone())),
         );
@@ -102,7 +106,7 @@ pub(super) async fn judge(
         }
         for key in new {
             match session.client.find(&Resource::SECRETS, &key).await {
-                Ok(secret) => fetched.secrets.extend(secret.map(|secret| (key, Arc::new(secret)))),
+                Ok(secret) => fetched.secrets.extend(secret.map(|secret| (key, typed(&secret)))),
                 Err(_) => is_complete = false,
             }
         }
@@ -126,9 +130,13 @@ pub(super) async fn judge(
     }
 }
 
+fn typed<T: Json + Default>(json: &Value) -> Arc<T> {
+    Arc::new(decode_lossy(json).0)
+}
+
 /// Describes the first certificate of a TLS Secret.
-fn certificate(secret: &Value) -> Option<Certificate> {
-    let pem = String::from_utf8(STANDARD.decode(secret["data"]["tls.crt"].text()).ok()?).ok()?;
+fn certificate(secret: &Secret) -> Option<Certificate> {
+    let pem = secret_text(secret, "tls.crt")?;
     let body = pem.split_once("-----BEGIN CERTIFICATE-----")?.1.split('-').next()?;
     let der = STANDARD.decode(String::from_iter(body.split_whitespace())).ok()?;
     let description = Description::of_der(&der).ok()?;

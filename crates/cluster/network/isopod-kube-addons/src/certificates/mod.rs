@@ -13,14 +13,16 @@ use isopod_base::Digest;
 use isopod_base::times::Timestamp;
 use isopod_kube_auth::CERTIFICATES_NAMESPACE;
 use isopod_kube_client::{
-    Client, Informer, Key, Leadership, LeaseTerm, Query, Resource, WorkQueue,
+    Client, Key, Leadership, LeaseTerm, Query, Resource, TypedInformer, WorkQueue,
 };
 use isopod_kube_ingress::automatic_hosts;
+use isopod_kube_types::Kind;
 use isopod_proxy::issuer::{self, AcmeOptions, Report};
 
 use self::secrets::SecretStore;
 use crate::context::{Context, settle, started_queue};
-use crate::{Result, builtin, ingress};
+use crate::error::{Error, Result};
+use crate::{builtin, ingress};
 
 const LEASE: &str = "isopod-certificates";
 
@@ -67,9 +69,10 @@ async fn issue_while_needed(
 ) {
     // A certificate that is deleted is issued again.
     let is_missing = Arc::new(AtomicBool::new(false));
-    let stored =
-        Informer::start(client, &Resource::SECRETS, Query::in_namespace(CERTIFICATES_NAMESPACE));
-    let (on_deletion, missing) = (queue.clone(), Arc::clone(&is_missing));
+    let query = Query::in_namespace(CERTIFICATES_NAMESPACE);
+    let stored = TypedInformer::start(client, &Resource::SECRETS, query, drop);
+    let on_deletion = queue.clone();
+    let missing = Arc::clone(&is_missing);
     stored.on_change(move |change| {
         if change.new.is_none() {
             missing.store(true, Ordering::Relaxed);
@@ -97,7 +100,7 @@ async fn issue_while_needed(
         if let Some((_, due)) = &done {
             queue.add_after((), due.saturating_duration_since(Instant::now()));
         }
-        settle(queue, &(), "issue certificates", result);
+        settle(queue, &(), "issue certificates", result.map_err(Error::Issuer));
         if hosts.is_empty() {
             return;
         }
@@ -109,10 +112,10 @@ fn record_events(context: &Context, report: &Report) {
         for host in BTreeSet::from_iter(automatic_hosts(&ingress)) {
             if let Some(reason) = report.failures.get(&host) {
                 let message = format!("No new certificate for {host}: {reason}");
-                context.recorder.warning(&ingress, "CertificateFailed", &message);
+                context.events.warning(&ingress.reference(), "CertificateFailed", &message);
             } else if report.issued.contains(&host) {
                 let message = format!("Issued a certificate for {host}");
-                context.recorder.normal(&ingress, "CertificateIssued", &message);
+                context.events.normal(&ingress.reference(), "CertificateIssued", &message);
             }
         }
     }

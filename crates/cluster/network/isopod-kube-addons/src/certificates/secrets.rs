@@ -1,22 +1,22 @@
 //! The issuer's store in the cluster: Secrets, which the serving nodes watch.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use isopod_base::Digest;
 use isopod_kube_auth::CERTIFICATES_NAMESPACE;
-use isopod_kube_client::{Client, Key, Object, Resource};
+use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_ingress::secret_text;
 use isopod_kube_network::Node;
-use isopod_proxy::Challenge;
+use isopod_kube_types::core::{ConfigMap, Namespace, Secret};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, Meta};
 use isopod_proxy::issuer::{Issued, State, Store};
-use serde_json::{Value, json};
+use isopod_proxy::{Cause, Challenge};
+use serde_json::Value;
 
 use crate::context::Context;
-use crate::{Result, ingress};
+use crate::ingress;
 
 const MANAGER: &str = "isopod-certificates";
 /// The Secret in `kube-system` with the keys of the account and the private CA, which no node reads.
@@ -36,13 +36,25 @@ const HOST_BYTES_MAX: usize = 240;
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The result that the issuer expects of its store.
+type Result<T> = std::result::Result<T, Cause>;
+
+/// A Secret that this version cannot use, and must not overwrite.
+#[derive(Debug, thiserror::Error)]
+enum SecretError {
+    #[error("cannot read Secret {key}")]
+    Unreadable { key: Key, source: Cause },
+    #[error("Secret {0} was written by a newer isopod; upgrade this server")]
+    TooNew(Key),
+}
+
 pub(super) struct SecretStore<'a> {
     pub(super) context: &'a Context,
     pub(super) client: &'a Client,
 }
 
 /// Returns the certificate in one of the namespace's Secrets.
-pub(crate) fn read_certificate(secret: &Value) -> Option<Issued> {
+pub(crate) fn read_certificate(secret: &Secret) -> Option<Issued> {
     let host = secret.annotation(HOST_ANNOTATION)?;
     let issuer = secret.annotation(ISSUER_ANNOTATION)?;
     Some(Issued::new(
@@ -54,36 +66,34 @@ pub(crate) fn read_certificate(secret: &Value) -> Option<Issued> {
 }
 
 /// Returns the challenge in one of the namespace's Secrets.
-pub(crate) fn read_challenge(secret: &Value) -> Option<Challenge> {
+pub(crate) fn read_challenge(secret: &Secret) -> Option<Challenge> {
     serde_json::from_str(&secret_text(secret, CHALLENGE_KEY)?).ok()?
 }
 
 impl Store for SecretStore<'_> {
     async fn state(&mut self) -> Result<State> {
         let key = Key::new("kube-system", STATE);
-        let Some(secret) = self.client.find(&Resource::SECRETS, &key).await? else {
+        let Some(secret) = self.find(&key).await? else {
             return Ok(State::default());
         };
         let state =
             State::from_json(secret_text(&secret, STATE_KEY).unwrap_or_default().as_bytes());
-        Ok(state.map_err(|error| format!("cannot read Secret {key}: {error}"))?)
+        Ok(state.map_err(|source| SecretError::Unreadable { key, source })?)
     }
 
     async fn save_state(&mut self, state: &State) -> Result<()> {
         let secret = secret(&Key::new("kube-system", STATE), [(STATE_KEY, &state.to_json())]);
-        self.client.apply(&Resource::SECRETS, &secret, MANAGER).await?;
+        self.client.apply(&Resource::SECRETS, &secret.to_json(), MANAGER).await?;
         Ok(())
     }
 
     async fn certificate(&mut self, host: &str) -> Result<Option<Issued>> {
         let key = certificate_key(host);
-        let Some(secret) = self.client.find(&Resource::SECRETS, &key).await? else {
+        let Some(secret) = self.find(&key).await? else {
             return Ok(None);
         };
         if secret.annotation(VERSION_ANNOTATION).is_some_and(|version| version != VERSION) {
-            return Err(
-                format!("Secret {key} was written by a newer isopod; upgrade this server").into()
-            );
+            return Err(SecretError::TooNew(key).into());
         }
         Ok(read_certificate(&secret))
     }
@@ -93,25 +103,28 @@ impl Store for SecretStore<'_> {
         let data =
             [("tls.crt", certificate.chain.as_bytes()), ("tls.key", certificate.key.as_bytes())];
         let mut secret = secret(&certificate_key(issued.host()), data);
-        secret["type"] = "kubernetes.io/tls".into();
-        secret["metadata"]["annotations"] = json!({
-            HOST_ANNOTATION: issued.host(),
-            ISSUER_ANNOTATION: issued.issuer,
-            VERSION_ANNOTATION: VERSION,
-        });
+        secret.r#type = "kubernetes.io/tls".into();
+        secret.metadata.annotations.extend([
+            (HOST_ANNOTATION, issued.host()),
+            (ISSUER_ANNOTATION, &issued.issuer),
+            (VERSION_ANNOTATION, VERSION),
+        ]);
 
         if let Some(authority) = self.state().await?.private_ca() {
-            let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"ca.crt": authority},
-                "metadata": {"namespace": CERTIFICATES_NAMESPACE, "name": PRIVATE_CA}});
-            self.publish(&Resource::CONFIG_MAPS, &map).await?;
+            let map = ConfigMap {
+                metadata: ObjectMeta::named(CERTIFICATES_NAMESPACE, PRIVATE_CA),
+                data: [("ca.crt", authority)].into(),
+                ..ConfigMap::default()
+            };
+            self.publish(&Resource::CONFIG_MAPS, &map.to_json()).await?;
         }
-        self.publish(&Resource::SECRETS, &secret).await
+        self.publish(&Resource::SECRETS, &secret.to_json()).await
     }
 
     async fn present(&mut self, challenge: Option<Challenge>) -> Result<()> {
         let key = Key::new(CERTIFICATES_NAMESPACE, CHALLENGE);
         let secret = secret(&key, [(CHALLENGE_KEY, &serde_json::to_vec(&challenge)?)]);
-        self.publish(&Resource::SECRETS, &secret).await?;
+        self.publish(&Resource::SECRETS, &secret.to_json()).await?;
 
         if let Some(challenge) = challenge {
             let everywhere = self.wait_until_answered(&challenge);
@@ -122,9 +135,15 @@ impl Store for SecretStore<'_> {
 }
 
 impl SecretStore<'_> {
+    async fn find(&self, key: &Key) -> Result<Option<Secret>> {
+        let found = self.client.find(&Resource::SECRETS, key).await?;
+        Ok(found.as_ref().map(Secret::from_json).transpose()?)
+    }
+
     /// Writes an object of the namespace, which is created when it is first needed.
     async fn publish(&self, resource: &Resource, object: &Value) -> Result<()> {
-        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": CERTIFICATES_NAMESPACE}});
+        let metadata = ObjectMeta::named("", CERTIFICATES_NAMESPACE);
+        let namespace = Namespace { metadata, ..Namespace::default() }.to_json();
         self.client.apply(&Resource::NAMESPACES, &namespace, MANAGER).await?;
         self.client.apply(resource, object, MANAGER).await?;
         Ok(())
@@ -134,7 +153,7 @@ impl SecretStore<'_> {
     async fn wait_until_answered(&self, challenge: &Challenge) -> Result<()> {
         let client = isopod_http::Client::new(&isopod_http::Options::default())?;
         for object in ingress::serving_nodes(self.context) {
-            let node = Node::read(object.name(), &object);
+            let node = Node::of(&object);
             let Some(&address) = node.addresses.first().filter(|_| !node.is_lost) else { continue };
             let url = format!("http://{}{}", SocketAddr::new(address, 80), challenge.path());
             let request = isopod_http::Request::get(&url)?;
@@ -163,8 +182,10 @@ fn certificate_key(host: &str) -> Key {
     Key::new(CERTIFICATES_NAMESPACE, &name)
 }
 
-fn secret<const N: usize>(key: &Key, data: [(&str, &[u8]); N]) -> Value {
-    let data = BTreeMap::from(data.map(|(name, bytes)| (name, STANDARD.encode(bytes))));
-    json!({"apiVersion": "v1", "kind": "Secret", "data": data,
-        "metadata": {"namespace": key.namespace, "name": key.name}})
+fn secret<const N: usize>(key: &Key, data: [(&str, &[u8]); N]) -> Secret {
+    Secret {
+        metadata: ObjectMeta::named(&key.namespace, &key.name),
+        data: data.map(|(name, bytes)| (name, bytes.to_vec())).into(),
+        ..Secret::default()
+    }
 }

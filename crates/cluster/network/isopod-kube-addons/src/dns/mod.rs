@@ -1,5 +1,6 @@
 //! Cluster DNS (`coredns`): each node answers its own pods. This module binds the sockets.
 
+mod caches;
 mod custom;
 mod networks;
 mod resolver;
@@ -13,16 +14,20 @@ use std::sync::Arc;
 
 use isopod_confine::Launch;
 use isopod_kube_client::Key;
-use isopod_kube_network::Shared;
+use isopod_kube_types::core::{IpFamilyPolicy, Protocol, Service, ServiceSpec};
+use isopod_kube_types::discovery::{Endpoint, EndpointSlice};
+use isopod_kube_types::meta::ObjectMeta;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
-use serde_json::{Value, json};
 
 pub(crate) use self::worker::run_worker;
-use crate::Result;
+use crate::builtin::{service_port, slice_port};
 use crate::context::{Context, settle, started_queue};
+use crate::error::Result;
 use crate::host::Route;
 
 const PORT: u16 = 53;
+const UDP_PORT_NAME: &str = "dns";
+const TCP_PORT_NAME: &str = "dns-tcp";
 
 /// The sockets of one of the DNS addresses.
 pub(crate) struct Sockets {
@@ -57,7 +62,9 @@ impl Sockets {
             sockopt::set_socket_reuseaddr(&socket, kind == SocketType::STREAM)?;
             rustix::net::bind(&socket, &address).map(|()| socket)
         };
-        let (udp, tcp) = (open(SocketType::DGRAM, udp)?, open(SocketType::STREAM, tcp)?);
+
+        let udp = open(SocketType::DGRAM, udp)?;
+        let tcp = open(SocketType::STREAM, tcp)?;
         rustix::net::listen(&tcp, 256)?;
         Ok(Self { udp: udp.into(), tcp: tcp.into() })
     }
@@ -67,12 +74,14 @@ impl Sockets {
     }
 
     /// Returns an EndpointSlice that leads to these sockets.
-    pub(crate) fn slice(&self) -> io::Result<Shared> {
+    pub(crate) fn slice(&self) -> io::Result<Arc<EndpointSlice>> {
         let [udp, tcp] = self.addresses()?;
-        Ok(Arc::new(json!({
-            "endpoints": [{"addresses": [udp.ip()]}],
-            "ports": [{"name": "dns", "port": udp.port()}, {"name": "dns-tcp", "port": tcp.port()}],
-        })))
+        let endpoint = Endpoint { addresses: vec![udp.ip().to_string()], ..Endpoint::default() };
+        let ports = vec![
+            slice_port(UDP_PORT_NAME, Protocol::Udp, udp.port()),
+            slice_port(TCP_PORT_NAME, Protocol::Tcp, tcp.port()),
+        ];
+        Ok(Arc::new(EndpointSlice { endpoints: vec![endpoint], ports, ..EndpointSlice::default() }))
     }
 }
 
@@ -102,19 +111,33 @@ async fn wait_for_port(context: &Context) -> Vec<Sockets> {
         queue.next().await;
         match bind(context) {
             Ok(sockets) => return sockets,
-            Err(error) => settle(&queue, &(), "bind port 53 for cluster DNS", Err(error.into())),
+            Err(error) => settle(&queue, &(), "bind port 53 for cluster DNS", Err(error)),
         }
     }
 }
 
-pub(crate) fn service(addresses: &[IpAddr]) -> Value {
-    let ports = [("dns", "UDP"), ("dns-tcp", "TCP")]
-        .map(|(name, protocol)| json!({"name": name, "port": PORT, "protocol": protocol}));
-    let policy = if addresses.len() > 1 { "RequireDualStack" } else { "SingleStack" };
-    let Key { namespace, name } = service_key();
-    json!({
-        "metadata": {"namespace": namespace, "name": name, "labels": {"k8s-app": "kube-dns",
-            "kubernetes.io/cluster-service": "true", "kubernetes.io/name": "CoreDNS"}},
-        "spec": {"clusterIP": addresses.first(), "clusterIPs": addresses, "ipFamilyPolicy": policy, "ports": ports},
-    })
+pub(crate) fn service(addresses: &[IpAddr]) -> Service {
+    let key = service_key();
+    let mut metadata = ObjectMeta::named(&key.namespace, &key.name);
+    metadata.labels.extend([
+        ("k8s-app", "kube-dns"),
+        ("kubernetes.io/cluster-service", "true"),
+        ("kubernetes.io/name", "CoreDNS"),
+    ]);
+
+    let cluster_ips = Vec::from_iter(addresses.iter().map(IpAddr::to_string));
+    let spec = ServiceSpec {
+        cluster_ip: cluster_ips.first().cloned().unwrap_or_default(),
+        cluster_ips,
+        ip_family_policy: Some(match addresses {
+            [] | [_] => IpFamilyPolicy::SingleStack,
+            _ => IpFamilyPolicy::RequireDualStack,
+        }),
+        ports: vec![
+            service_port(UDP_PORT_NAME, Protocol::Udp, PORT),
+            service_port(TCP_PORT_NAME, Protocol::Tcp, PORT),
+        ],
+        ..ServiceSpec::default()
+    };
+    Service { metadata, spec, ..Service::default() }
 }

@@ -5,12 +5,13 @@
 
 use std::net::IpAddr;
 
-use isopod_kube_client::{Informer, Object};
-use isopod_kube_network::dns::{Record, Zone};
-use serde_json::Value;
+use isopod_kube_client::TypedInformer;
+use isopod_kube_network::dns::{ClusterZone, Record};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::Service;
 use simple_dns::Packet;
 
-const ANNOTATION: &str = "isopod.io/dns-names";
+pub(super) const ANNOTATION: &str = "isopod.io/dns-names";
 const SUFFIX: &str = ".isopod.internal";
 pub(super) const INDEX: &str = "network-name";
 
@@ -19,10 +20,10 @@ pub(super) fn contains(name: &str) -> bool {
     name.ends_with(SUFFIX)
 }
 
-/// Returns a Service's names.
-pub(super) fn names_of(service: &Value) -> Vec<String> {
-    let names = service.annotation(ANNOTATION).unwrap_or_default().split_whitespace();
-    names.map(|name| format!("{name}.{}{SUFFIX}", service.namespace())).collect()
+/// Returns the names of a Service or a pod.
+pub(super) fn names_of<T: Meta>(object: &T) -> Vec<String> {
+    let names = object.annotation(ANNOTATION).unwrap_or_default().split_whitespace();
+    names.map(|name| format!("{name}.{}{SUFFIX}", object.namespace())).collect()
 }
 
 /// Returns the network domains that a pod's resolver at 127.0.0.11 added to a query as additional
@@ -41,8 +42,8 @@ pub(super) fn take_domains(query: &[u8]) -> Option<(Vec<String>, Vec<u8>)> {
 pub(super) fn search(
     name: &str,
     domains: &[String],
-    services: &Informer,
-    zone: Zone<'_>,
+    services: &TypedInformer<Service>,
+    zone: ClusterZone<'_>,
 ) -> Vec<IpAddr> {
     if contains(name) {
         return addresses(name, services, zone);
@@ -52,7 +53,7 @@ pub(super) fn search(
 }
 
 /// Returns the addresses of every Service with a name.
-fn addresses(name: &str, services: &Informer, zone: Zone<'_>) -> Vec<IpAddr> {
+fn addresses(name: &str, services: &TypedInformer<Service>, zone: ClusterZone<'_>) -> Vec<IpAddr> {
     let records = services.indexed(INDEX, name).into_iter().filter_map(|service| {
         zone.records(&format!("{}.{}.svc.{}", service.name(), service.namespace(), zone.domain))
     });

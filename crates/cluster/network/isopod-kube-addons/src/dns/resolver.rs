@@ -1,17 +1,21 @@
 //! The answers of cluster DNS, as a function of cached objects. It reads no file and has no client.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
+use isopod_base::lock;
 use isopod_dns_server::{Action, Handler};
-use isopod_kube_client::{Informer, Key};
-use isopod_kube_network::dns::{Objects, Zone, addresses_in};
-use isopod_kube_network::{Shared, addresses_of};
+use isopod_kube_client::{Key, TypedInformer};
+use isopod_kube_network::dns::{Catalog, ClusterZone, endpoint_addresses};
+use isopod_kube_network::{NodeView, cluster_ips};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{NodeAddressType, Service};
+use isopod_kube_types::discovery::EndpointSlice;
 
+use super::caches::Caches;
 use super::custom::Custom;
-use super::worker::{Cache, Caches};
 use super::{networks, scoped, wire};
-use crate::context::{index_slices, lock, slices_of};
+use crate::informers::{index_slices, slices_of};
 
 const ADDRESS_INDEX: &str = "address";
 
@@ -20,28 +24,32 @@ pub(super) struct Resolver {
     /// The upstream servers.
     pub(super) servers: Mutex<Vec<SocketAddr>>,
     pub(super) custom: Custom,
-    services: Informer,
-    slices: Informer,
-    nodes: Informer,
+    services: TypedInformer<Service>,
+    slices: TypedInformer<EndpointSlice>,
+    nodes: TypedInformer<NodeView>,
     scoped: scoped::Names,
 }
 
 impl Resolver {
     pub(super) fn new(domain: &str, caches: &Caches) -> Self {
-        let services = caches.get(Cache::Services);
-        services.add_index(ADDRESS_INDEX, addresses_in);
+        let services = caches.services.clone();
+        services.add_index(ADDRESS_INDEX, |service| {
+            cluster_ips(&service.spec).iter().map(IpAddr::to_string).collect()
+        });
         services.add_index(networks::INDEX, networks::names_of);
 
-        let slices = caches.get(Cache::Slices);
-        slices.add_index(ADDRESS_INDEX, addresses_in);
+        let slices = caches.slices.clone();
+        slices.add_index(ADDRESS_INDEX, |slice| {
+            endpoint_addresses(slice).map(|address| address.to_string()).collect()
+        });
         index_slices(&slices);
 
         Self {
             domain: domain.trim_matches('.').to_ascii_lowercase(),
             servers: Mutex::default(),
-            custom: Custom::new(&caches.get(Cache::Custom)),
-            nodes: caches.get(Cache::Nodes),
-            scoped: scoped::Names::new(services.clone(), caches.get(Cache::NamedPods)),
+            custom: Custom::new(&caches.custom),
+            nodes: caches.nodes.clone(),
+            scoped: scoped::Names::new(services.clone(), caches.named_pods.clone()),
             services,
             slices,
         }
@@ -49,7 +57,7 @@ impl Resolver {
 
     /// Answers for the cluster's own names, and forwards others.
     fn look_up(&self, query: &[u8], by_tcp: bool) -> Action {
-        let zone = Zone { domain: &self.domain, objects: self };
+        let zone = ClusterZone::new(&self.domain, self);
         if let Some(reply) = self.scoped.answer(query, by_tcp, zone) {
             return Action::Reply(reply);
         }
@@ -59,7 +67,7 @@ impl Resolver {
             if !found.is_empty() {
                 return Some(found);
             }
-            self.nodes.get(&Key::new("", name)).map(|n| addresses_of(&n, "InternalIP"))
+            self.nodes.get(&Key::new("", name)).map(|it| it.addresses(NodeAddressType::InternalIp))
         };
         match wire::answer(query, by_tcp, zone, &node) {
             Action::Forward if !domains.is_empty() => {
@@ -84,20 +92,21 @@ impl Handler for Resolver {
     }
 }
 
-impl Objects for Resolver {
-    fn service(&self, key: &Key) -> Option<Shared> {
+impl Catalog for Resolver {
+    fn service(&self, key: &Key) -> Option<Arc<Service>> {
         self.services.get(key)
     }
 
-    fn slices(&self, service: &Key) -> Vec<Shared> {
+    fn slices(&self, service: &Key) -> Vec<Arc<EndpointSlice>> {
         slices_of(&self.slices, service)
     }
 
-    fn with_address(&self, address: IpAddr) -> Vec<Shared> {
-        let address = address.to_string();
-        [&self.services, &self.slices]
-            .map(|informer| informer.indexed(ADDRESS_INDEX, &address))
-            .concat()
+    fn service_at(&self, address: IpAddr) -> Option<Key> {
+        Some(self.services.indexed(ADDRESS_INDEX, &address.to_string()).first()?.key())
+    }
+
+    fn slices_at(&self, address: IpAddr) -> Vec<Arc<EndpointSlice>> {
+        self.slices.indexed(ADDRESS_INDEX, &address.to_string())
     }
 
     fn has_services(&self, namespace: &str) -> bool {

@@ -7,33 +7,58 @@
 use std::net::IpAddr;
 
 use isopod_dns_server::{reply_to, reverse_address};
-use isopod_kube_client::{Informer, Object};
-use isopod_kube_network::dns::{Record, Zone};
+use isopod_kube_client::TypedInformer;
+use isopod_kube_network::dns::{ClusterZone, Record};
+use isopod_kube_types::core::{PodPhase, Service};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Condition, ConditionType, Conditions, message};
 use serde_json::Value;
 use simple_dns::{Packet, PacketFlag, RCODE};
 
 use super::{networks, wire};
+use crate::informers::decode;
 
 /// The label of the pods that have names.
 pub(super) const LABEL: &str = "isopod.io/dns-names";
 const ADDRESS_INDEX: &str = "address";
 
+message! {
+    /// The part of a pod that the worker may see. A spec can hold passwords.
+    pub(super) struct NamedPod is "v1" "Pod" {
+        metadata: ObjectMeta = omit_empty("metadata"),
+        status: NamedPodStatus = omit_empty("status"),
+    }
+}
+
+message! {
+    pub(super) struct NamedPodStatus {
+        phase: Option<PodPhase> = omit_empty("phase"),
+        pod_ip: String = omit_empty("podIP"),
+        conditions: Conditions = omit_empty("conditions"),
+    }
+}
+
 /// The names of Docker-style networks.
 pub(super) struct Names {
-    services: Informer,
-    pods: Informer,
+    services: TypedInformer<Service>,
+    pods: TypedInformer<NamedPod>,
 }
 
 impl Names {
     /// The caller adds [`networks::INDEX`] to the shared informer of Services.
-    pub(super) fn new(services: Informer, pods: Informer) -> Self {
+    pub(super) fn new(services: TypedInformer<Service>, pods: TypedInformer<NamedPod>) -> Self {
         pods.add_index(networks::INDEX, networks::names_of);
-        pods.add_index(ADDRESS_INDEX, |pod| Vec::from_iter(address(pod).map(|it| it.to_string())));
+        pods.add_index(ADDRESS_INDEX, |pod| Vec::from_iter(pod.address().map(|it| it.to_string())));
         Self { services, pods }
     }
 
     /// Returns the reply, if the query is from such a resolver.
-    pub(super) fn answer(&self, query: &[u8], by_tcp: bool, zone: Zone<'_>) -> Option<Vec<u8>> {
+    pub(super) fn answer(
+        &self,
+        query: &[u8],
+        by_tcp: bool,
+        zone: ClusterZone<'_>,
+    ) -> Option<Vec<u8>> {
         let packet = Packet::parse(query).ok()?;
         if packet.has_flags(PacketFlag::RECURSION_DESIRED) || packet.has_flags(PacketFlag::RESPONSE)
         {
@@ -63,16 +88,16 @@ impl Names {
         wire::finish(reply, &packet, by_tcp)
     }
 
-    fn addresses(&self, name: &str, zone: Zone<'_>) -> Vec<Record> {
+    fn addresses(&self, name: &str, zone: ClusterZone<'_>) -> Vec<Record> {
         let mut found = networks::search(name, &[], &self.services, zone);
         if found.is_empty() {
             // Replicas may share a host name. One that is not healthy yet counts only if none is,
             // so that the members of a database's cluster can find each other while they start.
             let mut pods = self.pods.indexed(networks::INDEX, name);
-            if pods.iter().any(|pod| pod.is_condition_true("Ready")) {
-                pods.retain(|pod| pod.is_condition_true("Ready"));
+            if pods.iter().any(|pod| pod.is_ready()) {
+                pods.retain(|pod| pod.is_ready());
             }
-            found.extend(pods.iter().filter_map(|pod| address(pod)));
+            found.extend(pods.iter().filter_map(|pod| pod.address()));
         }
         found.into_iter().map(Record::Address).collect()
     }
@@ -80,15 +105,33 @@ impl Names {
     /// Returns a pod's first name in a domain.
     fn pointers(&self, address: IpAddr, domain: &str) -> Vec<Record> {
         let pods = self.pods.indexed(ADDRESS_INDEX, &address.to_string());
-        let mut names = pods.iter().flat_map(|pod| networks::names_of(pod));
+        let mut names = pods.iter().flat_map(|pod| networks::names_of(&**pod));
         let suffix = format!(".{domain}");
         let name = names.find_map(|name| Some(name.strip_suffix(&suffix)?.to_owned()));
         Vec::from_iter(name.map(Record::Pointer))
     }
 }
 
-/// Returns a pod's address. That of a pod that has ended may be another's by now.
-fn address(pod: &Value) -> Option<IpAddr> {
-    let has_ended = ["Succeeded", "Failed"].contains(&pod["status"]["phase"].text());
-    pod["status"]["podIP"].text().parse().ok().filter(|_| !has_ended)
+impl NamedPod {
+    /// Reads a pod, and keeps only its names, its address and whether it is ready.
+    pub(super) fn decode(json: Value) -> Self {
+        let mut pod: Self = decode(json);
+        let ready = Condition::new(ConditionType::Ready, pod.is_ready(), "", "");
+        pod.status.conditions = Conditions(vec![ready]);
+
+        let ObjectMeta { namespace, name, mut annotations, .. } = pod.metadata;
+        annotations.retain(|name, _| name == networks::ANNOTATION);
+        pod.metadata = ObjectMeta { namespace, name, annotations, ..ObjectMeta::default() };
+        pod
+    }
+
+    fn is_ready(&self) -> bool {
+        self.status.conditions.is_true(ConditionType::Ready)
+    }
+
+    /// Returns its address. That of a pod that has ended may be another's by now.
+    fn address(&self) -> Option<IpAddr> {
+        let has_ended = matches!(self.status.phase, Some(PodPhase::Succeeded | PodPhase::Failed));
+        self.status.pod_ip.parse().ok().filter(|_| !has_ended)
+    }
 }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use isopod_dns_server::{Action, reply_to, reverse_address};
-use isopod_kube_network::dns::{Record, Zone};
+use isopod_kube_network::dns::{ClusterZone, Record};
 use simple_dns::rdata::{A, AAAA, CNAME, NS, OPT, PTR, RData, SOA, SRV, TXT};
 use simple_dns::{
     CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE,
@@ -21,7 +21,12 @@ const EDNS_SIZE: u16 = 4096;
 pub(super) type Nodes<'a> = &'a dyn Fn(&str) -> Option<Vec<IpAddr>>;
 
 /// Answers for the zone, its reverse names and the nodes' names, and forwards other queries.
-pub(super) fn answer(query: &[u8], by_tcp: bool, zone: Zone<'_>, nodes: Nodes<'_>) -> Action {
+pub(super) fn answer(
+    query: &[u8],
+    by_tcp: bool,
+    zone: ClusterZone<'_>,
+    nodes: Nodes<'_>,
+) -> Action {
     let Some(packet) = Packet::parse(query).ok().filter(|p| !p.has_flags(PacketFlag::RESPONSE))
     else {
         return Action::Ignore;
@@ -66,7 +71,7 @@ fn resolve<'a>(
     reply: &mut Packet<'a>,
     question: &Question<'a>,
     mut name: String,
-    zone: Zone<'_>,
+    zone: ClusterZone<'_>,
 ) -> Option<String> {
     let (mut owner, kind) = (question.qname.clone(), question.qtype);
     let authority = |data| ResourceRecord::new(owned(zone.domain), CLASS::IN, TTL, data);
@@ -113,7 +118,7 @@ fn resolve<'a>(
 }
 
 /// Returns the address records of the targets of SRV records.
-fn target_addresses(records: &[Record], zone: Zone<'_>) -> Vec<ResourceRecord<'static>> {
+fn target_addresses(records: &[Record], zone: ClusterZone<'_>) -> Vec<ResourceRecord<'static>> {
     /// Beyond this the additional records would not fit a reply anyway.
     const TARGETS_MAX: usize = 64;
     let mut targets = Vec::from_iter(records.iter().filter_map(|record| match record {
@@ -203,7 +208,7 @@ fn resource_record<'a>(owner: &Name<'a>, record: &Record) -> ResourceRecord<'a> 
     ResourceRecord::new(owner.clone(), CLASS::IN, TTL, data)
 }
 
-fn soa(zone: Zone<'_>) -> RData<'static> {
+fn soa(zone: ClusterZone<'_>) -> RData<'static> {
     let (mname, rname) = (server_name(zone), owned(&format!("hostmaster.{}", zone.domain)));
     RData::SOA(SOA {
         mname,
@@ -216,7 +221,7 @@ fn soa(zone: Zone<'_>) -> RData<'static> {
     })
 }
 
-fn server_name(zone: Zone<'_>) -> Name<'static> {
+fn server_name(zone: ClusterZone<'_>) -> Name<'static> {
     owned(&format!("kube-dns.kube-system.svc.{}", zone.domain))
 }
 

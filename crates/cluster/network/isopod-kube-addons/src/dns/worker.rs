@@ -1,25 +1,28 @@
 //! Runs the resolver in a worker, which has no credentials, and keeps its caches current.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use isopod_base::Backoff;
+use isopod_base::{Backoff, lock};
 use isopod_confine::{Channel, Launch, Worker};
 use isopod_dns::Settings;
 use isopod_dns_server::{Limits, Server};
-use isopod_kube_client::{Informer, Key, Object, Query, Resource};
+use isopod_kube_client::Key;
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, PartialObject};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::Notify;
 
+use super::Sockets;
+use super::caches::{Cache, Caches};
 use super::resolver::Resolver;
-use super::{Sockets, custom, scoped};
-use crate::Result;
-use crate::context::{Context, lock};
+use crate::context::Context;
+use crate::error::Result;
 
 const LIMITS: Limits = Limits { forwards: 256, connections: 256 };
 const OBJECTS_PER_MESSAGE: usize = 256;
@@ -27,20 +30,6 @@ const OBJECTS_PER_MESSAGE: usize = 256;
 const RESOLV_CONF_INTERVAL: Duration = Duration::from_secs(2);
 const RESTART_MIN: Duration = Duration::from_millis(50);
 const RESTART_MAX: Duration = Duration::from_secs(10);
-
-/// The objects that the resolver needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Cache {
-    Services,
-    Slices,
-    Nodes,
-    NamedPods,
-    /// The ConfigMap `coredns-custom`.
-    Custom,
-}
-
-/// One informer for each [`Cache`].
-pub(super) struct Caches(BTreeMap<Cache, Informer>);
 
 #[derive(Serialize, Deserialize)]
 enum Message {
@@ -64,57 +53,6 @@ struct Backlog {
     grew: Notify,
 }
 
-impl Cache {
-    const ALL: [Self; 5] =
-        [Self::Services, Self::Slices, Self::Nodes, Self::NamedPods, Self::Custom];
-
-    fn source(self, context: &Context) -> Informer {
-        match self {
-            Self::Services => context.informers.get(&Resource::SERVICES),
-            Self::Slices => context.slices(),
-            Self::Nodes => context.informers.get(&Resource::NODES),
-            Self::Custom => custom::watch(&context.client, &context.recorder),
-            Self::NamedPods => {
-                let query = Query { labels: scoped::LABEL.to_owned(), ..Query::default() };
-                Informer::start(&context.client, &Resource::PODS, query)
-            }
-        }
-    }
-
-    /// Returns the part of an object that the worker may see. A pod's spec can hold passwords.
-    fn visible_part(self, object: &Value) -> Value {
-        let metadata = &object["metadata"];
-        let mut part = match self {
-            Self::Nodes => json!({"metadata": {"name": metadata["name"]},
-                "status": {"addresses": object["status"]["addresses"]}}),
-            Self::NamedPods => json!({"metadata": metadata, "status": object["status"]}),
-            _ => object.clone(),
-        };
-        part["metadata"]["resourceVersion"] = Value::Null;
-        part
-    }
-}
-
-impl Caches {
-    fn new(informer: impl Fn(Cache) -> Informer) -> Self {
-        Self(Cache::ALL.map(|cache| (cache, informer(cache))).into())
-    }
-
-    pub(super) fn get(&self, cache: Cache) -> Informer {
-        self.0[&cache].clone()
-    }
-
-    /// Waits for the first list of each.
-    async fn synced(&self) {
-        for (cache, informer) in &self.0 {
-            match cache {
-                Cache::Custom => custom::synced(informer).await,
-                _ => informer.synced().await,
-            }
-        }
-    }
-}
-
 /// Keeps a worker on the sockets. It returns only if their addresses cannot be read.
 pub(super) async fn supervise(
     context: &Context,
@@ -132,7 +70,7 @@ pub(super) async fn supervise(
         let Err(error) = feeder.run(launch, std::mem::take(&mut sockets), &addresses).await;
         tracing::warn!("cluster DNS stopped, and starts again: {error}");
         if began.elapsed() > RESTART_MAX {
-            backoff = Backoff::new(RESTART_MIN, RESTART_MAX, 0);
+            backoff.reset();
         }
         tokio::time::sleep(backoff.next_wait()).await;
     }
@@ -147,14 +85,14 @@ struct Feeder<'a> {
 
 impl<'a> Feeder<'a> {
     fn new(context: &'a Context) -> Self {
-        let caches = Caches::new(|cache| cache.source(context));
+        let caches = Caches::follow(context);
         let backlog = Arc::new(Backlog::default());
-        for (&cache, informer) in &caches.0 {
+        for cache in Cache::ALL {
             let backlog = Arc::clone(&backlog);
-            informer.on_change(move |change| {
-                lock(&backlog.keys).insert((cache, change.object().key()));
+            caches.get(cache).on_change(Box::new(move |key| {
+                lock(&backlog.keys).insert((cache, key));
                 backlog.grew.notify_one();
-            });
+            }));
         }
         Self { context, caches, backlog }
     }
@@ -173,9 +111,9 @@ impl<'a> Feeder<'a> {
         let mut worker = Worker::start(launch, serve).await?;
         worker.call(&self.context.options.cluster_domain, &[]).await?;
 
-        for (&cache, informer) in &self.caches.0 {
-            let objects = informer.list();
-            lock(&self.backlog.keys).extend(objects.iter().map(|object| (cache, object.key())));
+        for cache in Cache::ALL {
+            let keys = self.caches.get(cache).keys();
+            lock(&self.backlog.keys).extend(keys.into_iter().map(|key| (cache, key)));
         }
         self.send_backlog(&mut worker).await?;
         let mut servers = self.upstream_servers();
@@ -210,12 +148,11 @@ impl<'a> Feeder<'a> {
     }
 
     fn current(&self, cache: Cache, key: &Key) -> Replicated {
-        match self.caches.get(cache).get(key) {
-            Some(object) => {
-                Replicated { cache, object: cache.visible_part(&object), is_deleted: false }
-            }
+        match self.caches.get(cache).export(key) {
+            Some(object) => Replicated { cache, object, is_deleted: false },
             None => {
-                let object = json!({"metadata": {"namespace": key.namespace, "name": key.name}});
+                let metadata = ObjectMeta::named(&key.namespace, &key.name);
+                let object = PartialObject { metadata, ..PartialObject::default() }.to_json();
                 Replicated { cache, object, is_deleted: true }
             }
         }
@@ -239,7 +176,7 @@ pub(crate) fn run_worker() -> io::Result<()> {
 /// The confined side. The first message is the cluster's domain.
 async fn serve(mut channel: Channel) -> io::Result<()> {
     let Some(domain) = channel.receive::<String>().await? else { return Ok(()) };
-    let caches = Caches::new(|_| Informer::replica());
+    let caches = Caches::replicas();
     let resolver = Arc::new(Resolver::new(&domain, &caches));
     channel.acknowledge().await?;
 
@@ -248,7 +185,7 @@ async fn serve(mut channel: Channel) -> io::Result<()> {
         match message {
             Message::Objects(objects) => {
                 for Replicated { cache, object, is_deleted } in objects {
-                    caches.get(cache).replicate(object, is_deleted);
+                    caches.get(cache).import(object, is_deleted);
                 }
             }
             Message::Servers(servers) => *lock(&resolver.servers) = servers,

@@ -10,19 +10,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use isopod_kube_client::{Object, Resource, WorkQueue};
+use isopod_base::chain;
+use isopod_kube_client::WorkQueue;
 use isopod_kube_ingress::Problem;
-use isopod_kube_network::Shared;
 use isopod_kube_network::overlay::gateway;
+use isopod_kube_network::policy::Snapshot;
 use isopod_kube_overlay::Backend;
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Kind, Meta};
 use isopod_proxy::{Config, Port, Supervisor};
 use tokio::sync::watch;
 
 pub(crate) use self::placement::{class, on_placement_change, served, serves_here, serving_nodes};
 use self::sources::Sources;
 use crate::context::{Context, Task, settle, started_queue};
-use crate::policy::{Latest, Snapshot};
-use crate::{EdgeOptions, Result};
+use crate::error::{Error, Result};
+use crate::policy::Latest;
+use crate::{EdgeOptions, status};
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
@@ -45,12 +49,14 @@ pub(crate) async fn run(
         return Ok(());
     }
     let queue = started_queue();
-    let (on_placement, on_node) = (queue.clone(), queue.clone());
+    let on_placement = queue.clone();
     on_placement_change(&context, move || on_placement.add(())).await;
+    placement::report_ignored_fields(&context);
+    let on_node = queue.clone();
     context.on_node_change(move || on_node.add(()));
     let sources = Sources::start(&context, &queue).await;
     // No request may pass before the NetworkPolicies are known.
-    policies.wait_for(Option::is_some).await?;
+    policies.wait_for(Option::is_some).await.map_err(|_| Error::PoliciesUnknown)?;
 
     // The status has a task of its own, so that a slow write cannot delay routes.
     let status_queue = WorkQueue::new();
@@ -98,30 +104,30 @@ impl Controller {
         self.open_ports(&ingresses).await
     }
 
-    fn report(&mut self, ingresses: &[Shared], problems: BTreeSet<Problem>) {
+    fn report(&mut self, ingresses: &[Arc<Ingress>], problems: BTreeSet<Problem>) {
         for Problem { ingress, reason, message } in problems.difference(&self.problems) {
             if let Some(ingress) = ingresses.iter().find(|other| other.key() == *ingress) {
-                self.context.recorder.warning(ingress, reason, message);
+                self.context.events.warning(&ingress.reference(), reason, message);
             }
         }
         self.problems = problems;
     }
 
-    async fn open_ports(&mut self, ingresses: &[Shared]) -> Result<()> {
+    async fn open_ports(&mut self, ingresses: &[Arc<Ingress>]) -> Result<()> {
         let everywhere = |port| SocketAddr::from(([0, 0, 0, 0], port));
         let ports = [(Port::Http, everywhere(HTTP_PORT)), (Port::Https, everywhere(HTTPS_PORT))];
         let metrics = self.edge.metrics_address.map(|address| (Port::Metrics, address));
 
         let mut result = Ok(());
         for (port, address) in ports.into_iter().chain(metrics) {
-            let Err(error) = self.proxy.listen(port, address).await else { continue };
-            let node = self.context.node_name();
-            let message =
-                format!("Port {} is not available on node {node}: {error}", address.port());
+            let Err(source) = self.proxy.listen(port, address).await else { continue };
+            let node = self.context.node_name().to_owned();
+            let error = Error::PortUnavailable { port: address.port().to_string(), node, source };
+            let message = chain(&error).to_string();
             for ingress in ingresses.iter().filter(|_| port != Port::Metrics) {
-                self.context.recorder.warning(ingress, "PortUnavailable", &message);
+                self.context.events.warning(&ingress.reference(), "PortUnavailable", &message);
             }
-            result = Err(message.into());
+            result = Err(error);
         }
         result
     }
@@ -148,8 +154,8 @@ async fn keep_status(context: Arc<Context>, is_listening: Arc<AtomicBool>, queue
         let has_port = is_listening.load(Ordering::Relaxed);
         let addresses = if has_port { context.public_addresses() } else { Vec::new() };
         let mut result = Ok(());
-        for ingress in &served(&context) {
-            result = result.and(context.publish(&Resource::INGRESSES, ingress, &addresses).await);
+        for ingress in served(&context) {
+            result = result.and(status::publish(&context, &*ingress, &addresses).await);
         }
         settle(&queue, &(), "write the status of Ingresses", result);
     }

@@ -1,9 +1,13 @@
 //! Which Ingresses the built-in controller serves, and on which nodes.
 
-use isopod_kube_auth::{INGRESS_LABEL, serves_ingresses};
-use isopod_kube_client::{Key, Object, Resource};
-use isopod_kube_network::Shared;
-use serde_json::{Value, json};
+use std::sync::Arc;
+
+use isopod_kube_auth::{INGRESS_LABEL, serves_ingresses_by_label};
+use isopod_kube_client::Key;
+use isopod_kube_network::{NodeView, unknown_fields};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::networking::{Ingress, IngressClass, IngressClassSpec};
+use isopod_kube_types::{Kind, Meta};
 
 use crate::context::Context;
 
@@ -11,34 +15,37 @@ const CLASS: &str = "traefik";
 const CONTROLLER: &str = "traefik.io/ingress-controller";
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
-pub(crate) fn class() -> Value {
-    json!({"spec": {"controller": CONTROLLER}, "metadata": {"name": CLASS,
-        "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}})
+pub(crate) fn class() -> IngressClass {
+    let mut metadata = ObjectMeta::named("", CLASS);
+    metadata.annotations.insert("ingressclass.kubernetes.io/is-default-class", "true");
+    let spec = IngressClassSpec { controller: CONTROLLER.into(), ..IngressClassSpec::default() };
+    IngressClass { metadata, spec, ..IngressClass::default() }
 }
 
 /// Returns the Ingresses of our classes, and those without a class.
-pub(crate) fn served(context: &Context) -> Vec<Shared> {
-    let classes = context.informers.get(&Resource::INGRESS_CLASSES);
-    let is_ours = |ingress: &Value| match ingress["spec"]["ingressClassName"].as_str() {
+pub(crate) fn served(context: &Context) -> Vec<Arc<Ingress>> {
+    let classes = context.informers.ingress_classes();
+    let mut ingresses = context.informers.ingresses().list();
+    ingresses.retain(|ingress| match &ingress.spec.ingress_class_name {
         Some(name) => {
-            classes.get(&Key::new("", name)).is_some_and(|c| c["spec"]["controller"] == CONTROLLER)
+            classes.get(&Key::new("", name)).is_some_and(|it| it.spec.controller == CONTROLLER)
         }
         None => ingress.annotation(CLASS_ANNOTATION).is_none_or(|class| class == CLASS),
-    };
-    let mut ingresses = context.informers.get(&Resource::INGRESSES).list();
-    ingresses.retain(|ingress| is_ours(ingress));
+    });
     ingresses
 }
 
 pub(crate) fn serves_here(context: &Context) -> bool {
-    let nodes = context.informers.get(&Resource::NODES).list();
-    serves_ingresses(&context.node_object(), nodes.iter().map(|node| &**node))
+    let nodes = context.informers.nodes().list();
+    serves_ingresses_by_label(label(&context.node_view()), nodes.iter().map(|node| label(node)))
 }
 
-pub(crate) fn serving_nodes(context: &Context) -> Vec<Shared> {
-    let nodes = context.informers.get(&Resource::NODES).list();
-    let labelled = Vec::from_iter(nodes.iter().filter(|node| node.label(INGRESS_LABEL).is_some()));
-    let is_serving = |node: &&Shared| serves_ingresses(node, labelled.iter().map(|node| &***node));
+pub(crate) fn serving_nodes(context: &Context) -> Vec<Arc<NodeView>> {
+    let nodes = context.informers.nodes().list();
+    // Only the nodes that have the label bear on the others.
+    let labels = Vec::from_iter(nodes.iter().map(|node| label(node)).filter(Option::is_some));
+    let is_serving =
+        |node: &&Arc<NodeView>| serves_ingresses_by_label(label(node), labels.iter().copied());
     nodes.iter().filter(is_serving).cloned().collect()
 }
 
@@ -47,17 +54,37 @@ pub(crate) async fn on_placement_change(
     context: &Context,
     changed: impl Fn() + Clone + Send + 'static,
 ) {
-    for resource in [Resource::INGRESSES, Resource::INGRESS_CLASSES] {
-        let changed = changed.clone();
-        context.informers.get(&resource).on_change(move |_| changed());
-    }
-    context.informers.get(&Resource::NODES).on_change(move |change| {
-        let [old, new] = [&change.old, &change.new].map(|node| node.as_ref()?.label(INGRESS_LABEL));
+    let informers = &context.informers;
+    let on_ingress = changed.clone();
+    informers.ingresses().on_change(move |_| on_ingress());
+    let on_class = changed.clone();
+    informers.ingress_classes().on_change(move |_| on_class());
+    informers.nodes().on_change(move |change| {
+        let [old, new] = [&change.old, &change.new].map(|node| label(node.as_ref()?));
         if old != new {
             changed();
         }
     });
-    for resource in [Resource::INGRESSES, Resource::INGRESS_CLASSES, Resource::NODES] {
-        context.informers.get(&resource).synced().await;
-    }
+
+    informers.ingresses().synced().await;
+    informers.ingress_classes().synced().await;
+    informers.nodes().synced().await;
+}
+
+/// Reports the settings of our classes, of which the controller has none.
+pub(super) fn report_ignored_fields(context: &Context) {
+    let events = context.events.clone();
+    context.informers.ingress_classes().on_change(move |change| {
+        let Some(class) = &change.new else { return };
+        let IngressClassSpec { controller, parameters, other } = &class.spec;
+        if controller == CONTROLLER {
+            let mut fields = Vec::from_iter(unknown_fields("spec", other));
+            fields.extend(parameters.as_ref().map(|_| "spec.parameters".into()));
+            events.ignored_fields(&class.reference(), &fields);
+        }
+    });
+}
+
+fn label(node: &NodeView) -> Option<&str> {
+    node.label(INGRESS_LABEL)
 }

@@ -7,18 +7,22 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use isopod_base::lock;
 use isopod_kube_auth::CERTIFICATES_NAMESPACE;
-use isopod_kube_client::{Informer, Key, Object, Query, Resource, WorkQueue};
+use isopod_kube_client::{Key, Query, Resource, TypedInformer, WorkQueue};
 use isopod_kube_ingress::{
-    Objects, Problem, Reach, Routes, Surroundings, automatic_hosts, services_of,
+    Cluster, Problem, Reach, Routes, TraefikMiddleware, automatic_hosts, referenced_services,
 };
-use isopod_kube_network::Shared;
-use isopod_kube_network::policy::{ProxyReach, Verdict};
+use isopod_kube_network::policy::{ProxyReach, Snapshot, Verdict};
+use isopod_kube_types::core::{Secret, Service};
+use isopod_kube_types::discovery::EndpointSlice;
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Kind, Meta};
 use isopod_proxy::Config;
 
 use crate::certificates::secrets;
-use crate::context::{Context, lock, slices_of};
-use crate::policy::Snapshot;
+use crate::context::Context;
+use crate::informers::{decode, slices_of};
 
 const MIDDLEWARES: Resource =
     Resource::fixed("traefik.io/v1alpha1", "Middleware", "middlewares", true);
@@ -30,7 +34,7 @@ pub(super) struct Sources {
     queue: WorkQueue<()>,
     /// The Services whose changes matter.
     services: Arc<Mutex<BTreeSet<Key>>>,
-    watches: BTreeMap<Watched, Informer>,
+    watches: BTreeMap<Watched, Watch>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +43,12 @@ enum Watched {
     Secret(Key),
     Middlewares,
     AutomaticCertificates,
+}
+
+#[derive(Clone)]
+enum Watch {
+    Secrets(TypedInformer<Secret>),
+    Middlewares(TypedInformer<TraefikMiddleware>),
 }
 
 /// The cluster as one pass sees it. It notes what the pass asks for.
@@ -53,7 +63,8 @@ impl Sources {
     /// Adds to `queue` at each change that matters. Waits for the first list of Services.
     pub(super) async fn start(context: &Arc<Context>, queue: &WorkQueue<()>) -> Self {
         let services = Arc::new(Mutex::new(BTreeSet::new()));
-        let (used, on_service) = (Arc::clone(&services), queue.clone());
+        let used = Arc::clone(&services);
+        let on_service = queue.clone();
         context.on_service_change(move |key| {
             if lock(&used).contains(&key) {
                 on_service.add(());
@@ -70,10 +81,11 @@ impl Sources {
 
     pub(super) async fn config(
         &mut self,
-        ingresses: &[Shared],
+        ingresses: &[Arc<Ingress>],
         policies: &Snapshot,
     ) -> (Config, BTreeSet<Problem>) {
-        *lock(&self.services) = ingresses.iter().flat_map(|ingress| services_of(ingress)).collect();
+        *lock(&self.services) =
+            ingresses.iter().flat_map(|ingress| referenced_services(ingress)).collect();
         // A new watch can lead to another, as a Middleware does to its Secret.
         loop {
             let (config, problems, asked) = self.build(ingresses, policies);
@@ -85,21 +97,20 @@ impl Sources {
 
     fn build(
         &self,
-        ingresses: &[Shared],
+        ingresses: &[Arc<Ingress>],
         policies: &Snapshot,
     ) -> (Config, BTreeSet<Problem>, BTreeSet<Watched>) {
-        let cluster = policies.cluster();
-        let reach = ProxyReach::new(&cluster);
+        let reach = ProxyReach::new(policies);
         let view = View { sources: self, policies, reach, asked: RefCell::default() };
 
-        let mut routes = Routes::within(ingresses, &view, &view);
+        let mut routes = Routes::build(ingresses, &view);
         let problems = BTreeSet::from_iter(std::mem::take(&mut routes.problems));
         let mut config = routes.into_config();
 
         let hosts =
             BTreeSet::from_iter(ingresses.iter().flat_map(|ingress| automatic_hosts(ingress)));
         if !hosts.is_empty() {
-            let stored = view.list(Watched::AutomaticCertificates);
+            let stored = view.secrets(Watched::AutomaticCertificates);
             let issued = stored.iter().filter_map(|secret| secrets::read_certificate(secret));
             let needed = issued.filter(|issued| hosts.contains(issued.host()));
             config.certificates.extend(needed.map(|issued| issued.certificate));
@@ -115,53 +126,77 @@ impl Sources {
         self.watches.retain(|watched, _| asked.contains(watched));
         let mut started = Vec::new();
         for watched in asked {
-            self.watches.entry(watched).or_insert_with_key(|watched| {
-                let (resource, query) = match watched {
-                    Watched::Secret(key) => (Resource::SECRETS, Query::named(key)),
-                    Watched::Middlewares => (MIDDLEWARES, Query::default()),
-                    Watched::AutomaticCertificates => {
-                        (Resource::SECRETS, Query::in_namespace(CERTIFICATES_NAMESPACE))
-                    }
-                };
-                let informer = Informer::start(&self.context.client, &resource, query);
-                let queue = self.queue.clone();
-                informer.on_change(move |_| queue.add(()));
-                started.push(informer.clone());
-                informer
-            });
+            if !self.watches.contains_key(&watched) {
+                let watch = self.start_watch(&watched);
+                started.push(watch.clone());
+                self.watches.insert(watched, watch);
+            }
         }
 
         let deadline = tokio::time::Instant::now() + LIST_TIMEOUT;
-        for informer in &started {
-            tokio::time::timeout_at(deadline, informer.synced()).await.ok();
+        for watch in &started {
+            tokio::time::timeout_at(deadline, watch.synced()).await.ok();
         }
         !started.is_empty()
+    }
+
+    fn start_watch(&self, watched: &Watched) -> Watch {
+        let secrets = |query| Watch::Secrets(self.follow(&Resource::SECRETS, query));
+        match watched {
+            Watched::Secret(key) => secrets(Query::named(key)),
+            Watched::AutomaticCertificates => secrets(Query::in_namespace(CERTIFICATES_NAMESPACE)),
+            Watched::Middlewares => Watch::Middlewares(self.follow(&MIDDLEWARES, Query::default())),
+        }
+    }
+
+    fn follow<K: Kind + Send + Sync>(&self, resource: &Resource, query: Query) -> TypedInformer<K> {
+        let informer = TypedInformer::start(&self.context.client, resource, query, decode);
+        let queue = self.queue.clone();
+        informer.on_change(move |_| queue.add(()));
+        informer
+    }
+}
+
+impl Watch {
+    async fn synced(&self) {
+        match self {
+            Self::Secrets(informer) => informer.synced().await,
+            Self::Middlewares(informer) => informer.synced().await,
+        }
     }
 }
 
 impl View<'_> {
-    fn list(&self, watched: Watched) -> Vec<Shared> {
-        let objects = self.sources.watches.get(&watched).map(Informer::list);
+    /// Returns a watch if it runs already. It will for the next pass.
+    fn ask(&self, watched: Watched) -> Option<&Watch> {
+        let watch = self.sources.watches.get(&watched);
         self.asked.borrow_mut().insert(watched);
-        objects.unwrap_or_default()
+        watch
+    }
+
+    fn secrets(&self, watched: Watched) -> Vec<Arc<Secret>> {
+        match self.ask(watched) {
+            Some(Watch::Secrets(informer)) => informer.list(),
+            _ => Vec::new(),
+        }
     }
 }
 
-impl Objects for View<'_> {
-    fn service(&self, key: &Key) -> Option<(Shared, Vec<Shared>)> {
-        let context = &self.sources.context;
-        let service = context.informers.get(&Resource::SERVICES).get(key)?;
-        Some((service, slices_of(&context.slices(), key)))
+impl Cluster for View<'_> {
+    fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
+        let informers = &self.sources.context.informers;
+        Some((informers.services().get(key)?, slices_of(informers.slices(), key)))
     }
 
-    fn secret(&self, key: &Key) -> Option<Shared> {
-        self.list(Watched::Secret(key.clone())).into_iter().find(|secret| secret.key() == *key)
+    fn secret(&self, key: &Key) -> Option<Arc<Secret>> {
+        self.secrets(Watched::Secret(key.clone())).into_iter().find(|secret| secret.key() == *key)
     }
-}
 
-impl Surroundings for View<'_> {
-    fn middlewares(&self) -> Vec<Shared> {
-        self.list(Watched::Middlewares)
+    fn middlewares(&self) -> Vec<Arc<TraefikMiddleware>> {
+        match self.ask(Watched::Middlewares) {
+            Some(Watch::Middlewares(informer)) => informer.list(),
+            _ => Vec::new(),
+        }
     }
 
     fn reach(&self, namespace: &str, endpoint: SocketAddr) -> Reach {

@@ -4,10 +4,10 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use isopod_kube_client::Object;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
-use crate::Result;
+use super::{ManifestError, Result};
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
 /// Bounds the search, since links to directories are followed.
@@ -20,6 +20,38 @@ pub(super) struct Listing {
     pub(super) files: Vec<String>,
     /// The folder and those below it.
     pub(super) directories: Vec<PathBuf>,
+}
+
+/// An object of any kind. All that has no field here is applied as it was written.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Manifest {
+    pub(super) api_version: String,
+    pub(super) kind: String,
+    pub(super) metadata: Metadata,
+    #[serde(flatten)]
+    content: Map<String, Value>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Metadata {
+    pub(super) name: String,
+    /// The namespace and the annotations are checked after parsing, for a message that names them.
+    #[serde(default)]
+    pub(super) namespace: Value,
+    #[serde(default)]
+    pub(super) annotations: Value,
+    #[serde(flatten)]
+    pub(super) other: Map<String, Value>,
+}
+
+/// A document that may be a list of objects.
+#[derive(Deserialize)]
+struct List {
+    kind: String,
+    /// It may be null, but without it the document is an object whose kind ends in `List`.
+    #[serde(deserialize_with = "Option::deserialize")]
+    items: Option<Vec<Value>>,
 }
 
 pub(super) fn list(root: &Path) -> io::Result<Listing> {
@@ -61,43 +93,55 @@ pub(super) fn read(path: &Path) -> Result<String> {
     let mut text = String::new();
     if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)? as u64 > MAX_FILE_BYTES
     {
-        return Err("the file is larger than 32 MiB".into());
+        return Err(ManifestError::TooLarge);
     }
     Ok(text)
 }
 
 /// Returns the objects of a file, with lists flattened, and namespaces and CRDs first.
-pub(super) fn parse(text: &str) -> Result<Vec<Value>> {
+pub(super) fn parse(text: &str) -> Result<Vec<Manifest>> {
     let mut objects = Vec::new();
     for node in isopod_yaml::parse_with(text, &isopod_yaml::Options::kubernetes())? {
         let document = node.to_json()?;
-        let items = match document.get("items") {
-            Some(items) if document["kind"].text().ends_with("List") => items.items(),
-            _ if document.is_null() => &[],
-            _ => std::slice::from_ref(&document),
+        let items = match List::deserialize(&document) {
+            Ok(list) if list.kind.ends_with("List") => list.items.unwrap_or_default(),
+            _ if document.is_null() => Vec::new(),
+            _ => vec![document],
         };
-        for object in items {
-            if [object["apiVersion"].text(), object["kind"].text(), object.name()].contains(&"") {
-                let line = node.position.line;
-                return Err(format!(
-                    "line {line}: an object needs apiVersion, kind and metadata.name"
-                )
-                .into());
-            }
-            if !matches!(object["metadata"]["annotations"], Value::Null | Value::Object(_)) {
-                return Err(format!(
-                    "line {}: metadata.annotations must be a mapping",
-                    node.position.line
-                )
-                .into());
-            }
-            objects.push(object.clone());
+
+        let line = node.position.line;
+        for item in items {
+            objects.push(check(item).map_err(|rule| ManifestError::Invalid { line, rule })?);
         }
     }
-    objects.sort_by_key(|object| {
-        !["Namespace", "CustomResourceDefinition"].contains(&object["kind"].text())
-    });
+    objects.sort_by_key(|it| !["Namespace", "CustomResourceDefinition"].contains(&&*it.kind));
     Ok(objects)
+}
+
+/// A rule that every object must keep.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Rule {
+    #[error("an object needs apiVersion, kind and metadata.name")]
+    Identity,
+    #[error("metadata.namespace must be a string")]
+    Namespace,
+    #[error("metadata.annotations must be a mapping")]
+    Annotations,
+}
+
+fn check(item: Value) -> Result<Manifest, Rule> {
+    let object: Manifest = serde_json::from_value(item).map_err(|_| Rule::Identity)?;
+    let Metadata { name, namespace, annotations, .. } = &object.metadata;
+    if [&object.api_version, &object.kind, name].iter().any(|text| text.is_empty()) {
+        return Err(Rule::Identity);
+    }
+    if !matches!(namespace, Value::Null | Value::String(_)) {
+        return Err(Rule::Namespace);
+    }
+    if !matches!(annotations, Value::Null | Value::Object(_)) {
+        return Err(Rule::Annotations);
+    }
+    Ok(object)
 }
 
 #[cfg(test)]
@@ -145,13 +189,14 @@ mod tests {
             object("Namespace")
         );
         let kinds: Vec<_> =
-            parse(&text).unwrap().iter().map(|object| object["kind"].clone()).collect();
+            parse(&text).unwrap().iter().map(|object| object.kind.clone()).collect();
         assert_eq!(kinds, ["Namespace", "Pod"]);
         for bad in [
             "kind: Pod",
             "text",
             "[1]",
             "a: [",
+            "{apiVersion: v1, kind: Pod, metadata: {name: a, namespace: 2024}}",
             "{apiVersion: v1, kind: Pod, metadata: {name: a, annotations: 1}}",
         ] {
             assert!(parse(bad).unwrap_err().to_string().starts_with("line "), "{bad}");

@@ -5,21 +5,36 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use http::{Method, StatusCode};
-use isopod_kube_client::{Client, Error, Key, Object, Query, Resource};
-use serde_json::{Value, json};
+use isopod_base::times::Timestamp;
+use isopod_kube_client::{Client, Error, Key, Query, Resource};
+use isopod_kube_network::decode;
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Meta, Time, message};
 use tokio::task::JoinSet;
 
 use super::scrape::Scraper;
-use super::usage::{Report, Usage};
+use super::usage::Report;
+use super::wire::{self, ContainerMetrics, Content, Document, GROUP, Metrics, VERSION, failure};
 use crate::ServerOptions;
 use crate::context::Context;
-use crate::http::Reply;
+use crate::http::{Reply, reply};
 
-pub(super) const GROUP: &str = "metrics.k8s.io";
-pub(super) const VERSION: &str = "v1beta1";
-const API_VERSION: &str = "metrics.k8s.io/v1beta1";
 /// Nodes that are read at the same time.
 const PARALLEL_SCRAPES: usize = 32;
+
+message! {
+    /// A pod or a node whose metrics are asked for.
+    struct Subject {
+        metadata: ObjectMeta = omit_empty("metadata"),
+        spec: Placement = omit_empty("spec"),
+    }
+}
+
+message! {
+    struct Placement {
+        node_name: String = omit_empty("nodeName"),
+    }
+}
 
 pub(super) struct Api {
     context: Arc<Context>,
@@ -45,10 +60,11 @@ impl Api {
         if request.method != Method::GET || ["true", "1"].contains(&&*parameter("watch")) {
             return failure(StatusCode::METHOD_NOT_ALLOWED, "only get and list are supported");
         }
+
         let segments: Vec<_> =
             request.uri.path().split('/').filter(|part| !part.is_empty()).collect();
         let (resource, namespace, name) = match segments[..] {
-            ["apis", GROUP, VERSION] => return (StatusCode::OK, discovery()),
+            ["apis", GROUP, VERSION] => return wire::discovery(),
             ["apis", GROUP, VERSION, "nodes", ref name @ ..] if name.len() < 2 => {
                 (Resource::NODES, "", name.first())
             }
@@ -65,6 +81,7 @@ impl Api {
                 );
             }
         };
+
         let query = match name {
             Some(name) => Query::named(&Key::new(namespace, name)),
             None => Query {
@@ -73,13 +90,11 @@ impl Api {
                 fields: parameter("fieldSelector"),
             },
         };
-        let mut items = match self.list(&resource, &query).await {
+        let items = match self.list(&resource, &query).await {
             Ok(items) => items,
-            Err(Error::Status(status)) if status["code"] == 400 => {
-                return (StatusCode::BAD_REQUEST, status);
-            }
-            Err(error) => return failure(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
+            Err(error) => return list_failure(error),
         };
+
         let kind = format!("{}Metrics", resource.kind);
         let accept = request.headers.get("accept").and_then(|accept| accept.to_str().ok());
         match name {
@@ -90,14 +105,9 @@ impl Api {
                     &format!("{}.{GROUP} \"{key}\" not found", kind.to_lowercase()),
                 )
             }
-            _ if accept.is_some_and(|accept| accept.contains("as=Table")) => {
-                (StatusCode::OK, table(&items))
-            }
-            Some(_) => (StatusCode::OK, items.swap_remove(0)),
-            None => (
-                StatusCode::OK,
-                json!({"apiVersion": API_VERSION, "kind": format!("{kind}List"), "metadata": {}, "items": items}),
-            ),
+            _ if accept.is_some_and(|accept| accept.contains("as=Table")) => wire::table(items),
+            Some(_) => reply(StatusCode::OK, &items[0]),
+            None => wire::list(&kind, items),
         }
     }
 
@@ -106,35 +116,48 @@ impl Api {
         self: &Arc<Self>,
         resource: &Resource,
         query: &Query,
-    ) -> Result<Vec<Value>, Error> {
+    ) -> Result<Vec<Document<Metrics>>, Error> {
         let objects = self.client.list(resource, query).await?;
+        let subjects: Vec<Subject> = objects.iter().map(decode).collect();
         let is_node = !resource.namespaced;
-        let node_of = |object: &Value| {
-            if is_node { object.name() } else { object["spec"]["nodeName"].text() }.to_owned()
+        let node_of = |subject: &Subject| {
+            if is_node { &subject.metadata.name } else { &subject.spec.node_name }.clone()
         };
-        let reports = self.reports(objects.iter().map(node_of).collect()).await;
-        let metrics = objects.iter().filter_map(|object| {
-            let report = reports.get(&node_of(object))?;
+        let reports = self.reports(subjects.iter().map(node_of).collect()).await;
+
+        let now = Time::from_seconds(Timestamp::now().seconds());
+        let metrics = subjects.iter().filter_map(|subject| {
+            let report = reports.get(&node_of(subject))?;
+            let own = &subject.metadata;
+            let metadata = ObjectMeta {
+                labels: own.labels.clone(),
+                creation_timestamp: Some(now),
+                ..ObjectMeta::named(&own.namespace, &own.name)
+            };
             if is_node {
                 let usage = report.node.as_ref()?;
-                return Some(item(object, usage, "usage", usage.resources()));
+                return Some(wire::item(metadata, usage, Content::Usage(usage.resources())));
             }
-            let containers = report.pods.get(&object.key())?;
-            let list = containers
-                .iter()
-                .map(|(name, usage)| json!({"name": name, "usage": usage.resources()}));
-            Some(item(object, &containers.first()?.1, "containers", list.collect()))
+
+            let containers = report.pods.get(&own.key())?;
+            let list = containers.iter().map(|(name, usage)| ContainerMetrics {
+                name: name.clone(),
+                usage: usage.resources(),
+            });
+            Some(wire::item(metadata, &containers.first()?.1, Content::Containers(list.collect())))
         });
         Ok(metrics.collect())
     }
 
     async fn reports(self: &Arc<Self>, names: BTreeSet<String>) -> BTreeMap<String, Arc<Report>> {
-        let nodes = self.context.informers.get(&Resource::NODES);
+        let nodes = self.context.informers.nodes();
         nodes.synced().await;
         let find = |name: &str| nodes.get(&Key::new("", name));
         self.scraper.retain(|name| find(name).is_some());
         let mut pending = Vec::from_iter(names.iter().filter_map(|name| find(name)));
-        let (mut reports, mut scrapes) = (BTreeMap::new(), JoinSet::new());
+
+        let mut reports = BTreeMap::new();
+        let mut scrapes = JoinSet::new();
         loop {
             while scrapes.len() < PARALLEL_SCRAPES
                 && let Some(node) = pending.pop()
@@ -147,7 +170,7 @@ impl Api {
             match scrapes.join_next().await {
                 Some(Ok((Ok(report), name))) => drop(reports.insert(name, report)),
                 Some(Ok((Err(error), node))) => {
-                    let error = isopod_base::chain(&*error);
+                    let error = isopod_base::chain(&error);
                     tracing::warn!(node, "cannot read the kubelet's metrics: {error}");
                 }
                 Some(Err(_)) => {}
@@ -157,46 +180,10 @@ impl Api {
     }
 }
 
-fn item(object: &Value, usage: &Usage, field: &str, content: Value) -> Value {
-    let mut metadata =
-        json!({"name": object.name(), "creationTimestamp": isopod_kube_client::now()});
-    for name in ["namespace", "labels"] {
-        if let Some(value) = object["metadata"].get(name) {
-            metadata[name] = value.clone();
-        }
+/// Passes on the API server's verdict on a selector. Any other failure is ours.
+fn list_failure(error: Error) -> Reply {
+    match (error.code(), error) {
+        (400, Error::Status(status)) => reply(StatusCode::BAD_REQUEST, &status),
+        (_, error) => failure(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
     }
-    json!({"apiVersion": API_VERSION, "kind": format!("{}Metrics", object["kind"].text()), "metadata": metadata,
-        "timestamp": usage.time, "window": usage.window(), field: content})
-}
-
-fn table(items: &[Value]) -> Value {
-    let columns = ["Name", "cpu", "memory", "Window"].map(|name| {
-        json!({"name": name, "type": "string", "format": if name == "Name" { "name" } else { "" }, "description": "", "priority": 0})
-    });
-    let rows = items.iter().map(|item| {
-        let total = |name: &str, unit: i128, suffix: &str| {
-            let parts = item["containers"].items().iter().chain([item]);
-            let amounts = parts.filter_map(|part| part["usage"][name].text().parse::<isopod_kube_schema::Quantity>().ok());
-            format!("{}{suffix}", amounts.map(|amount| amount.nanos()).sum::<i128>() / unit)
-        };
-        json!({"cells": [item.name(), total("cpu", 1, "n"), total("memory", 1_024_000_000_000, "Ki"), item["window"]],
-            "object": {"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata", "metadata": item["metadata"]}})
-    });
-    json!({"apiVersion": "meta.k8s.io/v1", "kind": "Table", "metadata": {}, "columnDefinitions": columns, "rows": Vec::from_iter(rows)})
-}
-
-fn discovery() -> Value {
-    let resources = [("nodes", "NodeMetrics", false), ("pods", "PodMetrics", true)].map(|(name, kind, namespaced)| {
-        json!({"name": name, "singularName": "", "kind": kind, "namespaced": namespaced, "verbs": ["get", "list"]})
-    });
-    json!({"apiVersion": "v1", "kind": "APIResourceList", "groupVersion": API_VERSION, "resources": resources})
-}
-
-fn failure(code: StatusCode, message: &str) -> Reply {
-    let reason = code.canonical_reason().unwrap_or_default().replace(' ', "");
-    (
-        code,
-        json!({"apiVersion": "v1", "kind": "Status", "metadata": {}, "status": "Failure",
-        "message": message, "reason": reason, "code": code.as_u16()}),
-    )
 }

@@ -5,28 +5,73 @@
 mod api;
 mod scrape;
 mod usage;
+mod wire;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use isopod_http::listener::{Listener, ServerTls};
-use isopod_kube_client::{Client, Config, Informer, Key, Query, Resource};
+use isopod_kube_client::{Client, Config, Key, Query, Resource, TypedInformer};
 use isopod_kube_network::SERVICE_NAME_LABEL;
-use isopod_tls::Policy;
+use isopod_kube_types::core::{ConfigMap, Protocol, Service};
+use isopod_kube_types::discovery::{AddressType, Endpoint, EndpointSlice};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Bytes, Map, message};
+use isopod_tls::{Policy, TlsError};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use serde_json::{Value, json};
 
-use crate::builtin::{Existing, install, uninstall, wait_for_node};
+use crate::ServerOptions;
+use crate::builtin::{BuiltIn, Existing, service_port, slice_port, uninstall, wait_for_node};
 use crate::context::{Context, Task, settle, started_queue};
+use crate::error::{Error, Result};
 use crate::http::{Handler, serve};
-use crate::{Result, ServerOptions};
+use crate::informers::decode;
 
 const NAMESPACE: &str = "kube-system";
 const SERVICE: &str = "metrics-server";
 const API_SERVICE: &str = "v1beta1.metrics.k8s.io";
+const PORT_NAME: &str = "https";
+const PORT: u16 = 443;
+
+/// The reason why the API cannot be served.
+#[derive(Debug, thiserror::Error)]
+enum ServeError {
+    #[error("the API server publishes no CA for its front proxy")]
+    NoProxyCa,
+    #[error("the front proxy's allowed names are malformed")]
+    ProxyNames(#[from] serde_json::Error),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Listen(#[from] std::io::Error),
+}
+
+message! {
+    struct ApiService is "apiregistration.k8s.io/v1" "APIService" {
+        metadata: ObjectMeta = always("metadata"),
+        spec: ApiServiceSpec = always("spec"),
+    }
+}
+
+message! {
+    struct ApiServiceSpec {
+        group: String = always("group"),
+        version: String = always("version"),
+        group_priority_minimum: i64 = always("groupPriorityMinimum"),
+        version_priority: i64 = always("versionPriority"),
+        service: ServiceReference = always("service"),
+        ca_bundle: Bytes = always("caBundle"),
+    }
+}
+
+message! {
+    struct ServiceReference {
+        namespace: String = always("namespace"),
+        name: String = always("name"),
+        port: i64 = always("port"),
+    }
+}
 
 /// Each server runs an instance, which its own API server uses.
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
@@ -46,9 +91,15 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         uninstall(client, &Resource::SERVICES, &Key::new(NAMESPACE, SERVICE)).await;
         return Ok(());
     }
-    let ca = Config::load(Some(&server.kubeconfig), None)?.ca.ok_or("the kubeconfig has no CA")?;
+
+    let ca = Config::load(Some(&server.kubeconfig), None)?.ca.ok_or(Error::NoCa)?;
     let key = Key::new(NAMESPACE, "extension-apiserver-authentication");
-    let authentication = Informer::start(client, &Resource::CONFIG_MAPS, Query::named(&key));
+    let authentication = TypedInformer::<ConfigMap>::start(
+        client,
+        &Resource::CONFIG_MAPS,
+        Query::named(&key),
+        decode,
+    );
     let queue = started_queue();
     let changed = queue.clone();
     authentication.on_change(move |_| changed.add(()));
@@ -56,10 +107,11 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
 
     let api = Arc::new(api::Api::new(Arc::clone(&context), server));
     let handler: Handler = Arc::new(move |request| Box::pin(Arc::clone(&api).respond(request)));
-    let (mut _server, mut current) = (None, None);
+    let mut _server = None;
+    let mut current = None;
     loop {
         queue.next().await;
-        let settings = authentication.get(&key).map(|map| map["data"].clone());
+        let settings = authentication.get(&key).map(|map| map.data.clone());
         let Some(data) = settings.as_ref().filter(|_| settings != current) else {
             queue.done(&());
             continue;
@@ -69,7 +121,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
             let port = listener.address().port();
             _server = Some(Task::spawn(serve(listener, Arc::clone(&handler))));
             register(client, &slice_name, (address, port), &ca).await;
-            Ok(())
+            Ok::<_, ServeError>(())
         };
         let result = result.await;
         current = settings.filter(|_| result.is_ok());
@@ -78,12 +130,12 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
 }
 
 /// Builds TLS settings that demand the front proxy's client certificate.
-fn tls(server: &ServerOptions, authentication: &Value) -> Result<ServerTls> {
-    let pem = authentication["requestheader-client-ca-file"].as_str();
-    let pem = pem.ok_or("the API server publishes no CA for its front proxy")?;
+fn tls(server: &ServerOptions, authentication: &Map) -> Result<ServerTls, ServeError> {
+    let pem = authentication.get_str("requestheader-client-ca-file");
+    let pem = pem.ok_or(ServeError::NoProxyCa)?;
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
-    let names = authentication["requestheader-allowed-names"].as_str().unwrap_or("[]");
+    let names = authentication.get_str("requestheader-allowed-names").unwrap_or("[]");
     let policy = Policy { allowed_common_names: serde_json::from_str(names)?, ..Policy::default() };
     let (certificate, key) = server.metrics_identity.clone();
     Ok(ServerTls::reloading(vec![certificate.clone(), key.clone()], move || {
@@ -93,23 +145,40 @@ fn tls(server: &ServerOptions, authentication: &Value) -> Result<ServerTls> {
 }
 
 async fn register(client: &Client, slice_name: &str, (address, port): (IpAddr, u16), ca: &[u8]) {
-    let service = json!({"metadata": {"namespace": NAMESPACE, "name": SERVICE},
-        "spec": {"ports": [{"name": "https", "port": 443, "protocol": "TCP"}]}});
-    let slice = json!({
-        "metadata": {"namespace": NAMESPACE, "name": slice_name, "labels": {SERVICE_NAME_LABEL: SERVICE}},
-        "addressType": if address.is_ipv6() { "IPv6" } else { "IPv4" },
-        "endpoints": [{"addresses": [address], "conditions": {"ready": true}}],
-        "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
-    });
-    let api_service = json!({"metadata": {"name": API_SERVICE}, "spec": {
-        "group": api::GROUP, "version": api::VERSION, "groupPriorityMinimum": 100, "versionPriority": 100,
-        "service": {"namespace": NAMESPACE, "name": SERVICE, "port": 443}, "caBundle": STANDARD.encode(ca),
-    }});
-    for (resource, object) in [
-        (Resource::SERVICES, service),
-        (Resource::ENDPOINT_SLICES, slice),
-        (Resource::API_SERVICES, api_service),
+    let metadata = ObjectMeta::named(NAMESPACE, SERVICE);
+    let mut service = Service { metadata, ..Service::default() };
+    service.spec.ports.push(service_port(PORT_NAME, Protocol::Tcp, PORT));
+
+    let mut endpoint = Endpoint { addresses: vec![address.to_string()], ..Endpoint::default() };
+    endpoint.conditions.ready = Some(true);
+    let mut slice = EndpointSlice {
+        metadata: ObjectMeta::named(NAMESPACE, slice_name),
+        address_type: Some(if address.is_ipv6() { AddressType::Ipv6 } else { AddressType::Ipv4 }),
+        endpoints: vec![endpoint],
+        ports: vec![slice_port(PORT_NAME, Protocol::Tcp, port)],
+        ..EndpointSlice::default()
+    };
+    slice.metadata.labels.insert(SERVICE_NAME_LABEL, SERVICE);
+
+    let spec = ApiServiceSpec {
+        group: wire::GROUP.into(),
+        version: wire::VERSION.into(),
+        group_priority_minimum: 100,
+        version_priority: 100,
+        service: ServiceReference {
+            namespace: NAMESPACE.into(),
+            name: SERVICE.into(),
+            port: PORT.into(),
+        },
+        ca_bundle: ca.to_vec().into(),
+    };
+    let api_service = ApiService { metadata: ObjectMeta::named("", API_SERVICE), spec };
+
+    for object in [
+        BuiltIn::new(Resource::SERVICES, service, Existing::Update),
+        BuiltIn::new(Resource::ENDPOINT_SLICES, slice, Existing::Update),
+        BuiltIn::new(Resource::API_SERVICES, api_service, Existing::Update),
     ] {
-        install(client, &resource, object, Existing::Update).await;
+        object.install(client).await;
     }
 }

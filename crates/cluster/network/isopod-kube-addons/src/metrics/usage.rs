@@ -2,12 +2,60 @@
 
 use std::collections::BTreeMap;
 
-use isopod_kube_client::{Key, Object};
-use isopod_kube_schema::{Quantity, parse_time};
-use serde_json::{Value, json};
+use isopod_kube_client::Key;
+use isopod_kube_types::{Json, Time};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::wire::Resources;
 
 /// The window that is reported for a rate which the kubelet computed.
 const KUBELET_WINDOW_MS: u64 = 10_000;
+
+/// The response of `/stats/summary`. A kubelet leaves out whatever it could not measure.
+#[derive(Deserialize)]
+struct Summary {
+    node: Option<Stats>,
+    pods: Option<Vec<PodStats>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodStats {
+    #[serde(default)]
+    pod_ref: PodReference,
+    containers: Option<Vec<Stats>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PodReference {
+    namespace: String,
+    name: String,
+}
+
+/// The statistics of a node or a container.
+#[derive(Deserialize)]
+struct Stats {
+    #[serde(default)]
+    name: String,
+    cpu: Option<CpuStats>,
+    memory: Option<MemoryStats>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct CpuStats {
+    time: Option<String>,
+    usage_core_nano_seconds: Option<u64>,
+    usage_nano_cores: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct MemoryStats {
+    working_set_bytes: Option<u64>,
+}
 
 /// The counters of a node or a container at one time.
 #[derive(Clone, Debug, Default)]
@@ -42,13 +90,18 @@ pub(super) struct Report {
 }
 
 impl Reading {
-    fn read(stats: &Value) -> Option<Self> {
+    fn read(stats: &Stats) -> Option<Self> {
+        let cpu = stats.cpu.as_ref()?;
         Some(Self {
-            time: stats["cpu"]["time"].as_str()?.to_owned(),
-            cpu_nanoseconds: stats["cpu"]["usageCoreNanoSeconds"].as_u64()?,
-            nanocores: stats["cpu"]["usageNanoCores"].as_u64(),
-            memory_bytes: stats["memory"]["workingSetBytes"].as_u64()?,
+            time: cpu.time.clone()?,
+            cpu_nanoseconds: cpu.usage_core_nano_seconds?,
+            nanocores: cpu.usage_nano_cores,
+            memory_bytes: stats.memory.as_ref()?.working_set_bytes?,
         })
+    }
+
+    fn seconds(&self) -> Option<i64> {
+        Some(Time::from_json(&self.time.to_json()).ok()?.seconds())
     }
 
     /// Returns the usage since `earlier`, which was taken `elapsed_ms` before. A summary's own times
@@ -57,8 +110,7 @@ impl Reading {
         let measured = earlier.filter(|earlier| earlier.time != self.time).and_then(|earlier| {
             let used = self.cpu_nanoseconds.checked_sub(earlier.cpu_nanoseconds)?;
             // A kubelet that caches its readings may be seconds behind the request.
-            let stated_ms =
-                (parse_time(&self.time)?.0 - parse_time(&earlier.time)?.0).unsigned_abs() * 1000;
+            let stated_ms = self.seconds()?.abs_diff(earlier.seconds()?) * 1000;
             let window_ms =
                 if stated_ms.abs_diff(elapsed_ms) > 1000 { stated_ms } else { elapsed_ms };
             Some((used.saturating_mul(1000).checked_div(window_ms)?, window_ms))
@@ -76,18 +128,14 @@ impl Reading {
 
 impl Sample {
     /// Reads the response of `/stats/summary`.
-    pub(super) fn read(summary: &Value) -> Self {
-        let pods = summary["pods"].items().iter().map(|pod| {
-            let key = Key::new(pod["podRef"]["namespace"].text(), pod["podRef"]["name"].text());
-            let containers = pod["containers"].items().iter();
-            (
-                key,
-                containers
-                    .filter_map(|c| Some((c["name"].text().to_owned(), Reading::read(c)?)))
-                    .collect(),
-            )
+    pub(super) fn read(summary: &Value) -> serde_json::Result<Self> {
+        let Summary { node, pods } = Summary::deserialize(summary)?;
+        let pods = pods.into_iter().flatten().map(|PodStats { pod_ref, containers }| {
+            let containers = containers.iter().flatten();
+            let readings = containers.filter_map(|it| Some((it.name.clone(), Reading::read(it)?)));
+            (Key::new(&pod_ref.namespace, &pod_ref.name), readings.collect())
         });
-        Self { node: Reading::read(&summary["node"]), pods: pods.collect() }
+        Ok(Self { node: node.as_ref().and_then(Reading::read), pods: pods.collect() })
     }
 
     /// Returns the usage since an earlier sample. A pod is left out unless all containers have a rate.
@@ -109,10 +157,8 @@ impl Sample {
 
 impl Usage {
     /// Returns the `usage` field.
-    pub(super) fn resources(&self) -> Value {
-        let canonical = |text: String| Quantity::normalize(&text).unwrap_or(text);
-        json!({"cpu": canonical(format!("{}n", self.nanocores)),
-            "memory": canonical(format!("{}Ki", self.memory_bytes.div_ceil(1024)))})
+    pub(super) fn resources(&self) -> Resources {
+        Resources { nanocores: self.nanocores, kibibytes: self.memory_bytes.div_ceil(1024) }
     }
 
     /// Returns the `window` field, as Go writes a duration below a minute.
@@ -123,6 +169,9 @@ impl Usage {
 
 #[cfg(test)]
 mod tests {
+    use isopod_kube_client::Object;
+    use serde_json::json;
+
     use super::*;
 
     fn sample(second: u32, cpu_ms: u64, rate: Option<u64>) -> Sample {
@@ -132,6 +181,7 @@ mod tests {
         Sample::read(
             &json!({"node": stats, "pods": [{"podRef": {"name": "p"}, "containers": [stats]}]}),
         )
+        .unwrap()
     }
 
     #[test]
@@ -144,7 +194,8 @@ mod tests {
         ] {
             let report = later.since(&sample(0, 1000, None), elapsed_ms);
             let shown = report.pods.values().next().map(|containers| {
-                let (usage, resources) = (&containers[0].1, containers[0].1.resources());
+                let usage = &containers[0].1;
+                let resources = json!(usage.resources());
                 format!(
                     "{} {} {}",
                     resources["cpu"].text(),

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use isopod_images::Disk;
 use rustix::fs::{AtFlags, Mode};
 
-use crate::Result;
+use super::{Result, StorageError};
 
 pub(super) const DATA: &str = "mount/data";
 
@@ -66,10 +66,13 @@ pub(super) fn mount_all(storage: &Path) -> Result<()> {
     let volumes: Vec<PathBuf> =
         fs::read_dir(storage).into_iter().flatten().flatten().map(|e| e.path()).collect();
     let mut result = Ok(());
-    for volume in volumes.iter().filter(|volume| volume.extension().is_none()) {
-        result = result.and(
-            mount(volume).map_err(|error| format!("mount {}: {error}", volume.display()).into()),
-        );
+    for path in volumes.into_iter().filter(|volume| volume.extension().is_none()) {
+        let mounted = mount(&path);
+        result = result.and(mounted.map_err(|source| StorageError::File {
+            action: "mount",
+            path,
+            source,
+        }));
     }
     result
 }

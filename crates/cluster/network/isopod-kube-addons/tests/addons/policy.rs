@@ -88,6 +88,12 @@ fn egress_rules() {
         );
         assert_eq!(db.connect("10.42.0.3:8080"), "3 from 10.42.0.2");
         assert!(!resolves());
+        set_policy(
+            node,
+            "web",
+            &format!("policyTypes: [Egress], egress: [{to_db}], ingress: [{{}}]"),
+        );
+        node.expect_event("spec.ingress has no effect, since spec.policyTypes lacks Ingress");
         let to_dns = "{ports: [{port: 53, protocol: UDP}], to: [{podSelector: {matchLabels: {k8s-app: kube-dns}},
             namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]}";
         set_policy(node, "web", &format!("policyTypes: [Egress], egress: [{to_db}, {to_dns}]"));

@@ -196,3 +196,35 @@ fn a_load_balancer_shares_a_port_with_a_program_on_another_address() {
         }
     });
 }
+
+#[test]
+fn hints_follow_the_nodes_zone_and_ignored_fields_are_reported() {
+    on_node(|node| {
+        let _backends = [2, 3].map(Host::pod);
+        let client = Host::bare_pod(9);
+        node.service(
+            "web",
+            "type: LoadBalancer, clusterIP: 10.43.0.80, loadBalancerIP: 192.0.2.77",
+        );
+        node.apply(
+            "{kind: EndpointSlice, metadata: {name: web, labels: {kubernetes.io/service-name: web}},
+            addressType: IPv4, ports: [{name: tcp, port: 8080}], endpoints: [
+            {addresses: [10.42.0.2], hints: {forZones: [{name: east}]}},
+            {addresses: [10.42.0.3], hints: {forZones: [{name: west}]}}]}",
+        );
+        client.expect("10.43.0.80:80", &["2 from 10.42.0.9", "3 from 10.42.0.9"]);
+        node.expect_event("These fields have no effect: spec.loadBalancerIP");
+
+        node.apply(
+            "{kind: Node, metadata: {name: node, labels: {topology.kubernetes.io/zone: west}},
+            spec: {podCIDRs: [10.42.0.0/24, 'fd42::/64']}}",
+        );
+        client.expect("10.43.0.80:80", &["3 from 10.42.0.9"]);
+
+        node.apply(
+            "{kind: IngressClass, metadata: {name: own}, spec: {controller: traefik.io/ingress-controller,
+            parameters: {kind: ConfigMap, name: settings}}}",
+        );
+        node.expect_event("These fields have no effect: spec.parameters");
+    });
+}

@@ -52,6 +52,13 @@ fn a_default_volume_is_a_directory_that_warns_and_grows() {
             node.get("PersistentVolumeClaim", "data")["status"]["capacity"]["storage"],
             "5Mi"
         );
+
+        node.apply(
+            "{kind: StorageClass, metadata: {name: tuned}, provisioner: rancher.io/local-path,
+            parameters: {nodePath: /data}, mountOptions: [noexec]}",
+        );
+        claim(node, "tuned", "tuned", "ReadWriteOnce", "1Mi");
+        node.expect_event("no effect: the class's parameters.nodePath, the class's mountOptions");
     });
 }
 

@@ -8,12 +8,13 @@ mod traefik;
 
 use std::collections::BTreeMap;
 
-use isopod_kube_schema::{Key, Object};
+use isopod_kube_types::core::Service;
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Key, Meta};
 use isopod_proxy::settings::{self, MiddlewareError, RouteOptions};
 use isopod_proxy::{Middleware, Protocol, SettingError, StickyCookie};
-use serde_json::Value;
 
-use crate::{Objects, Surroundings, middlewares};
+use crate::{Cluster, middlewares};
 
 const OWN: &str = "proxy.isopod.io/";
 const TRAEFIK: &str = "traefik.ingress.kubernetes.io/";
@@ -85,13 +86,6 @@ pub(crate) struct Settings {
     pub(crate) ignored: Vec<String>,
 }
 
-/// The cluster, for annotations that name other objects.
-#[derive(Clone, Copy)]
-pub(crate) struct Sources<'a> {
-    pub(crate) objects: &'a dyn Objects,
-    pub(crate) surroundings: &'a dyn Surroundings,
-}
-
 impl Fault {
     /// Returns the reason of the Event.
     pub(crate) fn reason(&self) -> &'static str {
@@ -111,7 +105,7 @@ impl Fault {
 }
 
 /// Reads the annotations of an Ingress.
-pub(crate) fn of_ingress(ingress: &Value, sources: Sources<'_>) -> Result<Settings, Fault> {
+pub(crate) fn of_ingress(ingress: &Ingress, cluster: &dyn Cluster) -> Result<Settings, Fault> {
     let mut annotations = Annotations::of(ingress);
     let mut settings = Settings::default();
     annotations.ignore_empty(&mut settings);
@@ -121,8 +115,8 @@ pub(crate) fn of_ingress(ingress: &Value, sources: Sources<'_>) -> Result<Settin
         result.map_err(|error| Fault::new(format!("{OWN}{option}"), error))?;
     }
     settings.refuses_http = annotations.take("", ALLOW_HTTP, settings::switch)? == Some(false);
-    nginx::read(&mut annotations, ingress, sources.objects, &mut settings)?;
-    traefik::read_router(&mut annotations, sources, &mut settings)?;
+    nginx::read(&mut annotations, ingress, cluster, &mut settings)?;
+    traefik::read_router(&mut annotations, cluster, &mut settings)?;
 
     for (name, value) in &annotations.unread {
         let Some((domain, option)) = name.split_once('/') else { continue };
@@ -144,10 +138,10 @@ pub(crate) fn of_ingress(ingress: &Value, sources: Sources<'_>) -> Result<Settin
 }
 
 /// Reads the annotations of a backend's Service.
-pub(crate) fn of_service(service: &Value, sources: Sources<'_>) -> Result<Settings, Fault> {
+pub(crate) fn of_service(service: &Service, cluster: &dyn Cluster) -> Result<Settings, Fault> {
     let mut annotations = Annotations::of(service);
     let mut settings = Settings::default();
-    traefik::read_service(&mut annotations, service, sources, &mut settings)?;
+    traefik::read_service(&mut annotations, service, cluster, &mut settings)?;
 
     for (option, _) in annotations.take_all(TRAEFIK) {
         settings
@@ -159,16 +153,16 @@ pub(crate) fn of_service(service: &Value, sources: Sources<'_>) -> Result<Settin
 
 /// Returns the Secret with the users of ingress-nginx's basic authentication. It must be in the
 /// namespace of the Ingress.
-pub(crate) fn auth_secret(ingress: &Value) -> Option<Key> {
+pub(crate) fn auth_secret(ingress: &Ingress) -> Option<Key> {
     let reference = Annotations::of(ingress).get(NGINX, "auth-secret")?;
     let (namespace, name) = reference.split_once('/').unwrap_or((ingress.namespace(), reference));
     (namespace == ingress.namespace() && !name.is_empty()).then(|| Key::new(namespace, name))
 }
 
 impl<'a> Annotations<'a> {
-    pub(crate) fn of(object: &'a Value) -> Self {
-        let all = object["metadata"]["annotations"].as_object().into_iter().flatten();
-        let unread = all.map(|(name, value)| (name.to_ascii_lowercase(), value.text().trim()));
+    pub(crate) fn of(object: &'a dyn Meta) -> Self {
+        let all = object.meta().annotations.iter();
+        let unread = all.map(|(name, value)| (name.to_ascii_lowercase(), value.trim()));
         Self { namespace: object.namespace(), unread: unread.collect() }
     }
 
@@ -240,13 +234,15 @@ impl<'a> Annotations<'a> {
     fn take_middlewares(
         &mut self,
         option: &str,
-        sources: Sources<'_>,
+        cluster: &dyn Cluster,
         settings: &mut Settings,
     ) -> Result<(), Fault> {
         let Some(names) = self.take(TRAEFIK, option, Ok)? else { return Ok(()) };
-        let known = sources.surroundings.middlewares();
-        let mut look_up =
-            |name: &str| middlewares::look_up(name, self.namespace, &known, sources.objects);
+        let known = cluster.middlewares();
+        let mut look_up = |name: &str| {
+            let found = middlewares::look_up(name, self.namespace, &known, cluster);
+            found.map_err(|error| error.to_string())
+        };
         let resolved = settings::resolve_middlewares(names, &mut look_up)?;
 
         settings.middlewares.extend(resolved.middlewares);

@@ -1,12 +1,11 @@
 //! The annotations under `nginx.ingress.kubernetes.io/`.
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::networking::Ingress;
 use isopod_proxy::settings::{body_limit, protocol, ranges, switch};
 use isopod_proxy::{Middleware, SettingError, StickyCookie, User};
-use serde_json::Value;
 
 use super::{Annotations, Fault, NGINX, Settings, auth_secret};
-use crate::{Objects, secret_text};
+use crate::{Cluster, secret_text};
 
 /// The starts of the names that restrict nothing. Some only adjust a guard such as `auth-url`, which
 /// closes the Ingress by itself.
@@ -111,11 +110,11 @@ pub(super) fn is_harmless(option: &str, value: &str, all: &Annotations<'_>) -> b
 
 pub(super) fn read(
     annotations: &mut Annotations<'_>,
-    ingress: &Value,
-    objects: &dyn Objects,
+    ingress: &Ingress,
+    cluster: &dyn Cluster,
     settings: &mut Settings,
 ) -> Result<(), Fault> {
-    let has_tls = !ingress["spec"]["tls"].items().is_empty() || settings.options.has_automatic_tls;
+    let has_tls = !ingress.spec.tls.is_empty() || settings.options.has_automatic_tls;
     let redirects = annotations.take(NGINX, "ssl-redirect", switch)? == Some(true) && has_tls;
     if annotations.take(NGINX, "force-ssl-redirect", switch)? == Some(true) || redirects {
         settings.redirect = Some(Middleware::RedirectToHttps { status: 308, port: 443 });
@@ -127,7 +126,7 @@ pub(super) fn read(
         annotations.take(NGINX, "denylist-source-range", ranges)?.map(Middleware::Deny),
         annotations.take(NGINX, "allowlist-source-range", ranges)?.map(Middleware::Allow),
         annotations.take(NGINX, "whitelist-source-range", ranges)?.map(Middleware::Allow),
-        basic_auth(annotations, ingress, objects)?,
+        basic_auth(annotations, ingress, cluster)?,
         annotations.take(NGINX, "proxy-body-size", body_limit)?.flatten(),
         annotations.take_tuning(NGINX, "x-forwarded-prefix", settings, forwarded_prefix),
     ];
@@ -175,8 +174,8 @@ fn redirect_url(url: &str) -> Result<String, SettingError> {
 
 fn basic_auth(
     annotations: &mut Annotations<'_>,
-    ingress: &Value,
-    objects: &dyn Objects,
+    ingress: &Ingress,
+    cluster: &dyn Cluster,
 ) -> Result<Option<Middleware>, Fault> {
     // Without the type, the other annotations stay unread and so refuse the Ingress.
     if annotations.take(NGINX, "auth-type", only("basic"))?.is_none() {
@@ -186,7 +185,7 @@ fn basic_auth(
     let realm = annotations.take(NGINX, "auth-realm", Ok)?.unwrap_or_default().to_owned();
 
     let users = annotations.take(NGINX, "auth-secret", |name| {
-        let secret = auth_secret(ingress).and_then(|key| objects.secret(&key));
+        let secret = auth_secret(ingress).and_then(|key| cluster.secret(&key));
         let file = secret.and_then(|secret| secret_text(&secret, "auth"));
         let unusable =
             || SettingError::invalid(name, "a Secret of this namespace with the key auth");

@@ -1,11 +1,12 @@
 //! The annotations under `traefik.ingress.kubernetes.io/`.
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::Service;
 use isopod_proxy::settings::{items, priority, switch};
 use isopod_proxy::{SettingError, StickyCookie};
-use serde_json::Value;
 
-use super::{Annotations, Fault, Settings, Sources, TRAEFIK};
+use super::{Annotations, Fault, Settings, TRAEFIK};
+use crate::Cluster;
 
 /// The starts of the names that restrict nothing. `service.` belongs on the Service, and those
 /// without a dot are Traefik 1's.
@@ -35,7 +36,7 @@ pub(super) fn is_harmless(option: &str) -> bool {
 
 pub(super) fn read_router(
     annotations: &mut Annotations<'_>,
-    sources: Sources<'_>,
+    cluster: &dyn Cluster,
     settings: &mut Settings,
 ) -> Result<(), Fault> {
     if let Some([has_http, has_https]) =
@@ -62,13 +63,13 @@ pub(super) fn read_router(
     })?;
     settings.matches_exactly = is_exact == Some(true);
 
-    annotations.take_middlewares("router.middlewares", sources, settings)
+    annotations.take_middlewares("router.middlewares", cluster, settings)
 }
 
 pub(super) fn read_service(
     annotations: &mut Annotations<'_>,
-    service: &Value,
-    sources: Sources<'_>,
+    service: &Service,
+    cluster: &dyn Cluster,
     settings: &mut Settings,
 ) -> Result<(), Fault> {
     // It is read with the port.
@@ -87,7 +88,7 @@ pub(super) fn read_service(
         settings.sticky = Some(cookie);
     }
 
-    annotations.take_middlewares("service.middlewares", sources, settings)
+    annotations.take_middlewares("service.middlewares", cluster, settings)
 }
 
 /// Reads the switch of a group of options, which an empty value turns on.

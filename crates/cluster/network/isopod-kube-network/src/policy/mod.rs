@@ -3,22 +3,31 @@
 //! Each direction is a base chain on the forward hook, after Services have been translated. A
 //! policy's rules accept, and the end of the chain drops the traffic of isolated pods.
 
+mod model;
 mod proxy;
 mod select;
+#[cfg(test)]
+mod tests;
+mod views;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
 use isopod_netfilter::Direction::{self, Destination, Source};
 use isopod_netfilter::{Field, Hook, Rule, octets};
-use serde_json::Value;
 
+#[expect(deprecated, reason = "released names")]
+pub use crate::compat::{Cluster, plan};
 use crate::table::{key, suffix};
-use crate::{Element, Node, Plan, Shared, TCP, UDP};
+use crate::{Element, Node, Plan, TCP, UDP};
+use model::PolicyRule;
+pub use model::{Policy, Warning};
 #[doc(hidden)]
 pub use proxy::{ProxyPlacement, ProxyReach, Verdict};
-use select::{Peers, Port, addresses};
+use select::{Peers, Port};
+pub use views::{NamespaceView, PodView};
 
 /// The name of the table, in the `inet` family.
 pub const TABLE: &str = "isopod-kube-policy";
@@ -29,30 +38,29 @@ const ICMPV6: u8 = 58;
 const NEIGHBOUR_DISCOVERY: (u8, u8) = (133, 136);
 
 /// The objects that a plan is made from.
-#[derive(Clone, Copy, Debug)]
-pub struct Cluster<'a> {
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Snapshot {
     /// All NetworkPolicies.
-    pub policies: &'a [Shared],
+    pub policies: Vec<Arc<Policy>>,
     /// All pods.
-    pub pods: &'a [Shared],
+    pub pods: Vec<Arc<PodView>>,
     /// All namespaces.
-    pub namespaces: &'a [Shared],
+    pub namespaces: Vec<Arc<NamespaceView>>,
     /// This node.
-    pub node: &'a Node,
+    pub node: Node,
     /// The addresses of the built-in DNS server.
-    pub dns: &'a [IpAddr],
+    pub dns: Vec<IpAddr>,
     /// The addresses from which other nodes' Ingress controllers connect.
-    pub proxies: &'a [IpAddr],
+    pub proxies: Vec<IpAddr>,
 }
 
 /// Ingress or egress.
 struct Side {
-    /// The entry of `policyTypes`.
-    policy_type: &'static str,
-    /// The field of the spec that has the rules.
-    rules: &'static str,
-    /// The field of a rule that has the peers.
-    peers: &'static str,
+    /// The start of the names of its sets.
+    name: &'static str,
+    /// Returns a policy's rules, if it isolates pods on this side.
+    rules: fn(&Policy) -> Option<&[PolicyRule]>,
     /// The end of a connection at which the selected pod is.
     subject: Direction,
     peer: Direction,
@@ -60,73 +68,84 @@ struct Side {
 }
 
 const EGRESS: Side = Side {
-    policy_type: "Egress",
-    rules: "egress",
-    peers: "to",
+    name: "egress",
+    rules: |policy| policy.egress.as_deref(),
     subject: Source,
     peer: Destination,
     chain: "from-pods",
 };
 
 const INGRESS: Side = Side {
-    policy_type: "Ingress",
-    rules: "ingress",
-    peers: "from",
+    name: "ingress",
+    rules: |policy| policy.ingress.as_deref(),
     subject: Destination,
     peer: Source,
     chain: "to-pods",
 };
 
-/// Plans the table for a node that serves no Ingress.
-pub fn plan(cluster: &Cluster<'_>) -> Plan {
-    plan_with_proxy(cluster, &ProxyPlacement::default())
+impl Snapshot {
+    /// Plans the table for a node that serves no Ingress.
+    pub fn plan(&self) -> Plan {
+        plan_with_proxy(self, &ProxyPlacement::default())
+    }
 }
 
 /// Plans the table, with the rules for clients of the built-in Ingress controller.
+///
+/// As the API defines it, a pod is isolated on a side once any policy selects it for that side, and
+/// the rules of all such policies add up. No rule denies, so their order does not matter.
 #[doc(hidden)]
-pub fn plan_with_proxy(cluster: &Cluster<'_>, placement: &ProxyPlacement) -> Plan {
+pub fn plan_with_proxy(cluster: &Snapshot, placement: &ProxyPlacement) -> Plan {
     let index = select::Index::new(cluster);
+    let local = Vec::from_iter(index.local_pods().flat_map(PodView::addresses));
     let mut plan = Plan::default();
-    let local: Vec<_> = index.local_pods().flat_map(addresses).collect();
+
     for side in [&EGRESS, &INGRESS] {
-        plan.begin_chain(side, &local);
-        let (mut isolated, mut has_starting_pod) = (BTreeSet::new(), false);
+        let is_egress = side.subject == Source;
+        let mut isolated = BTreeSet::new();
+        let mut has_starting_pod = false;
         let mut may_resolve = BTreeSet::new();
         let mut proxy_clients = proxy::Clients::default();
-        for policy in cluster.policies.iter().filter(|policy| side.applies_to(policy)) {
+        plan.begin_chain(side, &local);
+
+        for policy in &cluster.policies {
+            let Some(rules) = (side.rules)(policy) else { continue };
             let subjects = index.subjects(policy);
-            has_starting_pod |= subjects.iter().any(|pod| addresses(pod).is_empty());
-            let subject_addresses: Vec<_> =
-                subjects.iter().flat_map(|pod| addresses(pod)).collect();
+            has_starting_pod |= subjects.iter().any(|pod| pod.addresses.is_empty());
+            let subject_addresses = Vec::from_iter(subjects.iter().flat_map(|it| it.addresses()));
             if subject_addresses.is_empty() {
                 continue;
             }
             isolated.extend(&subject_addresses);
-            for (number, rule) in policy["spec"][side.rules].items().iter().enumerate() {
-                let mut peers = index.peers(policy.namespace(), &rule[side.peers]);
-                if side.subject == Source {
+
+            for (number, rule) in rules.iter().enumerate() {
+                let mut peers = index.peers(policy.namespace(), rule);
+                if is_egress {
                     proxy_clients.admit(&index, policy.namespace(), rule, &subject_addresses);
-                } else if index.selects_proxy(policy.namespace(), &rule[side.peers]) {
-                    peers.proxies = cluster.proxies;
+                } else if index.selects_proxy(policy.namespace(), rule) {
+                    peers.proxies = &cluster.proxies;
                 }
-                let targets =
-                    if side.subject == Source { &index.pods_of(&peers) } else { &subjects };
-                let ports = select::ports(&rule["ports"], targets);
+
+                // A port's name means the port of the pod that is connected to.
+                let targets = if is_egress { &index.pods_of(&peers) } else { &subjects };
+                let ports = select::ports(rule, targets);
                 let allowance =
                     Allowance { policy, number, subjects: &subject_addresses, peers, ports };
                 may_resolve.extend(cluster.dns.iter().flat_map(|&dns| allowance.clients_of(dns)));
                 [false, true].into_iter().for_each(|v6| plan.allow(side, &allowance, v6));
             }
         }
-        let starting_on = has_starting_pod.then_some(cluster.node);
-        if side.subject == Source {
+
+        let starting_on = has_starting_pod.then_some(&cluster.node);
+        if is_egress {
             plan.allow_remote_proxies(side, &proxy_clients, &placement.other_nodes);
             if placement.is_local {
                 plan.guard_proxy(&index, &proxy_clients, &isolated, starting_on);
             }
         }
         plan.end_chain(side, &isolated, starting_on);
-        for &dns in cluster.dns.iter().filter(|_| side.subject == Source) {
+
+        for &dns in cluster.dns.iter().filter(|_| is_egress) {
             let all = isolated.iter().flat_map(|&pod| [(pod, UDP), (pod, TCP)]);
             plan.guard_dns(dns, all.filter(|client| !may_resolve.contains(client)));
         }
@@ -134,15 +153,9 @@ pub fn plan_with_proxy(cluster: &Cluster<'_>, placement: &ProxyPlacement) -> Pla
     plan
 }
 
-impl Side {
-    fn applies_to(&self, policy: &Value) -> bool {
-        policy["spec"]["policyTypes"].items().iter().any(|kind| kind == self.policy_type)
-    }
-}
-
 /// One rule of a policy, with its selectors resolved.
 struct Allowance<'a> {
-    policy: &'a Value,
+    policy: &'a Policy,
     number: usize,
     subjects: &'a [IpAddr],
     peers: Peers<'a>,
@@ -209,7 +222,7 @@ impl Plan {
         if subjects.iter().all(|address| address.is_ipv6() != v6) {
             return;
         }
-        let prefix = format!("{}-{}", side.rules, policy.uid());
+        let prefix = format!("{}-{}", side.name, policy.uid());
         let rule = Rule::new().family(v6).comment(format!("{:.120}", policy.key().to_string()));
         let name = format!("{prefix}-pods");
         let rule = self.match_addresses(rule, (&name, v6), side.subject, subjects.iter().copied());
@@ -249,7 +262,7 @@ impl Plan {
         }
         if !peers.pods.is_empty() || !peers.proxies.is_empty() {
             let name = format!("{prefix}-peers");
-            let addresses = peers.pods.iter().flat_map(|pod| addresses(pod));
+            let addresses = peers.pods.iter().flat_map(|pod| pod.addresses());
             let addresses = addresses.chain(peers.proxies.iter().copied());
             rules.push((
                 self.match_addresses(rule.clone(), (&name, v6), direction, addresses),
@@ -276,13 +289,14 @@ impl Plan {
     /// while an isolated one starts on `starting_on`, that node's unknown addresses are isolated too.
     fn end_chain(&mut self, side: &Side, isolated: &BTreeSet<IpAddr>, starting_on: Option<&Node>) {
         for v6 in [false, true] {
-            let (rule, name) = (Rule::new().family(v6), format!("{}-isolated", side.rules));
+            let rule = Rule::new().family(v6);
+            let name = format!("{}-isolated", side.name);
             let rule =
                 self.match_addresses(rule, (&name, v6), side.subject, isolated.iter().copied());
             self.layout.add_rule(side.chain, rule.counter().drop());
             for cidr in starting_on.iter().flat_map(|node| node.pod_cidrs_of(v6)) {
-                let (subject, known) =
-                    (Field::Address(side.subject, v6), format!("local-pods{}", suffix(v6)));
+                let subject = Field::Address(side.subject, v6);
+                let known = format!("local-pods{}", suffix(v6));
                 let rule = Rule::new().family(v6).in_subnet(side.subject, cidr);
                 self.layout
                     .add_rule(side.chain, rule.outside_set(&[subject, subject], &known).drop());
@@ -292,7 +306,8 @@ impl Plan {
 
     /// Blocks queries to the built-in DNS server, which are delivered locally and not forwarded.
     fn guard_dns(&mut self, dns: IpAddr, denied: impl Iterator<Item = (IpAddr, u8)>) {
-        let (v6, address) = (dns.is_ipv6(), octets(dns));
+        let v6 = dns.is_ipv6();
+        let address = octets(dns);
         let fields = [Field::Address(Source, v6), Field::Protocol];
         let keys = denied.map(|(pod, protocol)| (pod, key(Some(pod), Some(protocol), None)));
         let set = self.fill(("dns-denied", v6), &fields, keys);

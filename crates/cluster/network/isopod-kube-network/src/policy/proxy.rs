@@ -6,13 +6,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use isopod_kube_schema::{Key, Object};
+use isopod_kube_types::{Key, Meta};
 use isopod_netfilter::Direction::{Destination, Source};
 use isopod_netfilter::{Field, Hook, Rule};
-use serde_json::{Value, json};
 
-use super::select::{self, Index, addresses, selected_by};
-use super::{Cluster, EGRESS, INGRESS, PRIORITY, Side, accept_through};
+use super::model::PolicyRule;
+use super::select::{self, Index};
+use super::views::NamedPort;
+use super::{EGRESS, INGRESS, PRIORITY, PodView, Policy, Side, Snapshot, accept_through};
 use crate::overlay::gateway;
 use crate::table::{key, suffix};
 use crate::{Node, Plan, TCP};
@@ -46,14 +47,14 @@ pub enum Verdict {
 /// The endpoints that this node's controller may connect to.
 pub struct ProxyReach<'a> {
     index: Index<'a>,
-    pods: HashMap<IpAddr, &'a Value>,
+    pods: HashMap<IpAddr, &'a PodView>,
 }
 
 impl<'a> ProxyReach<'a> {
     /// Indexes the pods by address.
-    pub fn new(cluster: &'a Cluster<'a>) -> Self {
+    pub fn new(cluster: &'a Snapshot) -> Self {
         let index = Index::new(cluster);
-        let pairs = |pod| addresses(pod).into_iter().map(move |address| (address, pod));
+        let pairs = |pod: &'a PodView| pod.addresses().map(move |address| (address, pod));
         let pods = index.all_pods().flat_map(pairs).collect();
         Self { index, pods }
     }
@@ -62,19 +63,19 @@ impl<'a> ProxyReach<'a> {
     pub fn verdict(&self, endpoint: SocketAddr) -> Verdict {
         let proxy = &self.index.proxy_pod;
         let target = self.pods.get(&endpoint.ip()).copied();
-        let has_port = |rule: &Value| {
-            let ports = select::ports(&rule["ports"], target.as_slice());
+        let has_port = |rule: &PolicyRule| {
+            let ports = select::ports(rule, target.as_slice());
             ports.iter().any(|port| port.matches(endpoint.ip(), TCP, endpoint.port()))
         };
 
         let denial = self.denial(&EGRESS, proxy, &|namespace, rule| {
-            has_port(rule) && self.index.includes(namespace, &rule["to"], target, endpoint.ip())
+            has_port(rule) && self.index.includes(namespace, rule, target, endpoint.ip())
         });
-        let mut own = own_addresses(self.index.cluster.node);
+        let mut own = own_addresses(&self.index.cluster.node);
         let source = own.find(|own| own.is_ipv6() == endpoint.is_ipv6()).unwrap_or(PLACEHOLDER);
         let denial = denial.or_else(|| {
             self.denial(&INGRESS, target?, &|namespace, rule| {
-                has_port(rule) && self.index.includes(namespace, &rule["from"], Some(proxy), source)
+                has_port(rule) && self.index.includes(namespace, rule, Some(proxy), source)
             })
         });
 
@@ -89,13 +90,13 @@ impl<'a> ProxyReach<'a> {
     fn denial(
         &self,
         side: &Side,
-        pod: &Value,
-        allows: &dyn Fn(&str, &Value) -> bool,
+        pod: &PodView,
+        allows: &dyn Fn(&str, &PolicyRule) -> bool,
     ) -> Option<Key> {
         let policies = isolating(self.index.cluster, side, pod);
-        let mut rules = policies.iter().flat_map(|policy| policy["spec"][side.rules].items());
-        let is_allowed = rules.any(|rule| allows(pod.namespace(), rule));
-        policies.first().filter(|_| !is_allowed).map(|policy| policy.key())
+        let mut rules = policies.iter().flat_map(|(_, rules)| *rules);
+        let is_allowed = rules.any(|rule| allows(&pod.namespace, rule));
+        policies.first().filter(|_| !is_allowed).map(|(policy, _)| policy.key())
     }
 }
 
@@ -112,13 +113,12 @@ impl Clients {
         &mut self,
         index: &Index<'_>,
         namespace: &str,
-        rule: &Value,
+        rule: &PolicyRule,
         pods: &[IpAddr],
     ) {
-        let peers = &rule["to"];
-        let is_selected = peers.items().is_empty() || index.selects_proxy(namespace, peers);
-        let is_addressed = own_addresses(index.cluster.node)
-            .any(|own| index.includes(namespace, peers, None, own));
+        let is_selected = rule.peers.is_none() || index.selects_proxy(namespace, rule);
+        let is_addressed = own_addresses(&index.cluster.node)
+            .any(|own| index.includes(namespace, rule, None, own));
 
         for port in allowed_ports(index, rule) {
             let clients = pods.iter().map(|&pod| (pod, port));
@@ -185,9 +185,9 @@ impl Plan {
     /// Applies the ingress policies that select the controller itself.
     fn apply_own_policies(&mut self, index: &Index<'_>) {
         let policies = isolating(index.cluster, &INGRESS, &index.proxy_pod);
-        for policy in &policies {
-            for (number, rule) in policy["spec"]["ingress"].items().iter().enumerate() {
-                let peers = index.peers(policy.namespace(), &rule["from"]);
+        for (policy, rules) in &policies {
+            for (number, rule) in rules.iter().enumerate() {
+                let peers = index.peers(policy.namespace(), rule);
                 let prefix = format!("proxy-{}-{number}", policy.uid());
                 let mut matches = Vec::new();
                 for v6 in [false, true] {
@@ -223,28 +223,29 @@ impl Plan {
 }
 
 /// Returns the pod that policies see, with the labels and ports of k3s's chart.
-pub(super) fn stand_in() -> Value {
-    let ports = PORTS.map(|(_, name, number)| json!({"name": name, "containerPort": number}));
-    json!({
-        "metadata": {"namespace": "kube-system", "labels": {
-            "app.kubernetes.io/name": "traefik",
-            "app.kubernetes.io/instance": "traefik-kube-system",
-        }},
-        "spec": {"containers": [{"ports": ports}]},
-        "status": {"podIPs": [{"ip": PLACEHOLDER}]},
-    })
+pub(super) fn stand_in() -> PodView {
+    let ports =
+        PORTS.map(|(_, name, number)| NamedPort { name: name.into(), protocol: TCP, number });
+    let labels = [
+        ("app.kubernetes.io/name", "traefik"),
+        ("app.kubernetes.io/instance", "traefik-kube-system"),
+    ];
+    PodView::of_system(labels.into(), vec![PLACEHOLDER], ports.into())
 }
 
-fn isolating<'a>(cluster: &Cluster<'a>, side: &Side, pod: &Value) -> Vec<&'a Value> {
-    let policies = cluster.policies.iter().map(|policy| &**policy);
-    let in_namespace =
-        policies.filter(|it| it.namespace() == pod.namespace() && side.applies_to(it));
-    in_namespace.filter(|policy| selected_by(&policy["spec"]["podSelector"])(&pod)).collect()
+/// Returns the policies that isolate a pod on one side, each with its rules.
+fn isolating<'a>(
+    cluster: &'a Snapshot,
+    side: &Side,
+    pod: &PodView,
+) -> Vec<(&'a Policy, &'a [PolicyRule])> {
+    let selecting = cluster.policies.iter().filter(|policy| policy.selects(pod));
+    selecting.filter_map(|policy| Some((&**policy, (side.rules)(policy)?))).collect()
 }
 
 /// Returns the node's ports that a rule allows, by their own numbers or as the pod's ports.
-fn allowed_ports(index: &Index<'_>, rule: &Value) -> Vec<u16> {
-    let ports = select::ports(&rule["ports"], &[&index.proxy_pod]);
+fn allowed_ports(index: &Index<'_>, rule: &PolicyRule) -> Vec<u16> {
+    let ports = select::ports(rule, &[&index.proxy_pod]);
     let allows = |number| ports.iter().any(|port| port.matches(PLACEHOLDER, TCP, number));
     let allowed = PORTS.into_iter().filter(|&(outer, _, inner)| allows(outer) || allows(inner));
     allowed.map(|(outer, ..)| outer).collect()
@@ -257,70 +258,4 @@ fn own_addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
 
 fn to_port(rule: Rule, port: u16) -> Rule {
     rule.protocol(TCP).port(port)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-
-    /// Returns the verdict on port 8080 of the pod `web` under one policy.
-    fn verdict(namespace: &str, spec: Value) -> Verdict {
-        let policy = json!({"metadata": {"namespace": namespace, "name": "p"}, "spec": spec});
-        let pod = json!({"metadata": {"namespace": "shop", "labels": {"app": "web"}},
-            "spec": {"containers": [{"ports": [{"name": "http", "containerPort": 8080}]}]},
-            "status": {"podIPs": [{"ip": "10.42.1.7"}]}});
-        let namespaces = ["shop", "kube-system"]
-            .map(|name| Arc::new(json!({"metadata": {"name": name, "labels": {"name": name}}})));
-        let pod_cidrs = vec!["10.42.0.0/24".parse().expect("a range")];
-        let cluster = Cluster {
-            policies: &[Arc::new(policy)],
-            pods: &[Arc::new(pod)],
-            namespaces: &namespaces,
-            node: &Node { pod_cidrs, ..Node::default() },
-            dns: &[],
-            proxies: &[],
-        };
-        ProxyReach::new(&cluster).verdict(([10, 42, 1, 7], 8080).into())
-    }
-
-    #[test]
-    fn a_backend_admits_the_controller_as_traefiks_pod() {
-        let system = json!({"matchLabels": {"name": "kube-system"}});
-        let traefik = json!({"matchLabels": {"app.kubernetes.io/name": "traefik"}});
-        for (rules, is_allowed) in [
-            (json!([]), false),
-            (json!([{}]), true),
-            (json!([{"from": [{"podSelector": {}}]}]), false),
-            (json!([{"from": [{"podSelector": traefik}]}]), false),
-            (json!([{"from": [{"namespaceSelector": system}]}]), true),
-            (json!([{"from": [{"namespaceSelector": {}, "podSelector": traefik}]}]), true),
-            (json!([{"from": [{"namespaceSelector": system, "podSelector": system}]}]), false),
-            (json!([{"ports": [{"port": "http"}]}]), true),
-            (json!([{"ports": [{"port": 80}, {"port": 8080, "protocol": "UDP"}]}]), false),
-            (json!([{"from": [{"ipBlock": {"cidr": "10.42.0.0/16"}}]}]), true),
-            (
-                json!([{"from": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"]}}]}]),
-                false,
-            ),
-        ] {
-            let spec = json!({"podSelector": {}, "policyTypes": ["Ingress"], "ingress": rules});
-            let expected =
-                if is_allowed { Verdict::Allowed } else { Verdict::Denied(Key::new("shop", "p")) };
-            assert_eq!(verdict("shop", spec), expected, "{rules}");
-        }
-    }
-
-    #[test]
-    fn only_egress_policies_of_kube_system_bind_the_controller() {
-        let egress = |rules| json!({"podSelector": {}, "policyTypes": ["Egress"], "egress": rules});
-        let to_shop = json!([{"to": [{"namespaceSelector": {"matchLabels": {"name": "shop"}}}]}]);
-        assert_eq!(verdict("shop", egress(json!([]))), Verdict::Allowed);
-        assert_eq!(verdict("kube-system", egress(to_shop)), Verdict::Allowed);
-        assert_eq!(
-            verdict("kube-system", egress(json!([]))),
-            Verdict::Denied(Key::new("kube-system", "p"))
-        );
-    }
 }

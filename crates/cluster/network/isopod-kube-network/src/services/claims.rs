@@ -4,11 +4,16 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{
+    Service, ServicePort, ServiceSpec, ServiceType, SessionAffinity, TrafficPolicy,
+};
+use isopod_kube_types::discovery::EndpointSlice;
 use isopod_netfilter::Subnet;
-use serde_json::Value;
 
-use crate::{Node, Shared, endpoints, parse_all, port_number, protocol_of, usable};
+use super::topology;
+use crate::endpoints::{addressed_endpoints, hinted_endpoints, is_ready};
+use crate::{Node, cluster_ips, parse_valid, protocol_number, usable, valid_port};
 
 /// Services with this label belong to another proxy.
 const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
@@ -16,6 +21,8 @@ const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer
 /// The cluster IP of a Service with this annotation forwards every protocol and port.
 const ALL_PORTS_ANNOTATION: &str = "isopod.io/all-ports";
 const DEFAULT_AFFINITY_SECONDS: u64 = 10_800;
+/// The rank of an address or a node port that the API server allocated.
+const ALLOCATED: i64 = i64::MIN;
 
 /// An address and port at which clients reach a Service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -70,103 +77,204 @@ pub struct Claim {
     pub route: Arc<Route>,
 }
 
-/// Returns the claims of a Service. A headless or ExternalName Service has none.
-pub fn claims(service: &Value, slices: &[Shared], node: &Node) -> Vec<Claim> {
-    let spec = &service["spec"];
-    if spec["type"] == "ExternalName" || service.label(PROXY_NAME_LABEL).is_some() {
+/// The inputs from which the routes of a Service's ports follow.
+struct Routing<'a> {
+    slices: &'a [Arc<EndpointSlice>],
+    node: &'a Node,
+    zone: Option<&'a str>,
+    affinity_seconds: Option<u64>,
+    is_internal_local: bool,
+    is_external_local: bool,
+}
+
+/// Returns the claims of a Service on a node in a zone. A headless or ExternalName Service has none.
+pub fn claims_of(
+    service: &Service,
+    slices: &[Arc<EndpointSlice>],
+    node: &Node,
+    zone: Option<&str>,
+) -> Vec<Claim> {
+    let ServiceSpec {
+        ports,
+        r#type,
+        external_ips,
+        session_affinity,
+        session_affinity_config,
+        internal_traffic_policy,
+        external_traffic_policy,
+        // `cluster_ips`, `load_balancer_source_ranges` and `health_check_port` read them.
+        cluster_ip: _,
+        cluster_ips: _,
+        load_balancer_source_ranges: _,
+        health_check_node_port: _,
+        // The EndpointSlice controller turns them into endpoints and hints.
+        selector: _,
+        publish_not_ready_addresses: _,
+        traffic_distribution: _,
+        // The API server turns them into cluster IPs and node ports.
+        ip_families: _,
+        ip_family_policy: _,
+        allocate_load_balancer_node_ports: _,
+        // They are for the load balancer and for DNS.
+        load_balancer_class: _,
+        load_balancer_ip: _,
+        external_name: _,
+        // `ignored_fields` reports them.
+        other: _,
+    } = &service.spec;
+    if *r#type == Some(ServiceType::ExternalName) || is_foreign(service) {
         return Vec::new();
     }
-    let age = service["metadata"]["creationTimestamp"].seconds().unwrap_or_default();
+
+    let client_ip = session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
+    let timeout = client_ip.and_then(|config| u64::try_from(config.timeout_seconds?).ok());
+    let routing = Routing {
+        slices,
+        node,
+        zone,
+        affinity_seconds: (*session_affinity == Some(SessionAffinity::ClientIp))
+            .then_some(timeout.unwrap_or(DEFAULT_AFFINITY_SECONDS)),
+        is_internal_local: *internal_traffic_policy == Some(TrafficPolicy::Local),
+        is_external_local: *external_traffic_policy == Some(TrafficPolicy::Local),
+    };
+
+    let external_ips: Vec<IpAddr> = parse_valid(external_ips);
     let mut claims = Vec::new();
-    for cluster_ip in parse_all::<IpAddr>(&spec["clusterIPs"]) {
-        let v6 = cluster_ip.is_ipv6();
-        let is_usable = |address: &IpAddr| address.is_ipv6() == v6 && !address.is_unspecified();
+    for cluster_ip in cluster_ips(&service.spec) {
         if let (Some("true"), Some(port)) =
-            (service.annotation(ALL_PORTS_ANNOTATION), spec["ports"].get(0))
+            (service.annotation(ALL_PORTS_ANNOTATION), ports.first())
         {
-            let [route, _] = routes(spec, port, v6, slices, node);
+            let [route, _] = routing.routes(port, cluster_ip.is_ipv6());
             claims.push(Claim {
                 frontend: Frontend { address: cluster_ip, protocol: 0, port: 0 },
-                rank: i64::MIN,
+                rank: ALLOCATED,
                 route: Arc::new(Route { affinity_seconds: None, ..route }),
             });
         }
-        for port in spec["ports"].items() {
-            let Some(number) = port_number(&port["port"]) else { continue };
-            let [internal, external] = routes(spec, port, v6, slices, node).map(Arc::new);
-            let mut claim = |address, number, rank, route: &Arc<Route>| {
-                let frontend = Frontend { address, protocol: protocol_of(port), port: number };
-                claims.push(Claim { frontend, rank, route: Arc::clone(route) });
-            };
-            claim(cluster_ip, number, i64::MIN, &internal);
-            if let Some(node_port) = port_number(&port["nodePort"]) {
-                claim(unspecified(v6), node_port, i64::MIN, &external);
-            }
-            for address in parse_all(&spec["externalIPs"]).into_iter().filter(is_usable) {
-                claim(address, number, age, &external);
-            }
-            for address in balancer_addresses(service).filter(is_usable) {
-                let source_ranges = source_ranges(service);
-                let route = Arc::new(Route { source_ranges, ..Route::clone(&external) });
-                claim(address, number, age, &route);
-                // The built-in load balancer opens the port on every address, localhost too.
-                if node.addresses.contains(&address) {
-                    claim(unspecified(v6), number, age, &route);
-                }
-            }
+        for port in ports {
+            claims.extend(routing.claims(service, port, cluster_ip, &external_ips));
         }
     }
     claims
 }
 
-/// Returns the routes of a port's cluster IP and of its other frontends.
-fn routes(spec: &Value, port: &Value, v6: bool, slices: &[Shared], node: &Node) -> [Route; 2] {
-    let mut all = endpoints(slices, port["name"].text());
-    all.retain(|endpoint| endpoint.address.is_ipv6() == v6);
-    let on_node = || all.iter().filter(|endpoint| endpoint.node == node.name);
-    let local_addresses: BTreeSet<_> = on_node().map(|endpoint| endpoint.address.ip()).collect();
-    let timeout = spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].as_u64();
-    let mut internal = Route {
-        is_rejected: all.is_empty(),
-        endpoints: usable(all.iter()),
-        local_addresses: local_addresses.into_iter().collect(),
-        affinity_seconds: (spec["sessionAffinity"] == "ClientIP")
-            .then_some(timeout.unwrap_or(DEFAULT_AFFINITY_SECONDS)),
-        ..Route::default()
-    };
-    let mut external = internal.clone();
-    if spec["internalTrafficPolicy"] == "Local" {
-        internal.endpoints = usable(on_node());
+impl Routing<'_> {
+    /// Returns the claims of one port, in the address family of one cluster IP.
+    fn claims(
+        &self,
+        service: &Service,
+        port: &ServicePort,
+        cluster_ip: IpAddr,
+        external_ips: &[IpAddr],
+    ) -> Vec<Claim> {
+        let ServicePort {
+            protocol,
+            port: number,
+            node_port,
+            // The slices have the target under this name.
+            name: _,
+            target_port: _,
+            // It is for proxies above the transport layer, such as the Ingress controller.
+            app_protocol: _,
+            other: _,
+        } = port;
+        let Some(protocol) = protocol_number(protocol.as_ref()) else { return Vec::new() };
+        let Some(number) = valid_port(*number) else { return Vec::new() };
+
+        let v6 = cluster_ip.is_ipv6();
+        let [internal, external] = self.routes(port, v6).map(Arc::new);
+        let mut claims = Vec::new();
+        let mut claim = |address, port, rank, route: &Arc<Route>| {
+            let frontend = Frontend { address, protocol, port };
+            claims.push(Claim { frontend, rank, route: Arc::clone(route) });
+        };
+
+        claim(cluster_ip, number, ALLOCATED, &internal);
+        if let Some(node_port) = valid_port(*node_port) {
+            claim(unspecified(v6), node_port, ALLOCATED, &external);
+        }
+
+        let age = service.created().seconds();
+        let is_usable = |address: &IpAddr| address.is_ipv6() == v6 && !address.is_unspecified();
+        for address in external_ips.iter().copied().filter(is_usable) {
+            claim(address, number, age, &external);
+        }
+        for address in balancer_addresses(service).filter(is_usable) {
+            // A range that cannot be read admits nobody.
+            let source_ranges = load_balancer_source_ranges(service).map(|it| parse_valid(&it));
+            let route = Arc::new(Route { source_ranges, ..Route::clone(&external) });
+            claim(address, number, age, &route);
+            // The built-in load balancer opens the port on every address, localhost too.
+            if self.node.addresses.contains(&address) {
+                claim(unspecified(v6), number, age, &route);
+            }
+        }
+        claims
     }
-    if spec["externalTrafficPolicy"] == "Local" {
-        external.external_endpoints = Some(usable(on_node()));
+
+    /// Returns the routes of a port's cluster IP and of its other frontends.
+    fn routes(&self, port: &ServicePort, v6: bool) -> [Route; 2] {
+        let mut all = hinted_endpoints(self.slices, port);
+        all.retain(|(endpoint, _)| endpoint.address.is_ipv6() == v6);
+        let endpoints = all.iter().map(|(endpoint, _)| endpoint);
+        let on_node = endpoints.filter(|endpoint| endpoint.node == self.node.name);
+        let local_addresses = BTreeSet::from_iter(on_node.clone().map(|it| it.address.ip()));
+
+        let mut internal = Route {
+            is_rejected: all.is_empty(),
+            endpoints: usable(topology::preferred(&all, &self.node.name, self.zone).iter()),
+            local_addresses: local_addresses.into_iter().collect(),
+            affinity_seconds: self.affinity_seconds,
+            ..Route::default()
+        };
+        let mut external = internal.clone();
+
+        // The policy `Local` overrides the hints.
+        if self.is_internal_local {
+            internal.endpoints = usable(on_node.clone());
+        }
+        if self.is_external_local {
+            external.external_endpoints = Some(usable(on_node));
+        }
+        [internal, external]
     }
-    [internal, external]
+}
+
+/// Returns whether another proxy than ours implements a Service.
+pub(super) fn is_foreign(service: &Service) -> bool {
+    service.label(PROXY_NAME_LABEL).is_some()
 }
 
 /// Returns the load balancer's addresses that packets arrive for.
-fn balancer_addresses(service: &Value) -> impl Iterator<Item = IpAddr> {
-    let is_balanced = service["spec"]["type"] == "LoadBalancer";
-    let entries = service["status"]["loadBalancer"]["ingress"].items().iter();
-    let direct = entries.filter(move |entry| is_balanced && entry["ipMode"] != "Proxy");
-    direct.filter_map(|entry| entry["ip"].text().parse().ok())
+fn balancer_addresses(service: &Service) -> impl Iterator<Item = IpAddr> {
+    let is_balanced = service.spec.r#type == Some(ServiceType::LoadBalancer);
+    let entries = service.status.load_balancer.ingress.iter();
+    let direct =
+        entries.filter(move |entry| is_balanced && entry.ip_mode.as_deref() != Some("Proxy"));
+    direct.filter_map(|entry| entry.ip.parse().ok())
 }
 
-fn source_ranges(service: &Value) -> Option<Vec<Subnet>> {
-    let listed = &service["spec"]["loadBalancerSourceRanges"];
-    if !listed.items().is_empty() {
-        return Some(parse_all(listed));
+/// Returns the only clients of the load balancer, from the field or else from the older annotation.
+pub(super) fn load_balancer_source_ranges(service: &Service) -> Option<Vec<&str>> {
+    let listed = &service.spec.load_balancer_source_ranges;
+    if !listed.is_empty() {
+        return Some(listed.iter().map(String::as_str).collect());
     }
     let text =
         service.annotation(SOURCE_RANGES_ANNOTATION).filter(|text| !text.trim().is_empty())?;
-    Some(text.split(',').filter_map(|range| range.trim().parse().ok()).collect())
+    Some(text.split(',').collect())
 }
 
-/// Counts the ready endpoints on a node, for a Service's `healthCheckNodePort`.
-pub fn healthy_endpoints(slices: &[Shared], node: &str) -> usize {
-    let all = slices.iter().flat_map(|slice| slice["endpoints"].items());
-    let ready = all.filter(|one| one["nodeName"] == node && one["conditions"]["ready"] != false);
-    ready.map(|endpoint| endpoint["addresses"][0].text()).collect::<BTreeSet<_>>().len()
+/// Returns the port on which this proxy tells a load balancer about a Service's endpoints.
+pub fn health_check_port(service: &Service) -> Option<u16> {
+    valid_port(service.spec.health_check_node_port).filter(|_| !is_foreign(service))
+}
+
+/// Counts the ready endpoints on a node, for a Service's [`health_check_port`].
+pub fn count_healthy(slices: &[Arc<EndpointSlice>], node: &str) -> usize {
+    let all = slices.iter().flat_map(|slice| addressed_endpoints(slice));
+    let ready = all.filter(|(_, it)| it.node_name.as_deref() == Some(node) && is_ready(it));
+    BTreeSet::from_iter(ready.map(|(address, _)| address)).len()
 }
 
 pub(super) fn unspecified(v6: bool) -> IpAddr {

@@ -4,12 +4,17 @@
 //! number of Services. `DESIGN.md` of `isopod-kube-addons` explains the rules.
 
 mod claims;
+mod ignored;
 mod planner;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod topology;
 
-pub use claims::{Claim, Frontend, Route, claims, healthy_endpoints};
+#[expect(deprecated, reason = "released names")]
+pub use crate::compat::{claims, healthy_endpoints};
+pub use claims::{Claim, Frontend, Route, claims_of, count_healthy, health_check_port};
+pub use ignored::ignored_fields;
 pub use planner::{Planner, Update};
 pub use rules::MARK;
 

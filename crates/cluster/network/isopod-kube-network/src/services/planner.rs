@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use isopod_kube_schema::Key;
+use isopod_kube_types::Key;
 use isopod_netfilter::{Subnet, octets, parse_address};
 
 use super::claims::{Claim, Frontend, Route, unspecified};
@@ -88,16 +88,21 @@ impl Planner {
             if old == new {
                 continue;
             }
+
             let elements_of = |route: &Option<Arc<Route>>| -> BTreeSet<Element> {
                 route.iter().flat_map(|route| elements(frontend, route)).collect()
             };
-            let (before, after) = (elements_of(&old), elements_of(&new));
+            let before = elements_of(&old);
+            let after = elements_of(&new);
             update.removed.extend(before.difference(&after).cloned());
             update.added.extend(after.difference(&before).cloned());
             for (route, step) in [(&old, -1), (&new, 1)] {
                 route.iter().for_each(|route| self.count(frontend, route, step, &mut was_local));
             }
-            let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+
+            // A UDP flow outlives its endpoint, and one that found none stays untranslated.
+            let old = old.unwrap_or_default();
+            let new = new.unwrap_or_default();
             let remaining: BTreeSet<_> = new.all_endpoints().collect();
             let lost_endpoint = old.all_endpoints().any(|endpoint| !remaining.contains(endpoint));
             let has_udp = frontend.protocol == UDP || frontend.port == 0;
@@ -106,6 +111,8 @@ impl Planner {
             }
             update.has_stale_affinity |= old.affinity_seconds.is_some();
         }
+
+        // Several Services may share an endpoint, so its hairpin element is counted.
         for (address, was_local) in was_local {
             match (was_local, self.local_addresses[&address] > 0) {
                 (false, true) => update.added.push(hairpin(address)),

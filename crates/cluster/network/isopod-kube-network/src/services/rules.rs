@@ -197,7 +197,8 @@ fn add_translation(
     features: &[&Feature],
     node: &Node,
 ) {
-    let (frontends, endpoints) = (kind.frontends_set(is_external), kind.endpoints_map(is_external));
+    let frontends = kind.frontends_set(is_external);
+    let endpoints = kind.endpoints_map(is_external);
     let chain = format!("pick-{endpoints}");
     let slot_key = |count| [kind.key(), vec![Field::Random(count)]].concat();
     layout.add_set(&frontends, &kind.key(), &[]);
@@ -236,7 +237,8 @@ fn add_translation(
 /// Adds the rules that remember a client's endpoint once it has been picked.
 fn add_affinity(layout: &mut Layout, kind: Kind, features: &[&Feature]) {
     const CHAIN: &str = "remember-endpoint";
-    let (map, key) = (kind.set("affinity"), kind.original_key());
+    let map = kind.set("affinity");
+    let key = kind.original_key();
     let client_key = [&kind.client(), &*key].concat();
     layout.chain(CHAIN);
     for feature in features {
@@ -270,8 +272,10 @@ fn add_masquerading(layout: &mut Layout, node: &Node) {
     let from_loopback = Rule::new().family(false).network(Source, &[127, 0, 0, 0], 8);
     layout.add_rule(CHAIN, from_loopback.masquerade());
     for v6 in [false, true] {
-        let (source, destination) = (Field::Address(Source, v6), Field::Address(Destination, v6));
-        let (rule, hairpin) = (|| Rule::new().family(v6), hairpin_set(v6));
+        let source = Field::Address(Source, v6);
+        let destination = Field::Address(Destination, v6);
+        let rule = || Rule::new().family(v6);
+        let hairpin = hairpin_set(v6);
         layout.add_set(&hairpin, &[source, destination], &[]);
         layout.add_rule(CHAIN, rule().in_set(&[source, destination], &hairpin).masquerade());
         layout.add_rule(CHAIN, rule().in_set(&[destination, destination], &hairpin).accept());

@@ -1,12 +1,13 @@
-//! The planner's updates, replayed against a model of the kernel's sets.
+//! The claims of Services, and the planner's updates replayed against a model of the kernel's sets.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use isopod_kube_schema::Key;
-use serde_json::json;
+use isopod_kube_types::Key;
+use serde_json::{Value, json};
 
-use super::{Claim, Frontend, Planner, Update, claims};
-use crate::{Node, TCP};
+use super::{Claim, Frontend, Planner, Update, claims_of, ignored_fields};
+use crate::{Node, TCP, decode};
 
 /// Applies an update as the kernel does, which refuses a missing or a conflicting element.
 fn replay(sets: &mut BTreeMap<(String, Vec<u8>), Vec<u8>>, update: Update) {
@@ -30,7 +31,7 @@ fn service(number: u32, seed: u64) -> Vec<Claim> {
         |bit| json!({"addresses": [format!("10.42.0.{bit}")], "nodeName": pick(bit + 4, "far")}),
     );
     let slice = json!({"ports": [{"port": 8080}], "endpoints": Vec::from_iter(endpoints)});
-    claims(&service, &[slice.into()], &Node::default())
+    claims_of(&decode(&service), &[Arc::new(decode(&slice))], &Node::default(), None)
 }
 
 fn key(number: u32) -> Key {
@@ -79,4 +80,72 @@ fn the_older_service_keeps_a_contested_address() {
     assert!(planner.leads_to(frontend, ([10, 42, 0, 4], 8080).into()));
     planner.set(key(9), Vec::new());
     assert!(planner.leads_to(frontend, ([10, 42, 0, 5], 8080).into()));
+}
+
+/// Returns the last bytes of the endpoints behind the cluster IP, on the node `a` in the zone `east`.
+fn targets(mut spec: Value, slice: &Value) -> Option<Vec<u8>> {
+    spec["clusterIP"] = "10.43.0.7".into();
+    let node = Node { name: "a".into(), ..Node::default() };
+    let service = decode(&json!({"spec": spec}));
+    let claims = claims_of(&service, &[Arc::new(decode(slice))], &node, Some("east"));
+    let last_byte = |address| *isopod_netfilter::octets(address).last().unwrap();
+    Some(claims.first()?.route.endpoints.iter().map(|it| last_byte(it.ip())).collect())
+}
+
+#[test]
+fn hints_count_only_if_all_ready_endpoints_have_them() {
+    // Each endpoint is `NODE/ZONE`, and `!` marks one that is terminating.
+    for (hints, policy, expected) in [
+        ("a/east b/east c/west", "Cluster", &[1][..]),
+        ("b/east c/east d/west", "Cluster", &[1, 2]),
+        ("a/east /east /west", "Cluster", &[1, 2]),
+        ("/east /west /", "Cluster", &[1, 2, 3]),
+        ("b/west c/north", "Cluster", &[1, 2]),
+        ("/east /west /!", "Cluster", &[1]),
+        ("a/east! b/west", "Cluster", &[2]),
+        ("a/east! b/west!", "Cluster", &[1, 2]),
+        ("a/west b/east", "Local", &[1]),
+        ("/east /east", "Local", &[]),
+    ] {
+        let endpoints = (1..).zip(hints.split(' ')).map(|(number, text)| {
+            let is_terminating = text.ends_with('!');
+            let (node, zone) = text.trim_end_matches('!').split_once('/').unwrap();
+            let names = |name: &str| (!name.is_empty()).then(|| json!([{"name": name}]));
+            json!({"addresses": [format!("10.42.0.{number}")], "nodeName": node,
+                "conditions": {"ready": !is_terminating, "terminating": is_terminating},
+                "hints": {"forNodes": names(node), "forZones": names(zone)}})
+        });
+        let slice = json!({"ports": [{"port": 8080}], "endpoints": Vec::from_iter(endpoints)});
+        let spec = json!({"ports": [{"port": 80}], "internalTrafficPolicy": policy});
+        assert_eq!(targets(spec, &slice).unwrap(), expected, "{hints} {policy}");
+    }
+}
+
+#[test]
+fn a_slice_must_have_addresses_and_the_protocol_of_the_port() {
+    for (protocol, slice_protocol, address_type, expected) in [
+        ("UDP", "UDP", "IPv4", Some(vec![1])),
+        ("UDP", "TCP", "IPv4", Some(vec![])),
+        ("TCP", "TCP", "FQDN", Some(vec![])),
+        ("QUIC", "QUIC", "IPv4", None),
+    ] {
+        let slice = json!({"addressType": address_type, "endpoints": [{"addresses": ["127.0.0.1"]}],
+            "ports": [{"port": 8080, "protocol": slice_protocol}]});
+        let spec = json!({"ports": [{"port": 80, "protocol": protocol}]});
+        assert_eq!(targets(spec, &slice), expected, "{protocol} {slice_protocol} {address_type}");
+    }
+}
+
+#[test]
+fn values_without_effect_are_named() {
+    for (spec, expected) in [
+        (json!({"clusterIPs": ["None"], "loadBalancerSourceRanges": [" 10.0.0.0/8 "]}), ""),
+        (json!({"externalIPs": ["010.0.0.1", "::1"]}), r#"spec.externalIPs "010.0.0.1""#),
+        (json!({"loadBalancerSourceRanges": ["10/8"]}), r#"spec.loadBalancerSourceRanges "10/8""#),
+        (json!({"ports": [{"protocol": "QUIC"}]}), r#"spec.ports[0].protocol "QUIC""#),
+        (json!({"sessionAffinity": "Cookie"}), r#"spec.sessionAffinity "Cookie""#),
+        (json!({"later": 1, "ports": [{"later": 1}]}), "spec.later, spec.ports[0].later"),
+    ] {
+        assert_eq!(ignored_fields(&decode(&json!({"spec": spec}))).join(", "), expected);
+    }
 }

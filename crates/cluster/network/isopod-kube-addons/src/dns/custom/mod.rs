@@ -10,34 +10,37 @@ use std::time::Duration;
 
 use isopod_base::lock;
 use isopod_dns_server::{Action, failure, reply_to};
-use isopod_kube_client::{Client, Informer, Key, Query, Recorder, Resource};
-use serde_json::Value;
+use isopod_kube_client::{Client, Key, Query, Resource, TypedInformer};
+use isopod_kube_types::Kind;
+use isopod_kube_types::core::ConfigMap;
 use simple_dns::{Name, Packet, PacketFlag};
 
 use self::config::{Config, Route};
 use self::plugins::{Files, Upstream};
 use super::{networks, wire};
+use crate::events::Events;
+use crate::informers::decode;
 
 /// The wait for the ConfigMap at the start. A server of an older release forbids reading it.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Watches the ConfigMap, and reports the parts of it that are not carried out.
-pub(super) fn watch(client: &Client, recorder: &Recorder) -> Informer {
+pub(super) fn watch(client: &Client, events: &Events) -> TypedInformer<ConfigMap> {
     let key = Key::new("kube-system", "coredns-custom");
-    let informer = Informer::start(client, &Resource::CONFIG_MAPS, Query::named(&key));
-    let recorder = recorder.clone();
+    let informer = TypedInformer::start(client, &Resource::CONFIG_MAPS, Query::named(&key), decode);
+    let events = events.clone();
     informer.on_change(move |change| {
         let Some(object) = change.new.as_deref() else { return };
         for problem in read(object).1 {
             tracing::warn!("coredns-custom: {problem}");
-            recorder.warning(object, "UnsupportedCorefile", &problem);
+            events.warning(&object.reference(), "UnsupportedCorefile", &problem);
         }
     });
     informer
 }
 
 /// Waits until private names would no longer be sent to the node's servers.
-pub(super) async fn synced(informer: &Informer) {
+pub(super) async fn synced(informer: &TypedInformer<ConfigMap>) {
     tokio::time::timeout(SYNC_TIMEOUT, informer.synced()).await.ok();
 }
 
@@ -49,7 +52,7 @@ pub(super) struct Custom {
 }
 
 impl Custom {
-    pub(super) fn new(informer: &Informer) -> Self {
+    pub(super) fn new(informer: &TypedInformer<ConfigMap>) -> Self {
         let config: Arc<Mutex<Arc<Config>>> = Arc::default();
         let current = Arc::clone(&config);
         informer.on_change(move |change| {
@@ -138,8 +141,8 @@ impl Custom {
     }
 }
 
-fn read(object: &Value) -> (Config, Vec<String>) {
-    let files: Files = serde_json::from_value(object["data"].clone()).unwrap_or_default();
+fn read(object: &ConfigMap) -> (Config, Vec<String>) {
+    let files: Files = object.data.clone().into_iter().collect();
     Config::parse(&files)
 }
 
