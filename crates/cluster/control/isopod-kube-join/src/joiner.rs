@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
+use isopod_base::Backoff;
 use isopod_base::times::Timestamp;
 use isopod_kube_apiserver::ROUTES_PATH;
 use isopod_kube_client::{Client, Config, Error};
@@ -92,7 +93,8 @@ impl Joiner {
         route: &str,
         request: &impl Serialize,
     ) -> Result<(Cluster, T)> {
-        let (mut pause, mut reported) = (RETRY_MIN, vec![String::new(); urls.len()]);
+        let mut backoff = Backoff::without_jitter(RETRY_MIN, RETRY_MAX);
+        let mut reported = vec![String::new(); urls.len()];
         loop {
             for (url, reported) in urls.iter().zip(&mut reported) {
                 let attempt = async {
@@ -109,8 +111,7 @@ impl Joiner {
                     outcome => return outcome,
                 }
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff.next_wait()).await;
         }
     }
 
@@ -128,8 +129,7 @@ impl Joiner {
                  delete the data directory"
             )));
         }
-        check_compatibility(&info, VERSION, Timestamp::now().seconds())
-            .map_err(JoinError::Refused)?;
+        check_compatibility(&info, VERSION, Timestamp::now().seconds()).map_err(refused)?;
         Ok(Cluster { url: url.into(), ca: info.ca })
     }
 
@@ -208,31 +208,41 @@ fn refused(error: impl ToString) -> JoinError {
     JoinError::Refused(error.to_string())
 }
 
+/// The reason why this machine cannot work with a server.
+#[derive(Debug, thiserror::Error)]
+enum Incompatible {
+    #[error(
+        "incompatible versions: this machine runs isopod {own} and the server {server:.40}; they \
+         may be at most one minor release apart"
+    )]
+    Version { own: String, server: String },
+    #[error(
+        "this machine's clock is {skew_s} seconds {direction} the server's, and may differ by at \
+         most {CLOCK_SKEW_MAX_S}; synchronize the clocks, for example with NTP"
+    )]
+    Clock { skew_s: u64, direction: &'static str },
+}
+
 /// Machines may be one minor release apart, which a rolling upgrade needs.
 fn check_compatibility(
     info: &ClusterInfo,
     version: &str,
     now_s: i64,
-) -> std::result::Result<(), String> {
+) -> std::result::Result<(), Incompatible> {
     let release = |version: &str| {
         let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
         numbers.next()?.zip(numbers.next()?)
     };
     let releases = release(version).zip(release(&info.version));
     if !releases.is_some_and(|(own, other)| own.0 == other.0 && own.1.abs_diff(other.1) <= 1) {
-        return Err(format!(
-            "incompatible versions: this machine runs isopod {version} and the server {:.40}; they \
-             may be at most one minor release apart",
-            info.version.escape_debug().to_string()
-        ));
+        let server = info.version.escape_debug().to_string();
+        return Err(Incompatible::Version { own: version.to_owned(), server });
     }
+
     let skew_s = now_s.abs_diff(info.time_s);
     if skew_s > CLOCK_SKEW_MAX_S {
         let direction = if now_s > info.time_s { "ahead of" } else { "behind" };
-        return Err(format!(
-            "this machine's clock is {skew_s} seconds {direction} the server's, and may differ by \
-             at most {CLOCK_SKEW_MAX_S}; synchronize the clocks, for example with NTP"
-        ));
+        return Err(Incompatible::Clock { skew_s, direction });
     }
     Ok(())
 }
@@ -255,7 +265,8 @@ mod tests {
             ("1.4.0", 699, "301 seconds ahead of"),
         ] {
             let info = ClusterInfo { version: server.into(), time_s, ca: String::new() };
-            let message = check_compatibility(&info, "1.4.2", 1000).err().unwrap_or_default();
+            let error = check_compatibility(&info, "1.4.2", 1000).err();
+            let message = error.map(|error| error.to_string()).unwrap_or_default();
             assert!(
                 message.contains(expected) && message.is_empty() == expected.is_empty(),
                 "{server}: {message}"

@@ -6,7 +6,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use isopod_http::listener::Listener;
@@ -223,7 +223,7 @@ impl Member {
 
     /// Serves the peer port unless it is served, and returns its address.
     fn listen(&self, port: Option<PeerPort>) -> Result<SocketAddr> {
-        let mut listening = self.listening.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listening = isopod_base::lock(&self.listening);
         if let Some(address) = *listening {
             return Ok(address);
         }

@@ -205,7 +205,7 @@ pub(crate) fn options(flags: &Parsed) -> Result<Options> {
             if k3s::Rule::find(k3s::KUBELET, k3s::split_argument(&argument).0).is_some() {
                 continue;
             }
-            let applied = options.set_kubelet_flag(&argument);
+            let applied = options.apply_kubelet_flag(&argument);
             applied.map_err(|error| anyhow!("invalid --{flag} {value:?}: {error}"))?;
         }
     }

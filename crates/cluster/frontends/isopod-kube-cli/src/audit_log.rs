@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::UNIX_EPOCH;
 
 use isopod_kube_apiserver::AuditSink;
@@ -38,7 +38,7 @@ impl AuditLog {
 
     fn append(&self, line: &[u8]) -> io::Result<()> {
         let Some(file) = &self.file else { return io::stdout().write_all(line) };
-        let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = isopod_base::lock(file);
         file.write_all(line)?;
         if file.metadata()?.len() < self.rotation.size_bytes {
             return Ok(());

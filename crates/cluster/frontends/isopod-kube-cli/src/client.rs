@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use http::Method;
 use isopod_command::{Flag, Parsed, text};
-use isopod_kube_client::{Config, Discovery, Key, Object};
+use isopod_kube_client::{Config, Discovery, Key};
 use serde_json::Value;
 
 pub(crate) const FLAGS: &[Flag] = &[
@@ -69,8 +69,4 @@ impl Client {
             label: format!("{}/{name}", found.singular),
         })
     }
-}
-
-pub(crate) fn items(list: &Value) -> &[Value] {
-    list.items()
 }

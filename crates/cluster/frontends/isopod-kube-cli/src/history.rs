@@ -6,10 +6,11 @@ use anyhow::{Result, ensure};
 use isopod_command::output::{print_json, sanitize, stdout};
 use isopod_command::{Operands, Parsed, text, typed};
 use isopod_kube_apiserver::HISTORY_PATH;
+use isopod_kube_client::Object;
 use serde_json::{Value, json};
 
 use crate::Action;
-use crate::client::{self, Client, Target, items};
+use crate::client::{self, Client, Target};
 use crate::diff::{Difference, LAST_APPLIED, differences};
 
 pub(crate) static COMMAND: Action = Action {
@@ -81,7 +82,7 @@ pub(crate) fn fetch(client: &Client, target: &Target, limit: usize) -> Result<Ve
     let history = client.get(&format!("{HISTORY_PATH}{}?limit={}", target.path, limit + 1))?;
     let mut before = (history["startsAtCreation"] == true).then_some(Value::Null);
     let mut changes = Vec::new();
-    for entry in items(&history["changes"]).iter().rev() {
+    for entry in history["changes"].items().iter().rev() {
         let text = |name: &str| entry[name].as_str().unwrap_or_default().to_owned();
         changes.push(Change {
             revision: entry["revision"].as_i64().unwrap_or(0),

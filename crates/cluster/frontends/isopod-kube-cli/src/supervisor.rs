@@ -84,7 +84,7 @@ async fn keep_running(child: Child, mut is_stopping: watch::Receiver<bool>) {
             Err(error) => tracing::error!("cannot start {}: {error:#}", child.name),
         }
         if began.elapsed() > RESTART_MAX {
-            backoff = Backoff::new(RESTART_MIN, RESTART_MAX, 0);
+            backoff.reset();
         }
         if tokio::time::timeout(backoff.next_wait(), is_stopping.changed()).await.is_ok() {
             return;

@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use http::Method;
 use isopod_command::output::{align, print_json, sanitize, stdout};
 use isopod_command::{Flag, Group, Operands, Parsed, text, typed};
+use isopod_kube_client::Object;
 use isopod_kube_join::{NewToken, Role, Token};
 use serde_json::Value;
 
@@ -93,7 +94,7 @@ fn list(flags: &Parsed) -> Result<()> {
         return Ok(print_json(&tokens["items"])?);
     }
     let mut table = String::from("ID\tROLE\tEXPIRES\tDESCRIPTION\n");
-    for token in client::items(&tokens["items"]) {
+    for token in tokens["items"].items() {
         let cell =
             |name| sanitize(token[name].as_str().unwrap_or("never")).replace(['\t', '\n'], " ");
         table += &(["id", "role", "expires", "description"].map(cell).join("\t") + "\n");

@@ -15,6 +15,7 @@ use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::api::Api;
+use super::failure::StepError;
 use super::trial::{self, Progress, State};
 use super::{Action, Binary, Outcome, Report, Step, binary, os};
 
@@ -74,7 +75,7 @@ pub async fn follow(client: Client, options: MachineOptions) {
     loop {
         machine.report.obstacle = obstacle(&machine.installed);
         match machine.api.poll(&options.name, &machine.report).await {
-            Ok(None) => backoff = Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1, 0),
+            Ok(None) => backoff.reset(),
             Ok(Some(step)) => {
                 tracing::info!("upgrade: changing to {}", step.action);
                 let result = machine.carry_out(&step).await;
@@ -97,15 +98,15 @@ struct Follower<'a> {
 
 impl Follower<'_> {
     /// Continues the step that an earlier process began.
-    async fn resume(&self, state: &State) -> Result<(), String> {
+    async fn resume(&self, state: &State) -> Result<(), StepError> {
         let runs_target = matches!(&state.step.action, Action::Install(it) if it.digest == self.report.binary.digest);
         match &state.progress {
-            Progress::Finished(error) => error.clone().map_or(Ok(()), Err),
+            Progress::Finished(error) => error.clone().map(StepError::Recorded).map_or(Ok(()), Err),
             Progress::Trial if runs_target => self.pass_trial(&state.step).await,
             Progress::Confirmed if runs_target => self.restart_engine().await,
             Progress::Trial | Progress::Confirmed => {
                 fs::remove_file(trial::staged_path(&self.installed)).ok();
-                Err("the machine restarted during the trial of the new binary".into())
+                Err(StepError::TrialInterrupted)
             }
             Progress::Rebooting { boot, .. } if *boot == os::boot_id() => {
                 self.carry_out(&state.step).await
@@ -114,22 +115,22 @@ impl Follower<'_> {
         }
     }
 
-    async fn finish(&mut self, step: Step, result: Result<(), String>) {
-        let error = result.err();
+    async fn finish(&mut self, step: Step, result: Result<(), StepError>) {
+        let error = result.err().map(|error| chain(&error).to_string());
         self.report.outcome = Some(Outcome { step: step.id.clone(), error: error.clone() });
         if self.report.os.is_some() {
             self.report.os = os::release().await.or(self.report.os.take());
         }
         if let Err(error) = self.save(&step, Progress::Finished(error)) {
-            tracing::warn!("upgrade: {error}");
+            tracing::warn!("upgrade: {}", chain(&error));
         }
     }
 
-    async fn carry_out(&self, step: &Step) -> Result<(), String> {
+    async fn carry_out(&self, step: &Step) -> Result<(), StepError> {
         let arguments = match (&step.action, &self.report.os) {
             (Action::Install(new), _) if new.digest == self.report.binary.digest => return Ok(()),
             (Action::Install(new), _) => return self.install(step, new).await,
-            (_, None) => return Err("the machine does not run the container host OS".into()),
+            (_, None) => return Err(StepError::NotHostOs),
             (Action::RollBackOs(version), Some(os)) if os.version == *version => return Ok(()),
             (Action::RollBackOs(_), Some(_)) => vec!["rollback"],
             (Action::UpdateOs(image), Some(_)) => vec!["apply", "--", image],
@@ -141,29 +142,24 @@ impl Follower<'_> {
     }
 
     /// Begins the trial of a binary. It returns only on failure.
-    async fn install(&self, step: &Step, new: &Binary) -> Result<(), String> {
-        let compressed = binary::download(self.api, &new.digest)
-            .await
-            .map_err(|error| chain(&error).to_string())?;
+    async fn install(&self, step: &Step, new: &Binary) -> Result<(), StepError> {
+        let compressed = binary::download(self.api, &new.digest).await?;
         let staging = Staging {
             installed: self.installed.clone(),
             directory: self.options.directory.clone(),
             own: self.report.binary.clone(),
             new: new.clone(),
         };
-        let staged = tokio::task::spawn_blocking(move || staging.write(&compressed)).await;
-        staged.map_err(|error| error.to_string())?.map_err(|error| chain(&error).to_string())?;
+        tokio::task::spawn_blocking(move || staging.write(&compressed)).await??;
+
         self.save(step, Progress::Trial)?;
         self.step_aside().await;
-        Err(format!(
-            "cannot begin the trial: {}",
-            trial::begin(&self.options.directory, &self.installed)
-        ))
+        Err(StepError::TrialNotBegun(trial::begin(&self.options.directory, &self.installed)))
     }
 
     /// Proves that this new binary works, and exits so that the trial's supervisor installs it.
     /// The children keep running, and the next process adopts them.
-    async fn pass_trial(&self, step: &Step) -> Result<(), String> {
+    async fn pass_trial(&self, step: &Step) -> Result<(), StepError> {
         // Otherwise this process would hold the ports against the one that follows a killed parent.
         rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).ok();
         for pause in [TRIAL_TIME, Duration::ZERO] {
@@ -177,26 +173,27 @@ impl Follower<'_> {
     }
 
     /// Restarts the engine on the installed binary. Its containers keep running.
-    async fn restart_engine(&self) -> Result<(), String> {
+    async fn restart_engine(&self) -> Result<(), StepError> {
         if !self.options.has_engine {
             return Ok(());
         }
-        let failed = |cause: &dyn std::fmt::Display| format!("cannot restart the engine: {cause}");
+
         // The node uses this engine, whatever Docker's settings select.
         let endpoint = match std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty()) {
-            Some(host) => Endpoint::parse(&host, PLAIN_PORT).map_err(|error| failed(&error))?,
+            Some(host) => Endpoint::parse(&host, PLAIN_PORT).map_err(StepError::engine)?,
             None => Endpoint::default_socket(),
         };
         let mut command = tokio::process::Command::new(OWN_BINARY);
         command.arg0("isopod").args(["--host", &endpoint.to_string(), "system", "shutdown"]);
-        let stopped =
-            command.stdin(Stdio::null()).output().await.map_err(|error| failed(&error))?;
+        let stopped = command.stdin(Stdio::null()).output().await.map_err(StepError::engine)?;
         let engine = isopod_client::Client::new(endpoint, true, None);
         let started = engine.call(http::Method::GET, "/_ping", Payload::Empty).await;
-        started.map_err(|error| failed(&chain(&error)))?;
+        started.map_err(StepError::engine)?;
         match stopped.status.success() {
             true => Ok(()),
-            false => Err(failed(&String::from_utf8_lossy(&stopped.stderr).trim())),
+            false => Err(StepError::EngineShutdown {
+                stderr: String::from_utf8_lossy(&stopped.stderr).trim().to_owned(),
+            }),
         }
     }
 
@@ -206,10 +203,8 @@ impl Follower<'_> {
         }
     }
 
-    fn save(&self, step: &Step, progress: Progress) -> Result<(), String> {
-        State::new(step.clone(), progress)
-            .save(&self.options.directory)
-            .map_err(|error| chain(&error).to_string())
+    fn save(&self, step: &Step, progress: Progress) -> Result<(), FileError> {
+        State::new(step.clone(), progress).save(&self.options.directory)
     }
 }
 

@@ -8,6 +8,7 @@
 mod api;
 mod binary;
 mod driver;
+mod failure;
 mod health;
 mod machine;
 mod os;

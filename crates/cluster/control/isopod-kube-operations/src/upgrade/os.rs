@@ -5,6 +5,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use super::OsRelease;
+use super::failure::StepError;
 
 const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -20,28 +21,29 @@ pub(super) fn boot_id() -> String {
 }
 
 /// Changes the release and reboots. It returns only if nothing had to change, or on failure.
-pub(super) async fn change(arguments: &[&str]) -> Result<(), String> {
-    let output = run(arguments).await.map_err(|error| error.to_string())?;
+pub(super) async fn change(arguments: &[&str]) -> Result<(), StepError> {
+    let output = run(arguments).await.map_err(StepError::HostCommand)?;
     match output.status.code() {
         Some(0) if output.stdout.ends_with(b"unchanged\n") => Ok(()),
         // The shutdown may kill the command before it exits.
         Some(0) | None => {
             tokio::time::sleep(REBOOT_TIMEOUT).await;
-            Err("the host did not reboot".into())
+            Err(StepError::NoReboot)
         }
         Some(_) => {
             let message = String::from_utf8_lossy(&output.stderr);
-            Err(message.trim().lines().last().unwrap_or("the update failed").to_owned())
+            let line = message.trim().lines().last().unwrap_or("the update failed");
+            Err(StepError::HostUpdate(line.to_owned()))
         }
     }
 }
 
 /// Waits for the verdict on a release after a reboot. A host that rejects it reboots once more.
-pub(super) async fn await_verdict(earlier_version: &str) -> Result<(), String> {
+pub(super) async fn await_verdict(earlier_version: &str) -> Result<(), StepError> {
     loop {
         match release().await {
             Some(release) if release.version == earlier_version => {
-                return Err(format!("the host runs {earlier_version} again after its reboot"));
+                return Err(StepError::ReleaseRejected(release.version));
             }
             Some(release) if release.state == "good" => return Ok(()),
             _ => tokio::time::sleep(POLL_INTERVAL).await,

@@ -65,6 +65,27 @@ pub struct Skipped {
     pub reason: String,
 }
 
+/// The reason why an upgrade leaves a machine alone.
+#[derive(Debug, thiserror::Error)]
+enum SkipReason {
+    #[error("--skip")]
+    Requested,
+    #[error("already upgraded")]
+    Upgraded,
+    #[error("a witness; replace its binary by hand")]
+    Witness,
+    #[error("has not reported; it did not join by a token, or has just started")]
+    NoReport,
+    #[error("does not run the container host OS")]
+    NotHostOs,
+    #[error("up to date")]
+    UpToDate,
+    #[error("runs the container host OS; use --os-image")]
+    HostOs,
+    #[error("has another CPU architecture; upgrade it with a binary for that")]
+    OtherArchitecture,
+}
+
 /// Plans an upgrade, or the rest of an interrupted one to the same target.
 ///
 /// Servers come before agents, which must never be newer than they. The leader is the last server,
@@ -92,15 +113,13 @@ pub fn plan(cluster: &Cluster, target: &Target, options: &PlanOptions) -> Plan {
         // The machine that was being upgraded may be down because of that.
         let is_in_progress = earlier.is_some_and(|step| !step.is_verified);
         let change = match (machine, earlier) {
-            _ if options.skip.iter().any(|name| name == candidate.name) => Err("--skip".into()),
-            (_, Some(step)) if step.is_verified => Err("already upgraded".into()),
+            _ if options.skip.iter().any(|name| name == candidate.name) => {
+                Err(SkipReason::Requested)
+            }
+            (_, Some(step)) if step.is_verified => Err(SkipReason::Upgraded),
             (_, Some(step)) => Ok((step.action.clone(), step.undo.clone())),
-            (None, _) if candidate.is_witness => {
-                Err("a witness; replace its binary by hand".into())
-            }
-            (None, _) => {
-                Err("has not reported; it did not join by a token, or has just started".into())
-            }
+            (None, _) if candidate.is_witness => Err(SkipReason::Witness),
+            (None, _) => Err(SkipReason::NoReport),
             (Some(machine), None) => change(machine, target),
         };
         let is_required = candidate.is_server || change.is_ok();
@@ -116,7 +135,7 @@ pub fn plan(cluster: &Cluster, target: &Target, options: &PlanOptions) -> Plan {
         let is_server = candidate.is_server;
         match change {
             Ok((action, undo)) => plan.steps.push(PlannedStep { machine, is_server, action, undo }),
-            Err(reason) => plan.skipped.push(Skipped { machine, reason }),
+            Err(reason) => plan.skipped.push(Skipped { machine, reason: reason.to_string() }),
         }
     }
     check_versions(cluster, options, &mut plan);
@@ -185,18 +204,18 @@ fn step_of<'a>(machine: &'a Machine, upgrade: &Upgrade) -> Option<&'a Step> {
 
 /// Returns the change that brings a machine to the target and the one that undoes it, or the reason
 /// to skip the machine.
-fn change(machine: &Machine, target: &Target) -> Result<(Action, Option<Action>), String> {
+fn change(machine: &Machine, target: &Target) -> Result<(Action, Option<Action>), SkipReason> {
     let report = &machine.report;
     let current = &machine.report.binary;
     match (target, &report.os) {
         (Target::OsImage(image), Some(os)) => {
             Ok((Action::UpdateOs(image.clone()), Some(Action::RollBackOs(os.version.clone()))))
         }
-        (Target::OsImage(_), None) => Err("does not run the container host OS".into()),
-        (Target::Binary(new), _) if new.digest == current.digest => Err("up to date".into()),
-        (Target::Binary(_), Some(_)) => Err("runs the container host OS; use --os-image".into()),
+        (Target::OsImage(_), None) => Err(SkipReason::NotHostOs),
+        (Target::Binary(new), _) if new.digest == current.digest => Err(SkipReason::UpToDate),
+        (Target::Binary(_), Some(_)) => Err(SkipReason::HostOs),
         (Target::Binary(new), None) if ![0, current.architecture].contains(&new.architecture) => {
-            Err("has another CPU architecture; upgrade it with a binary for that".into())
+            Err(SkipReason::OtherArchitecture)
         }
         (Target::Binary(new), None) => {
             Ok((Action::Install(new.clone()), Some(Action::Install(current.clone()))))
