@@ -47,6 +47,13 @@ pub(super) enum Location {
     Cluster(ClusterProject),
 }
 
+/// The treatment of a cluster that exists and does not answer, when no flag has asked for it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfUnreachable {
+    Warn,
+    Fail,
+}
+
 /// A project on a cluster.
 pub(super) struct ClusterProject {
     pub(super) project: Project,
@@ -76,7 +83,8 @@ pub(super) async fn locate(
     let is_requested = is_requested(flags)?;
 
     if (is_requested || all_containers(&session.client, &existing.project.name).await?.is_empty())
-        && let Some(found) = ClusterProject::find(session, flags, &existing).await?
+        && let Some(found) =
+            ClusterProject::find(session, flags, &existing, IfUnreachable::Warn).await?
     {
         if is_requested || found.listing.has_services {
             found.check_services()?;
@@ -96,6 +104,7 @@ impl ClusterProject {
         session: &Session,
         flags: &Parsed,
         existing: &Existing,
+        if_unreachable: IfUnreachable,
     ) -> Result<Option<Self>> {
         let endpoint = &session.client.endpoint;
         let is_requested = flags.on("cluster");
@@ -115,6 +124,7 @@ impl ClusterProject {
 
         let mut command = program(session)?;
         command.args([PART, "list"]).args(&address).stdin(Stdio::null()).stdout(Stdio::piped());
+        command.args((if_unreachable == IfUnreachable::Fail).then_some("--must-answer"));
         let output = command.spawn().context("ask the cluster")?.wait_with_output().await?;
         ensure!(output.status.success(), "cannot list the project on the cluster");
 

@@ -11,7 +11,7 @@ use isopod_compose_executor::{
     Event, Executor, Labeled, Object, Reporter, Status, containers, observe, plan_down,
 };
 
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, ClusterProject};
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, ClusterProject, IfUnreachable};
 use super::console::{Console, warn};
 use super::git::Checkout;
 use super::project::{
@@ -220,8 +220,12 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let executor = Executor::new(&session.client, &whole, &console);
     let is_on_engine = !plan_down(&executor, &[], flags.on("volumes"), true).await?.is_empty();
 
+    // A stopped cluster must not keep a project on the engine from being removed. But if nothing
+    // is here, success would claim that a project is gone which may still run there.
+    let if_unreachable = if is_on_engine { IfUnreachable::Warn } else { IfUnreachable::Fail };
+    let on_cluster = ClusterProject::find(&session, &flags, &existing, if_unreachable).await?;
+
     // Data on the cluster is deleted only by a command that names the cluster.
-    let on_cluster = ClusterProject::find(&session, &flags, &existing).await?;
     if flags.on("volumes") && on_cluster.as_ref().is_some_and(|found| found.listing.has_volumes) {
         warn("the project's volumes on the cluster stay: `down --cluster --volumes` deletes them");
     }

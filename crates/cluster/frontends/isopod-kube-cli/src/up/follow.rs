@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::os::fd::AsRawFd;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_command::output::stdout;
@@ -51,7 +51,11 @@ pub(crate) static COMMANDS: &[&Action] = &[
         exec
     ),
     command!("kubectl", [], kubectl),
-    command!("list", [], print_listing),
+    command!(
+        "list",
+        [boolean("must-answer", ' ', "Fail if the cluster does not answer")],
+        print_listing
+    ),
     command!(
         "logs",
         [
@@ -146,6 +150,10 @@ async fn print_listing(flags: &Parsed) -> Result<()> {
         }
     };
     let listing = match ask.await {
+        Err(error) if flags.on("must-answer") => bail!(
+            "the engine has nothing of the project, and its machine's cluster cannot be asked: \
+             {error:#}; start the cluster, or add --cluster=false"
+        ),
         // The command is then for the engine, which works without the cluster.
         Err(error) if !flags.on("cluster") => {
             warn(format!("the project may also be on the cluster: {error:#}"));
