@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use isopod_command::{Flag, Parsed, text};
-use isopod_kube_client::{Client, Config, Key, Object, Resource};
+use isopod_kube_client::{Client, Config, ConfigError, Key, Object, Resource};
 use serde_json::{Value, json};
 
 pub(crate) const FLAGS: &[Flag] = &[
@@ -28,7 +28,7 @@ const DEFAULT_URL: &str = "http://127.0.0.1:5050";
 
 pub(crate) struct Connection {
     /// The Kubernetes API, or the reason why there is none.
-    pub(crate) cluster: Result<(Client, Config), String>,
+    pub(crate) cluster: Result<(Client, Config), ConfigError>,
     given_url: Option<String>,
     token: Option<String>,
     url: String,
@@ -67,7 +67,7 @@ impl Connection {
                 Err(error) if flags.given("kubeconfig") || flags.given("context") => {
                     return Err(error.into());
                 }
-                cluster => cluster.map_err(|error| error.to_string()),
+                cluster => cluster,
             };
         let given = flags.get("master").map(str::to_owned).or(std::env::var("MESOS_MASTER").ok());
         let given_url =

@@ -1,7 +1,6 @@
 //! IDs that nobody can predict, derived from one random seed so that a run can be replayed.
 
 use isopod_base::Digest;
-use serde_json::Value;
 
 #[derive(Debug, Default)]
 pub(crate) struct IdGenerator {
@@ -26,16 +25,13 @@ impl IdGenerator {
     }
 
     /// Returns a UUID as the value of a field of type `bytes`.
-    pub(crate) fn binary_uuid(&mut self) -> Value {
-        isopod_offers_wire::encode_bytes(self.uuid_bytes())
+    pub(crate) fn binary_uuid(&mut self) -> String {
+        let encoded = isopod_offers_wire::encode_bytes(self.uuid_bytes());
+        encoded.as_str().expect("bytes are encoded as a string").to_owned()
     }
 
     fn uuid_bytes(&mut self) -> [u8; 16] {
         let random = u128::from_str_radix(&self.hex()[..32], 16).expect("hexadecimal");
-        let mut bytes = random.to_be_bytes();
-        // Version 4 and the variant of RFC 9562.
-        bytes[6] = bytes[6] & 0x0f | 0x40;
-        bytes[8] = bytes[8] & 0x3f | 0x80;
-        bytes
+        isopod_base::uuid::with_version(random.to_be_bytes(), 4)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use isopod_kube_schema::Key;
+use isopod_kube_types::Key;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -17,37 +17,35 @@
 //! # Ok::<(), isopod_offers_master::Refusal>(())
 //! ```
 
-mod agent;
+mod agents;
+mod allocator;
 mod caller;
 mod cluster;
-mod constraints;
+mod context;
 mod error;
-mod executor_api;
-mod framework;
+mod frameworks;
 mod ids;
 mod interface;
 mod launch;
 mod maintenance;
 mod manifest;
 mod master;
-mod message;
 mod messages;
-mod offers;
-mod operations;
-mod operator_api;
+mod names;
 mod outbox;
-mod outline;
 mod permissions;
-mod pod_status;
 mod policy;
 mod ports;
 mod records;
+mod reservations;
 mod resources;
 mod sandboxes;
-mod scheduler_api;
-mod task;
+mod state;
+mod subscriptions;
+mod supervisor;
+mod tasks;
 mod views;
-mod workload;
+mod workloads;
 
 pub use caller::Account;
 pub use interface::{

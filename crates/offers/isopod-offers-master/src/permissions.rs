@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::messages::{OperatorCall, Query, SchedulerAction, SchedulerCall};
-use crate::operations::Conversion;
+use crate::reservations::Conversion;
 
 /// The API group of the permissions. It has no objects, and exists only in RBAC rules.
 pub const API_GROUP: &str = "offers.isopod.io";

@@ -1,19 +1,54 @@
 //! The operator's settings: weights, quotas and the maintenance schedule.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 
 use isopod_offers_allocator::{Quantities, is_within};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::{Checked, FieldError, require};
-use crate::message::check_role;
 use crate::messages::{
-    MachineId, QuotaConfig, QuotaRequest, Scalars, Verbatim, Weight, Window, parse,
+    Double, MachineId, QuotaConfig, QuotaRequest, Scalar, Scalars, Verbatim, Weight, Window, parse,
 };
+use crate::names::check_role;
 use crate::records::{RecordId, check_size};
 use crate::resources::{Resources, scalar_index, thousandths};
-use crate::{Master, Refusal};
+use crate::state::State;
+use crate::{Batch, Refusal};
+
+/// The policy in force. A call builds a whole new one, so that a refused call changes nothing.
+#[derive(Debug, Default)]
+pub(crate) struct StoredPolicy {
+    policy: Policy,
+    is_unsaved: bool,
+}
+
+impl Deref for StoredPolicy {
+    type Target = Policy;
+
+    fn deref(&self) -> &Policy {
+        &self.policy
+    }
+}
+
+impl StoredPolicy {
+    pub(crate) fn restore(&mut self, policy: Policy) {
+        self.policy = policy;
+    }
+
+    pub(crate) fn replace(&mut self, policy: Policy) -> Checked<()> {
+        check_size("the weights, quotas and schedule", &policy)?;
+        *self = Self { policy, is_unsaved: true };
+        Ok(())
+    }
+
+    pub(crate) fn save(&mut self, batch: &mut Batch) {
+        if std::mem::take(&mut self.is_unsaved) {
+            RecordId::Policy.write(Some(&self.policy), batch);
+        }
+    }
+}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -71,29 +106,9 @@ impl Policy {
         let topmost = below().filter(|(role, _)| is_topmost(role));
         topmost.map(|(role, quota)| quota.guarantee().max(self.guaranteed_below(Some(role)))).sum()
     }
-}
 
-impl Master {
-    pub(crate) fn replace_policy(&mut self, policy: Policy) -> Result<(), Refusal> {
-        check_size("the weights, quotas and schedule", &policy)?;
-        self.policy = policy;
-        self.unsaved.insert(RecordId::Policy);
-        Ok(())
-    }
-
-    /// Takes back all offers, so that a new weight or quota applies at once.
-    fn reallocate(&mut self) {
-        self.offers
-            .keys()
-            .cloned()
-            .collect::<Vec<_>>()
-            .iter()
-            .for_each(|offer| self.rescind(offer));
-        self.needs_allocation = true;
-    }
-
-    pub(crate) fn update_weights(&mut self, infos: &[Weight]) -> Result<(), Refusal> {
-        let mut policy = self.policy.clone();
+    pub(crate) fn with_weights(&self, infos: &[Weight]) -> Checked<Self> {
+        let mut policy = self.clone();
         for (index, Weight { weight, role }) in infos.iter().enumerate() {
             let field = format!("update_weights.weight_infos[{index}]");
             check_role(&format!("{field}.role"), role)?;
@@ -101,27 +116,26 @@ impl Master {
             require(is_positive, &format!("{field}.weight"), "expected a positive number")?;
             policy.weights.insert(role.clone(), weight.0);
         }
-        self.replace_policy(policy)?;
-        self.reallocate();
-        Ok(())
+        Ok(policy)
     }
 
     /// Sets each QuotaConfig. One without guarantees and limits removes the role's quota.
-    pub(crate) fn update_quota(
-        &mut self,
+    pub(crate) fn with_quotas(
+        &self,
         configs: &[QuotaConfig],
         is_forced: bool,
-    ) -> Result<(), Refusal> {
-        let mut policy = self.policy.clone();
+        state: &State,
+    ) -> Result<Self, Refusal> {
+        let mut policy = self.clone();
         for config in configs {
-            let role = &config.role;
-            let quota = self.check_quota(config, is_forced)?;
+            let quota = check_quota(config, is_forced, state)?;
             if quota.guarantee().is_zero() && quota.limit() == Quantities::UNLIMITED {
-                policy.quotas.remove(role);
+                policy.quotas.remove(&config.role);
             } else {
-                policy.quotas.insert(role.to_owned(), quota);
+                policy.quotas.insert(config.role.clone(), quota);
             }
         }
+
         for (role, quota) in &policy.quotas {
             if !quota.limit().contains(quota.guarantee().max(policy.guaranteed_below(Some(role)))) {
                 return Err(Refusal::Invalid(format!(
@@ -129,50 +143,45 @@ impl Master {
                 )));
             }
         }
-        let allowed = self.capacity().max(self.policy.guaranteed_below(None));
+
+        // Guarantees that were forced earlier do not make a later call need force.
+        let allowed = state.agents.capacity().max(self.guaranteed_below(None));
         if !is_forced && !allowed.contains(policy.guaranteed_below(None)) {
             return Err(Refusal::Conflict(
                 "the guarantees exceed the cluster's capacity; use force to set them anyway".into(),
             ));
         }
-        self.replace_policy(policy)?;
-        self.reallocate();
-        Ok(())
+        Ok(policy)
     }
+}
 
-    fn check_quota(&self, config: &QuotaConfig, is_forced: bool) -> Result<Quota, Refusal> {
-        let role = &config.role;
-        check_role("role", role)?;
-        if role == "*" {
-            return Err(Refusal::Invalid("role: the default role cannot have a quota".into()));
-        }
-        parse_quantities("guarantees", &config.guarantees, Quantities::ZERO)?;
-        let limit = parse_quantities("limits", &config.limits, Quantities::UNLIMITED)?;
-        let workloads = self.workloads.values().filter(|workload| is_within(&workload.role, role));
-        let used: Quantities =
-            workloads.map(|workload| workload.held.sum(|pool| pool.role.is_none())).sum();
-        let reserved: Quantities =
-            self.roles().iter().filter(|it| is_within(it.name, role)).map(|it| it.reserved).sum();
-        if !is_forced && !limit.contains(used + reserved) {
-            return Err(Refusal::Conflict(format!(
-                "{role} consumes more than these limits; use force to set them anyway"
-            )));
-        }
-        Ok(Quota { guarantees: config.guarantees.clone(), limits: config.limits.clone() })
+fn check_quota(config: &QuotaConfig, is_forced: bool, state: &State) -> Result<Quota, Refusal> {
+    let QuotaConfig { role, guarantees, limits } = config;
+    check_role("role", role)?;
+    if role == "*" {
+        return Err(Refusal::Invalid("role: the default role cannot have a quota".into()));
     }
+    parse_quantities("guarantees", guarantees, Quantities::ZERO)?;
+    let limit = parse_quantities("limits", limits, Quantities::UNLIMITED)?;
 
-    /// Takes the older QuotaRequest, whose guarantee is also the limit.
-    pub(crate) fn set_quota(&mut self, request: &QuotaRequest) -> Result<(), Refusal> {
-        let resources = Resources::parse("set_quota.quota_request.guarantee", &request.guarantee)?;
-        require(resources.ports().is_empty(), "guarantees", "ports cannot have a quota")?;
-        let named = Quantities::NAMES.into_iter().zip(resources.sum(|_| true).0);
-        let given = named.filter(|(_, amount)| *amount > 0);
-        let amounts: Value =
-            given.map(|(name, it)| (name, json!({"value": it as f64 / 1e3}))).collect();
-
-        let guarantees: Verbatim<Scalars> = parse(&amounts)?;
-        let config =
-            QuotaConfig { role: request.role.clone(), limits: guarantees.clone(), guarantees };
-        self.update_quota(&[config], request.force)
+    if !is_forced && !limit.contains(state.consumed_by(role)) {
+        return Err(Refusal::Conflict(format!(
+            "{role} consumes more than these limits; use force to set them anyway"
+        )));
     }
+    Ok(Quota { guarantees: guarantees.clone(), limits: limits.clone() })
+}
+
+/// Converts the older QuotaRequest, whose guarantee is also the limit.
+pub(crate) fn quota_config(request: &QuotaRequest) -> Checked<QuotaConfig> {
+    let resources = Resources::parse("set_quota.quota_request.guarantee", &request.guarantee)?;
+    require(resources.ports().is_empty(), "guarantees", "ports cannot have a quota")?;
+
+    let named = Quantities::NAMES.into_iter().zip(resources.sum(|_| true).0);
+    let given = named.filter(|(_, amount)| *amount > 0);
+    let scalar = |amount: u64| Scalar { value: Double(amount as f64 / 1e3) };
+    let amounts: Value = given.map(|(name, amount)| (name, json!(scalar(amount)))).collect();
+
+    let guarantees: Verbatim<Scalars> = parse(&amounts)?;
+    Ok(QuotaConfig { role: request.role.clone(), limits: guarantees.clone(), guarantees })
 }

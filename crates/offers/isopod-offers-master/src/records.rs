@@ -1,15 +1,16 @@
 //! The stored form of the master's state: one versioned JSON record for each thing.
 
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+
 use isopod_base::Digest;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::agent::AgentRecord;
+use crate::Batch;
 use crate::error::{Checked, FieldError};
-use crate::framework::Framework;
-use crate::policy::Policy;
-use crate::task::{Task, TaskKey};
-use crate::workload::Workload;
-use crate::{Batch, Master};
+use crate::tasks::TaskKey;
 
 const VERSION: u32 = 1;
 /// A record must fit a Secret of 1 MiB, with room for the statuses that the master adds.
@@ -55,8 +56,24 @@ impl RecordId {
         format!("{kind}-{}", &Digest::sha256(identity.as_bytes()).hex()[..32])
     }
 
-    fn encode(&self, state: &impl Serialize) -> Vec<u8> {
-        serde_json::to_vec(&Record { version: VERSION, id: self, state }).expect("keys are strings")
+    /// Adds the record to a batch, or its removal if there is no state.
+    pub(crate) fn write(&self, state: Option<&impl Serialize>, batch: &mut Batch) {
+        let Some(state) = state else {
+            return batch.deletes.push(self.name());
+        };
+        let record = Record { version: VERSION, id: self, state };
+        batch.puts.push((self.name(), serde_json::to_vec(&record).expect("keys are strings")));
+    }
+
+    /// Reads a record of this version, and returns its ID and its state.
+    pub(crate) fn read(bytes: &[u8]) -> Result<(Self, Value), RecordError> {
+        // The version comes first, since a newer record may have an ID of a new kind.
+        let Record::<Value, Value> { version, id, state } =
+            serde_json::from_slice(bytes).map_err(RecordError::Damaged)?;
+        if version != VERSION {
+            return Err(RecordError::Version(version));
+        }
+        Ok((Self::deserialize(id).map_err(RecordError::Damaged)?, state))
     }
 }
 
@@ -71,50 +88,69 @@ pub(crate) fn check_size(field: &str, state: &impl Serialize) -> Checked<()> {
     }
 }
 
-impl Master {
-    /// Takes a stored record.
-    pub fn restore(&mut self, bytes: &[u8]) -> Result<(), RecordError> {
-        let record: Record<serde_json::Value, serde_json::Value> =
-            serde_json::from_slice(bytes).map_err(RecordError::Damaged)?;
-        if record.version != VERSION {
-            return Err(RecordError::Version(record.version));
-        }
-        self.insert_record(record.id, record.state).map_err(RecordError::Damaged)
+/// A map that knows which of its rows have changed since they were stored.
+///
+/// It reads as a `BTreeMap`. Each way to change it says whether the change is stored.
+#[derive(Debug)]
+pub(crate) struct Table<K, V> {
+    rows: BTreeMap<K, V>,
+    unsaved: BTreeSet<K>,
+}
+
+impl<K, V> Default for Table<K, V> {
+    fn default() -> Self {
+        Self { rows: BTreeMap::new(), unsaved: BTreeSet::new() }
+    }
+}
+
+impl<K, V> Deref for Table<K, V> {
+    type Target = BTreeMap<K, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.rows
+    }
+}
+
+impl<K: Ord + Clone, V> Table<K, V> {
+    /// Adds or replaces a row, and stores it with the next batch.
+    pub(crate) fn insert(&mut self, key: K, row: V) {
+        self.unsaved.insert(key.clone());
+        self.rows.insert(key, row);
     }
 
-    fn insert_record(
-        &mut self,
-        id: serde_json::Value,
-        state: serde_json::Value,
-    ) -> serde_json::Result<()> {
-        match RecordId::deserialize(id)? {
-            RecordId::Policy => self.policy = Policy::deserialize(state)?,
-            RecordId::Agent(name) => self.agent(&name).record = AgentRecord::deserialize(state)?,
-            RecordId::Framework(id) => self.recover_framework(id, Framework::deserialize(state)?),
-            RecordId::Workload(name) => self.insert_workload(name, Workload::deserialize(state)?),
-            RecordId::Task(key) => drop(self.tasks.insert(key, Task::deserialize(state)?)),
-        }
-        Ok(())
+    /// Removes a row, and its record with the next batch.
+    pub(crate) fn remove<Q>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        let (key, row) = self.rows.remove_entry(key)?;
+        self.unsaved.insert(key);
+        Some(row)
     }
 
-    pub(crate) fn unsaved_records(&mut self) -> Batch {
-        let mut batch = Batch::default();
-        for id in std::mem::take(&mut self.unsaved) {
-            let content = match &id {
-                RecordId::Policy => Some(id.encode(&self.policy)),
-                RecordId::Agent(name) => {
-                    let record = self.agents.get(name).map(|agent| &agent.record);
-                    record.filter(|it| **it != AgentRecord::default()).map(|it| id.encode(it))
-                }
-                RecordId::Framework(key) => self.frameworks.get(key).map(|it| id.encode(it)),
-                RecordId::Workload(name) => self.workloads.get(name).map(|it| id.encode(it)),
-                RecordId::Task(key) => self.tasks.get(key).map(|it| id.encode(it)),
-            };
-            match content {
-                Some(content) => batch.puts.push((id.name(), content)),
-                None => batch.deletes.push(id.name()),
-            }
-        }
-        batch
+    /// Returns a row that exists, and stores it with the next batch.
+    pub(crate) fn edit<Q>(&mut self, key: &Q) -> &mut V
+    where
+        K: Borrow<Q>,
+        Q: Ord + ToOwned<Owned = K> + ?Sized,
+    {
+        self.unsaved.insert(key.to_owned());
+        self.rows.get_mut(key).expect("the caller has the row")
+    }
+
+    /// Returns the rows for a change that is not stored: a restored row, or a transient field.
+    pub(crate) fn unstored(&mut self) -> &mut BTreeMap<K, V> {
+        &mut self.rows
+    }
+
+    /// Returns each changed key with its row, or with `None` if that was removed.
+    pub(crate) fn take_changes(&mut self) -> impl Iterator<Item = (K, Option<&V>)> {
+        let unsaved = std::mem::take(&mut self.unsaved);
+        let rows = &self.rows;
+        unsaved.into_iter().map(move |key| {
+            let row = rows.get(&key);
+            (key, row)
+        })
     }
 }

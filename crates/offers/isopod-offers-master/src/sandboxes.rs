@@ -3,9 +3,9 @@
 //! The list is an annotation of the pod, so the output of a task can be found for as long as its
 //! pod is kept, also by another master.
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::Pod;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::manifest::{Process, Site};
 
@@ -62,14 +62,14 @@ impl SandboxList {
         }
     }
 
-    pub(crate) fn of(pod: &Value) -> Option<Self> {
+    pub(crate) fn of(pod: &Pod) -> Option<Self> {
         let list: Self = serde_json::from_str(pod.annotation(SANDBOXES_ANNOTATION)?).ok()?;
         // Anybody who can create a pod can write this annotation, and the names become paths.
         let is_name = |name: &str| name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
         list.containers.iter().all(|(name, _)| is_name(name)).then_some(list)
     }
 
-    pub(crate) fn sandboxes(&self, agent: &str, pod: &Value) -> Vec<Sandbox> {
+    pub(crate) fn sandboxes(&self, agent: &str, pod: &Pod) -> Vec<Sandbox> {
         let Self { framework, executor, containers } = self;
         let runs = [
             directory(agent, framework, executor, pod.name()),

@@ -9,12 +9,12 @@ use http::StatusCode;
 use isopod_base::Digest;
 use isopod_http::Cidr;
 use isopod_http::listener::ServerTls;
-use isopod_kube_client::{Client, Object, Resource};
+use isopod_kube_client::{Client, Resource};
 use isopod_offers_master::{API_GROUP, Account, Permission, User, Viewer};
 use isopod_tls::TlsError;
 use rustls::server::WebPkiClientVerifier;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::web::{Exchange, Failure};
@@ -73,6 +73,46 @@ fn may_be_rebound(exchange: &Exchange) -> bool {
         && host.is_some_and(|(host, _)| is_domain(&host))
 }
 
+/// The spec of a TokenReview or a SubjectAccessReview.
+#[derive(Serialize)]
+#[serde(untagged, rename_all_fields = "camelCase")]
+enum ReviewSpec<'a> {
+    Token { token: &'a str },
+    Access { user: &'a str, groups: &'a [String], resource_attributes: ResourceAttributes<'a> },
+}
+
+#[derive(Serialize)]
+struct ResourceAttributes<'a> {
+    group: &'a str,
+    verb: &'a str,
+    resource: &'a str,
+    name: &'a str,
+}
+
+/// The API server's answer to a review. A verdict that is missing is a refusal.
+#[derive(Deserialize)]
+struct Review {
+    #[serde(default)]
+    status: ReviewStatus,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct ReviewStatus {
+    /// The verdict of a TokenReview, with its user.
+    authenticated: bool,
+    user: UserInfo,
+    /// The verdict of a SubjectAccessReview.
+    allowed: bool,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct UserInfo {
+    username: String,
+    groups: Option<Vec<String>>,
+}
+
 pub(crate) struct Authenticator {
     client: Client,
     /// Whether the operator accepts tokens in plain HTTP from other machines.
@@ -80,7 +120,7 @@ pub(crate) struct Authenticator {
     trusted_users: Vec<String>,
     anonymous_networks: Vec<Cidr>,
     /// The status of each review that has succeeded, by the digest of its spec.
-    cache: Mutex<HashMap<Digest, (Value, Instant)>>,
+    cache: Mutex<HashMap<Digest, (ReviewStatus, Instant)>>,
 }
 
 impl Authenticator {
@@ -146,14 +186,12 @@ impl Authenticator {
     async fn token_user(&self, header: &str) -> Result<User, Failure> {
         let token =
             token(header).ok_or_else(|| unauthorized("Authorization: expected Basic or Bearer"))?;
-        let status =
-            self.review(&Resource::TOKEN_REVIEWS, json!({"token": token}), "authenticated").await?;
+        let status = self.review(ReviewSpec::Token { token: &token }).await?;
         let status =
             status.ok_or_else(|| unauthorized("the secret is not a valid Kubernetes token"))?;
 
-        let user = &status["user"];
-        let groups = user["groups"].items().iter().map(|group| group.text().to_owned());
-        Ok(User { name: user["username"].text().to_owned(), groups: groups.collect() })
+        let UserInfo { username, groups } = status.user;
+        Ok(User { name: username, groups: groups.unwrap_or_default() })
     }
 
     pub(crate) async fn authorize(
@@ -168,11 +206,17 @@ impl Authenticator {
         }
 
         for Permission { verb, resource, name } in permissions {
-            let action =
-                json!({"group": API_GROUP, "verb": verb, "resource": resource, "name": name});
-            let spec =
-                json!({"user": user.name, "groups": user.groups, "resourceAttributes": action});
-            if self.review(&Resource::SUBJECT_ACCESS_REVIEWS, spec, "allowed").await?.is_none() {
+            let spec = ReviewSpec::Access {
+                user: &user.name,
+                groups: &user.groups,
+                resource_attributes: ResourceAttributes {
+                    group: API_GROUP,
+                    verb,
+                    resource,
+                    name: &name,
+                },
+            };
+            if self.review(spec).await?.is_none() {
                 let text = format!(
                     "the user {:?} may not {verb} {resource}.{API_GROUP} {name:?}",
                     user.name
@@ -183,32 +227,27 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Returns the status of a review if its field `verdict` is true.
-    async fn review(
-        &self,
-        resource: &Resource,
-        spec: Value,
-        verdict: &str,
-    ) -> Result<Option<Value>, Failure> {
-        let key = Digest::sha256(spec.to_string().as_bytes());
+    /// Returns the status of a review, if its verdict is yes.
+    async fn review(&self, spec: ReviewSpec<'_>) -> Result<Option<ReviewStatus>, Failure> {
+        let key = Digest::sha256(json!(spec).to_string().as_bytes());
         if let Some((status, _)) =
             lock(&self.cache).get(&key).filter(|(_, time)| time.elapsed() < CACHE_TIME)
         {
             return Ok(Some(status.clone()));
         }
+
+        let is_token = matches!(spec, ReviewSpec::Token { .. });
+        let resource =
+            if is_token { Resource::TOKEN_REVIEWS } else { Resource::SUBJECT_ACCESS_REVIEWS };
         let review =
             json!({"apiVersion": resource.api_version, "kind": resource.kind, "spec": spec});
-        let unavailable = |error| {
-            Failure::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!("cannot check the caller: {error}"),
-            )
-        };
-        let status =
-            self.client.create(resource, &review).await.map_err(unavailable)?["status"].take();
-        if status[verdict] != true {
+        let answer = self.client.create(&resource, &review).await.map_err(unchecked)?;
+        let status = Review::deserialize(answer).map_err(unchecked)?.status;
+        let verdict = if is_token { status.authenticated } else { status.allowed };
+        if !verdict {
             return Ok(None);
         }
+
         let mut cache = lock(&self.cache);
         if cache.len() >= CACHED_MAX {
             cache.clear();
@@ -221,6 +260,10 @@ impl Authenticator {
 /// Returns the permission to read the state.
 pub(crate) fn read_permission() -> BTreeSet<Permission> {
     [Permission { verb: "get", resource: "state", name: String::new() }].into()
+}
+
+fn unchecked(error: impl std::fmt::Display) -> Failure {
+    Failure::new(StatusCode::SERVICE_UNAVAILABLE, format!("cannot check the caller: {error}"))
 }
 
 fn unauthorized(text: &str) -> Failure {

@@ -195,7 +195,7 @@ impl Driver {
                     stream.watcher.abort();
                 }
                 Effect::Request(request) => {
-                    drop(self.tasks.spawn(self.requester.clone().carry_out(request)))
+                    self.tasks.spawn(self.requester.clone().carry_out(request));
                 }
             }
         }
@@ -206,22 +206,26 @@ impl Driver {
     /// Executors get none: some take a heartbeat for an error, and their node is on the same host.
     fn send_heartbeats(&self) {
         let streams = self.streams.values().filter(|it| it.sink.message != Message::ExecutorEvent);
-        streams.for_each(|stream| stream.sink.send(&json!({"type": "HEARTBEAT"})));
+        streams.for_each(|stream| stream.sink.send(&heartbeat()));
     }
+}
+
+fn heartbeat() -> Value {
+    json!({"type": "HEARTBEAT"})
 }
 
 impl Stream {
     /// mesoshttp sees an event only once the next record begins, so a heartbeat follows at once.
     fn flush(&self) {
         if (self.sink.message, self.sink.encoding) == (Message::SchedulerEvent, Encoding::Json) {
-            self.sink.send(&json!({"type": "HEARTBEAT"}));
+            self.sink.send(&heartbeat());
         }
     }
 }
 
+/// Drops `managedFields`, which is half of an object, while a list is held as JSON.
 fn trim(object: &mut Value) {
-    object
-        .get_mut("metadata")
-        .and_then(Value::as_object_mut)
-        .map(|metadata| metadata.remove("managedFields"));
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        metadata.remove("managedFields");
+    }
 }

@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use http::StatusCode;
-use isopod_kube_client::{Client, Key, Object, Resource};
+use isopod_kube_client::{Client, Key, Resource};
+use isopod_kube_types::Json;
+use isopod_kube_types::coordination::Lease;
 use isopod_offers_master::{
     AgentQuery, Master, Peer, Reply, operator_permissions, scheduler_permissions,
 };
@@ -194,12 +196,10 @@ impl Frontend {
         let url = if self.inbox().is_ok() {
             self.url.clone()
         } else {
-            let lease =
-                self.client.get(&Resource::LEASES, &lease()).await.map_err(|_| no_leader())?;
-            let url = lease["spec"]["holderIdentity"]
-                .text()
-                .rsplit_once('@')
-                .map(|(_, url)| url.to_owned());
+            let lease = self.client.get(&Resource::LEASES, &lease()).await.ok();
+            let lease = lease.and_then(|lease| Lease::from_json(&lease).ok());
+            let holder = lease.and_then(|lease| lease.spec.holder_identity).unwrap_or_default();
+            let url = holder.rsplit_once('@').map(|(_, url)| url.to_owned());
             url.filter(|url| *url != self.url).ok_or_else(no_leader)?
         };
         let mut response =

@@ -12,12 +12,11 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use isopod_http::listener::{self, Established, Listener};
+use isopod_http::listener::{self, Listener};
+use isopod_http::server::{Http, serve_forever};
 use isopod_offers_master::{Refusal, User};
 use isopod_offers_wire::{Encoding, Message};
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
 
 use crate::auth::certificate_user;
@@ -169,56 +168,31 @@ impl Exchange {
 
 /// Serves connections until the future is dropped.
 pub(crate) async fn serve(listener: Listener, handler: Handler) -> Infallible {
-    loop {
-        match listener.accept().await {
-            Ok(incoming) => drop(tokio::spawn(serve_connection(incoming, handler.clone()))),
-            Err(error) => {
-                tracing::warn!("cannot accept a connection: {error}");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        }
-    }
+    serve_forever(listener, usize::MAX, |incoming| serve_connection(incoming, handler.clone()))
+        .await
 }
-
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 async fn serve_connection(incoming: listener::Incoming, handler: Handler) {
     let peer = incoming.peer.ip();
     let local_uid = local_uid(&incoming).await;
-    let abort = Arc::new(Notify::new());
-    let (socket, certified): (Box<dyn Socket>, _) = match incoming.establish().await {
-        Ok(Established::Plain(socket)) => (Box::new(socket), None),
-        Ok(Established::Tls(socket)) => {
-            let user = socket
-                .get_ref()
-                .1
-                .peer_certificates()
-                .and_then(|chain| certificate_user(chain.first()?));
-            (socket, user)
-        }
+    let socket = match incoming.establish().await {
+        Ok(socket) => socket,
         Err(error) => return tracing::debug!(%peer, "no TLS handshake: {error}"),
     };
-    let service = hyper::service::service_fn(|request| {
-        let response = handler(Exchange {
-            request,
-            peer,
-            local_uid,
-            certified: certified.clone(),
-            abort: abort.clone(),
-        });
-        async { Ok::<_, Infallible>(response.await) }
-    });
-    let mut builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE_TIMEOUT)
-        .title_case_headers(true);
+
+    let certified = socket.peer_certificate().and_then(|certificate| certificate_user(certificate));
+    let abort = Arc::new(Notify::new());
+    let respond = |request| {
+        let certified = certified.clone();
+        handler(Exchange { request, peer, local_uid, certified, abort: abort.clone() })
+    };
+
+    let http = Http::new().header_timeout(IDLE_TIMEOUT).title_case_headers();
     tokio::select! {
-        _ = builder.serve_connection(TokioIo::new(socket), service) => {}
-        () = abort.notified() => tracing::warn!(%peer, "disconnecting a subscriber that does not read its events"),
+        () = http.serve_with_http2(socket, respond) => {}
+        () = abort.notified() => {
+            tracing::warn!(%peer, "disconnecting a subscriber that does not read its events");
+        }
     }
 }
 

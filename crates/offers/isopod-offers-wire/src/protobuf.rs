@@ -1,5 +1,6 @@
 //! Converts between protobuf and the JSON form of a message.
 
+use isopod_base::varint::{self, InvalidVarint};
 use serde_json::{Map, Value, json};
 
 use crate::Error;
@@ -11,6 +12,7 @@ const FIXED64: u64 = 1;
 const DELIMITED: u64 = 2;
 const FIXED32: u64 = 5;
 const DEPTH_MAX: usize = 32;
+const TRUNCATED: &str = "the message is truncated";
 
 /// Writes a message. Fields that the table lacks are left out.
 pub(crate) fn encode(fields: &[Field], message: &Value, out: &mut Vec<u8>) {
@@ -22,7 +24,7 @@ pub(crate) fn encode(fields: &[Field], message: &Value, out: &mut Vec<u8>) {
                 for (key, value) in entries {
                     let mut entry = Vec::new();
                     encode(&field.entry(), &json!({"key": key, "value": value}), &mut entry);
-                    put_varint(field.number << 3 | DELIMITED, out);
+                    varint::put(out, field.number << 3 | DELIMITED);
                     put_delimited(&entry, out);
                 }
             }
@@ -32,18 +34,18 @@ pub(crate) fn encode(fields: &[Field], message: &Value, out: &mut Vec<u8>) {
 }
 
 fn encode_value(field: &Field, value: &Value, out: &mut Vec<u8>) {
-    put_varint(field.number << 3 | wire_type(field.kind), out);
+    varint::put(out, field.number << 3 | wire_type(field.kind));
     let text = value.as_str().unwrap_or_default();
     match field.kind {
-        Type::Bool => put_varint((value == true).into(), out),
-        Type::Int32 | Type::Int64 => put_varint(value.as_i64().unwrap_or_default() as u64, out),
-        Type::Uint32 | Type::Uint64 => put_varint(value.as_u64().unwrap_or_default(), out),
+        Type::Bool => varint::put(out, (value == true).into()),
+        Type::Int32 | Type::Int64 => varint::put(out, value.as_i64().unwrap_or_default() as u64),
+        Type::Uint32 | Type::Uint64 => varint::put(out, value.as_u64().unwrap_or_default()),
         Type::Double => out.extend(double(value).unwrap_or_default().to_le_bytes()),
         Type::String => put_delimited(text.as_bytes(), out),
         Type::Bytes => put_delimited(&decode_bytes(text).unwrap_or_default(), out),
         Type::Enum(name) => {
             let variant = schema::variants(name).iter().find(|(name, _)| *name == text);
-            put_varint(variant.map_or(0, |(_, number)| *number), out);
+            varint::put(out, variant.map_or(0, |(_, number)| *number));
         }
         Type::Message(name) => {
             let mut nested = Vec::new();
@@ -61,16 +63,8 @@ fn wire_type(kind: Type) -> u64 {
     }
 }
 
-fn put_varint(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
 fn put_delimited(bytes: &[u8], out: &mut Vec<u8>) {
-    put_varint(bytes.len() as u64, out);
+    varint::put(out, bytes.len() as u64);
     out.extend(bytes);
 }
 
@@ -148,15 +142,10 @@ impl<'a> Reader<'a> {
     }
 
     fn varint(&mut self) -> Result<u64, Error> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(number);
-            }
-        }
-        Err(Error::new("a varint is too long"))
+        varint::take(&mut self.0).map_err(|error| match error {
+            InvalidVarint::Truncated => Error::new(TRUNCATED),
+            _ => Error::new("a varint is too long"),
+        })
     }
 
     fn delimited(&mut self) -> Result<&'a [u8], Error> {
@@ -165,6 +154,6 @@ impl<'a> Reader<'a> {
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
-        self.0.split_off(..length).ok_or_else(|| Error::new("the message is truncated"))
+        self.0.split_off(..length).ok_or_else(|| Error::new(TRUNCATED))
     }
 }

@@ -55,9 +55,9 @@ mod long {
 mod peers {
     use super::{Command, HERE, Result, on_hosts, run};
 
-    fn check(language: &str, client: &str) -> Result<()> {
+    fn check(package: &str, client: &str) -> Result<()> {
         let directory = format!("{}/{client}", env!("CARGO_TARGET_TMPDIR"));
-        run(Command::new("sh").args([&format!("{HERE}/peers/install.sh"), language, &directory]))?;
+        run(Command::new("sh").args([&format!("{HERE}/peers/install.sh"), package, &directory]))?;
         on_hosts("peers/run.sh", &[client, &directory])
     }
 
@@ -69,6 +69,16 @@ mod peers {
     #[test]
     fn mesoshttp_runs_commands() -> Result<()> {
         check("python", "mesoshttp")
+    }
+
+    #[test]
+    fn a_toil_workflow_outlives_a_restart_of_the_server() -> Result<()> {
+        check("toil", "toil")
+    }
+
+    #[test]
+    fn an_airflow_task_outlives_a_restart_of_the_server() -> Result<()> {
+        check("airflow", "airflow")
     }
 
     #[test]

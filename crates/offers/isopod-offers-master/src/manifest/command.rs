@@ -1,12 +1,12 @@
 //! The command line, the working directory and the environment of a container.
 
-use isopod_kube_schema::Object;
-use serde_json::json;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{EnvVar, EnvVarSource, SecretKeySelector};
 
-use super::pod::{EnvVar, literal};
+use super::pod::{literal, literal_variable, set_variable};
 use super::{Draft, Process, SANDBOX, Translation, shutdown_ms};
 use crate::error::{Checked, FieldError};
-use crate::messages::{CommandInfo, Environment, Variable, VariableType};
+use crate::messages::{CommandInfo, Environment, SecretReference, Variable, VariableType};
 
 /// isopod's engine starts a container of such a pod there, unless its image names a directory.
 const DEFAULT_DIRECTORY_ANNOTATION: &str = "isopod.io/default-working-directory";
@@ -67,29 +67,33 @@ impl<'a> Translation<'a> {
     /// Mesos' containerizer starts a command in its image's WorkingDir, or else in the sandbox.
     /// Docker's starts it wherever Docker would.
     fn set_working_directory(&mut self, has_command: bool, draft: &mut Draft<'a>) {
-        if draft.is_docker || draft.container.working_dir.is_some() {
+        if draft.is_docker || !draft.container.working_dir.is_empty() {
             return;
         }
-        if draft.has_image && self.site.agent.features.honours_annotations {
+        if draft.has_image && self.site.node.features.honours_annotations {
             self.annotate(DEFAULT_DIRECTORY_ANNOTATION, SANDBOX);
         } else if has_command {
             // On another runtime, only the image's own command gets the image's directory.
-            draft.container.working_dir = Some(SANDBOX.into());
+            draft.container.working_dir = SANDBOX.into();
         }
     }
 
     fn add_variable(&mut self, variable: &Variable, draft: &mut Draft<'a>) -> Checked<()> {
         let Variable { name, value, r#type, secret } = variable;
         let variable = match r#type {
-            VariableType::Value => EnvVar::literal(name, value),
+            VariableType::Value => literal_variable(name, value),
             VariableType::Secret => {
-                let reference = self.site.secret("environment", secret)?;
-                let value_from =
-                    json!({"secretKeyRef": {"name": reference.name, "key": reference.key}});
-                EnvVar { name: name.clone(), value: None, value_from }
+                let SecretReference { name: secret, key } =
+                    self.site.secret("environment", secret)?;
+                let key = key.clone().unwrap_or_default();
+                let selector =
+                    SecretKeySelector { name: secret.clone(), key, ..Default::default() };
+                let source =
+                    EnvVarSource { secret_key_ref: Some(selector.into()), ..Default::default() };
+                EnvVar { name: name.clone(), value_from: Some(source.into()), ..EnvVar::default() }
             }
         };
-        draft.container.set_variable(variable);
+        set_variable(&mut draft.container, variable);
         Ok(())
     }
 
@@ -100,10 +104,10 @@ impl<'a> Translation<'a> {
         draft: &mut Draft<'a>,
     ) -> Checked<()> {
         let site = self.site;
-        let agent = site.agent.node.name();
+        let agent = site.node.name();
         let executor = site.executor.map_or(process.id, |executor| &executor.executor_id.value);
         let mut set =
-            |name, value: &str| draft.container.set_variable(EnvVar::literal(name, value));
+            |name, value: &str| set_variable(&mut draft.container, literal_variable(name, value));
         set("MESOS_SANDBOX", SANDBOX);
         set("MESOS_DIRECTORY", SANDBOX);
         set("MESOS_FRAMEWORK_ID", &site.framework.info.id.value);
@@ -112,7 +116,7 @@ impl<'a> Translation<'a> {
         set("MESOS_SLAVE_ID", agent);
         set("MESOS_ALLOCATION_ROLE", site.role);
 
-        let endpoint = site.agent.runtime.as_ref().and_then(|runtime| runtime.endpoint.as_deref());
+        let endpoint = site.node.runtime.as_ref().and_then(|runtime| runtime.endpoint.as_deref());
         if let Some(endpoint) = endpoint {
             set("MESOS_AGENT_ENDPOINT", endpoint);
         }

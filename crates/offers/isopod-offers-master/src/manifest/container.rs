@@ -1,13 +1,15 @@
 //! The fields of ContainerInfo: the image, Docker's settings and Linux's.
 
+use isopod_kube_types::core::{Capabilities, LocalObjectReference, PullPolicy, SeccompProfileType};
+
 use super::network::Network;
-use super::pod::{CapabilityChanges, Named, SeccompProfile, insert};
+use super::pod::{insert, seccomp};
 use super::volumes::check_driver;
 use super::{Draft, Translation};
 use crate::error::{Checked, FieldError, refuse, require};
 use crate::messages::{
-    ContainerInfo, ContainerType, DockerImage, DockerInfo, DockerNetwork, Image, IpcMode,
-    LinuxInfo, MesosInfo, Seccomp,
+    self, ContainerInfo, ContainerType, DockerImage, DockerInfo, DockerNetwork, Image, IpcMode,
+    LinuxInfo, MesosInfo, Seccomp, SecretReference,
 };
 
 impl<'a> Translation<'a> {
@@ -32,9 +34,9 @@ impl<'a> Translation<'a> {
         let problem = "this field is required for the type DOCKER";
         require(!draft.is_docker || docker.is_some(), "docker", problem)?;
 
-        draft.container.tty = tty_info.map(|_| true);
+        draft.container.tty = tty_info.is_some();
         draft.mappings = self.add_networks(network_infos)?;
-        if hostname.is_some() {
+        if let Some(hostname) = hostname {
             self.spec.hostname.clone_from(hostname);
         }
         self.add_linux_info(linux_info, draft).map_err(|error| error.within("linux_info"))?;
@@ -67,8 +69,14 @@ impl<'a> Translation<'a> {
         refuse(credential, "docker.credential")?;
 
         if let Some(login) = config {
-            let name = self.site.secret("docker.config", login)?.name.clone();
-            insert(&mut self.spec.image_pull_secrets, Named { name, value: None });
+            let SecretReference { name, key } = self.site.secret("docker.config", login)?;
+            let reference = LocalObjectReference { name: name.clone(), ..Default::default() };
+            insert(&mut self.spec.image_pull_secrets, reference);
+            if key.as_deref().is_some_and(|key| !matches!(key, ".dockerconfigjson" | ".dockercfg"))
+            {
+                let field = "container.mesos.image.docker.config.reference.key";
+                self.ignore(field, "the type of the Secret decides its key");
+            }
         }
         draft.set_image(name, *cached == Some(false));
         Ok(())
@@ -99,7 +107,7 @@ impl<'a> Translation<'a> {
         }
         if *privileged {
             self.site.require_authentication("privileged")?;
-            draft.container.security_context.privileged = Some(true);
+            draft.security.privileged = Some(true);
         }
         parameters.iter().try_for_each(|parameter| self.add_parameter(parameter, draft))
     }
@@ -118,20 +126,30 @@ impl<'a> Translation<'a> {
         refuse(bounding_capabilities, "bounding_capabilities")?;
         refuse(profile_name, "seccomp.profile_name")?;
 
-        let security = &mut draft.container.security_context;
+        let security = &mut draft.security;
         if let Some(wanted) = effective_capabilities.as_ref().or(capability_info.as_ref()) {
-            let add = wanted.capabilities.clone();
+            let messages::Capabilities { capabilities: add } = wanted.clone();
             if !add.is_empty() {
                 self.site.require_authentication("effective_capabilities")?;
             }
-            security.capabilities = Some(CapabilityChanges { add, drop: vec!["ALL".into()] });
+            security.capabilities = Some(Box::new(Capabilities {
+                add,
+                drop: vec!["ALL".into()],
+                ..Default::default()
+            }));
         }
         if *unconfined {
             self.site.require_authentication("seccomp.unconfined")?;
-            security.seccomp_profile = Some(SeccompProfile::Unconfined);
+            security.seccomp_profile = Some(seccomp(SeccompProfileType::Unconfined));
         }
         if let Some(mib) = shm_size {
-            self.mount_memory("/dev/shm", Some(format!("{mib}Mi")), draft);
+            self.mount_memory("/dev/shm", Some(format!("{mib}Mi")), draft)?;
+        }
+        if capability_info.is_some() && effective_capabilities.is_some() {
+            self.ignore(
+                "container.linux_info.capability_info",
+                "effective_capabilities replaces it",
+            );
         }
 
         // The parent of a group's task is its pod, and that of any other is the host.
@@ -156,6 +174,7 @@ impl Draft<'_> {
     fn set_image(&mut self, name: &str, always_pull: bool) {
         self.has_image = true;
         name.clone_into(&mut self.container.image);
-        self.container.image_pull_policy = if always_pull { "Always" } else { "IfNotPresent" };
+        self.container.image_pull_policy =
+            Some(if always_pull { PullPolicy::Always } else { PullPolicy::IfNotPresent });
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! The fetcher has the task's user, network and mounts, so it reaches nothing that the task cannot.
 
-use super::pod::{Container, literal};
+use isopod_kube_types::core::{Container, TerminationMessagePolicy};
+
+use super::pod::literal;
 use super::volumes::check_relative;
 use super::{Draft, SANDBOX, Translation};
 use crate::error::{Checked, require};
@@ -30,11 +32,11 @@ impl<'a> Translation<'a> {
         self.spec.init_containers.push(Container {
             name: format!("fetch-{}", main.name),
             image: image.to_owned(),
-            image_pull_policy: policy,
-            working_dir: Some(SANDBOX.into()),
+            image_pull_policy: Some(policy),
+            working_dir: SANDBOX.into(),
             command: ["/bin/sh", "-c", SCRIPT, "fetch"].map(literal).into(),
             args,
-            termination_message_policy: Some("FallbackToLogsOnError"),
+            termination_message_policy: Some(TerminationMessagePolicy::FallbackToLogsOnError),
             resources: main.resources.clone(),
             security_context: main.security_context.clone(),
             volume_mounts: main.volume_mounts.clone(),

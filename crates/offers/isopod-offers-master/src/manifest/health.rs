@@ -3,7 +3,8 @@
 //! Mesos sends HTTP and TCP checks to the loopback address of the task's network. A probe of the
 //! node cannot reach that, so the node's toolbox makes the request from within the container.
 
-use serde_json::{Value, json};
+use isopod_kube_types::IntOrString;
+use isopod_kube_types::core::{ExecAction, HTTPGetAction, Probe, TCPSocketAction};
 
 use super::command::words;
 use super::pod::literal;
@@ -49,9 +50,6 @@ impl HealthCheck {
     }
 }
 
-/// A field of a Probe, and its value.
-type Handler = (&'static str, Value);
-
 impl<'a> Translation<'a> {
     pub(super) fn add_probe(
         &mut self,
@@ -71,7 +69,7 @@ impl<'a> Translation<'a> {
             consecutive_failures: _,
         } = info;
         let command = command.as_ref().filter(|command| command.value.is_some());
-        let (field, handler) = match (r#type, command, http, tcp) {
+        let action = match (r#type, command, http, tcp) {
             (CheckType::Command | CheckType::Absent, Some(command), ..) => {
                 self.command_probe(command, draft).map_err(|error| error.within("command"))?
             }
@@ -86,17 +84,17 @@ impl<'a> Translation<'a> {
         };
 
         let check = HealthCheck::new(info);
-        draft.container.readiness_probe = json!({
-            "initialDelaySeconds": check.delay,
-            "periodSeconds": check.interval,
-            "timeoutSeconds": check.timeout,
-            "failureThreshold": check.failures.max(1),
-            field: handler,
-        });
+        draft.container.readiness_probe = Some(Box::new(Probe {
+            initial_delay_seconds: check.delay,
+            period_seconds: check.interval,
+            timeout_seconds: check.timeout,
+            failure_threshold: check.failures.max(1),
+            ..action
+        }));
         Ok(())
     }
 
-    fn command_probe(&mut self, command: &CommandInfo, draft: &Draft<'a>) -> Checked<Handler> {
+    fn command_probe(&mut self, command: &CommandInfo, draft: &Draft<'a>) -> Checked<Probe> {
         let CommandInfo {
             value,
             shell,
@@ -126,10 +124,10 @@ impl<'a> Translation<'a> {
             line.push(literal(&format!("{name}={value}")));
         }
         line.extend(words(value.as_deref().unwrap_or_default(), *shell, arguments));
-        Ok(("exec", json!({"command": line})))
+        Ok(exec(line))
     }
 
-    fn http_probe(&mut self, check: &HttpCheck, draft: &Draft<'a>) -> Checked<Handler> {
+    fn http_probe(&mut self, check: &HttpCheck, draft: &Draft<'a>) -> Checked<Probe> {
         let HttpCheck { port, path, scheme, statuses, protocol } = check;
         check_port("http.port", *port)?;
         let scheme = scheme.as_deref().unwrap_or("http").to_lowercase();
@@ -140,25 +138,32 @@ impl<'a> Translation<'a> {
 
         let path = format!("/{}", path.strip_prefix('/').unwrap_or(path));
         if !self.reaches_loopback(draft) {
-            let scheme = scheme.to_uppercase();
-            return Ok(("httpGet", json!({"port": port, "path": path, "scheme": scheme})));
+            let action = HTTPGetAction {
+                port: IntOrString::Int((*port).into()),
+                path,
+                scheme: Some(scheme.to_uppercase().as_str().into()),
+                ..HTTPGetAction::default()
+            };
+            return Ok(Probe { http_get: Some(action.into()), ..Probe::default() });
         }
         let host = if *protocol == IpProtocol::V6 { "[::1]" } else { "127.0.0.1" };
         let url = literal(&format!("{scheme}://{host}:{port}{path}"));
         // Like Mesos' `curl -L -k`, this follows redirects and accepts any certificate.
         let line =
             [TOOLBOX, "wget", "-q", "-Y", "off", "--no-check-certificate", "-O", "/dev/null", &url];
-        Ok(("exec", json!({"command": line})))
+        Ok(exec(line))
     }
 
-    fn tcp_probe(&mut self, check: &TcpCheck, draft: &Draft<'a>) -> Checked<Handler> {
+    fn tcp_probe(&mut self, check: &TcpCheck, draft: &Draft<'a>) -> Checked<Probe> {
         let TcpCheck { port, protocol } = check;
         check_port("tcp.port", *port)?;
         if !self.reaches_loopback(draft) {
-            return Ok(("tcpSocket", json!({"port": port})));
+            let action =
+                TCPSocketAction { port: IntOrString::Int((*port).into()), ..Default::default() };
+            return Ok(Probe { tcp_socket: Some(action.into()), ..Probe::default() });
         }
         let host = if *protocol == IpProtocol::V6 { "::1" } else { "127.0.0.1" };
-        Ok(("exec", json!({"command": [TOOLBOX, "nc", "-z", host, port.to_string()]})))
+        Ok(exec([TOOLBOX, "nc", "-z", host, &port.to_string()]))
     }
 
     fn reaches_loopback(&mut self, draft: &Draft<'a>) -> bool {
@@ -172,7 +177,7 @@ impl<'a> Translation<'a> {
 
     /// Makes [`TOOLBOX`] available in a container. Returns false if the node cannot.
     fn mount_toolbox(&mut self, draft: &Draft<'a>) -> bool {
-        let features = self.site.agent.features;
+        let features = self.site.node.features;
         let Some((image, _)) = self.site.node_image().filter(|_| features.has_toolbox) else {
             return false;
         };
@@ -181,6 +186,11 @@ impl<'a> Translation<'a> {
         }
         true
     }
+}
+
+fn exec(words: impl IntoIterator<Item: Into<String>>) -> Probe {
+    let command = words.into_iter().map(Into::into).collect();
+    Probe { exec: Some(Box::new(ExecAction { command, ..Default::default() })), ..Probe::default() }
 }
 
 fn check_port(field: &str, port: u32) -> Checked<()> {

@@ -20,18 +20,23 @@ use std::collections::BTreeMap;
 
 pub(crate) use health::HealthCheck;
 use isopod_kube_planner::RESERVED_ANNOTATION;
-use isopod_kube_schema::Object;
+use isopod_kube_types::core::{
+    Affinity, Container, Node, NodeAffinity, NodeSelector, NodeSelectorOperator,
+    NodeSelectorRequirement, NodeSelectorTerm, PersistentVolumeClaim, Pod, PodSecurityContext,
+    PodSpec, RestartPolicy, SecurityContext,
+};
+use isopod_kube_types::meta::{ObjectMeta, OwnerReference};
+use isopod_kube_types::{Json, Kind, Map, Meta, lean};
 pub(crate) use process::{Process, memory_limit, shutdown_ms};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 pub(crate) use site::Site;
-pub(crate) use volumes::{claim_name, is_named_volume};
+pub(crate) use volumes::claim_name;
 
-use self::pod::{Container, PodSpec};
 use crate::error::Checked;
-use crate::message::slug;
-use crate::messages::{PortMapping, pruned};
-use crate::resources::resource_list;
+use crate::messages::PortMapping;
+use crate::names::slug;
+use crate::resources::reserved_annotation;
 use crate::sandboxes::{SANDBOXES_ANNOTATION, SandboxList};
 
 /// Keeps a pod until the master has stored its result.
@@ -46,7 +51,7 @@ const STOP_ALL_ANNOTATION: &str = "isopod.io/stop-all-processes";
 /// The most settings that are reported as ignored.
 const IGNORED_MAX: usize = 32;
 
-/// The objects that run a workload.
+/// The objects that run a workload, encoded as they are stored and sent to the API server.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub(crate) pod: Value,
@@ -54,14 +59,18 @@ pub(crate) struct Manifest {
     /// The settings that have no effect, each with its reason.
     #[serde(skip)]
     pub(crate) ignored: Vec<String>,
+    /// The names of the claims that hold persistent volumes, as opposed to Docker's.
+    #[serde(skip)]
+    pub(crate) persistent_claims: Vec<String>,
 }
 
 /// A pod in the making.
 struct Translation<'a> {
     site: &'a Site<'a>,
     spec: PodSpec,
-    annotations: BTreeMap<String, String>,
-    claims: Vec<Value>,
+    security: PodSecurityContext,
+    annotations: Map,
+    claims: Vec<PersistentVolumeClaim>,
     ignored: Vec<String>,
     /// The path of the message that is being translated, for [`Self::ignore`].
     prefix: &'static str,
@@ -78,6 +87,7 @@ struct Translation<'a> {
 #[derive(Default)]
 struct Draft<'a> {
     container: Container,
+    security: SecurityContext,
     /// Its position in the pod.
     index: usize,
     is_docker: bool,
@@ -109,28 +119,31 @@ impl Manifest {
         translation.choose_network();
         Ok(translation.finish(name, processes))
     }
+
+    pub(crate) fn container_count(&self) -> usize {
+        lean::Pod::from_json(&self.pod).map_or(0, |pod| pod.spec.containers.len())
+    }
 }
 
 impl<'a> Translation<'a> {
     fn new(site: &'a Site<'a>, processes: &[Process<'a>]) -> Self {
         let grace_ms = processes.iter().map(|process| process.kill_grace_ms).max();
-        let on_node = json!({"matchFields": [
-            {"key": "metadata.name", "operator": "In", "values": [site.agent.node.name()]},
-        ]});
+        let grace_seconds = ((grace_ms.unwrap_or_default() + 999) / 1000).max(1);
         let spec = PodSpec {
-            restart_policy: "Never",
+            restart_policy: Some(RestartPolicy::Never),
+            automount_service_account_token: Some(false),
+            enable_service_links: Some(false),
             // A command that was PID 1 would not die of SIGTERM.
             share_process_namespace: Some(true),
-            termination_grace_period_seconds: ((grace_ms.unwrap_or_default() + 999) / 1000).max(1),
-            affinity: json!({"nodeAffinity": {
-                "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [on_node]},
-            }}),
+            termination_grace_period_seconds: Some(grace_seconds),
+            affinity: Some(Box::new(affinity_for(site.node.name()))),
             ..PodSpec::default()
         };
         Self {
             site,
             spec,
-            annotations: BTreeMap::new(),
+            security: PodSecurityContext::default(),
+            annotations: Map::new(),
             claims: Vec::new(),
             ignored: Vec::new(),
             prefix: "",
@@ -150,7 +163,7 @@ impl<'a> Translation<'a> {
     }
 
     fn annotate(&mut self, key: &str, value: impl Into<String>) {
-        self.annotations.insert(key.to_owned(), value.into());
+        self.annotations.insert(key, value);
     }
 
     fn add_process(&mut self, process: &Process<'a>, index: usize) -> Checked<()> {
@@ -180,6 +193,7 @@ impl<'a> Translation<'a> {
         if !draft.is_docker {
             self.annotate(STOP_ALL_ANNOTATION, "true");
         }
+        draft.container.security_context = Some(Box::new(std::mem::take(&mut draft.security)));
         self.add_fetcher(&command.uris, &draft).map_err(|error| error.within("command"))?;
         self.spec.containers.push(draft.container);
         Ok(())
@@ -189,9 +203,8 @@ impl<'a> Translation<'a> {
         let site = self.site;
         self.annotate(ROLE_ANNOTATION, site.role);
         self.annotate(SANDBOXES_ANNOTATION, json!(SandboxList::new(site, processes)).to_string());
-        let reserved = site.resources.reserved_requests();
-        if !reserved.is_zero() {
-            self.annotate(RESERVED_ANNOTATION, resource_list(reserved).to_string());
+        if let Some(reserved) = reserved_annotation(site.resources.reserved_requests()) {
+            self.annotate(RESERVED_ANNOTATION, reserved);
         }
         if !self.docker_labels.is_empty() {
             self.annotate(parameters::LABELS_ANNOTATION, json!(self.docker_labels).to_string());
@@ -203,22 +216,44 @@ impl<'a> Translation<'a> {
             self.annotate(IGNORED_ANNOTATION, self.ignored.join("; "));
         }
 
-        let node = &site.agent.node;
         // With a controller, `kubectl drain` evicts the pod without --force.
-        let owner = json!({
-            "apiVersion": "v1", "kind": "Node", "name": node.name(), "uid": node.uid(),
-            "controller": true,
-        });
-        let metadata = json!({
-            "name": name,
-            "namespace": site.framework.namespace,
-            "finalizers": [FINALIZER],
-            "labels": {FRAMEWORK_LABEL: slug(&site.framework.info.id.value, 63)},
-            "annotations": self.annotations,
-            "ownerReferences": [owner],
-        });
-        let pod =
-            json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": self.spec});
-        Manifest { pod: pruned(pod), claims: self.claims, ignored: self.ignored }
+        let owner = OwnerReference {
+            api_version: Node::API_VERSION.into(),
+            kind: Node::KIND.into(),
+            name: site.node.name().into(),
+            uid: site.node.uid().into(),
+            controller: Some(true),
+            ..OwnerReference::default()
+        };
+        let metadata = ObjectMeta {
+            finalizers: vec![FINALIZER.into()],
+            labels: Map::from([(FRAMEWORK_LABEL, slug(&site.framework.info.id.value, 63))]),
+            annotations: self.annotations,
+            owner_references: vec![owner],
+            ..ObjectMeta::named(&site.framework.namespace, name)
+        };
+        let spec = PodSpec { security_context: Some(Box::new(self.security)), ..self.spec };
+
+        let names = self.claims.iter().map(|claim| claim.name().to_owned());
+        Manifest {
+            pod: Pod { metadata, spec, ..Pod::default() }.to_json(),
+            claims: self.claims.iter().map(Json::to_json).collect(),
+            persistent_claims: names.filter(|name| !volumes::is_named_volume(name)).collect(),
+            ignored: self.ignored,
+        }
     }
+}
+
+/// Returns the affinity that pins a pod to a node, so that the pod scheduler still admits it there.
+fn affinity_for(node: &str) -> Affinity {
+    let name = NodeSelectorRequirement {
+        key: "metadata.name".into(),
+        operator: Some(NodeSelectorOperator::In),
+        values: vec![node.to_owned()],
+        ..NodeSelectorRequirement::default()
+    };
+    let term = NodeSelectorTerm { match_fields: vec![name], ..NodeSelectorTerm::default() };
+    let selector = NodeSelector { node_selector_terms: vec![term], ..NodeSelector::default() };
+    let affinity = NodeAffinity { required: Some(selector.into()), ..NodeAffinity::default() };
+    Affinity { node_affinity: Some(affinity.into()), ..Affinity::default() }
 }

@@ -1,8 +1,9 @@
 //! The network of a pod, and the ports that it publishes.
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{ContainerPort, Protocol};
 
-use super::pod::{HostAlias, Port, insert};
+use super::pod::{host_alias, insert};
 use super::{Draft, Process, Translation};
 use crate::caller::Rights;
 use crate::error::{Checked, FieldError, require};
@@ -76,17 +77,14 @@ impl<'a> Translation<'a> {
             unmapped = unmapped.without(&[host_port].into_iter().collect());
             if is_published {
                 let protocol = protocol.as_deref().unwrap_or("TCP").to_uppercase();
-                insert(&mut draft.container.ports, Port { host_port, container_port, protocol });
+                let port = published(host_port, container_port, protocol.as_str().into());
+                insert(&mut draft.container.ports, port);
             }
         }
 
         for port in unmapped.iter().filter(|port| is_held(*port)) {
-            for protocol in ["TCP", "UDP"].map(str::to_owned) {
-                draft.container.ports.push(Port {
-                    host_port: port,
-                    container_port: port,
-                    protocol,
-                });
+            for protocol in [Protocol::Tcp, Protocol::Udp] {
+                draft.container.ports.push(published(port, port, protocol));
             }
         }
         Ok(())
@@ -101,8 +99,8 @@ impl<'a> Translation<'a> {
         };
         if wants_host {
             let Some(obstacle) = self.host_network_obstacle() else {
-                self.spec.host_network = Some(true);
-                if self.spec.hostname.take().is_some() {
+                self.spec.host_network = true;
+                if !std::mem::take(&mut self.spec.hostname).is_empty() {
                     self.ignore("container.hostname", "the task is on the host's network");
                 }
                 return;
@@ -111,11 +109,8 @@ impl<'a> Translation<'a> {
         }
 
         // Executors such as Toil's resolve their agent's host name, which cluster DNS lacks.
-        let agent = self.site.agent;
-        self.spec.host_aliases.extend(agent.address().map(|address| HostAlias {
-            ip: address.to_owned(),
-            hostnames: [agent.node.name().to_owned()],
-        }));
+        let node = self.site.node;
+        self.spec.host_aliases.extend(node.address.clone().map(|ip| host_alias(ip, node.name())));
     }
 
     fn host_network_obstacle(&self) -> Option<&'static str> {
@@ -126,12 +121,21 @@ impl<'a> Translation<'a> {
         } else if matches!(site.rights, Rights::Account(_)) && !site.prefers_host_network {
             // A local user has no claim to the loopback ports of every node.
             Some("the framework has not authenticated")
-        } else if !site.allows_host_access() {
+        } else if !site.allows_host_access {
             Some("the Pod Security level of the namespace forbids it")
         } else if ports.any(|port| port.host_port != port.container_port) {
             Some("port mappings need the pod network")
         } else {
             None
         }
+    }
+}
+
+fn published(host_port: u32, container_port: u32, protocol: Protocol) -> ContainerPort {
+    ContainerPort {
+        host_port: host_port.into(),
+        container_port: container_port.into(),
+        protocol: Some(protocol),
+        ..ContainerPort::default()
     }
 }

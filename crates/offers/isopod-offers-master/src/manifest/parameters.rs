@@ -5,8 +5,10 @@
 
 use std::net::IpAddr;
 
+use isopod_kube_types::core::{DnsPolicy, PodDNSConfigOption, SeccompProfileType, Sysctl};
+
 use super::network::Network;
-use super::pod::{EnvVar, HostAlias, Named, SeccompProfile, insert};
+use super::pod::{host_alias, insert, literal_variable, seccomp, set_variable};
 use super::volumes::check_driver;
 use super::{Draft, Translation};
 use crate::caller::Rights;
@@ -34,16 +36,18 @@ impl<'a> Translation<'a> {
         let (name, setting) = value.split_once('=').unwrap_or((value, ""));
         match key {
             "label" => drop(self.docker_labels.insert(name, setting)),
-            "env" if value.contains('=') => container.set_variable(EnvVar::literal(name, setting)),
-            "workdir" => container.working_dir = Some(value.to_owned()),
+            "env" if value.contains('=') => {
+                set_variable(container, literal_variable(name, setting))
+            }
+            "workdir" => container.working_dir = value.to_owned(),
             "user" => draft.user = Some(value),
             "entrypoint" => draft.entrypoint = Some(value).filter(|value| !value.is_empty()),
-            "tty" => container.tty = Some(boolean(value)?),
-            "interactive" => container.stdin = Some(boolean(value)?),
+            "tty" => container.tty = boolean(value)?,
+            "interactive" => container.stdin = boolean(value)?,
             "stop-signal" => self.annotate(STOP_SIGNAL_ANNOTATION, value),
             "volume" => self.add_docker_bind(value, draft)?,
             "volume-driver" => check_driver("", Some(value))?,
-            "shm-size" => self.mount_memory("/dev/shm", Some(bytes(value)?), draft),
+            "shm-size" => self.mount_memory("/dev/shm", Some(bytes(value)?), draft)?,
             "tmpfs" => self.add_tmpfs(value, draft)?,
             "hostname" | "add-host" | "dns" | "dns-search" | "dns-option" | "dns-opt" | "net"
             | "network" => self.apply_network_parameter(key, value)?,
@@ -67,22 +71,24 @@ impl<'a> Translation<'a> {
     fn apply_network_parameter(&mut self, key: &str, value: &str) -> Checked<()> {
         let spec = &mut self.spec;
         match (key, value) {
-            ("hostname", _) => spec.hostname = Some(value.to_owned()),
+            ("hostname", _) => spec.hostname = value.to_owned(),
             ("add-host", _) => {
                 let (name, address) = value.split_once(['=', ':']).unwrap_or((value, ""));
-                let node = self.site.agent.address().filter(|_| address == "host-gateway");
+                let node = self.site.node.address.as_deref().filter(|_| address == "host-gateway");
                 let ip = ip_address(node.unwrap_or(address))?;
-                spec.host_aliases.push(HostAlias { ip, hostnames: [name.to_owned()] });
+                spec.host_aliases.push(host_alias(ip, name));
             }
             ("dns", _) => {
-                spec.dns_policy = Some("None");
+                spec.dns_policy = Some(DnsPolicy::None);
                 spec.dns_config.get_or_insert_default().nameservers.push(ip_address(value)?);
             }
             ("dns-search", _) => {
                 spec.dns_config.get_or_insert_default().searches.push(value.into())
             }
             ("dns-option" | "dns-opt", _) => {
-                spec.dns_config.get_or_insert_default().options.push(named(value, ':'));
+                let (name, value) = named(value, ':');
+                let option = PodDNSConfigOption { name, value, ..Default::default() };
+                spec.dns_config.get_or_insert_default().options.push(option);
             }
             (_, "host") => self.network = Network::Host,
             (_, "bridge" | "default") => self.network = Network::Pod,
@@ -104,7 +110,7 @@ impl<'a> Translation<'a> {
         draft: &mut Draft<'a>,
     ) -> Checked<()> {
         let site = self.site;
-        let security = &mut draft.container.security_context;
+        let security = &mut draft.security;
         let capability = || value.to_uppercase().trim_start_matches("CAP_").to_owned();
         match (key, value) {
             ("group-add", _) => self.add_group(value)?,
@@ -119,7 +125,11 @@ impl<'a> Translation<'a> {
             ("ipc", "private" | "shareable") => {}
             ("privileged", _) if !boolean(value)? => {}
             // The node accepts only the sysctls that are safe, or that its operator has listed.
-            ("sysctl", _) => self.spec.security_context.sysctls.push(named(value, '=')),
+            ("sysctl", _) => {
+                let (name, value) = named(value, '=');
+                let value = value.unwrap_or_default();
+                self.security.sysctls.push(Sysctl { name, value, ..Sysctl::default() });
+            }
             ("privileged", _) => {
                 site.require_authentication("")?;
                 security.privileged = Some(true);
@@ -130,15 +140,15 @@ impl<'a> Translation<'a> {
             }
             ("security-opt", "seccomp=unconfined" | "seccomp:unconfined") => {
                 site.require_authentication("")?;
-                security.seccomp_profile = Some(SeccompProfile::Unconfined);
+                security.seccomp_profile = Some(seccomp(SeccompProfileType::Unconfined));
             }
             ("ipc", "host") => {
                 site.require_authentication("")?;
-                self.spec.host_ipc = Some(true);
+                self.spec.host_ipc = true;
             }
             ("pid", "host") => {
                 site.require_authentication("")?;
-                self.spec.host_pid = Some(true);
+                self.spec.host_pid = true;
                 self.spec.share_process_namespace = None;
             }
             _ => return Err(invalid("this parameter is not supported")),
@@ -147,11 +157,11 @@ impl<'a> Translation<'a> {
     }
 
     fn add_group(&mut self, value: &str) -> Checked<()> {
-        let gid = value.parse().map_err(|_| invalid("give the group as a number"))?;
+        let gid: u32 = value.parse().map_err(|_| invalid("give the group as a number"))?;
         if let Rights::Account(account) = &self.site.rights {
             require(account.is_in_group(gid), "", "the connecting user is not in this group")?;
         }
-        insert(&mut self.spec.security_context.supplemental_groups, gid);
+        insert(&mut self.security.supplemental_groups, gid.into());
         Ok(())
     }
 
@@ -168,8 +178,7 @@ impl<'a> Translation<'a> {
                 }
             }
         }
-        self.mount_memory(path, size, draft);
-        Ok(())
+        self.mount_memory(path, size, draft)
     }
 
     fn ignore_parameter(&mut self, key: &str, reason: &str) {
@@ -201,9 +210,10 @@ fn ip_address(text: &str) -> Checked<String> {
     address.map(|address| address.to_string()).map_err(|_| invalid("expected an IP address"))
 }
 
-fn named(text: &str, separator: char) -> Named {
+/// Splits text into a name, and the value after the separator if there is one.
+fn named(text: &str, separator: char) -> (String, Option<String>) {
     match text.split_once(separator) {
-        Some((name, value)) => Named { name: name.to_owned(), value: Some(value.to_owned()) },
-        None => Named { name: text.to_owned(), value: None },
+        Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+        None => (text.to_owned(), None),
     }
 }

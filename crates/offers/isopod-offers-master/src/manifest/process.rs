@@ -1,7 +1,7 @@
 //! The fields of TaskInfo and ExecutorInfo, and the resources of their container.
 
+use isopod_kube_types::core::ResourceRequirements;
 use isopod_offers_allocator::Quantities;
-use serde_json::{Value, json};
 
 use super::{EXECUTOR_CONTAINER, Translation};
 use crate::error::{Checked, FieldError, refuse};
@@ -9,7 +9,7 @@ use crate::messages::{
     CommandInfo, ContainerInfo, ExecutorInfo, HealthCheckInfo, KillPolicy, Nanos, Opaque, Scalars,
     TaskInfo,
 };
-use crate::resources::{KUBERNETES_NAMES, Resources, quantity, resource_list, thousandths};
+use crate::resources::{Resources, entry, resource_list, thousandths};
 
 /// The memory above its allocation that Mesos gives a task for its executor.
 const MEMORY_ALLOWANCE: u64 = 32_000;
@@ -106,7 +106,7 @@ impl<'a> Process<'a> {
 
     /// Returns the container's `resources`. As in Mesos, CPUs are a share and memory is a hard
     /// limit, unless the task has `limits`.
-    pub(super) fn requirements(&self) -> Checked<Value> {
+    pub(super) fn requirements(&self) -> Checked<ResourceRequirements> {
         let requests = self.resources.requests();
         let mut limits = Quantities([0, memory_limit(requests), 0, requests.0[Quantities::GPUS]]);
         for (name, scalar) in self.limits.into_iter().flatten() {
@@ -122,10 +122,12 @@ impl<'a> Process<'a> {
 
         // A missing request would default to the limit.
         let mut requested = resource_list(requests);
-        for index in [Quantities::CPUS, Quantities::MEM] {
-            requested[KUBERNETES_NAMES[index]] = quantity(index, requests.0[index]);
-        }
-        Ok(json!({"requests": requested, "limits": resource_list(limits)}))
+        requested.extend([Quantities::CPUS, Quantities::MEM].map(|it| entry(it, requests.0[it])));
+        Ok(ResourceRequirements {
+            requests: requested,
+            limits: resource_list(limits),
+            ..Default::default()
+        })
     }
 }
 
@@ -171,7 +173,7 @@ impl<'a> Translation<'a> {
             rlimit_info,
             tty_info,
         } = container;
-        self.spec.hostname.clone_from(hostname);
+        self.spec.hostname = hostname.clone().unwrap_or_default();
         self.shared_mappings =
             self.add_networks(network_infos).map_err(|error| error.within("container"))?;
         self.shared_mappings.extend(docker.iter().flat_map(|docker| &docker.port_mappings));

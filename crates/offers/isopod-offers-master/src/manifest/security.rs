@@ -1,6 +1,8 @@
 //! The user of a container, and the privileges that follow from it.
 
-use super::pod::SeccompProfile;
+use isopod_kube_types::core::{SeccompProfileType, SupplementalGroupsPolicy};
+
+use super::pod::seccomp;
 use super::{Draft, Translation};
 use crate::caller::{Account, NOBODY, Rights};
 use crate::error::{Checked, FieldError};
@@ -18,9 +20,9 @@ impl<'a> Translation<'a> {
             Rights::Full | Rights::Container => self.resolve(own, draft)?,
         };
         let Some((uid, gid)) = ids else { return Ok(()) };
-        let security = &mut draft.container.security_context;
-        security.run_as_user = Some(uid);
-        security.run_as_group = Some(gid);
+        let security = &mut draft.security;
+        security.run_as_user = Some(uid.into());
+        security.run_as_group = Some(gid.into());
         if uid == 0 || security.privileged == Some(true) {
             return Ok(());
         }
@@ -30,7 +32,7 @@ impl<'a> Translation<'a> {
         security.run_as_non_root = Some(true);
         security.allow_privilege_escalation = Some(false);
         security.capabilities.get_or_insert_default().drop = vec!["ALL".into()];
-        security.seccomp_profile.get_or_insert(SeccompProfile::RuntimeDefault);
+        security.seccomp_profile.get_or_insert(seccomp(SeccompProfileType::RuntimeDefault));
         Ok(())
     }
 
@@ -38,7 +40,7 @@ impl<'a> Translation<'a> {
     fn confine(&mut self, account: &Account, own: Option<&str>) -> Checked<(u32, u32)> {
         let uid = account.uid;
         // The image's /etc/group must not add groups to the account.
-        self.spec.security_context.supplemental_groups_policy = Some("Strict");
+        self.security.supplemental_groups_policy = Some(SupplementalGroupsPolicy::Strict);
 
         let name = own.unwrap_or(&self.site.framework.info.user);
         let (user, group) = name.split_once(':').map_or((name, None), |it| (it.0, Some(it.1)));
@@ -76,7 +78,7 @@ impl<'a> Translation<'a> {
             "root" => Ok(Some((0, 0))),
             // The host's accounts mean nothing in a pod.
             _ if !draft.has_image => Ok(Some((NOBODY, NOBODY))),
-            _ if self.site.agent.features.honours_annotations => {
+            _ if self.site.node.features.honours_annotations => {
                 self.annotate(&format!("{USER_ANNOTATION}.{}", draft.container.name), name);
                 Ok(None)
             }

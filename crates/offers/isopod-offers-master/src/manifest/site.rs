@@ -1,17 +1,15 @@
 //! The circumstances of a launch: who asks for it, and what its node and namespace allow.
 
-use isopod_kube_schema::Object;
-use serde_json::Value;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::PullPolicy;
 
 use crate::Settings;
-use crate::agent::Agent;
+use crate::agents::{AgentRecord, NodeSummary};
 use crate::caller::Rights;
 use crate::error::{Checked, FieldError, require};
-use crate::framework::Framework;
+use crate::frameworks::Framework;
 use crate::messages::{ExecutorInfo, ExecutorType, Secret, SecretReference};
 use crate::resources::Resources;
-
-const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
 
 pub(crate) struct Site<'a> {
     pub(crate) settings: &'a Settings,
@@ -19,9 +17,10 @@ pub(crate) struct Site<'a> {
     pub(crate) prefers_host_network: bool,
     pub(crate) framework: &'a Framework,
     pub(crate) rights: Rights,
-    /// The Namespace object, or null.
-    pub(crate) namespace: &'a Value,
-    pub(crate) agent: &'a Agent,
+    /// Whether Pod Security lets the pod use the host's directories and namespaces.
+    pub(crate) allows_host_access: bool,
+    pub(crate) node: &'a NodeSummary,
+    pub(crate) record: &'a AgentRecord,
     pub(crate) role: &'a str,
     pub(crate) executor: Option<&'a ExecutorInfo>,
     /// Whether that executor already has a pod on the node.
@@ -46,35 +45,32 @@ impl<'a> Site<'a> {
         require(self.rights == Rights::Full, field, problem)
     }
 
-    /// Returns whether Pod Security lets the pod use the host's directories and namespaces.
-    pub(super) fn allows_host_access(&self) -> bool {
-        self.namespace.label(POD_SECURITY_LABEL).is_none_or(|level| level == "privileged")
-    }
-
     /// Returns the Kubernetes Secret that a Secret message refers to.
     pub(super) fn secret<'b>(
         &self,
         field: &str,
         secret: &'b Secret,
     ) -> Checked<&'b SecretReference> {
-        let Secret { reference, r#type: _ /* told by the field that is set */, value: _ } = secret;
+        // The type is told by the field that is set. Without a reference, a value is refused.
+        let Secret { reference, r#type: _, value: _ } = secret;
         self.require_authentication(field)?;
         let problem = "a secret must be a REFERENCE to a Kubernetes Secret";
         reference.as_ref().ok_or_else(|| FieldError::new(field, problem))
     }
 
     /// Returns the image and pull policy for a process that names no image.
-    pub(super) fn default_image(&self) -> Checked<(&'a str, &'static str)> {
-        let configured = self.settings.default_image.as_deref().map(|it| (it, "IfNotPresent"));
+    pub(super) fn default_image(&self) -> Checked<(&'a str, PullPolicy)> {
+        let configured =
+            self.settings.default_image.as_deref().map(|it| (it, PullPolicy::IfNotPresent));
         configured.or(self.node_image()).ok_or_else(|| {
-            let node = self.agent.node.name();
+            let node = self.node.name();
             let problem =
                 format!("the node {node} has no task image; name an image, or set --offers-image");
             FieldError::new("container", problem)
         })
     }
 
-    pub(super) fn node_image(&self) -> Option<(&'a str, &'static str)> {
-        Some((self.agent.runtime.as_ref()?.image.as_deref()?, "Never"))
+    pub(super) fn node_image(&self) -> Option<(&'a str, PullPolicy)> {
+        Some((self.node.runtime.as_ref()?.image.as_deref()?, PullPolicy::Never))
     }
 }

@@ -1,16 +1,20 @@
 //! The sandbox, the host's tools, persistent volumes and the volumes of a ContainerInfo.
 
 use isopod_base::Digest;
-use isopod_kube_schema::Object;
+use isopod_kube_types::core::{self, AccessMode, PersistentVolumeClaim, VolumeMount as Mount};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Map, Meta, Quantity};
 use isopod_offers_allocator::Quantities;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
-use super::pod::{Mount, PodVolume, VolumeKind, insert};
+use super::pod::insert;
 use super::{Draft, Process, SANDBOX, Translation};
 use crate::caller::Rights;
 use crate::error::{Checked, FieldError, refuse, require};
 use crate::messages::{
-    DockerVolume, HostPath, SandboxKind, SandboxPath, Volume, VolumeMode, VolumeSource,
+    DockerVolume, HostPath, SandboxKind, SandboxPath, SecretReference, Volume, VolumeMode,
+    VolumeSource,
 };
 use crate::resources::{Pool, quantity};
 use crate::sandboxes::sandbox_volume;
@@ -21,10 +25,42 @@ pub(super) const POPULATE_ANNOTATION: &str = "isopod.io/populate";
 const VOLUME_ANNOTATION: &str = "offers.isopod.io/docker-volume";
 const NAMED_PREFIX: &str = "offers-docker-";
 /// A Docker volume has no size, and a claim needs one.
-const NAMED_SIZE: &str = "1Gi";
+const NAMED_SIZE_MIB: u64 = 1024;
 /// The volume that stands for the sandbox of a group's executor.
 const PARENT_VOLUME: &str = "sandbox";
-const DIRECTORY: VolumeKind = VolumeKind::EmptyDir { medium: None, size_limit: None };
+
+/// The content of a pod's volume. Its JSON form names the volume, so equal ones are shared.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+enum VolumeKind {
+    Directory,
+    Memory(#[serde(skip)] Option<Quantity>),
+    HostPath { path: String },
+    Secret { secret_name: String },
+    PersistentVolumeClaim { claim_name: String },
+}
+
+impl VolumeKind {
+    fn named(self, name: &str) -> core::Volume {
+        let mut volume = core::Volume { name: name.to_owned(), ..Default::default() };
+        match self {
+            Self::Directory => volume.empty_dir = Some(Box::default()),
+            Self::Memory(size_limit) => {
+                let source = volume.empty_dir.get_or_insert_default();
+                source.medium = "Memory".into();
+                source.size_limit = size_limit;
+            }
+            Self::HostPath { path } => volume.host_path.get_or_insert_default().path = path,
+            Self::Secret { secret_name } => {
+                volume.secret.get_or_insert_default().secret_name = secret_name;
+            }
+            Self::PersistentVolumeClaim { claim_name } => {
+                volume.persistent_volume_claim.get_or_insert_default().claim_name = claim_name;
+            }
+        }
+        volume
+    }
+}
 
 /// Returns the name of the PersistentVolumeClaim that holds a persistent volume's data.
 pub(crate) fn claim_name(agent: &str, pool: &Pool) -> String {
@@ -34,7 +70,7 @@ pub(crate) fn claim_name(agent: &str, pool: &Pool) -> String {
 }
 
 /// Returns whether a claim stands for a Docker volume, which no operation destroys.
-pub(crate) fn is_named_volume(claim: &str) -> bool {
+pub(super) fn is_named_volume(claim: &str) -> bool {
     claim.starts_with(NAMED_PREFIX)
 }
 
@@ -72,12 +108,16 @@ impl<'a> Translation<'a> {
         draft: &mut Draft<'a>,
     ) -> Checked<()> {
         let mount = Mount { name: sandbox_volume(draft.index), ..target(SANDBOX, false)? };
-        self.mount(DIRECTORY, mount, draft);
+        self.mount(VolumeKind::Directory, mount, draft);
 
         for (pool, volume, amount) in process.resources.volumes() {
             let source = self.persistent_claim(pool, amount.scalars)?;
-            let volume = &volume.0.volume;
-            let mount = target(&volume.container_path, volume.mode == VolumeMode::ReadOnly)?;
+            let Volume { container_path, mode, host_path, image, source: other } = &volume.0.volume;
+            if host_path.is_some() || image.is_some() || *other != VolumeSource::default() {
+                let field = "resources.disk.volume.host_path, image and source";
+                self.ignore(field, "a claim holds the data of a persistent volume");
+            }
+            let mount = target(container_path, *mode == VolumeMode::ReadOnly)?;
             self.mount(source, mount, draft);
         }
         Ok(())
@@ -88,12 +128,12 @@ impl<'a> Translation<'a> {
         let site = self.site;
         let (image, policy) = site.default_image()?;
         image.clone_into(&mut draft.container.image);
-        draft.container.image_pull_policy = policy;
-        if site.settings.default_image.is_some() || !site.allows_host_access() {
+        draft.container.image_pull_policy = Some(policy);
+        if site.settings.default_image.is_some() || !site.allows_host_access {
             return Ok(());
         }
 
-        let has_merged_usr = site.agent.runtime.as_ref().is_some_and(|it| it.has_merged_usr);
+        let has_merged_usr = site.node.runtime.as_ref().is_some_and(|it| it.has_merged_usr);
         for entry in &site.settings.host_paths {
             let writable = entry.strip_suffix(":rw");
             let path = writable.unwrap_or(entry);
@@ -128,7 +168,9 @@ impl<'a> Translation<'a> {
         let mut host_path = host_path.as_deref();
         if let Some(HostPath { path, mount_propagation }) = host_source {
             refuse(mount_propagation, "source.host_path.mount_propagation")?;
-            host_path = host_path.or(Some(path));
+            let problem = "it differs from host_path";
+            require(host_path.is_none_or(|own| own == path), "source.host_path.path", problem)?;
+            host_path = Some(path);
         }
         let source = match (host_path, docker_volume, secret, sandbox_path) {
             (Some(path), None, None, None) if path.starts_with('/') => {
@@ -145,9 +187,9 @@ impl<'a> Translation<'a> {
                 self.named_claim(name, &mount)?
             }
             (None, None, Some(secret), None) => {
-                let reference = self.site.secret("source.secret", secret)?;
-                mount.sub_path.clone_from(&reference.key);
-                VolumeKind::Secret { secret_name: reference.name.clone() }
+                let SecretReference { name, key } = self.site.secret("source.secret", secret)?;
+                mount.sub_path = key.clone().unwrap_or_default();
+                VolumeKind::Secret { secret_name: name.clone() }
             }
             (None, None, None, Some(SandboxPath { r#type, path })) => {
                 let sandbox = match r#type {
@@ -193,18 +235,26 @@ impl<'a> Translation<'a> {
             None => {
                 mount.name = format!("anonymous-{}", short_hash(path));
                 self.populated.push(path.to_owned());
-                DIRECTORY
+                VolumeKind::Directory
             }
         };
         self.mount(source, mount, draft);
         Ok(())
     }
 
-    pub(super) fn mount_memory(&mut self, path: &str, size: Option<String>, draft: &mut Draft<'a>) {
+    pub(super) fn mount_memory(
+        &mut self,
+        path: &str,
+        size: Option<String>,
+        draft: &mut Draft<'a>,
+    ) -> Checked<()> {
         // Containers that ask for the same share it, as the tasks of a group share /dev/shm.
         let name = format!("memory-{}", short_hash(&format!("{path}\n{size:?}")));
         let mount = Mount { name, mount_path: path.to_owned(), ..Mount::default() };
-        self.mount(VolumeKind::EmptyDir { medium: Some("Memory"), size_limit: size }, mount, draft);
+        let size = size.map(|text| text.parse()).transpose();
+        let size = size.map_err(|_| FieldError::new("", "the size is too large"))?;
+        self.mount(VolumeKind::Memory(size), mount, draft);
+        Ok(())
     }
 
     /// Returns the volume for a path in a sandbox, and points the mount at it.
@@ -224,25 +274,25 @@ impl<'a> Translation<'a> {
             return self.persistent_claim(pool, amount.scalars);
         }
         mount.name = sandbox;
-        mount.sub_path = Some(path.to_owned());
-        Ok(DIRECTORY)
+        mount.sub_path = path.to_owned();
+        Ok(VolumeKind::Directory)
     }
 
     /// Returns the volume for a persistent volume, whose claim is created at its first use.
     fn persistent_claim(&mut self, pool: &Pool, size: Quantities) -> Checked<VolumeKind> {
         let is_anonymous = self.site.framework.user.is_anonymous();
         require(!is_anonymous, "resources", "a persistent volume needs credentials")?;
-        let record = &self.site.agent.record;
+        let record = self.site.record;
         let exists = record.reserved.pools().any(|(own, _)| own == pool);
         require(exists, "resources", "the persistent volume does not exist on this agent")?;
 
-        let name = claim_name(self.site.agent.node.name(), pool);
+        let name = claim_name(self.site.node.name(), pool);
         let namespace = &self.site.framework.namespace;
         if let Some(other) = record.claims.get(&name).filter(|other| *other != namespace) {
             let problem = format!("the persistent volume belongs to the namespace {other}");
             return Err(FieldError::new("resources", problem));
         }
-        Ok(self.claim(name, quantity(Quantities::DISK, size.0[Quantities::DISK]), Value::Null))
+        Ok(self.claim(name, quantity(Quantities::DISK, size.0[Quantities::DISK]), Map::new()))
     }
 
     /// Returns the volume for a Docker volume. As in Docker, each node has its own of each name.
@@ -259,20 +309,19 @@ impl<'a> Translation<'a> {
             Rights::Account(account) => account.uid,
             Rights::Full | Rights::Container => 0,
         };
-        let hash = short_hash(&format!("{}\n{owner}\n{name}", self.site.agent.node.name()));
-        let annotations = json!({VOLUME_ANNOTATION: name});
-        Ok(self.claim(format!("{NAMED_PREFIX}{hash}"), NAMED_SIZE.into(), annotations))
+        let hash = short_hash(&format!("{}\n{owner}\n{name}", self.site.node.name()));
+        let annotations = Map::from([(VOLUME_ANNOTATION, name)]);
+        let size = quantity(Quantities::DISK, NAMED_SIZE_MIB * 1000);
+        Ok(self.claim(format!("{NAMED_PREFIX}{hash}"), size, annotations))
     }
 
-    fn claim(&mut self, name: String, size: Value, annotations: Value) -> VolumeKind {
-        let namespace = &self.site.framework.namespace;
-        let claim = json!({
-            "apiVersion": "v1",
-            "kind": "PersistentVolumeClaim",
-            "metadata": {"name": name, "namespace": namespace, "annotations": annotations},
-            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}},
-        });
-        insert(&mut self.claims, crate::messages::pruned(claim));
+    fn claim(&mut self, name: String, size: Quantity, annotations: Map) -> VolumeKind {
+        let metadata =
+            ObjectMeta { annotations, ..ObjectMeta::named(&self.site.framework.namespace, &name) };
+        let mut claim = PersistentVolumeClaim { metadata, ..Default::default() };
+        claim.spec.access_modes = vec![AccessMode::ReadWriteOnce];
+        claim.spec.resources.requests.insert("storage", size);
+        insert(&mut self.claims, claim);
         VolumeKind::PersistentVolumeClaim { claim_name: name }
     }
 
@@ -282,7 +331,7 @@ impl<'a> Translation<'a> {
             mount.name = format!("volume-{}", short_hash(&json!(source).to_string()));
         }
         if !self.spec.volumes.iter().any(|volume| volume.name == mount.name) {
-            self.spec.volumes.push(PodVolume { name: mount.name.clone(), source });
+            self.spec.volumes.push(source.named(&mount.name));
         }
         insert(&mut draft.container.volume_mounts, mount);
     }

@@ -60,12 +60,28 @@ pub(crate) struct ExecutorCall {
 
 pub(crate) enum ExecutorAction {
     Subscribe(ExecutorSubscription),
-    Update(Update),
+    Update(Box<Update>),
     Message(Data),
     Heartbeat,
 }
 
+/// The fields beside the body of a call or an operation.
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+struct Header {
+    id: Option<Id>,
+    framework_id: Option<Id>,
+    executor_id: Id,
+}
+
 messages! {
+    struct Accept = "scheduler.Accept" {
+        offer_ids: Vec<Id>,
+        /// Each is a union, which [`OfferOperation`] reads.
+        operations: Vec<Value>,
+        filters: Filters,
+    }
+
     /// The offers that DECLINE or ACCEPT returns.
     struct Decline = "scheduler.Decline" {
         offer_ids: Vec<Id>,
@@ -147,7 +163,7 @@ messages! {
     }
 
     struct Update = "Update" {
-        status: Verbatim<TaskStatus>,
+        status: TaskStatus,
     }
 
     struct Data = "executor.CallMessage" {
@@ -159,12 +175,12 @@ impl SchedulerCall {
     pub(crate) fn parse(call: &Value) -> Checked<Self> {
         use SchedulerAction as Action;
 
-        let call = Union(call);
-        let action = match call.kind() {
+        let call = Union::new(call);
+        let action = match call.kind {
             "SUBSCRIBE" => Action::Subscribe(call.body()?),
             "UPDATE_FRAMEWORK" => Action::UpdateFramework(call.body()?),
             "TEARDOWN" => Action::Teardown,
-            "ACCEPT" => Action::Accept { offers: call.body()?, operations: operations(call)? },
+            "ACCEPT" => accept(call.body()?)?,
             "DECLINE" => Action::Decline(call.body()?),
             "ACCEPT_INVERSE_OFFERS" => Action::AcceptInverseOffers(call.body()?),
             "DECLINE_INVERSE_OFFERS" => Action::DeclineInverseOffers(call.body()?),
@@ -180,24 +196,25 @@ impl SchedulerCall {
             "REQUEST" => call.body::<Opaque>().map(|_| Action::Request)?,
             _ => return Err(unknown_type()),
         };
-        Ok(Self { framework_id: call.field("framework_id")?, action })
+        Ok(Self { framework_id: call.header::<Header>()?.framework_id, action })
     }
 }
 
-fn operations(call: Union<'_>) -> Checked<Vec<OfferOperation>> {
-    let messages = call.0["accept"]["operations"].as_array().into_iter().flatten();
+fn accept(body: Accept) -> Checked<SchedulerAction> {
+    let Accept { offer_ids, operations, filters } = body;
     let parse = |(index, message)| {
         OfferOperation::parse(message)
             .map_err(|error| error.within(&format!("accept.operations[{index}]")))
     };
-    messages.enumerate().map(parse).collect()
+    let operations = operations.into_iter().enumerate().map(parse).collect::<Checked<_>>()?;
+    Ok(SchedulerAction::Accept { offers: Decline { offer_ids, filters }, operations })
 }
 
 impl OfferOperation {
-    fn parse(raw: &Value) -> Checked<Self> {
-        let operation = Union(raw);
+    fn parse(raw: Value) -> Checked<Self> {
+        let operation = Union::new(&raw);
         let change = |kind| operation.body().map(|body| OperationAction::Change(kind, body));
-        let action = match operation.kind() {
+        let action = match operation.kind {
             "LAUNCH" => OperationAction::Launch(operation.body()?),
             "LAUNCH_GROUP" => OperationAction::LaunchGroup(operation.body()?),
             "RESERVE" => change(ChangeKind::Reserve)?,
@@ -209,27 +226,22 @@ impl OfferOperation {
             kind @ ("CREATE_DISK" | "DESTROY_DISK") => OperationAction::Disk(kind.to_owned()),
             _ => return Err(unknown_type()),
         };
-        let is_change = matches!(action, OperationAction::Change(..));
-        let raw = if is_change { raw.clone() } else { Value::Null };
-        Ok(Self { id: operation.field("id")?, action, raw })
+        Ok(Self { id: operation.header::<Header>()?.id, action, raw })
     }
 }
 
 impl ExecutorCall {
     pub(crate) fn parse(call: &Value) -> Checked<Self> {
-        let call = Union(call);
-        let action = match call.kind() {
+        let call = Union::new(call);
+        let action = match call.kind {
             "SUBSCRIBE" => ExecutorAction::Subscribe(call.optional_body()?),
             "UPDATE" => ExecutorAction::Update(call.body()?),
             "MESSAGE" => ExecutorAction::Message(call.body()?),
             "HEARTBEAT" => ExecutorAction::Heartbeat,
             _ => return Err(unknown_type()),
         };
-        Ok(Self {
-            framework_id: call.field("framework_id")?,
-            executor_id: call.field("executor_id")?,
-            action,
-        })
+        let Header { framework_id, executor_id, .. } = call.header()?;
+        Ok(Self { framework_id: framework_id.unwrap_or_default(), executor_id, action })
     }
 }
 

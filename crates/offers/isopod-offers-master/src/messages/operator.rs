@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{ChangeKind, Double, Id, Resource, ResourceChange, Scalars, Union, Verbatim};
+use super::{ChangeKind, Double, Id, Nanos, Resource, ResourceChange, Scalars, Union, Verbatim};
 use crate::error::Checked;
 
 pub(crate) enum OperatorCall {
@@ -25,7 +25,7 @@ pub(crate) enum OperatorCall {
 }
 
 /// A call that reads the state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, serde::Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[allow(clippy::enum_variant_names, reason = "these are the names of Mesos' calls")]
 pub(crate) enum Query {
@@ -98,8 +98,14 @@ messages! {
     #[derive(serde::Serialize)]
     struct Window = "Window" {
         machine_ids: Vec<MachineId>,
-        /// The Unavailability, which the master only passes on.
-        unavailability: Value,
+        unavailability: Unavailability,
+    }
+
+    #[derive(Copy, serde::Serialize)]
+    struct Unavailability = "Unavailability" {
+        start: Nanos,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        duration: Option<Nanos>,
     }
 
     struct Machines = "Machines" {
@@ -134,14 +140,14 @@ messages! {
 
 impl OperatorCall {
     pub(crate) fn parse(call: &Value) -> Checked<Self> {
-        let call = Union(call);
-        if let Ok(query) = Query::deserialize(&call.0["type"]) {
+        let call = Union::new(call);
+        if let Ok(query) = Query::deserialize(Value::from(call.kind)) {
             return Ok(Self::Query(query));
         }
 
         let change = |kind| call.body().map(|body| Self::Change(kind, body));
         let mode = |mode| call.body().map(|body| Self::SetAgentMode(mode, body));
-        match call.kind() {
+        match call.kind {
             "SUBSCRIBE" => Ok(Self::Subscribe),
             "RESERVE_RESOURCES" => change(ChangeKind::Reserve),
             "UNRESERVE_RESOURCES" => change(ChangeKind::Unreserve),

@@ -1,8 +1,10 @@
 //! Tasks, executors, their commands and their health checks.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-use super::{ContainerInfo, Double, Id, Nanos, Opaque, Resource, Scalars, Verbatim};
+use super::{
+    ContainerInfo, Double, Id, Labels, Nanos, Opaque, Resource, Scalars, Unread, Verbatim, parse,
+};
 
 messages! {
     struct TaskInfo = "TaskInfo" {
@@ -110,14 +112,35 @@ messages! {
     }
 }
 
-/// The fields of an executor's TaskStatus that the master reads. It passes on the others.
-#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+/// The fields of a TaskInfo that the APIs show as the framework has sent them.
+#[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct TaskStatus {
-    pub(crate) task_id: Id,
-    pub(crate) state: Option<crate::task::TaskState>,
-    pub(crate) uuid: String,
-    pub(crate) timestamp: Opaque,
+pub(crate) struct TaskDetails {
+    pub(crate) labels: Option<Labels>,
+    pub(crate) discovery: Unread,
+    pub(crate) container: Unread,
+    pub(crate) health_check: Unread,
+    pub(crate) kill_policy: Unread,
+    pub(crate) limits: Unread,
+}
+
+/// The same for an ExecutorInfo.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ExecutorDetails {
+    pub(crate) command: Unread,
+}
+
+impl Verbatim<TaskInfo> {
+    pub(crate) fn details(&self) -> TaskDetails {
+        parse(self.raw()).unwrap_or_default()
+    }
+}
+
+impl Verbatim<ExecutorInfo> {
+    pub(crate) fn details(&self) -> ExecutorDetails {
+        parse(self.raw()).unwrap_or_default()
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -152,7 +175,7 @@ pub(crate) enum CheckType {
     Unknown,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum IpProtocol {
     #[default]
     #[serde(rename = "IPv4")]

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::{Checked, FieldError, require};
-use crate::message::{check_id, check_role};
-use crate::messages::{self, DiskInfo, Scalar, ValueType, Verbatim};
-use crate::outline::{Allocation, Range, Ranges, Resource, Single};
+use crate::messages::outline::{Allocation, Labels, Range, Ranges, Reservation, Resource, Single};
+use crate::messages::{self, DiskInfo, Label, Scalar, ValueType, Verbatim};
+use crate::names::{check_id, check_role};
 use crate::ports::Ports;
 
 const SCALAR_MAX: f64 = 1e12;
@@ -22,7 +22,7 @@ const SCALAR_MAX: f64 = 1e12;
 pub(crate) struct Pool {
     pub(crate) role: Option<String>,
     principal: Option<String>,
-    labels: Vec<(String, Option<String>)>,
+    labels: Vec<Label>,
     pub(crate) volume: Option<Volume>,
 }
 
@@ -245,20 +245,14 @@ impl Pool {
         message.role = (!is_refined).then(|| self.role.as_deref().unwrap_or("*"));
         message.disk = self.volume.as_ref().map(|Volume(disk)| disk.raw());
         let Some(role) = &self.role else { return };
-        let mut reservation = json!({});
-        if let Some(principal) = &self.principal {
-            reservation["principal"] = principal.as_str().into();
-        }
-        if !self.labels.is_empty() {
-            let labels = self.labels.iter().map(|(key, value)| match value {
-                Some(value) => json!({"key": key, "value": value}),
-                None => json!({"key": key}),
-            });
-            reservation["labels"] = json!({"labels": labels.collect::<Value>()});
-        }
+
+        let reservation = Reservation {
+            principal: self.principal.as_deref(),
+            labels: (!self.labels.is_empty()).then_some(Labels { labels: &self.labels }),
+            r#type: is_refined.then_some("DYNAMIC"),
+            role: is_refined.then_some(role),
+        };
         if is_refined {
-            reservation["type"] = "DYNAMIC".into();
-            reservation["role"] = role.as_str().into();
             message.reservations = Some([reservation]);
         } else {
             message.reservation = Some(reservation);
@@ -334,8 +328,7 @@ fn parse_resource(message: &messages::Resource) -> Checked<Resources> {
 
     let mut pool = Pool::default();
     if role != "*" {
-        let labels = reservation.labels.labels.iter();
-        let mut labels: Vec<_> = labels.map(|it| (it.key.clone(), it.value.clone())).collect();
+        let mut labels = reservation.labels.labels.clone();
         labels.sort();
         pool = Pool {
             role: Some(role.into()),

@@ -3,18 +3,22 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::Pod;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::endpoints::{merged, model};
-use super::{View, seconds};
-use crate::cluster::has_ended;
-use crate::message::{id, nanos};
+use super::operator::metric_list;
+use super::{View, seconds, task_message};
+use crate::agents::Drain;
+use crate::cluster::PodProgress;
+use crate::messages::Id;
+use crate::reservations::Operation;
 use crate::sandboxes::{SandboxList, WORK_DIRECTORY, directory};
-use crate::task::TaskKey;
-use crate::workload::Workload;
-use crate::{Master, Refusal, User};
+use crate::tasks::TaskKey;
+use crate::workloads::Workload;
+use crate::{Refusal, User};
 
 /// A question about one agent.
 #[doc(hidden)]
@@ -58,17 +62,14 @@ struct AgentView<'a> {
     frameworks: BTreeSet<&'a str>,
 }
 
-impl Master {
-    /// Answers a question about an agent.
-    #[doc(hidden)]
-    pub fn agent_query(
-        &mut self,
-        name: &str,
+impl<'a> View<'a> {
+    pub(crate) fn agent_query(
+        self,
+        name: &'a str,
         viewer: &Viewer,
         query: AgentQuery,
     ) -> Result<Value, Refusal> {
-        self.settle();
-        if !self.agents.get(name).is_some_and(|agent| agent.exists()) {
+        if !self.state.agents.exists(name) {
             return Err(Refusal::Unavailable(format!("the master does not know the node {name}")));
         }
 
@@ -77,18 +78,18 @@ impl Master {
         if frameworks.is_empty() && matches!(viewer, Viewer::Pod(_)) && self.awaits_address(name) {
             return Err(Refusal::Unavailable("a task's address is not known yet".into()));
         }
-        Ok(AgentView { view: self.view(), name, frameworks }.answer(query))
+        Ok(AgentView { view: self, name, frameworks }.answer(query))
     }
 
     /// Returns whether a pod of an agent may be running without having reported its address.
-    fn awaits_address(&self, agent: &str) -> bool {
-        self.agents[agent].workloads.iter().any(|name| {
-            self.pod(name).is_none_or(|pod| !has_ended(pod)) && self.pod_addresses(name).is_empty()
-        })
+    fn awaits_address(self, agent: &str) -> bool {
+        let pods = &self.state.pods;
+        let mut workloads = self.state.workloads.on_agent(agent);
+        workloads.any(|(_, it)| !pods.has_ended(&it.pod) && pods.addresses(&it.pod).is_empty())
     }
 
-    fn visible_frameworks(&self, agent: &str, viewer: &Viewer) -> BTreeSet<&str> {
-        let all = self.frameworks.iter();
+    fn visible_frameworks(self, agent: &str, viewer: &Viewer) -> BTreeSet<&'a str> {
+        let all = self.state.frameworks.iter();
         match viewer {
             Viewer::Operator => all.map(|(key, _)| key.as_str()).collect(),
             Viewer::Owner(user) => {
@@ -97,15 +98,14 @@ impl Master {
                 own.map(|(key, _)| key.as_str()).collect()
             }
             Viewer::Pod(address) => {
-                let names = self.agents[agent].workloads.iter();
+                let pods = &self.state.pods;
                 // An ended pod's address may be another's by now, and the host's address is shared.
-                let has_own_address =
-                    |pod: &Value| !has_ended(pod) && pod["spec"]["hostNetwork"] != true;
-                let own = names.filter(|name| {
-                    self.pod(name).is_some_and(has_own_address)
-                        && self.pod_addresses(name).contains(address)
+                let has_own_address = |pod: &Pod| !pod.has_ended() && !pod.spec.host_network;
+                let own = self.state.workloads.on_agent(agent).filter(|(_, workload)| {
+                    pods.get(&workload.pod).is_some_and(has_own_address)
+                        && pods.addresses(&workload.pod).contains(address)
                 });
-                own.map(|name| self.workloads[name].framework.as_str()).collect()
+                own.map(|(_, workload)| workload.framework.as_str()).collect()
             }
         }
     }
@@ -114,12 +114,14 @@ impl Master {
 impl<'a> AgentView<'a> {
     fn answer(&self, query: AgentQuery) -> Value {
         let view = self.view;
-        let agent = &view.agents[self.name];
+        let agent = &view.state.agents[self.name];
         match query {
             AgentQuery::GetFlags => {
                 json!({"flags": [{"name": "work_dir", "value": WORK_DIRECTORY}]})
             }
-            AgentQuery::GetMetrics => super::operator::metric_list(view.agent_metrics(self.name)),
+            AgentQuery::GetMetrics => {
+                json!({"metrics": metric_list(view.agent_metrics(self.name))})
+            }
             AgentQuery::GetState => json!({
                 "get_tasks": self.answer(AgentQuery::GetTasks),
                 "get_executors": self.answer(AgentQuery::GetExecutors),
@@ -130,23 +132,23 @@ impl<'a> AgentView<'a> {
                 json!({"containers": containers.collect::<Value>()})
             }
             AgentQuery::GetFrameworks => {
-                let info = |key| json!({"framework_info": view.frameworks[key].info});
-                json!({"frameworks": self.present_frameworks().into_iter().map(info).collect::<Value>()})
+                let info = |key| json!({"framework_info": view.state.frameworks[key].info});
+                let frameworks: Value = self.present_frameworks().into_iter().map(info).collect();
+                json!({"frameworks": frameworks})
             }
             AgentQuery::GetExecutors => {
                 let infos = self.workloads().filter_map(|(_, it)| it.executor.as_ref());
-                json!({"executors": infos.map(|info| json!({"executor_info": info})).collect::<Value>()})
+                let executors: Value = infos.map(|info| json!({"executor_info": info})).collect();
+                json!({"executors": executors})
             }
             AgentQuery::GetOperations => {
                 let operations = agent.record.operations.iter();
                 let visible = operations.filter(|it| self.frameworks.contains(&*it.framework));
-                json!({"operations": visible.map(super::operator::operation).collect::<Value>()})
+                json!({"operations": visible.map(Operation::message).collect::<Vec<_>>()})
             }
             AgentQuery::GetTasks => self.tasks(),
             AgentQuery::GetAgent => {
-                let drain = agent.record.drain.as_ref().map(|drain| {
-                    json!({"max_grace_period": drain.max_grace_ms.map(nanos), "mark_gone": drain.mark_gone})
-                });
+                let drain = agent.record.drain.map(Drain::config);
                 json!({"agent_info": agent.info(self.name, true), "drain_config": drain})
             }
             AgentQuery::GetResourceProviders => json!({}),
@@ -158,9 +160,7 @@ impl<'a> AgentView<'a> {
     }
 
     fn workloads(&self) -> impl Iterator<Item = (&'a String, &'a Workload)> {
-        let master = self.view.0;
-        let names = master.agents[self.name].workloads.iter();
-        let workloads = names.map(move |name| (name, &master.workloads[name]));
+        let workloads = self.view.state.workloads.on_agent(self.name);
         workloads.filter(|(_, workload)| self.frameworks.contains(&*workload.framework))
     }
 
@@ -174,15 +174,15 @@ impl<'a> AgentView<'a> {
 
     fn tasks(&self) -> Value {
         let view = self.view;
-        let list = |is_terminal: bool| -> Value {
-            let listed = view.tasks.iter().filter(|(key, task)| {
+        let list = |is_terminal: bool| -> Vec<_> {
+            let listed = view.state.tasks.iter().filter(|(key, task)| {
                 task.state.is_terminal() == is_terminal
                     && self.is_visible(key, &task.info.agent_id.value)
             });
-            listed.map(|(key, _)| view.task(key)).collect()
+            listed.map(|(key, task)| task_message(key, task, task.state)).collect()
         };
         let completed =
-            view.completed_tasks.iter().filter(|it| self.is_visible(&it.key, &it.agent));
+            view.state.tasks.completed().filter(|it| self.is_visible(&it.key, &it.agent));
         json!({
             "launched_tasks": list(false),
             "terminated_tasks": list(true),
@@ -191,14 +191,15 @@ impl<'a> AgentView<'a> {
     }
 
     fn container(&self, name: &str, workload: &Workload) -> Value {
-        let first = self.view.live_tasks(name).into_iter().next();
-        let container = first.and_then(|key| self.view.tasks[&key].container.clone());
-        let status = self.view.container_status(name, container.as_deref());
+        let state = self.view.state;
+        let first = state.workloads.live_tasks(name).into_iter().next();
+        let container = first.and_then(|key| state.tasks[&key].container.as_deref());
+        let status = workload.container_status(container, state.pods.addresses(&workload.pod));
         json!({
-            "framework_id": id(&workload.framework),
-            "executor_id": id(executor_id(workload)),
+            "framework_id": Id::new(&workload.framework),
+            "executor_id": Id::new(executor_id(workload)),
             "executor_name": workload.executor.as_ref().map(|executor| &executor.name),
-            "container_id": status["container_id"],
+            "container_id": status.container_id,
             "container_status": status,
         })
     }
@@ -213,8 +214,8 @@ impl<'a> AgentView<'a> {
             merged(view.framework_info_model(key), lists)
         };
         let state = json!({
-            "start_time": seconds(view.agents[self.name].registered_at),
-            "master_hostname": view.settings.host,
+            "start_time": seconds(view.state.agents[self.name].registered_at),
+            "master_hostname": view.identity.settings.host,
             "flags": {"work_dir": WORK_DIRECTORY},
             "frameworks": self.present_frameworks().into_iter().map(framework).collect::<Value>(),
             "completed_frameworks": [],
@@ -224,7 +225,8 @@ impl<'a> AgentView<'a> {
 
     fn executor(&self, name: &str, workload: &Workload) -> Value {
         let info = workload.executor.as_ref();
-        let tasks = self.view.live_tasks(name);
+        let keys = self.view.state.workloads.live_tasks(name);
+        let tasks = keys.iter().map(|key| self.view.task_model(key, &self.view.state.tasks[key]));
         json!({
             "id": executor_id(workload),
             "name": info.map_or("", |executor| &executor.name),
@@ -233,16 +235,16 @@ impl<'a> AgentView<'a> {
             "directory": directory(self.name, &workload.framework, executor_id(workload), name),
             "role": workload.role,
             "resources": model([&workload.held]),
-            "tasks": tasks.iter().map(|key| self.view.task_model(key)).collect::<Value>(),
+            "tasks": tasks.collect::<Value>(),
             "queued_tasks": [],
             "completed_tasks": [],
         })
     }
 
     fn sandboxes(&self) -> Value {
-        let pods = self.view.cluster.task_pods.values().map(|pod| &*pod.object);
-        let mut pods: Vec<_> = pods.filter(|pod| pod["spec"]["nodeName"] == self.name).collect();
-        pods.sort_by_key(|pod| std::cmp::Reverse(pod["metadata"]["creationTimestamp"].text()));
+        let pods = self.view.state.pods.all();
+        let mut pods: Vec<_> = pods.filter(|pod| pod.spec.node_name == self.name).collect();
+        pods.sort_by_key(|pod| std::cmp::Reverse(pod.created()));
 
         let mut sandboxes = Vec::new();
         for pod in pods {

@@ -3,85 +3,80 @@
 //! They have a JSON model of their own (Mesos' `src/common/http.cpp`): IDs are strings, resources
 //! are one object, and agents are called slaves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_offers_allocator::Quantities;
 use isopod_offers_wire::VERSION;
 use serde_json::{Map, Value, json};
 
 use super::metrics::STATES;
+use super::task::task_model;
 use super::{View, seconds};
-use crate::agent::EXECUTOR_PORT;
-use crate::messages::{Query, pruned};
+use crate::Refusal;
+use crate::agents::EXECUTOR_PORT;
+use crate::allocator::Offer;
+use crate::messages::TaskState;
 use crate::resources::Resources;
-use crate::task::{TaskKey, TaskState};
-use crate::workload::Workload;
-use crate::{Master, Refusal};
+use crate::tasks::{Task, TaskCounts, TaskKey};
+use crate::workloads::Workload;
 
 /// The parameters of a request.
 type Parameters = BTreeMap<String, String>;
 
 const TASKS_LIMIT: usize = 100;
 
-impl Master {
-    /// The paths of [`Self::endpoint`].
-    #[doc(hidden)]
-    pub const ENDPOINTS: [&str; 13] = [
-        "/state",
-        "/state-summary",
-        "/slaves",
-        "/frameworks",
-        "/tasks",
-        "/roles",
-        "/flags",
-        "/weights",
-        "/quota",
-        "/maintenance/status",
-        "/maintenance/schedule",
-        "/metrics/snapshot",
-        "/files/debug",
-    ];
+pub(crate) const ENDPOINTS: [&str; 13] = [
+    "/state",
+    "/state-summary",
+    "/slaves",
+    "/frameworks",
+    "/tasks",
+    "/roles",
+    "/flags",
+    "/weights",
+    "/quota",
+    "/maintenance/status",
+    "/maintenance/schedule",
+    "/metrics/snapshot",
+    "/files/debug",
+];
 
-    /// Answers a GET of one of [`Self::ENDPOINTS`]. The caller may read the state.
-    #[doc(hidden)]
-    pub fn endpoint(&mut self, path: &str, parameters: &Parameters) -> Result<Value, Refusal> {
-        self.settle();
-        let view = self.view();
+impl View<'_> {
+    /// Answers a GET of one of [`ENDPOINTS`].
+    pub(crate) fn endpoint(&self, path: &str, parameters: &Parameters) -> Result<Value, Refusal> {
         let parameter = |name: &str| parameters.get(name).map(String::as_str);
         Ok(match path {
-            "/state" => view.state(),
-            "/state-summary" => view.summary(),
+            "/state" => self.state_model(),
+            "/state-summary" => self.summary(),
             "/slaves" => {
-                json!({"slaves": view.slaves(parameter("slave_id")), "recovered_slaves": []})
+                json!({"slaves": self.slaves(parameter("slave_id")), "recovered_slaves": []})
             }
-            "/frameworks" => view.framework_lists(parameter("framework_id")),
-            "/tasks" => json!({"tasks": view.task_page(parameters)?}),
-            "/roles" => view.role_models(),
-            "/flags" => json!({"flags": view.flags()}),
-            "/weights" => view.answer(Query::GetWeights)["weight_infos"].take(),
-            "/quota" => view.answer(Query::GetQuota)["status"].take(),
-            "/maintenance/status" => view.maintenance_status(),
-            "/maintenance/schedule" => json!({"windows": self.policy.windows}),
-            "/metrics/snapshot" => json!(view.metrics()),
+            "/frameworks" => self.framework_lists(parameter("framework_id")),
+            "/tasks" => json!({"tasks": self.task_page(parameters)?}),
+            "/roles" => self.role_models(),
+            "/flags" => json!({"flags": self.flags()}),
+            "/weights" => json!(self.weights()),
+            "/quota" => json!(self.quota_status()),
+            "/maintenance/status" => json!(self.maintenance_status()),
+            "/maintenance/schedule" => json!(self.schedule()),
+            "/metrics/snapshot" => json!(self.metrics()),
             "/files/debug" => json!({}),
             _ => return Err(Refusal::Unsupported(format!("there is no endpoint {path}"))),
         })
     }
-}
 
-impl View<'_> {
-    fn state(&self) -> Value {
-        let agents = || self.agents.values().filter(|agent| agent.exists());
-        let pid = format!("master@{}:{}", self.settings.host, self.settings.port);
+    fn state_model(&self) -> Value {
+        let agents = || self.state.agents.values().filter(|agent| agent.exists());
+        let pid = format!("master@{}:{}", self.identity.settings.host, self.identity.settings.port);
         let state = json!({
             "version": VERSION,
-            "id": self.id,
+            "id": self.identity.id,
             "pid": pid,
             "leader": pid,
-            "leader_info": self.master_info(),
-            "hostname": self.settings.host,
-            "start_time": seconds(self.started_at),
-            "elected_time": seconds(self.started_at),
+            "leader_info": self.identity.master_info(),
+            "hostname": self.identity.settings.host,
+            "start_time": seconds(self.identity.started_at),
+            "elected_time": seconds(self.identity.started_at),
             "flags": self.flags(),
             "capabilities": [],
             "activated_slaves": agents().filter(|agent| agent.is_activated()).count(),
@@ -95,8 +90,9 @@ impl View<'_> {
     }
 
     fn summary(&self) -> Value {
-        let active = self.tasks.iter().map(|(key, it)| (key, &it.info.agent_id.value, it.state));
-        let completed = self.completed_tasks.iter().map(|it| (&it.key, &it.agent, it.state));
+        let active =
+            self.state.tasks.iter().map(|(key, it)| (key, &it.info.agent_id.value, it.state));
+        let completed = self.state.tasks.completed().map(|it| (&it.key, &it.agent, it.state));
         let mut by_agent: BTreeMap<&str, Tally<'_>> = BTreeMap::new();
         let mut by_framework: BTreeMap<&str, Tally<'_>> = BTreeMap::new();
         for (key, agent, state) in active.chain(completed) {
@@ -109,13 +105,13 @@ impl View<'_> {
             merged(self.slave(name), tally.model("framework_ids"))
         };
         let slaves: Value = self.agent_names().map(slave).collect();
-        let registered = self.frameworks.iter().filter(|(_, it)| it.removed_at.is_none());
+        let registered = self.state.frameworks.iter().filter(|(_, it)| !it.is_removed());
         let frameworks = registered.map(|(key, _)| {
             let tally = by_framework.remove(key.as_str()).unwrap_or_default();
             merged(self.framework_summary(key), tally.model("slave_ids"))
         });
         let frameworks: Value = frameworks.collect();
-        json!({"hostname": self.settings.host, "slaves": slaves, "frameworks": frameworks})
+        json!({"hostname": self.identity.settings.host, "slaves": slaves, "frameworks": frameworks})
     }
 
     fn slaves(&self, selected: Option<&str>) -> Value {
@@ -124,7 +120,7 @@ impl View<'_> {
     }
 
     pub(super) fn slave(&self, name: &str) -> Value {
-        let agent = &self.agents[name];
+        let agent = &self.state.agents[name];
         let total = agent.total();
         let mut reserved: BTreeMap<_, Resources> = BTreeMap::new();
         for (role, pool, amount) in total.reservations() {
@@ -132,14 +128,17 @@ impl View<'_> {
         }
         let reserved: Value = reserved.iter().map(|(role, it)| (*role, model([it]))).collect();
         let unreserved = Resources::new(Default::default(), total.unreserved_part());
+        let workloads = self.state.workloads.on_agent(name);
+        let offers = self.allocator.offers().on_agent(name);
+        let address = agent.node.address.as_deref().unwrap_or(name);
         let attributes: Value =
-            agent.attributes().iter().map(|it| (it.name, it.text.value.clone())).collect();
+            agent.attributes().iter().map(|it| (it.name, it.text.value)).collect();
 
         json!({
             "id": name,
             "hostname": name,
             "port": EXECUTOR_PORT,
-            "pid": format!("slave(1)@{}:{EXECUTOR_PORT}", agent.address().unwrap_or(name)),
+            "pid": format!("slave(1)@{address}:{EXECUTOR_PORT}"),
             "version": VERSION,
             "registered_time": seconds(agent.registered_at),
             "active": agent.is_activated(),
@@ -147,8 +146,8 @@ impl View<'_> {
             "attributes": attributes,
             "capabilities": [],
             "resources": model([&total]),
-            "used_resources": model(agent.workloads.iter().map(|it| &self.workloads[it].held)),
-            "offered_resources": model(agent.offers.iter().map(|it| &self.offers[it].resources)),
+            "used_resources": model(workloads.map(|(_, workload)| &workload.held)),
+            "offered_resources": model(offers.map(|(_, offer)| &offer.resources)),
             "reserved_resources": reserved,
             "unreserved_resources": model([&unreserved]),
         })
@@ -156,9 +155,8 @@ impl View<'_> {
 
     fn framework_lists(&self, selected: Option<&str>) -> Value {
         let list = |is_removed: bool| -> Value {
-            let listed = self.frameworks.iter().filter(|(key, framework)| {
-                framework.removed_at.is_some() == is_removed
-                    && selected.is_none_or(|own| own == *key)
+            let listed = self.state.frameworks.iter().filter(|(key, framework)| {
+                framework.is_removed() == is_removed && selected.is_none_or(|own| own == *key)
             });
             listed.map(|(key, _)| self.framework_model(key)).collect()
         };
@@ -171,7 +169,7 @@ impl View<'_> {
 
     /// Returns the fields that come from a FrameworkInfo.
     pub(super) fn framework_info_model(&self, key: &str) -> Value {
-        let info = &self.frameworks[key].info;
+        let info = &self.state.frameworks[key].info;
         json!({
             "id": key,
             "name": info.name,
@@ -188,12 +186,13 @@ impl View<'_> {
     }
 
     fn framework_summary(&self, key: &str) -> Value {
-        let framework = &self.frameworks[key];
-        let used = || self.workloads.values().filter(|it| it.framework == key).map(|it| &it.held);
-        let offered = || framework.offers.iter().map(|offer| &self.offers[offer].resources);
+        let framework = &self.state.frameworks[key];
+        let used =
+            || self.state.workloads.values().filter(|it| it.framework == key).map(|it| &it.held);
+        let offered = || self.allocator.offers().of_framework(key).map(|(_, it)| &it.resources);
         let summary = json!({
-            "active": framework.stream.is_some(),
-            "connected": framework.stream.is_some(),
+            "active": framework.is_connected(),
+            "connected": framework.is_connected(),
             "recovered": framework.is_recovered,
             "registered_time": seconds(framework.registered_at),
             "unregistered_time": seconds(framework.removed_at.unwrap_or_default()),
@@ -206,13 +205,13 @@ impl View<'_> {
 
     fn framework_model(&self, key: &str) -> Value {
         let tasks = |is_unreachable: bool| -> Value {
-            let keys = self.tasks_of(key).into_iter();
-            let listed = keys.filter(|task| self.is_unreachable(task) == is_unreachable);
-            listed.map(|task| self.task_model(&task)).collect()
+            let listed = self.state.tasks.of_framework(key).filter(|(_, task)| {
+                (self.state.shown_state(task) == TaskState::Unreachable) == is_unreachable
+            });
+            listed.map(|(key, task)| self.task_model(key, task)).collect()
         };
-        let completed = self.completed_tasks.iter().filter(|task| task.key.framework == key);
-        let offer = |id: &String| {
-            let offer = &self.offers[id];
+        let completed = self.state.tasks.completed().filter(|task| task.key.framework == key);
+        let offer = |(id, offer): (&String, &Offer)| {
             json!({
                 "id": id,
                 "framework_id": key,
@@ -221,47 +220,20 @@ impl View<'_> {
                 "resources": model([&offer.resources]),
             })
         };
-        let executors = self.workloads.values().filter(|it| it.framework == key);
+        let executors = self.state.workloads.values().filter(|it| it.framework == key);
 
         let lists = json!({
             "tasks": tasks(false),
             "unreachable_tasks": tasks(true),
             "completed_tasks": completed.map(|task| &task.model).collect::<Vec<_>>(),
-            "offers": self.frameworks[key].offers.iter().map(offer).collect::<Value>(),
+            "offers": self.allocator.offers().of_framework(key).map(offer).collect::<Value>(),
             "executors": executors.filter_map(executor_model).collect::<Value>(),
         });
         merged(self.framework_summary(key), lists)
     }
 
-    pub(super) fn task_model(&self, key: &TaskKey) -> Value {
-        let task = &self.tasks[key];
-        let info = task.info.raw();
-        let status = pruned(json!({
-            "state": task.latest["state"],
-            "timestamp": task.latest["timestamp"],
-            "healthy": task.latest["healthy"],
-            "labels": task.latest["labels"]["labels"],
-            "container_status": task.latest["container_status"],
-        }));
-        let optional = pruned(json!({
-            "labels": info["labels"]["labels"],
-            "discovery": info["discovery"],
-            "container": info["container"],
-            "health_check": info["health_check"],
-        }));
-
-        let required = json!({
-            "id": key.task,
-            "name": task.info.name,
-            "framework_id": key.framework,
-            "executor_id": if task.has_executor() { task.executor_id.as_str() } else { "" },
-            "slave_id": task.info.agent_id.value,
-            "state": if self.is_unreachable(key) { TaskState::Unreachable } else { task.state },
-            "role": task.role,
-            "resources": model([&task.resources]),
-            "statuses": if task.latest.is_null() { Vec::new() } else { vec![status] },
-        });
-        merged(required, optional)
+    pub(super) fn task_model(&self, key: &TaskKey, task: &Task) -> Value {
+        task_model(key, task, self.state.shown_state(task))
     }
 
     /// Returns the tasks that the parameters of `/tasks` select, by default the newest first.
@@ -275,9 +247,9 @@ impl View<'_> {
                 && parameters.get("task_id").is_none_or(|id| *id == key.task)
         };
 
-        let active = self.tasks.iter().filter(|(key, _)| is_selected(key));
-        let active = active.map(|(key, task)| (task.created_at, self.task_model(key)));
-        let completed = self.completed_tasks.iter().filter(|task| is_selected(&task.key));
+        let active = self.state.tasks.iter().filter(|(key, _)| is_selected(key));
+        let active = active.map(|(key, task)| (task.created_at, self.task_model(key, task)));
+        let completed = self.state.tasks.completed().filter(|task| is_selected(&task.key));
         let completed = completed.map(|task| (task.created_at, task.model.clone()));
         let mut tasks: Vec<_> = completed.chain(active).collect();
         tasks.sort_by_key(|(created_at, _)| *created_at);
@@ -290,12 +262,12 @@ impl View<'_> {
     }
 
     fn role_models(&self) -> Value {
-        let roles = self.role_usage().into_iter().map(|(name, (used, frameworks))| {
-            let used = Resources::unreserved(used, Default::default());
+        let roles = self.role_usage().into_iter().map(|(name, usage)| {
+            let used = Resources::unreserved(usage.used, Default::default());
             json!({
                 "name": name,
-                "weight": self.policy.weight(name),
-                "frameworks": frameworks,
+                "weight": self.state.policy.weight(name),
+                "frameworks": usage.frameworks,
                 "resources": model([&used]),
                 "allocated": model([&used]),
             })
@@ -307,8 +279,8 @@ impl View<'_> {
 /// The tasks of an agent or a framework by state, and the frameworks or agents that they are of.
 #[derive(Default)]
 struct Tally<'a> {
-    counts: super::TaskCounts,
-    others: std::collections::BTreeSet<&'a str>,
+    counts: TaskCounts,
+    others: BTreeSet<&'a str>,
 }
 
 impl<'a> Tally<'a> {
@@ -335,7 +307,7 @@ fn executor_model(workload: &Workload) -> Option<Value> {
         "framework_id": workload.framework,
         "slave_id": workload.agent,
         "role": workload.role,
-        "command": executor.raw().get("command").cloned().unwrap_or(json!({})),
+        "command": executor.details().command.unwrap_or(json!({})),
         "resources": model([&workload.resources]),
     }))
 }

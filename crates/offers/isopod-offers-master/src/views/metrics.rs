@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use isopod_offers_allocator::Quantities;
 
 use super::{View, seconds};
-use crate::task::TaskState;
+use crate::messages::TaskState;
 
-/// The number of tasks in each state.
-pub(crate) type TaskCounts = BTreeMap<TaskState, usize>;
 pub(super) type Metrics = BTreeMap<String, f64>;
 
 /// The states of `tasks_NAME`. The terminal ones are counters, and the others are gauges.
@@ -30,34 +28,35 @@ pub(super) const STATES: [(&str, TaskState); 13] = [
 
 impl View<'_> {
     pub(super) fn metrics(&self) -> Metrics {
-        let frameworks = || self.frameworks.values().filter(|it| it.removed_at.is_none());
-        let connected = frameworks().filter(|framework| framework.stream.is_some()).count();
+        let frameworks = || self.state.frameworks.values().filter(|it| !it.is_removed());
+        let connected = frameworks().filter(|framework| framework.is_connected()).count();
         let disconnected = frameworks().count() - connected;
-        let agents = || self.agents.values().filter(|agent| agent.exists());
+        let agents = || self.state.agents.values().filter(|agent| agent.exists());
         let counts = [
             ("elected", 1),
-            ("outstanding_offers", self.offers.len()),
+            ("outstanding_offers", self.allocator.offers().len()),
             ("frameworks_active", connected),
             ("frameworks_connected", connected),
             ("frameworks_inactive", disconnected),
             ("frameworks_disconnected", disconnected),
             ("slaves_active", agents().filter(|agent| agent.is_activated()).count()),
             ("slaves_inactive", agents().filter(|agent| !agent.is_activated()).count()),
-            ("slaves_connected", agents().filter(|agent| agent.is_ready()).count()),
-            ("slaves_disconnected", agents().filter(|agent| !agent.is_ready()).count()),
+            ("slaves_connected", agents().filter(|agent| agent.node.is_ready).count()),
+            ("slaves_disconnected", agents().filter(|agent| !agent.node.is_ready).count()),
             ("slaves_unreachable", agents().filter(|agent| agent.is_unreachable).count()),
         ];
 
         let mut metrics = self.usage_metrics("master", None);
         metrics.extend(counts.map(|(name, count)| (format!("master/{name}"), count as f64)));
-        metrics.insert("master/uptime_secs".into(), seconds(self.now - self.started_at));
+        metrics.insert("master/uptime_secs".into(), seconds(self.now - self.identity.started_at));
         metrics
     }
 
     pub(super) fn agent_metrics(&self, name: &str) -> Metrics {
-        let agent = &self.agents[name];
+        let agent = &self.state.agents[name];
         let mut frameworks: Vec<_> =
-            agent.workloads.iter().map(|name| &self.workloads[name].framework).collect();
+            self.state.workloads.on_agent(name).map(|(_, it)| &it.framework).collect();
+        let executors = frameworks.len();
         frameworks.sort();
         frameworks.dedup();
 
@@ -66,7 +65,7 @@ impl View<'_> {
             ("slave/registered".into(), 1.0),
             ("slave/uptime_secs".into(), seconds(self.now - agent.registered_at)),
             ("slave/frameworks_active".into(), frameworks.len() as f64),
-            ("slave/executors_running".into(), agent.workloads.len() as f64),
+            ("slave/executors_running".into(), executors as f64),
         ]);
         metrics
     }
@@ -74,8 +73,11 @@ impl View<'_> {
     /// Returns the resources and the tasks of one agent, or of the cluster.
     fn usage_metrics(&self, prefix: &str, agent: Option<&str>) -> Metrics {
         let is_selected = |name: &str| agent.is_none_or(|agent| agent == name);
-        let total = agent.map_or_else(|| self.capacity(), |name| self.agents[name].capacity);
-        let workloads = self.workloads.values().filter(|it| is_selected(&it.agent));
+        let total = agent.map_or_else(
+            || self.state.agents.capacity(),
+            |name| self.state.agents[name].node.capacity,
+        );
+        let workloads = self.state.workloads.values().filter(|it| is_selected(&it.agent));
         let used: Quantities = workloads.map(|workload| workload.held.sum(|_| true)).sum();
 
         let mut metrics = Metrics::new();
@@ -89,12 +91,10 @@ impl View<'_> {
             }
         }
 
-        let mut counts = agent.map_or(&self.ended_tasks, |it| &self.agents[it].ended_tasks).clone();
-        for (key, task) in &self.tasks {
+        let mut counts = self.state.tasks.ended(agent);
+        for task in self.state.tasks.values() {
             if !task.state.is_terminal() && is_selected(&task.info.agent_id.value) {
-                let state =
-                    if self.is_unreachable(key) { TaskState::Unreachable } else { task.state };
-                *counts.entry(state).or_default() += 1;
+                *counts.entry(self.state.shown_state(task)).or_default() += 1;
             }
         }
         for (name, state) in STATES {

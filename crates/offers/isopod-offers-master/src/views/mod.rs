@@ -1,72 +1,74 @@
 //! The master's state as its APIs show it. Nothing here changes that state.
+//!
+//! Events and the master's responses are the types of `messages::state`. The older endpoints and an
+//! agent's answers are only ever written, in one place each, so they are JSON literals.
 
 mod agent;
 mod endpoints;
 mod metrics;
 mod operator;
+mod task;
 
-use std::ops::Deref;
+use std::net::IpAddr;
 
 pub use agent::{AgentQuery, Viewer};
-pub(crate) use metrics::TaskCounts;
-use serde_json::Value;
+pub(crate) use endpoints::ENDPOINTS;
+use isopod_offers_wire::VERSION;
+pub(crate) use task::{CompletedTask, task_message};
 
-use crate::Master;
-use crate::task::{TaskKey, TaskState};
+use crate::Settings;
+use crate::allocator::Allocator;
+use crate::maintenance::InverseOffers;
+use crate::messages::state::{MasterAddress, MasterInfo};
+use crate::state::State;
 
-#[derive(Clone, Copy)]
-pub(crate) struct View<'a>(&'a Master);
-
-/// A task whose last update has been acknowledged. It is kept only to be shown.
-#[derive(Debug)]
-pub(crate) struct CompletedTask {
-    key: TaskKey,
-    agent: String,
-    state: TaskState,
-    created_at: i64,
-    /// The Task message.
-    message: Value,
-    /// The form that the older endpoints use.
-    model: Value,
+/// The facts about this master that do not change while it leads.
+#[derive(Debug, Default)]
+pub(crate) struct Identity {
+    pub(crate) id: String,
+    pub(crate) started_at: i64,
+    pub(crate) settings: Settings,
 }
 
-impl Master {
-    pub(crate) fn view(&self) -> View<'_> {
-        View(self)
-    }
-}
-
-impl Deref for View<'_> {
-    type Target = Master;
-
-    fn deref(&self) -> &Master {
-        self.0
-    }
-}
-
-impl View<'_> {
-    pub(crate) fn completed(&self, key: &TaskKey) -> CompletedTask {
-        CompletedTask {
-            key: key.clone(),
-            agent: self.tasks[key].info.agent_id.value.clone(),
-            state: self.tasks[key].state,
-            created_at: self.tasks[key].created_at,
-            message: self.task(key),
-            model: self.task_model(key),
+impl Identity {
+    pub(crate) fn master_info(&self) -> MasterInfo<'_> {
+        let hostname = &self.settings.host;
+        let port = self.settings.port;
+        let ip = hostname.parse::<IpAddr>().ok();
+        MasterInfo {
+            id: &self.id,
+            ip: if let Some(IpAddr::V4(ip)) = ip { u32::from_le_bytes(ip.octets()) } else { 0 },
+            port,
+            hostname,
+            version: VERSION,
+            address: MasterAddress { hostname, ip, port },
         }
     }
+}
 
-    /// Returns whether a task that has not ended is on a node that is silent.
-    pub(crate) fn is_unreachable(&self, key: &TaskKey) -> bool {
-        let task = &self.tasks[key];
-        let workload = self.workloads.get(&task.workload);
-        !task.state.is_terminal()
-            && workload.is_some_and(|it| self.agents[&it.agent].is_unreachable)
+#[derive(Clone, Copy)]
+pub(crate) struct View<'a> {
+    identity: &'a Identity,
+    state: &'a State,
+    allocator: &'a Allocator,
+    inverse_offers: &'a InverseOffers,
+    now: i64,
+}
+
+impl<'a> View<'a> {
+    pub(crate) fn new(
+        identity: &'a Identity,
+        state: &'a State,
+        allocator: &'a Allocator,
+        inverse_offers: &'a InverseOffers,
+        now: i64,
+    ) -> Self {
+        Self { identity, state, allocator, inverse_offers, now }
     }
 
     /// Returns the names of the agents that have a node.
-    fn agent_names(&self) -> impl Iterator<Item = &str> {
-        self.agents.iter().filter(|(_, agent)| agent.exists()).map(|(name, _)| name.as_str())
+    fn agent_names(self) -> impl Iterator<Item = &'a str> {
+        self.state.agents.existing().map(|(name, _)| name.as_str())
     }
 }
 

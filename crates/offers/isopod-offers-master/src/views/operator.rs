@@ -1,21 +1,232 @@
 //! The master's state as the messages of the operator API.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
-use isopod_kube_schema::Object;
 use isopod_offers_allocator::Quantities;
 use isopod_offers_wire::VERSION;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::metrics::Metrics;
-use super::{View, seconds};
-use crate::message::{envelope, id, nanos};
-use crate::messages::Query;
-use crate::operations::Operation;
+use super::{View, task_message};
+use crate::messages::state::{
+    Agent, Agents, DrainInfo, DrainState, DrainingMachine, Executor, Executors, Flag, Framework,
+    Frameworks, MaintenanceStatus, Metric, QuotaConfig, QuotaInfo, QuotaStatus, Response, Role,
+    Schedule, State, Tasks, Version, Weight,
+};
+use crate::messages::{Double, Id, MachineId, Nanos, Query, TaskState};
 use crate::ports::Ports;
+use crate::reservations::Operation;
 use crate::resources::Resources;
-use crate::task::{TaskKey, TaskState};
+
+/// The use of a role.
+#[derive(Default)]
+pub(super) struct RoleUsage<'a> {
+    /// The resources of the tasks in its subtree.
+    pub(super) used: Quantities,
+    /// Its own frameworks.
+    pub(super) frameworks: Vec<&'a str>,
+}
+
+impl<'a> View<'a> {
+    pub(crate) fn answer(self, query: Query) -> Response<'a> {
+        match query {
+            Query::GetHealth => Response::GetHealth { healthy: true },
+            Query::GetVersion => {
+                Response::GetVersion { version_info: Version { version: VERSION } }
+            }
+            Query::GetLoggingLevel => Response::GetLoggingLevel { level: 0 },
+            Query::GetFlags => {
+                let flags = self.flags().into_iter().map(|(name, value)| Flag { name, value });
+                Response::GetFlags { flags: flags.collect() }
+            }
+            Query::GetMetrics => Response::GetMetrics { metrics: metric_list(self.metrics()) },
+            Query::GetMaster => Response::GetMaster {
+                master_info: self.identity.master_info(),
+                start_time: Double::seconds(self.identity.started_at),
+                elected_time: Double::seconds(self.identity.started_at),
+            },
+            Query::GetState => Response::GetState(self.state_message()),
+            Query::GetAgents => Response::GetAgents(self.agents()),
+            Query::GetFrameworks => Response::GetFrameworks(self.frameworks()),
+            Query::GetExecutors => Response::GetExecutors(self.executors()),
+            Query::GetTasks => Response::GetTasks(self.tasks()),
+            Query::GetOperations => {
+                let operations = self.state.agents.values().flat_map(|it| &it.record.operations);
+                Response::GetOperations { operations: operations.map(Operation::message).collect() }
+            }
+            Query::GetRoles => Response::GetRoles { roles: self.roles() },
+            Query::GetWeights => Response::GetWeights { weight_infos: self.weights() },
+            Query::GetQuota => Response::GetQuota { status: self.quota_status() },
+            Query::GetMaintenanceStatus => {
+                Response::GetMaintenanceStatus { status: self.maintenance_status() }
+            }
+            Query::GetMaintenanceSchedule => {
+                Response::GetMaintenanceSchedule { schedule: self.schedule() }
+            }
+        }
+    }
+
+    pub(crate) fn state_message(self) -> State<'a> {
+        State {
+            get_tasks: self.tasks(),
+            get_executors: self.executors(),
+            get_frameworks: self.frameworks(),
+            get_agents: self.agents(),
+        }
+    }
+
+    pub(super) fn flags(self) -> BTreeMap<&'static str, String> {
+        let settings = &self.identity.settings;
+        BTreeMap::from([
+            ("hostname", settings.host.clone()),
+            ("port", settings.port.to_string()),
+            ("offers-image", settings.default_image.clone().unwrap_or_default()),
+            ("offers-host-path", settings.host_paths.join(",")),
+        ])
+    }
+
+    fn agents(self) -> Agents<'a> {
+        Agents { agents: self.agent_names().map(|name| self.agent(name)).collect() }
+    }
+
+    pub(crate) fn agent(self, name: &'a str) -> Agent<'a> {
+        let agent = &self.state.agents[name];
+        let workloads = self.state.workloads.on_agent(name);
+        let offers = self.allocator.offers().on_agent(name);
+        let is_drained = !self.state.workloads.is_any_on(name);
+        let drain_info = agent.record.drain.map(|drain| DrainInfo {
+            state: if is_drained { DrainState::Drained } else { DrainState::Draining },
+            config: drain.config(),
+        });
+
+        Agent {
+            agent_info: agent.info(name, true),
+            active: agent.is_active(),
+            deactivated: agent.record.is_deactivated,
+            version: VERSION,
+            registered_time: Nanos::from_milliseconds(agent.registered_at),
+            drain_info,
+            total_resources: agent.total().messages(true, None),
+            allocated_resources: allocated(workloads.map(|(_, it)| (&it.role, &it.held))),
+            offered_resources: allocated(offers.map(|(_, it)| (&it.role, &it.resources))),
+        }
+    }
+
+    fn frameworks(self) -> Frameworks<'a> {
+        let list = |is_removed: bool| {
+            let listed =
+                self.state.frameworks.iter().filter(|(_, it)| it.is_removed() == is_removed);
+            listed.map(|(id, _)| self.framework(id)).collect()
+        };
+        Frameworks { frameworks: list(false), completed_frameworks: list(true) }
+    }
+
+    pub(crate) fn framework(self, id: &str) -> Framework<'a> {
+        let framework = &self.state.frameworks[id];
+        let workloads = self.state.workloads.values().filter(|workload| workload.framework == id);
+        let offers = || self.allocator.offers().of_framework(id);
+
+        Framework {
+            framework_info: &framework.info,
+            active: framework.is_connected(),
+            connected: framework.is_connected(),
+            recovered: framework.is_recovered,
+            registered_time: Nanos::from_milliseconds(framework.registered_at),
+            unregistered_time: framework.removed_at.map(Nanos::from_milliseconds),
+            offers: offers().map(|(id, offer)| offer.message(id, self.state)).collect(),
+            inverse_offers: self.inverse_offers.outstanding(id),
+            allocated_resources: allocated(workloads.map(|it| (&it.role, &it.held))),
+            offered_resources: allocated(offers().map(|(_, it)| (&it.role, &it.resources))),
+        }
+    }
+
+    fn tasks(self) -> Tasks<'a> {
+        let all = self.state.tasks.iter();
+        let (unreachable_tasks, tasks) = all
+            .map(|(key, task)| task_message(key, task, self.state.shown_state(task)))
+            .partition(|task| task.state == TaskState::Unreachable);
+        let completed_tasks = self.state.tasks.completed().map(|task| &task.message).collect();
+        Tasks { tasks, unreachable_tasks, completed_tasks }
+    }
+
+    fn executors(self) -> Executors<'a> {
+        // The groups of one default executor are several workloads.
+        let mut seen = BTreeSet::new();
+        let mut executors = Vec::new();
+        for workload in self.state.workloads.values() {
+            if let Some(executor_info) = &workload.executor
+                && seen.insert((&workload.framework, &workload.agent, workload.executor_id()))
+            {
+                executors.push(Executor { executor_info, agent_id: Id::new(&workload.agent) });
+            }
+        }
+        Executors { executors }
+    }
+
+    /// Returns each role that has a setting, a reservation or a framework, and its ancestors.
+    pub(super) fn role_usage(self) -> BTreeMap<&'a str, RoleUsage<'a>> {
+        let clients = self.allocator.clients(self.state);
+        let configured = self.state.roles().into_iter().map(|role| role.name);
+        let names = configured.chain(clients.keys().map(|(_, role)| *role));
+        let mut roles: BTreeMap<_, _> =
+            names.flat_map(lineage).map(|name| (name, RoleUsage::default())).collect();
+
+        for (framework, role) in clients.into_keys() {
+            roles.entry(role).or_default().frameworks.push(framework);
+        }
+        for workload in self.state.workloads.values() {
+            for role in lineage(&workload.role) {
+                roles.entry(role).or_default().used += workload.held.sum(|_| true);
+            }
+        }
+        roles
+    }
+
+    fn roles(self) -> Vec<Role<'a>> {
+        let roles = self.role_usage().into_iter().map(|(name, usage)| Role {
+            name,
+            weight: self.state.policy.weight(name),
+            frameworks: usage.frameworks.into_iter().map(Id::new).collect(),
+            resources: scalars(usage.used),
+        });
+        roles.collect()
+    }
+
+    pub(super) fn weights(self) -> Vec<Weight<'a>> {
+        self.state.policy.weights.iter().map(|(role, &weight)| Weight { role, weight }).collect()
+    }
+
+    pub(super) fn quota_status(self) -> QuotaStatus<'a> {
+        let mut status = QuotaStatus { infos: Vec::new(), configs: Vec::new() };
+        for (role, quota) in &self.state.policy.quotas {
+            status.infos.push(QuotaInfo { role, guarantee: scalars(quota.guarantee()) });
+            let config = QuotaConfig { role, guarantees: &quota.guarantees, limits: &quota.limits };
+            status.configs.push(config);
+        }
+        status
+    }
+
+    pub(super) fn schedule(self) -> Schedule<'a> {
+        Schedule { windows: &self.state.policy.windows }
+    }
+
+    pub(super) fn maintenance_status(self) -> MaintenanceStatus<'a> {
+        let draining = |id: &'a MachineId| {
+            let agents = self.state.agents.iter().filter(|(name, agent)| id.is_agent(name, agent));
+            let statuses =
+                agents.flat_map(|(name, _)| self.inverse_offers.statuses(name)).collect();
+            DrainingMachine { id, statuses }
+        };
+        MaintenanceStatus {
+            draining_machines: self.state.policy.draining_machines().map(draining).collect(),
+            down_machines: &self.state.policy.down,
+        }
+    }
+}
+
+pub(super) fn metric_list(metrics: Metrics) -> Vec<Metric> {
+    metrics.into_iter().map(|(name, value)| Metric { name, value }).collect()
+}
 
 /// Returns the Resource messages of several allocations, summed by role.
 fn allocated<'a>(parts: impl Iterator<Item = (&'a String, &'a Resources)>) -> Vec<Value> {
@@ -31,222 +242,4 @@ fn scalars(amounts: Quantities) -> Vec<Value> {
 /// Returns a role's ancestors and the role itself.
 fn lineage(role: &str) -> impl Iterator<Item = &str> {
     role.match_indices('/').map(|(index, _)| &role[..index]).chain([role])
-}
-
-pub(super) fn metric_list(metrics: Metrics) -> Value {
-    let list = metrics.into_iter().map(|(name, value)| json!({"name": name, "value": value}));
-    json!({"metrics": list.collect::<Value>()})
-}
-
-pub(super) fn operation(operation: &Operation) -> Value {
-    json!({
-        "framework_id": id(&operation.framework),
-        "agent_id": operation.status["agent_id"],
-        "info": operation.info,
-        "latest_status": operation.status,
-        "uuid": operation.status["uuid"],
-    })
-}
-
-impl View<'_> {
-    /// Returns the Response message for a query.
-    pub(crate) fn response(&self, query: Query) -> Value {
-        envelope(json!(query).text(), self.answer(query))
-    }
-
-    /// Returns the body of that message.
-    pub(crate) fn answer(&self, query: Query) -> Value {
-        match query {
-            Query::GetHealth => json!({"healthy": true}),
-            Query::GetVersion => json!({"version_info": {"version": VERSION}}),
-            Query::GetLoggingLevel => json!({"level": 0}),
-            Query::GetFlags => {
-                let flag = |(name, value)| json!({"name": name, "value": value});
-                json!({"flags": self.flags().into_iter().map(flag).collect::<Value>()})
-            }
-            Query::GetMetrics => metric_list(self.metrics()),
-            Query::GetMaster => {
-                let time = seconds(self.started_at);
-                json!({"master_info": self.master_info(), "start_time": time, "elected_time": time})
-            }
-            Query::GetState => json!({
-                "get_tasks": self.answer(Query::GetTasks),
-                "get_executors": self.answer(Query::GetExecutors),
-                "get_frameworks": self.answer(Query::GetFrameworks),
-                "get_agents": self.answer(Query::GetAgents),
-            }),
-            Query::GetAgents => {
-                json!({"agents": self.agent_names().map(|name| self.agent(name)).collect::<Value>()})
-            }
-            Query::GetFrameworks => self.framework_list(),
-            Query::GetExecutors => self.executor_list(),
-            Query::GetTasks => self.task_list(),
-            Query::GetOperations => {
-                let operations = self.agents.values().flat_map(|agent| &agent.record.operations);
-                json!({"operations": operations.map(operation).collect::<Value>()})
-            }
-            Query::GetRoles => self.role_list(),
-            Query::GetWeights => {
-                let info = |(role, weight)| json!({"role": role, "weight": weight});
-                json!({"weight_infos": self.policy.weights.iter().map(info).collect::<Value>()})
-            }
-            Query::GetQuota => self.quota_status(),
-            Query::GetMaintenanceStatus => json!({"status": self.maintenance_status()}),
-            Query::GetMaintenanceSchedule => json!({"schedule": {"windows": self.policy.windows}}),
-        }
-    }
-
-    pub(crate) fn master_info(&self) -> Value {
-        let host = &self.settings.host;
-        let port = self.settings.port;
-        let ip = host.parse::<IpAddr>().ok();
-        let packed =
-            if let Some(IpAddr::V4(ip)) = ip { u32::from_le_bytes(ip.octets()) } else { 0 };
-        json!({"id": self.id, "ip": packed, "port": port, "hostname": host, "version": VERSION,
-            "address": {"hostname": host, "ip": ip, "port": port}})
-    }
-
-    pub(super) fn flags(&self) -> BTreeMap<&str, String> {
-        let settings = &self.settings;
-        BTreeMap::from([
-            ("hostname", settings.host.clone()),
-            ("port", settings.port.to_string()),
-            ("offers-image", settings.default_image.clone().unwrap_or_default()),
-            ("offers-host-path", settings.host_paths.join(",")),
-        ])
-    }
-
-    pub(crate) fn agent(&self, name: &str) -> Value {
-        let agent = &self.agents[name];
-        let workloads = agent.workloads.iter().map(|name| &self.workloads[name]);
-        let offers = agent.offers.iter().map(|key| &self.offers[key]);
-        let drain = agent.record.drain.as_ref().map(|drain| {
-            let state = if agent.workloads.is_empty() { "DRAINED" } else { "DRAINING" };
-            json!({"state": state, "config": {"max_grace_period": drain.max_grace_ms.map(nanos), "mark_gone": drain.mark_gone}})
-        });
-        json!({
-            "agent_info": agent.info(name, true), "active": agent.is_active(), "deactivated": agent.record.is_deactivated,
-            "version": VERSION, "registered_time": nanos(agent.registered_at), "drain_info": drain,
-            "total_resources": agent.total().messages(true, None),
-            "allocated_resources": allocated(workloads.map(|it| (&it.role, &it.held))),
-            "offered_resources": allocated(offers.map(|it| (&it.role, &it.resources))),
-        })
-    }
-
-    pub(crate) fn framework(&self, key: &str) -> Value {
-        let framework = &self.frameworks[key];
-        let workloads = self.workloads.values().filter(|workload| workload.framework == key);
-        let offers = framework.offers.iter().map(|key| &self.offers[key]);
-        let inverse_offers = self.agents.values().filter_map(|agent| agent.inverse_offers.get(key));
-        let inverse_offers = inverse_offers.filter(|offer| offer.repeat_at.is_none());
-        json!({
-            "framework_info": framework.info, "recovered": framework.is_recovered,
-            "active": framework.stream.is_some(), "connected": framework.stream.is_some(),
-            "registered_time": nanos(framework.registered_at), "unregistered_time": framework.removed_at.map(nanos),
-            "offers": framework.offers.iter().map(|key| self.offer_message(key)).collect::<Value>(),
-            "inverse_offers": inverse_offers.map(|offer| offer.message.clone()).collect::<Value>(),
-            "allocated_resources": allocated(workloads.map(|it| (&it.role, &it.held))),
-            "offered_resources": allocated(offers.map(|it| (&it.role, &it.resources))),
-        })
-    }
-
-    fn framework_list(&self) -> Value {
-        let views = |is_removed: bool| -> Value {
-            let selected =
-                self.frameworks.iter().filter(|(_, it)| it.removed_at.is_some() == is_removed);
-            selected.map(|(key, _)| self.framework(key)).collect()
-        };
-        json!({"frameworks": views(false), "completed_frameworks": views(true)})
-    }
-
-    pub(crate) fn task(&self, key: &TaskKey) -> Value {
-        let task = &self.tasks[key];
-
-        let sent = task.pending.front().unwrap_or(&task.latest);
-        let mut view = json!({
-            "framework_id": id(&key.framework), "executor_id": task.has_executor().then(|| id(&task.executor_id)), "state": task.state,
-            "resources": task.resources.messages(true, Some(&task.role)), "statuses": (!task.latest.is_null()).then_some([&task.latest]),
-            "status_update_state": sent["state"], "status_update_uuid": sent["uuid"],
-        });
-        for field in [
-            "name",
-            "task_id",
-            "agent_id",
-            "labels",
-            "discovery",
-            "container",
-            "health_check",
-            "kill_policy",
-            "limits",
-        ] {
-            view[field] = task.info.raw()[field].clone();
-        }
-        view
-    }
-
-    fn task_list(&self) -> Value {
-        let mut tasks = Vec::new();
-        let mut unreachable = Vec::new();
-        for key in self.tasks.keys() {
-            let mut message = self.task(key);
-            if self.is_unreachable(key) {
-                message["state"] = json!(TaskState::Unreachable);
-                unreachable.push(message);
-            } else {
-                tasks.push(message);
-            }
-        }
-        let completed: Vec<_> = self.completed_tasks.iter().map(|task| &task.message).collect();
-        json!({"tasks": tasks, "unreachable_tasks": unreachable, "completed_tasks": completed})
-    }
-
-    fn executor_list(&self) -> Value {
-        // The groups of one default executor are several workloads.
-        let mut seen = BTreeSet::new();
-        let executors = self.workloads.values().filter(|it| {
-            it.executor_id().is_some_and(|id| seen.insert((&it.framework, &it.agent, id)))
-        });
-        let executors =
-            executors.map(|it| json!({"executor_info": it.executor, "agent_id": id(&it.agent)}));
-        json!({"executors": executors.collect::<Value>()})
-    }
-
-    /// Returns each role with the resources that its subtree uses, and with its own frameworks.
-    pub(super) fn role_usage(&self) -> BTreeMap<&str, (Quantities, Vec<&str>)> {
-        let clients = self.clients();
-        let configured = self.roles().into_iter().map(|role| role.name);
-        let names = configured.chain(clients.keys().map(|(_, role)| *role));
-        let mut roles: BTreeMap<_, (Quantities, Vec<_>)> =
-            names.flat_map(lineage).map(|name| (name, Default::default())).collect();
-
-        for (framework, role) in clients.keys() {
-            roles.entry(role).or_default().1.push(*framework);
-        }
-        for workload in self.workloads.values() {
-            for role in lineage(&workload.role) {
-                roles.entry(role).or_default().0 += workload.held.sum(|_| true);
-            }
-        }
-        roles
-    }
-
-    fn role_list(&self) -> Value {
-        let roles = self.role_usage().into_iter().map(|(name, (used, frameworks))| {
-            json!({
-                "name": name,
-                "weight": self.policy.weight(name),
-                "frameworks": frameworks.into_iter().map(id).collect::<Value>(),
-                "resources": scalars(used),
-            })
-        });
-        json!({"roles": roles.collect::<Value>()})
-    }
-
-    fn quota_status(&self) -> Value {
-        let quotas = || self.policy.quotas.iter();
-        let infos = quotas()
-            .map(|(role, quota)| json!({"role": role, "guarantee": scalars(quota.guarantee())}));
-        let configs = quotas().map(|(role, quota)| json!({"role": role, "guarantees": quota.guarantees, "limits": quota.limits}));
-        json!({"status": {"infos": infos.collect::<Value>(), "configs": configs.collect::<Value>()}})
-    }
 }

@@ -305,6 +305,26 @@ fn the_operators_settings_survive_a_restart_and_every_answer_is_a_valid_message(
 }
 
 #[test]
+fn a_node_is_read_through_its_types() {
+    let mut fixture = Fixture::new(&json!({}));
+    let mut node = fixture.api.nodes[0].clone();
+    fixture.offers();
+
+    // Neither an unknown field nor an unknown value matters, and the API writes 1000 as 1k.
+    node["spec"] = json!({"addedLater": 1, "taints": [{"key": "k", "effect": "AddedLater"}]});
+    node["status"]["allocatable"]["pods"] = "1k".into();
+    fixture.master.observe("Node", node.key(), node.clone());
+    fixture.pass(10);
+    assert!(fixture.take("RESCIND").is_empty());
+
+    // A version that cannot be read leaves the one before it in force.
+    node["status"]["allocatable"] = "much".into();
+    fixture.master.observe_list("Node", vec![node, fixture.api.nodes[1].clone()]);
+    fixture.pass(10);
+    assert!(fixture.take("RESCIND").is_empty() && fixture.take("FAILURE").is_empty());
+}
+
+#[test]
 fn version_one_is_read_and_a_newer_record_is_refused() {
     let mut fixture = Fixture::new(&json!({}));
     fixture

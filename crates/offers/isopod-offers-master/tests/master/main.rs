@@ -5,5 +5,6 @@ mod api;
 mod calls;
 mod endpoints;
 mod fixture;
+mod history;
 mod simulation;
 mod translation;

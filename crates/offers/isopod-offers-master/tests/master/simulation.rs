@@ -16,11 +16,11 @@ const END_MS: i64 = 130_000;
 /// No task or pod runs longer than 8 s, so nobody should wait much longer than a few of them.
 const PATIENCE_MS: i64 = 45_000;
 
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
     /// SplitMix64.
-    fn below(&mut self, bound: usize) -> usize {
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -269,7 +269,9 @@ impl World {
                 (Action::Bind { node }, Some(_)) => {
                     self.api.edit(&decision.pod, |pod| pod["spec"]["nodeName"] = node.into())
                 }
-                (Action::Unschedulable { message, .. }, Some(pod)) if pod["status"].is_null() => {
+                (Action::Unschedulable { message, .. }, Some(pod))
+                    if pod["status"]["conditions"].is_null() =>
+                {
                     let condition = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message});
                     self.api.edit(&decision.pod, |pod| {
                         pod["status"] = json!({"conditions": [condition]})

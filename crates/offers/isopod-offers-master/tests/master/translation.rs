@@ -264,6 +264,53 @@ fn the_first_update_names_the_ignored_settings() {
 }
 
 #[test]
+fn a_setting_that_another_overrides_is_reported_or_refused() {
+    let trusted = local(0, true);
+    let mesos = |more| json!({"container": merged(json!({"type": "MESOS"}), &more)});
+    let capabilities = json!({"capabilities": ["CHOWN"]});
+    let both = json!({"capability_info": capabilities, "effective_capabilities": capabilities});
+    let login = |key| {
+        let docker = json!({"name": "i", "config": {"reference": {"name": "s", "key": key}}});
+        mesos(json!({"mesos": {"image": {"type": "DOCKER", "docker": docker}}}))
+    };
+    for (task, expected) in [
+        (mesos(json!({"linux_info": both})), "container.linux_info.capability_info"),
+        (login("login"), "container.mesos.image.docker.config.reference.key"),
+        (login(".dockerconfigjson"), ""),
+    ] {
+        let pod = translate(&trusted, &task).unwrap();
+        let ignored = pod.pointer(IGNORED).map_or("", Object::text);
+        assert_eq!(ignored.split(' ').next(), Some(expected));
+    }
+
+    let bind = |path| {
+        let source = json!({"type": "HOST_PATH", "host_path": {"path": path}});
+        let volume =
+            json!({"container_path": "/v", "mode": "RO", "host_path": "/a", "source": source});
+        mesos(json!({"volumes": [volume]}))
+    };
+    check(&trusted, &bind("/a"), "/spec/volumes/1/hostPath/path", json!("/a"));
+    check_refused(&trusted, &bind("/b"), "container.volumes[0].source.host_path.path");
+}
+
+#[test]
+fn the_host_path_of_a_persistent_volume_is_reported() {
+    let mut fixture = Fixture::new(&json!({"role": "db"}));
+    let disk =
+        merged(crate::fixture::scalar("disk", 1.0), &json!({"role": "db", "reservation": {}}));
+    let mount = json!({"container_path": "v", "mode": "RW", "host_path": "/data"});
+    let volume =
+        merged(disk.clone(), &json!({"disk": {"persistence": {"id": "v"}, "volume": mount}}));
+    let agent = json!({"value": "n0"});
+    fixture.operate("RESERVE_RESOURCES", json!({"agent_id": agent, "resources": [disk]})).unwrap();
+    fixture.offers();
+    fixture.operate("CREATE_VOLUMES", json!({"agent_id": agent, "volumes": [volume]})).unwrap();
+
+    let pod = fixture.translate(&json!({"resources": [volume]})).unwrap();
+    assert!(pod.pointer(IGNORED).unwrap().text().starts_with("resources.disk.volume.host_path"));
+}
+
+#[test]
 fn an_anonymous_framework_cannot_change_reservations() {
     let reserved =
         merged(crate::fixture::scalar("cpus", 1.0), &json!({"role": "db", "reservation": {}}));

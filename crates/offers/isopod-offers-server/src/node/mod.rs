@@ -1,6 +1,7 @@
 //! A node's part: the agent's port and the task image. It sleeps until a master annotates the Node.
 
 mod api;
+mod backlog;
 mod files;
 mod image;
 mod relay;
@@ -12,9 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_http::listener::Listener;
-use isopod_kube_client::{Client, Informer, Key, Object, Patch, Query, Resource};
+use isopod_kube_client::{Client, Informer, Key, Patch, Query, Resource};
+use isopod_kube_types::{Json, Meta, PartialObject};
 use isopod_offers_master::{MASTER_ANNOTATION, NodeFeatures, RUNTIME_ANNOTATION, Runtime};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -64,11 +66,7 @@ pub async fn run_node_with(
     let nodes = Informer::start(&client, &Resource::NODES, Query::named(&key));
     let (changed, mut master) = watch::channel(None);
     nodes.on_change(move |change| {
-        let url = change
-            .new
-            .as_ref()
-            .and_then(|node| node.annotation(MASTER_ANNOTATION))
-            .map(str::to_owned);
+        let url = change.new.as_ref().and_then(|node| annotation(node, MASTER_ANNOTATION));
         changed.send_if_modified(|old| std::mem::replace(old, url.clone()) != url);
     });
     master.wait_for(Option::is_some).await.ok();
@@ -109,12 +107,19 @@ pub async fn run_node_with(
 
         let text = json!(published).to_string();
         let mut pause = CHECK_INTERVAL;
-        if nodes.get(&key).is_some_and(|node| node.annotation(RUNTIME_ANNOTATION) != Some(&text)) {
-            let patch = json!({"metadata": {"annotations": {RUNTIME_ANNOTATION: text}}});
+        let current = nodes.get(&key).map(|node| annotation(&node, RUNTIME_ANNOTATION));
+        if current.is_some_and(|current| current.as_ref() != Some(&text)) {
+            let mut patch = PartialObject::default();
+            patch.metadata.annotations.insert(RUNTIME_ANNOTATION, text);
+            let patch = patch.to_json();
             if client.patch(&Resource::NODES.path(&key), Patch::Merge, &patch).await.is_err() {
                 pause = Duration::from_secs(1);
             }
         }
         tokio::time::timeout(pause, master.changed()).await.ok();
     }
+}
+
+fn annotation(node: &Value, key: &str) -> Option<String> {
+    PartialObject::from_json(node).ok()?.annotation(key).map(str::to_owned)
 }

@@ -13,11 +13,15 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use isopod_base::Backoff;
 use isopod_http::Cidr;
-use isopod_kube_client::{Body, Client, Config, Informer, Object};
+use isopod_kube_client::{Body, Client, Config, Informer};
+use isopod_kube_types::Json;
+use isopod_kube_types::core::Node;
 use isopod_offers_wire::{Encoding, Message, Records};
 use serde_json::{Value, json};
 use tokio::sync::{Notify, Semaphore, watch};
+use tracing::Instrument;
 
+use super::backlog::{Backlog, CallSummary, EventSummary};
 use crate::frontend::{NodeQuery, PEER_HEADER, QUERY_PATH};
 use crate::lock;
 use crate::stream::{self, Sink};
@@ -49,9 +53,7 @@ struct Executor {
     waiting_bytes: Arc<Semaphore>,
     /// Ends the current stream when the executor subscribes again.
     superseded: Notify,
-    /// The tasks and updates that the executor has, and that the master has not acknowledged.
-    tasks: Mutex<Vec<Value>>,
-    updates: Mutex<Vec<Value>>,
+    backlog: Mutex<Backlog>,
 }
 
 impl Relay {
@@ -78,19 +80,22 @@ impl Relay {
 
         let (call, encoding) = exchange.call(Message::ExecutorCall).await?;
         let executor = self.executor(exchange.peer);
-        if call["type"] != "SUBSCRIBE" {
-            return self.forward_in_order(executor, call).await;
+        let summary = CallSummary::of(&call)
+            .map_err(|error| Failure::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+        let span = summary.span();
+        if !summary.is_subscription() {
+            return self.forward_in_order(executor, call, summary).instrument(span).await;
         }
+
         executor.superseded.notify_waiters();
-        *lock(&executor.tasks) = call["subscribe"]["unacknowledged_tasks"].items().to_vec();
-        *lock(&executor.updates) = call["subscribe"]["unacknowledged_updates"].items().to_vec();
-        let first = self.forward(&executor, &call).await?;
+        *lock(&executor.backlog) = summary.subscribe.clone().unwrap_or_default();
+        let first = self.forward(&executor, &call).instrument(span.clone()).await?;
         let (sink, events) = stream::channel(Message::ExecutorEvent, encoding, exchange.abort);
         tokio::spawn(async move {
             tokio::select! {
                 () = sink.closed() => {}
                 () = executor.superseded.notified() => {}
-                () = self.follow(&executor, call, first, &sink) => {}
+                () = self.follow(&executor, &summary, first, &sink).instrument(span) => {}
             }
         });
         Ok(web::streamed(encoding, events))
@@ -99,10 +104,11 @@ impl Relay {
     /// Returns whether an address is in the node's pod ranges, or `None` if it has none.
     pub(super) fn is_own_pod(&self, address: IpAddr) -> Option<bool> {
         let nodes = self.nodes.list();
-        let Some(node) = nodes.first() else { return Some(false) };
-        let ranges = node["spec"]["podCIDRs"].items();
-        let contains =
-            |range: &Value| range.text().parse::<Cidr>().is_ok_and(|it| it.contains(address));
+        let Some(Ok(node)) = nodes.first().map(|node| Node::from_json(node)) else {
+            return Some(false);
+        };
+        let ranges = node.spec.pod_cidrs;
+        let contains = |range: &String| range.parse::<Cidr>().is_ok_and(|it| it.contains(address));
         (!ranges.is_empty()).then(|| ranges.iter().any(contains))
     }
 
@@ -115,8 +121,7 @@ impl Relay {
                 turn: tokio::sync::Mutex::default(),
                 waiting_bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
                 superseded: Notify::new(),
-                tasks: Mutex::default(),
-                updates: Mutex::default(),
+                backlog: Mutex::default(),
             });
             executors.insert(address, Arc::downgrade(&executor));
             executor
@@ -127,6 +132,7 @@ impl Relay {
         self: Arc<Self>,
         executor: Arc<Executor>,
         call: Value,
+        summary: CallSummary,
     ) -> Result<Response, Failure> {
         let room = executor
             .waiting_bytes
@@ -135,16 +141,20 @@ impl Relay {
         let room = room.map_err(|_| {
             Failure::new(StatusCode::SERVICE_UNAVAILABLE, "too many calls wait for the master")
         })?;
-        let forwarded = tokio::spawn(async move {
+
+        let forward = async move {
             let _room = room;
             let _turn = executor.turn.lock().await;
-            lock(&executor.updates).extend(call.get("update").cloned());
+            lock(&executor.backlog).add_update(&summary);
             let result = self.forward(&executor, &call).await.map(drop);
-            if result.is_err() {
-                lock(&executor.updates).retain(|update| *update != call["update"]);
+            if let Err(Failure(_, error)) = &result {
+                // The executor may have been told that its call was accepted.
+                tracing::warn!("the master has not taken an executor's call: {error}");
+                lock(&executor.backlog).remove_update(&summary);
             }
             result
-        });
+        };
+        let forwarded = tokio::spawn(forward.in_current_span());
         match tokio::time::timeout(ANSWER_TIME, forwarded).await {
             Ok(Ok(Err(failure))) => Err(failure),
             _ => Ok(web::empty(StatusCode::ACCEPTED)),
@@ -224,7 +234,13 @@ impl Relay {
     }
 
     /// Passes events on, and subscribes again whenever the master's stream ends.
-    async fn follow(&self, executor: &Executor, mut call: Value, mut body: Body, sink: &Sink) {
+    async fn follow(
+        &self,
+        executor: &Executor,
+        subscription: &CallSummary,
+        mut body: Body,
+        sink: &Sink,
+    ) {
         let mut master = self.master.clone();
         let mut is_first = true;
         loop {
@@ -233,7 +249,8 @@ impl Relay {
                 _ = executor.pass_on(&mut body, sink, &mut is_first) => {}
                 _ = master.changed() => {}
             }
-            call["subscribe"] = json!({"unacknowledged_tasks": *lock(&executor.tasks), "unacknowledged_updates": *lock(&executor.updates)});
+
+            let call = subscription.renewed(lock(&executor.backlog).clone());
             let Ok(next) = self.forward(executor, &call).await else {
                 return;
             };
@@ -250,21 +267,13 @@ impl Executor {
             records.push(&body.chunk().await.ok()??);
             while let Some(record) = records.pop().ok()? {
                 let event: Value = serde_json::from_slice(record).ok()?;
-                self.note(&event);
-                if event["type"] != "SUBSCRIBED" || std::mem::take(is_first) {
+                let summary = EventSummary::of(&event).ok()?;
+                let is_subscribed = summary.is_subscribed();
+                lock(&self.backlog).note(summary);
+                if !is_subscribed || std::mem::take(is_first) {
                     sink.send(&event);
                 }
             }
-        }
-    }
-
-    fn note(&self, event: &Value) {
-        let mut tasks = lock(&self.tasks);
-        tasks.extend(event["launch"].get("task").cloned());
-        tasks.extend_from_slice(event["launch_group"]["task_group"]["tasks"].items());
-        if let Some(acknowledged) = event.get("acknowledged") {
-            tasks.retain(|task| task["task_id"] != acknowledged["task_id"]);
-            lock(&self.updates).retain(|update| update["status"]["uuid"] != acknowledged["uuid"]);
         }
     }
 }

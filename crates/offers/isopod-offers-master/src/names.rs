@@ -1,26 +1,8 @@
-//! Builds and checks the small parts that many Mesos messages share.
-
-use serde_json::{Value, json};
+//! The rules for IDs and roles, and their form in Kubernetes' names.
 
 use crate::error::{Checked, FieldError, require};
 
 const NAME_BYTES_MAX: usize = 255;
-
-pub(crate) fn id(text: &str) -> Value {
-    json!({"value": text})
-}
-
-/// Returns a TimeInfo or DurationInfo.
-pub(crate) fn nanos(time_ms: i64) -> Value {
-    json!({"nanoseconds": time_ms.saturating_mul(1_000_000)})
-}
-
-/// Returns an event or response: its type, and its body in the field of the same name.
-pub(crate) fn envelope(kind: &str, body: Value) -> Value {
-    let mut message = json!({"type": kind});
-    message[kind.to_lowercase()] = body;
-    message
-}
 
 pub(crate) fn check_id(field: &str, id: &str) -> Checked<()> {
     let is_forbidden = |letter: char| letter.is_control() || letter == '/' || letter == '\\';

@@ -1,9 +1,9 @@
 //! A framework's standing conditions on offers: attribute constraints and minimal amounts.
 
-use isopod_kube_schema::Object;
+use isopod_kube_types::Meta;
+use isopod_kube_types::meta::ObjectMeta;
 use isopod_offers_allocator::Quantities;
 use regex_lite::{Regex, RegexBuilder};
-use serde_json::Value;
 
 use crate::error::{Checked, FieldError};
 use crate::messages::{
@@ -55,7 +55,7 @@ impl Conditions {
         Ok(conditions)
     }
 
-    pub(crate) fn allow(&self, node: &Value, amount: Quantities) -> bool {
+    pub(crate) fn allow(&self, node: &ObjectMeta, amount: Quantities) -> bool {
         let holds = |group: &Vec<Constraint>| group.iter().all(|constraint| constraint.holds(node));
         (self.groups.is_empty() || self.groups.iter().any(holds))
             && (self.minimums.is_empty()
@@ -99,7 +99,7 @@ impl Constraint {
         }
     }
 
-    fn holds(&self, node: &Value) -> bool {
+    fn holds(&self, node: &ObjectMeta) -> bool {
         let text = self.label.as_ref().map_or(Some(node.name()), |label| node.label(label));
         let passes = text.is_some_and(|text| match &self.test {
             Test::Exists => true,

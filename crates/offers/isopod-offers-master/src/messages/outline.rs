@@ -5,6 +5,8 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use super::{Label, Unavailability};
+
 /// A message whose only field is `value`: an ID, a Scalar or a Text.
 #[derive(Serialize)]
 pub(crate) struct Single<T> {
@@ -29,8 +31,8 @@ pub(crate) struct Offer<'a> {
     pub(crate) url: Option<Url<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) allocation_info: Option<Allocation<'a>>,
-    #[serde(skip_serializing_if = "Value::is_null")]
-    pub(crate) unavailability: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unavailability: Option<Unavailability>,
 }
 
 #[derive(Serialize)]
@@ -50,7 +52,7 @@ pub(crate) struct Address<'a> {
 pub(crate) struct Attribute<'a> {
     pub(crate) name: &'a str,
     pub(crate) r#type: &'static str,
-    pub(crate) text: Single<&'a Value>,
+    pub(crate) text: Single<&'a str>,
 }
 
 #[derive(Default, Serialize)]
@@ -64,13 +66,31 @@ pub(crate) struct Resource<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) role: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reservation: Option<Value>,
+    pub(crate) reservation: Option<Reservation<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reservations: Option<[Value; 1]>,
+    pub(crate) reservations: Option<[Reservation<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<&'a Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) allocation_info: Option<Allocation<'a>>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Reservation<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) principal: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) labels: Option<Labels<'a>>,
+    /// Only the `reservations` format has a type and a role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) r#type: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) role: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Labels<'a> {
+    pub(crate) labels: &'a [Label],
 }
 
 #[derive(Serialize)]
