@@ -209,7 +209,8 @@ fn resource_record<'a>(owner: &Name<'a>, record: &Record) -> ResourceRecord<'a> 
 }
 
 fn soa(zone: ClusterZone<'_>) -> RData<'static> {
-    let (mname, rname) = (server_name(zone), owned(&format!("hostmaster.{}", zone.domain)));
+    let mname = server_name(zone);
+    let rname = owned(&format!("hostmaster.{}", zone.domain));
     RData::SOA(SOA {
         mname,
         rname,
