@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_kube_patch::FieldManager;
-use isopod_kube_schema::{FieldPath, format_time};
+use isopod_kube_patch::{FieldManager, Schema};
+use isopod_kube_schema::{FieldPath, Message, format_time};
 use isopod_kube_storage::Key;
 use serde_json::{Map, Value};
 
@@ -71,6 +71,8 @@ pub(crate) struct Call {
     /// The name in the URL; empty for a collection.
     pub(crate) name: String,
     pub(crate) subresource: String,
+    /// Whether this is one of the deletions of a collection.
+    pub(crate) is_batch: bool,
     pub(crate) dry_run: bool,
     pub(crate) manager: String,
     pub(crate) validation: FieldValidation,
@@ -92,6 +94,7 @@ impl Call {
             served,
             name: name.into(),
             subresource: String::new(),
+            is_batch: false,
             dry_run: false,
             manager: "kube-apiserver".into(),
             validation: FieldValidation::Strict,
@@ -158,13 +161,25 @@ impl Call {
     }
 
     pub(crate) fn field_manager(&self) -> FieldManager<'_> {
-        FieldManager {
+        let own = FieldManager {
             schema: self.served.strategy.schema(),
             name: &self.manager,
             api_version: &self.served.api_version,
             subresource: &self.subresource,
             reset_fields: self.served.strategy.reset_fields(&self.subresource),
             now: &self.now,
+        };
+
+        // A subresource with a kind of its own, such as Scale, has no fields that are discarded.
+        let (api_version, kind) = self.served.body_kind(&self.subresource);
+        match Message::of_kind(api_version, kind).filter(|_| !self.has_own_kind()) {
+            Some(message) => FieldManager {
+                schema: Schema::Builtin(message),
+                api_version,
+                reset_fields: &[],
+                ..own
+            },
+            None => own,
         }
     }
 

@@ -108,6 +108,17 @@ impl Call {
         Ok(object)
     }
 
+    /// Decodes a body that is not stored, such as an Eviction. Admission sees its sender's fields.
+    pub(crate) fn decode_request(&self, input: &Input) -> Result<Value> {
+        let mut object = self.decode(input)?;
+        if let Some(message) = self.message() {
+            let mut empty = json!({});
+            normalize(message, &mut empty).map_err(ApiError::internal)?;
+            self.field_manager().update(&empty, &mut object);
+        }
+        Ok(object)
+    }
+
     /// Checks `apiVersion` and `kind`, which a built-in object may leave out.
     pub(crate) fn check_kind(&self, object: &mut Value) -> Result<()> {
         let (api_version, kind) = self.served.body_kind(&self.subresource);
@@ -143,7 +154,7 @@ impl Call {
             .filter(|_| self.served.builtin.is_some() || !self.has_own_kind())
     }
 
-    fn has_own_kind(&self) -> bool {
+    pub(crate) fn has_own_kind(&self) -> bool {
         self.served.body_kind(&self.subresource) == self.served.body_kind("")
     }
 
@@ -171,20 +182,38 @@ impl Call {
         &self,
         object: &mut Value,
     ) -> std::result::Result<Vec<String>, DecodeError> {
-        let mut unknown = Vec::new();
-        if self.served.builtin.is_none() {
-            if object["metadata"].is_null() {
-                object["metadata"] = json!({});
-            }
-            let message = Message::named("meta.v1.ObjectMeta").expect("built in");
-            unknown.extend(
-                normalize(message, &mut object["metadata"])?
-                    .iter()
-                    .map(|path| format!("metadata.{path}")),
-            );
-        }
+        let mut unknown = self.normalize_metadata(object)?;
         unknown.extend(self.served.strategy.normalize(object)?);
         Ok(unknown)
+    }
+
+    /// Like [`Self::canonicalize`], for the result of an apply or of a webhook's patch.
+    pub(crate) fn canonicalize_result(
+        &self,
+        object: &mut Value,
+    ) -> std::result::Result<(), DecodeError> {
+        if self.message().is_some() {
+            return self.canonicalize(object).map(drop);
+        }
+
+        self.normalize_metadata(object)?;
+        self.served.strategy.prune_unknown(object)?;
+        self.served.strategy.set_defaults(object);
+        Ok(())
+    }
+
+    /// Normalizes the metadata of a custom object, which its schema does not describe.
+    fn normalize_metadata(
+        &self,
+        object: &mut Value,
+    ) -> std::result::Result<Vec<String>, DecodeError> {
+        if self.served.builtin.is_some() {
+            return Ok(Vec::new());
+        }
+
+        let message = Message::named("meta.v1.ObjectMeta").expect("built in");
+        let unknown = normalize(message, &mut object["metadata"])?;
+        Ok(unknown.iter().map(|path| format!("metadata.{path}")).collect())
     }
 
     /// Returns the object that field ownership of a new one starts from.

@@ -181,6 +181,10 @@ impl Encoder {
             View::Object if self.format == Format::Json && self.is_direct => {
                 return respond(200, JSON, join_json(&list, objects, builtin.is_none()));
             }
+            // A custom list is untyped upstream, and so keeps this empty member.
+            View::Object if builtin.is_none() && metadata["continue"].is_null() => {
+                list["metadata"]["continue"] = "".into();
+            }
             View::Object => {}
             View::Table => {
                 return self.value(

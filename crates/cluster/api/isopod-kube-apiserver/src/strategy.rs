@@ -20,6 +20,12 @@ pub(crate) trait Strategy: Send + Sync {
     /// paths of the unknown fields.
     fn normalize(&self, object: &mut Value) -> std::result::Result<Vec<String>, DecodeError>;
 
+    /// Like [`Self::normalize`], but leaves a custom object's nulls for validation to refuse. That
+    /// is Kubernetes' treatment of what an apply or a webhook produces.
+    fn prune_unknown(&self, object: &mut Value) -> std::result::Result<Vec<String>, DecodeError> {
+        self.normalize(object)
+    }
+
     fn set_defaults(&self, object: &mut Value);
 
     /// Resets the status and sets the generation of a new object. `now` is in RFC 3339.

@@ -176,9 +176,9 @@ impl Versions for ResourceVersions<'_> {
 
         // An applied configuration has been merged, but not yet checked for its types.
         let mut object = object.clone();
-        from.strategy.normalize(&mut object).map_err(ApiError::internal)?;
+        from.strategy.prune_unknown(&mut object).map_err(ApiError::internal)?;
         let mut converted = self.converter.convert(object, from, to).await?;
-        to.strategy.normalize(&mut converted).map_err(ApiError::internal)?;
+        to.strategy.prune_unknown(&mut converted).map_err(ApiError::internal)?;
         Ok(converted)
     }
 }

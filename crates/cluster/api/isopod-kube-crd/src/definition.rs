@@ -30,8 +30,8 @@ pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> 
     let mut errors = Vec::new();
     if old.is_none_or(|old| old["spec"] != new["spec"]) {
         identity(new, &mut errors);
-        resource_names(&new["spec"]["names"], &mut errors);
         versions(&new["spec"], &mut errors);
+        resource_names(&new["spec"]["names"], &mut errors);
         conversion(new, &mut errors);
     }
     if let Some(old) = old.filter(|old| has_condition(old, "Established")) {
@@ -128,7 +128,7 @@ fn resource_names(names: &Value, errors: &mut Vec<FieldError>) {
             label(name, false, &path.child(field).at(index), errors);
         }
     }
-    if names["kind"] == names["listKind"] {
+    if !text(&names["kind"]).is_empty() && names["kind"] == names["listKind"] {
         errors.push(
             path.child("listKind")
                 .invalid(names["kind"].clone(), "kind and listKind may not be the same"),
@@ -169,7 +169,8 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
         errors.push(list_path.invalid(names.clone(), "must contain unique version names"));
     }
     if versions.iter().filter(|version| version["storage"] == true).count() != 1 {
-        errors.push(list_path.invalid(names, ONE_STORAGE_VERSION));
+        let shown = if versions.is_empty() { Value::Null } else { names.into() };
+        errors.push(list_path.invalid(shown, ONE_STORAGE_VERSION));
     }
 }
 
@@ -260,6 +261,10 @@ fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
     let versions = items(&definition["spec"]["versions"]);
     let stored = items(&definition["status"]["storedVersions"]);
     let path = FieldPath::new("status.storedVersions");
+    if stored.is_empty() {
+        return errors.push(path.invalid(Value::Null, "must have at least one stored version"));
+    }
+
     for storage in versions
         .iter()
         .filter(|version| version["storage"] == true && !stored.contains(&version["name"]))
@@ -292,6 +297,16 @@ pub fn definition_warnings(definition: &Value) -> Vec<String> {
         versions.iter().any(|version| any_node(&version["schema"]["openAPIV3Schema"], predicate))
     };
     let mut warnings = Vec::new();
+
+    let unknown = std::cell::RefCell::new(std::collections::BTreeSet::new());
+    has(&|schema| {
+        let format = text(&schema["format"]);
+        if schema["type"] == "string" && !formats::is_recognized(format) {
+            unknown.borrow_mut().insert(format.to_owned());
+        }
+        false
+    });
+    warnings.extend(unknown.take().iter().map(|format| format!("unrecognized format {format:?}")));
 
     for format in
         formats::UNCHECKED.iter().filter(|format| has(&|schema| schema["format"] == **format))

@@ -10,9 +10,20 @@ use isopod_kube_schema::parse_time;
 pub(crate) const UNCHECKED: &[&str] =
     &["creditcard", "email", "isbn", "isbn10", "isbn13", "rgbcolor", "ssn"];
 
+/// The other formats that Kubernetes knows, without their dashes.
+const CHECKED: &str = "bsonobjectid byte cidr date datetime duration hexcolor hostname ipv4 ipv6 \
+    k8slongname k8sshortname mac password uri uuid uuid3 uuid4 uuid5";
+
 /// The units of a duration, and the words that may begin a longer unit such as `minutes`.
 const UNITS: &str = "ns us µs μs ms s m h hr d w wk";
 const UNIT_WORDS: &str = "nano micro milli sec min hour day week";
+
+/// Returns whether Kubernetes gives a string's format a meaning. An empty one needs none.
+pub(crate) fn is_recognized(format: &str) -> bool {
+    let format = format.replace('-', "");
+    format.is_empty()
+        || CHECKED.split(' ').chain(UNCHECKED.iter().copied()).any(|own| own == format)
+}
 
 /// Returns whether the text has the format. Unknown formats accept everything.
 pub(crate) fn matches(format: &str, text: &str) -> bool {

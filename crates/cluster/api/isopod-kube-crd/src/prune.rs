@@ -12,17 +12,35 @@ pub(crate) fn prune(
     value: &mut Value,
     is_root: bool,
 ) -> Result<Vec<String>, DecodeError> {
-    let mut pruner = Pruner { unknown: Vec::new(), error: None };
-    pruner.walk(schema, value, &FieldPath::default(), is_root, false);
-    pruner.error.map_or(Ok(pruner.unknown), Err)
+    Pruner::default().run(schema, value, is_root)
 }
 
+/// Does the same for a whole object, but leaves the nulls that the schema does not allow.
+pub(crate) fn prune_unknown(
+    schema: &Value,
+    object: &mut Value,
+) -> Result<Vec<String>, DecodeError> {
+    Pruner { keeps_nulls: true, ..Pruner::default() }.run(schema, object, true)
+}
+
+#[derive(Default)]
 struct Pruner {
+    keeps_nulls: bool,
     unknown: Vec<String>,
     error: Option<DecodeError>,
 }
 
 impl Pruner {
+    fn run(
+        mut self,
+        schema: &Value,
+        value: &mut Value,
+        is_root: bool,
+    ) -> Result<Vec<String>, DecodeError> {
+        self.walk(schema, value, &FieldPath::default(), is_root, false);
+        self.error.map_or(Ok(self.unknown), Err)
+    }
+
     /// `is_open` is set for the elements of a list that preserves unknown fields.
     fn walk(
         &mut self,
@@ -43,7 +61,9 @@ impl Pruner {
                     ("apiVersion" | "kind" | "metadata", _) if is_resource => {}
                     // A null with a default stays until it is replaced.
                     (_, Some(child)) if member.is_null() => {
-                        return child["nullable"] == true || child.get("default").is_some();
+                        return self.keeps_nulls
+                            || child["nullable"] == true
+                            || child.get("default").is_some();
                     }
                     (_, Some(child)) => self.walk(child, member, &path.child(name), false, false),
                     _ if is_open => {}

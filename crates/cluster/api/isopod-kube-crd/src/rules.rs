@@ -188,8 +188,8 @@ impl<'a> Walk<'a> {
         if value.is_null() || self.has_stopped {
             return;
         }
-        let (old, is_unchanged) =
-            (old.filter(|old| !old.is_null()), is_unchanged || old == Some(value));
+        let is_unchanged = is_unchanged || old == Some(value);
+        let old = old.filter(|old| !old.is_null());
         for rule in items(&schema[RULES]) {
             if !self.has_stopped {
                 self.rule(rule, schema, (value, old), is_unchanged, path);

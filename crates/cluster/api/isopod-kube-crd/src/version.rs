@@ -8,7 +8,7 @@ use isopod_kube_schema::{DecodeError, FieldError, FieldPath};
 use serde_json::Value;
 
 use crate::pattern::Patterns;
-use crate::prune::{prune, set_defaults};
+use crate::prune::{prune, prune_unknown, set_defaults};
 use crate::rules::Rules;
 use crate::validate::validate;
 use crate::{items, members, text};
@@ -84,6 +84,12 @@ impl Version {
     /// Removes unknown fields and returns their paths. The object's own metadata is left alone.
     pub fn prune(&self, object: &mut Value) -> Result<Vec<String>, DecodeError> {
         prune(self.schema(), object, true)
+    }
+
+    /// Like [`Self::prune`], but leaves the nulls that the schema does not allow to validation.
+    #[doc(hidden)]
+    pub fn prune_unknown(&self, object: &mut Value) -> Result<Vec<String>, DecodeError> {
+        prune_unknown(self.schema(), object)
     }
 
     /// Fills in the schema's defaults.

@@ -1,14 +1,30 @@
 //! Field ownership: records who wrote which field, and implements server-side apply.
+//!
+//! Each manager has a set of fields in `metadata.managedFields`. The rules are those of KEP-555 and
+//! of the structured-merge-diff library:
+//!
+//! - An **update** (a create, a replacement, or any other patch) takes the fields whose values it
+//!   changes from their owners. It never conflicts, since its sender may know nothing of owners.
+//! - An **apply** states all that its manager wants to own. The configuration is merged into the
+//!   object ([`crate::merge`]), and what the manager no longer sets is removed ([`crate::prune`]).
+//!   Changing a field that another manager owns is a conflict, unless it is forced, so that two
+//!   controllers cannot undo each other unnoticed. Setting the same value shares the field.
+//!
+//! Both run before defaults are added to an applied object, and before admission. So nobody owns
+//! those fields, and the next apply leaves them alone.
 
 use std::collections::BTreeMap;
 
+use isopod_kube_schema::normalize;
 use serde_json::{Value, json};
 
+use crate::check::check;
 use crate::field_set::{Changes, FieldSet};
 use crate::managers::{self, Entry, Operation};
-use crate::merge::{Unowned, check, merge, prune};
+use crate::merge::merge;
+use crate::prune::prune;
 use crate::schema::{Node, Schema};
-use crate::versions::{self, Uniform, Versions, finish_now};
+use crate::versions::{self, Uniform, Versioned, Versions, finish_now};
 use crate::{Conflict, PatchError};
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -89,7 +105,7 @@ impl FieldManager<'_> {
 
         // A stored object without entries is not tracked until somebody applies it.
         if !entries.is_empty() || live["metadata"]["uid"].is_null() {
-            entries.retain(|entry| versions.schema(&entry.api_version).is_some());
+            follow_schemas(versions, &mut entries);
             // Ownership must not block an update, so a failed conversion falls back to the paths.
             let others = self.changes_elsewhere(versions, &entries, live, new).await;
             let write = Write { own: self.changes(live, new), others: others.unwrap_or_default() };
@@ -108,8 +124,8 @@ impl FieldManager<'_> {
     /// be normalized and defaulted. For a create, `live` is the normalized empty object.
     ///
     /// `config` is not normalized, because that would add fields that the client did not set.
-    /// `canonical` normalizes the merged object before it is compared with `live`, so that
-    /// `cpu: 0.5` does not conflict with `cpu: 500m`.
+    /// As in Kubernetes, it is compared as it is spelled: `cpu: 0.5` conflicts with another owner's
+    /// `cpu: 500m`. `canonical` normalizes the result.
     pub fn apply(
         &self,
         live: &Value,
@@ -117,7 +133,9 @@ impl FieldManager<'_> {
         force: bool,
         canonical: impl FnOnce(&mut Value),
     ) -> Result<Value, PatchError> {
-        finish_now(self.apply_across(&Uniform(self.schema), live, config, force, canonical))
+        let mut merged = finish_now(self.apply_across(&Uniform(self.schema), live, config, force))?;
+        canonical(&mut merged);
+        Ok(merged)
     }
 
     /// Does the same for a resource whose versions differ. As upstream, the managers of a version
@@ -129,46 +147,36 @@ impl FieldManager<'_> {
         live: &Value,
         config: &Value,
         force: bool,
-        canonical: impl FnOnce(&mut Value),
     ) -> Result<Value, V::Error> {
         let node = Node::from(self.schema);
-        check_configuration(node, config)?;
+        check_configuration(self.schema, config)?;
         let mut entries = self.owners_of(live);
-        entries.retain(|entry| versions.schema(&entry.api_version).is_some());
+        follow_schemas(versions, &mut entries);
 
         let before = self.take_own(&mut entries, Operation::Apply);
-        let configured = FieldSet::of(node, config);
+        let own_fields = self.ownable(FieldSet::of(node, config));
         let mut own = Entry {
             api_version: self.api_version.to_owned(),
-            fields: self.ownable(configured.clone()),
+            fields: own_fields,
             ..before.clone()
         };
 
         let mut merged = live.clone();
         merge(node, &mut merged, config);
-        let mut owners = entries.clone();
-        if self.subresource != "status" {
-            // A status writer shares at most metadata with this one, which needs no conversion.
-            let status_writers = owners.iter_mut().filter(|owner| owner.subresource == "status");
-            status_writers.for_each(|owner| owner.api_version = self.api_version.to_owned());
-        }
-        owners.push(Entry { fields: configured, ..own.clone() });
-        self.prune(versions, &mut merged, &before, &owners).await?;
-        canonical(&mut merged);
 
-        let mut changes = self.changes(live, &merged);
-        // Normalizing drops a zero value, which the applier did write. It may also add empty
-        // fields, which the applier did not.
-        changes.written.extend(&changes.removed);
-        changes.written = changes.written.intersection(&own.fields);
+        let mut owners = entries.clone();
+        owners.push(own.clone());
+        let merged = Versioned { api_version: self.api_version, object: merged };
+        let mut merged = prune(versions, merged, &before, &owners).await?;
+
         let others = self.changes_elsewhere(versions, &entries, live, &merged).await?;
-        let write = Write { own: changes, others };
+        let write = Write { own: self.changes(live, &merged), others };
         if !force {
             self.check_conflicts(live, &entries, &write)?;
         }
 
         write.release(&mut entries);
-        if !write.own.written.is_empty() || !write.own.removed.is_empty() {
+        if merged != *live {
             own.time = Some(self.now.to_owned());
         }
         entries.push(own);
@@ -181,33 +189,18 @@ impl FieldManager<'_> {
     fn owners_of(&self, live: &Value) -> Vec<Entry> {
         let mut entries = managers::read(live).unwrap_or_default();
         if entries.is_empty() && !live["metadata"]["uid"].is_null() {
-            let first = Self { name: "before-first-apply", subresource: "", ..*self };
-            let fields = first.changes(&json!({"metadata": {}}), live).written;
-            entries.push(Entry { fields, ..first.take_own(&mut Vec::new(), Operation::Update) });
+            let mut empty = json!({"metadata": {}});
+            if let Schema::Builtin(message) = self.schema {
+                normalize(message, &mut empty).ok();
+            }
+
+            let first = Self { name: "before-first-apply", ..*self };
+            let mut entry = first.take_own(&mut entries, Operation::Update);
+            entry.fields = first.changes(&empty, live).written;
+            entry.time = Some(self.now.to_owned());
+            entries.push(entry);
         }
         entries
-    }
-
-    /// Removes what the applier owned `before`, and none of `owners` owns now.
-    async fn prune<V: Versions>(
-        &self,
-        versions: &V,
-        merged: &mut Value,
-        before: &Entry,
-        owners: &[Entry],
-    ) -> Result<(), V::Error> {
-        if before.fields.is_empty() {
-            return Ok(());
-        }
-        if owners.iter().chain([before]).any(|entry| entry.api_version != self.api_version) {
-            return versions::prune_across(versions, merged, self.api_version, before, owners)
-                .await;
-        }
-
-        let mut owned = FieldSet::default();
-        owners.iter().for_each(|entry| owned.extend(&entry.fields));
-        prune(self.schema.into(), merged, &before.fields, &owned, Unowned::Remove);
-        Ok(())
     }
 
     /// Compares two objects in each version, other than the request's, that one of `entries` has.
@@ -223,8 +216,12 @@ impl FieldManager<'_> {
             let Some(schema) = versions.schema(version).filter(|_| old != new) else { continue };
             let old = versions.convert(old, version).await?;
             let new = versions.convert(new, version).await?;
-            changes
-                .insert(version.to_owned(), FieldManager { schema, ..*self }.changes(&old, &new));
+
+            // Kubernetes knows the discarded fields of a custom resource only in the request's version.
+            let reset_fields =
+                if matches!(schema, Schema::Custom(_)) { &[] } else { self.reset_fields };
+            let there = FieldManager { schema, reset_fields, ..*self };
+            changes.insert(version.to_owned(), there.changes(&old, &new));
         }
         Ok(changes)
     }
@@ -303,12 +300,20 @@ impl FieldManager<'_> {
     }
 }
 
-fn check_configuration(node: Node<'_>, config: &Value) -> Result<(), PatchError> {
+/// Drops the managers of versions that no longer exist, and adapts the others to their schemas.
+fn follow_schemas(versions: &impl Versions, entries: &mut Vec<Entry>) {
+    entries.retain_mut(|entry| {
+        let schema = versions.schema(&entry.api_version);
+        schema.map(|schema| entry.fields.follow_schema(schema.into())).is_some()
+    });
+}
+
+fn check_configuration(schema: Schema<'_>, config: &Value) -> Result<(), PatchError> {
     if !config.is_object() {
         return Err(PatchError::Malformed("the configuration must be an object".into()));
     }
     if !config["metadata"]["managedFields"].is_null() {
         return Err(PatchError::Malformed("metadata.managedFields must be nil".into()));
     }
-    check(node, config).map_err(PatchError::Schema)
+    check(schema, config)
 }

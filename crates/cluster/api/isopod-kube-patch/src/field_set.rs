@@ -1,4 +1,7 @@
 //! Sets of field paths, as `managedFields` stores them in `fieldsV1`.
+//!
+//! A path element is `f:NAME` for a member of a map or a struct, `k:{KEYS}` for an element of a
+//! keyed list, and `v:VALUE` for one of a set. Positions never appear, so reordering changes nothing.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +35,8 @@ impl FieldSet {
         }
     }
 
-    /// Returns the fields that a configuration sets.
+    /// Returns the fields that a configuration sets. A struct is a member only if it is empty, so
+    /// that managers of different fields in it share nothing.
     pub(crate) fn of(node: Node<'_>, value: &Value) -> Self {
         let Some(children) = node.children(value) else {
             return Self { is_member: true, ..Self::default() };
@@ -42,9 +46,38 @@ impl FieldSet {
             let mut inner = Self::of(child.node, child.value);
             inner.is_member |=
                 !child.is_named || child.value.as_object().is_some_and(Map::is_empty);
+            // Elements with the same key count as one, which has no parts.
+            if set.children.contains_key(&child.step) {
+                inner = Self { is_member: true, ..Self::default() };
+                set.children.remove(&child.step);
+            }
             set.add(&child.step, inner);
         }
         set
+    }
+
+    /// Returns the set with each declared field above a member as a member too.
+    pub(crate) fn with_named_fields(&self, node: Node<'_>) -> Self {
+        let mut set = Self { is_member: self.is_member, ..Self::default() };
+        for (step, child) in &self.children {
+            let (node, is_named) = node.at(step).unwrap_or((Node::Deduced, false));
+            let mut child = child.with_named_fields(node);
+            child.is_member |= is_named;
+            set.children.insert(step.clone(), child);
+        }
+        set
+    }
+
+    /// Follows a definition that made a map or a list atomic: an owner of a part owns the whole.
+    pub(crate) fn follow_schema(&mut self, node: Node<'_>) {
+        if node.is_declared_atomic() && !self.children.is_empty() {
+            *self = Self { is_member: true, ..Self::default() };
+        }
+        for (step, child) in &mut self.children {
+            if let Some((node @ Node::OpenApi(..), _)) = node.at(step) {
+                child.follow_schema(node);
+            }
+        }
     }
 
     /// Reads `fieldsV1`, or returns `None` if it is malformed.
@@ -156,24 +189,39 @@ impl Changes {
             value.is_some_and(|value| !value.is_null()) && !has_parts
         };
         let is_replaced = is_leaf(old, old_parts.is_some()) || is_leaf(new, new_parts.is_some());
-        changes.written.is_member = new.is_some() && (old.is_none() || is_replaced);
+        // An empty map and a null differ, but have no parts in which that would show.
+        let is_empty = |parts: &Option<Vec<_>>| parts.as_ref().is_none_or(Vec::is_empty);
+        let is_respelled = is_empty(&old_parts) && is_empty(&new_parts);
+        changes.written.is_member = new.is_some() && (old.is_none() || is_replaced || is_respelled);
         changes.removed.is_member = new.is_none();
 
-        let mut pairs: BTreeMap<String, (Node<'_>, [Option<&Value>; 2])> = BTreeMap::new();
+        let mut pairs: BTreeMap<String, (Node<'_>, [Vec<&Value>; 2])> = BTreeMap::new();
         for (side, parts) in [old_parts, new_parts].into_iter().enumerate() {
             for child in parts.into_iter().flatten() {
-                pairs.entry(child.step).or_insert((child.node, [None; 2])).1[side] =
-                    Some(child.value);
+                let (_, sides) =
+                    pairs.entry(child.step).or_insert((child.node, Default::default()));
+                sides[side].push(child.value);
             }
         }
         for (step, (node, [old, new])) in pairs {
-            let inner = Self::between(node, old, new);
+            let inner = Self::between_elements(node, &old, &new);
             for (set, inner) in
                 [(&mut changes.written, inner.written), (&mut changes.removed, inner.removed)]
             {
                 set.children.extend((!inner.is_empty()).then(|| (step.clone(), inner)));
             }
         }
+        changes
+    }
+
+    /// Compares the values at one path element. A list may have several, if validation allows
+    /// them the same key, as for a container's `env`. Those are owned together, without parts.
+    fn between_elements(node: Node<'_>, old: &[&Value], new: &[&Value]) -> Self {
+        let [single_old, single_new] =
+            [old, new].map(|all| all.first().copied().filter(|_| all.len() == 1));
+        let mut changes = Self::between(node, single_old, single_new);
+        changes.written.is_member |= new.len() > 1 && old != new;
+        changes.removed.is_member |= old.len() > 1 && new.len() <= 1;
         changes
     }
 }

@@ -12,17 +12,22 @@
 //! # Ok::<(), isopod_kube_patch::PatchError>(())
 //! ```
 
+mod check;
 mod field_manager;
 mod field_set;
 mod json;
 mod managers;
 mod merge;
+mod prune;
+mod scale;
 mod schema;
 mod strategic;
 mod versions;
 
 pub use field_manager::FieldManager;
 pub use json::{json_patch, merge_patch};
+#[doc(hidden)]
+pub use scale::ScaleOwnership;
 pub use schema::Schema;
 pub use strategic::strategic_patch;
 #[doc(hidden)]

@@ -100,18 +100,37 @@ pub(crate) fn write(object: &mut Value, mut entries: Vec<Entry>) {
     };
     entries.retain(|entry| !entry.fields.is_empty());
     entries.sort_by(order);
-    let first_updater = entries.partition_point(|entry| entry.operation == Operation::Apply);
-    while entries.len() - first_updater > UPDATERS_MAX {
-        let oldest = entries.remove(first_updater);
-        let next = &mut entries[first_updater];
-        next.fields.extend(&oldest.fields);
-        next.manager = MERGED_UPDATERS.to_owned();
-        next.subresource.clear();
+    if cap_updaters(&mut entries) {
+        entries.sort_by(order);
     }
+
     let Some(Value::Object(metadata)) = object.get_mut("metadata") else { return };
     if entries.is_empty() {
         metadata.remove("managedFields");
     } else {
         metadata.insert("managedFields".into(), entries.iter().map(Entry::to_json).collect());
     }
+}
+
+/// Merges the oldest updaters while there are too many. Fields are paths in one version, so only
+/// updaters of the same version can be merged. Returns whether any were.
+fn cap_updaters(entries: &mut Vec<Entry>) -> bool {
+    let count = entries.len();
+    let first = entries.partition_point(|entry| entry.operation == Operation::Apply);
+
+    let mut index = first;
+    while entries.len() - first > UPDATERS_MAX && index < entries.len() {
+        let version = &entries[index].api_version;
+        let Some(older) = (first..index).find(|at| entries[*at].api_version == *version) else {
+            index += 1;
+            continue;
+        };
+
+        let fields = entries.remove(older).fields;
+        let merged = &mut entries[index - 1];
+        merged.fields.extend(&fields);
+        merged.manager = MERGED_UPDATERS.to_owned();
+        merged.subresource.clear();
+    }
+    entries.len() < count
 }

@@ -16,6 +16,8 @@ pub enum Schema<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Node<'a> {
     Message(&'static Message),
+    /// A message that is atomic elsewhere, but merges by its fields here.
+    Granular(&'static Message),
     /// A built-in list or map.
     Collection(&'static Field),
     /// An OpenAPI schema, and whether it describes a whole resource.
@@ -52,7 +54,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    fn of_field(field: &'static Field) -> Self {
+    pub(crate) fn of_field(field: &'static Field) -> Self {
         match field.shape {
             _ if field.atomic => Self::Atomic,
             Shape::List | Shape::Map => Self::Collection(field),
@@ -60,7 +62,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    fn of_schema(schema: &'a Value) -> Self {
+    pub(crate) fn of_schema(schema: &'a Value) -> Self {
         Self::OpenApi(schema, schema["x-kubernetes-embedded-resource"] == true)
     }
 
@@ -70,7 +72,7 @@ impl<'a> Node<'a> {
             Self::Message(message) => !message.atomic,
             Self::Collection(field) => field.shape == Shape::Map,
             Self::OpenApi(schema, _) => schema["x-kubernetes-map-type"] != "atomic",
-            Self::Deduced => true,
+            Self::Granular(_) | Self::Deduced => true,
             Self::Atomic => false,
         }
     }
@@ -81,7 +83,15 @@ impl<'a> Node<'a> {
         let is_type_meta = name == "apiVersion" || name == "kind";
         match self {
             Self::Message(message) if message.is_kind && is_type_meta => Some((Self::Atomic, true)),
-            Self::Message(message) => Some((Self::of_field(message.field(name)?), true)),
+            // Kubernetes' one such field: the binder and an administrator both write to it.
+            Self::Message(message)
+                if message.name == "PersistentVolumeSpec" && name == "claimRef" =>
+            {
+                Some((Self::Granular(Message::named("core.v1.ObjectReference")?), true))
+            }
+            Self::Message(message) | Self::Granular(message) => {
+                Some((Self::of_field(message.field(name)?), true))
+            }
             Self::Collection(field) => Some((Self::of_type(field.element), false)),
             Self::OpenApi(_, true) if is_type_meta => Some((Self::Atomic, true)),
             Self::OpenApi(_, true) if name == "metadata" => {
@@ -100,6 +110,20 @@ impl<'a> Node<'a> {
             }
             Self::Deduced | Self::Atomic => Some((Self::Deduced, false)),
         }
+    }
+
+    /// Returns the schema at a path element, and whether it is declared by name.
+    pub(crate) fn at(self, step: &str) -> Option<(Self, bool)> {
+        match step.strip_prefix("f:") {
+            Some(name) => self.member(name),
+            None => self.list().map(|(element, _)| (element, false)),
+        }
+    }
+
+    /// Whether a definition declares a map or a list here that has one owner as a whole.
+    pub(crate) fn is_declared_atomic(self) -> bool {
+        let Self::OpenApi(schema, _) = self else { return false };
+        !self.merges_keys() || (schema["type"] == "array" && self.list().is_none())
     }
 
     /// Returns the elements' schema and their key fields, if a list here merges by element. A set

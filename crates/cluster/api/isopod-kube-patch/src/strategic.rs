@@ -117,16 +117,23 @@ fn merge_list(
             PatchError::Failed(format!("map: {item} does not contain declared merge key: {key}"))
         }),
     };
-    let (directives, patch): (Vec<Value>, Vec<Value>) =
+    let (directives, mut patch): (Vec<Value>, Vec<Value>) =
         patch.into_iter().partition(|item| item.get(DIRECTIVE).is_some());
     let mut deleted = HashSet::new();
+    let mut replaces = false;
     for item in &directives {
         match item[DIRECTIVE].as_str() {
             Some("delete") => drop(deleted.insert(key_of(item)?)),
-            Some("replace") => items.clear(),
+            Some("replace") => replaces = true,
             _ => return Err(unknown_directive(&item[DIRECTIVE])),
         }
     }
+    // The patch's elements are not merged with each other, even if two share a key, as ports may.
+    if replaces {
+        *items = std::mem::take(&mut patch).into_iter().filter_map(without_directives).collect();
+        deleted.clear();
+    }
+
     let mut merged = Vec::new();
     let mut positions: HashMap<Value, usize> = HashMap::new();
     for item in std::mem::take(items) {
@@ -160,10 +167,17 @@ fn merge_list(
 fn interleave(merged: Vec<(Value, Value)>, live_count: usize, order: &[Value]) -> Vec<Value> {
     let ranks: HashMap<&Value, usize> =
         order.iter().enumerate().rev().map(|(i, k)| (k, i)).collect();
-    let ranked =
-        merged.into_iter().enumerate().map(|(at, (key, item))| (ranks.get(&key), at, item));
-    let (mut named, others): (Vec<_>, Vec<_>) = ranked.partition(|(rank, ..)| rank.is_some());
+
+    // Items that share a key all count as being where the first of them is.
+    let mut firsts = HashMap::new();
+    let ranked = merged
+        .into_iter()
+        .enumerate()
+        .map(|(at, (key, item))| (ranks.get(&key), *firsts.entry(key).or_insert(at), item));
+    let (mut named, mut others): (Vec<_>, Vec<_>) = ranked.partition(|(rank, ..)| rank.is_some());
     named.sort_by_key(|(rank, ..)| *rank);
+    others.sort_by_key(|(_, at, _)| *at);
+
     let mut others = others.into_iter().peekable();
     let mut items = Vec::new();
     for (_, position, item) in named {

@@ -9,9 +9,8 @@ use std::task::{Context, Poll, Waker};
 
 use serde_json::Value;
 
-use crate::field_set::{Changes, FieldSet};
 use crate::managers::Entry;
-use crate::merge::{Unowned, prune};
+
 use crate::{PatchError, Schema};
 
 /// The versions of one resource. The implementation may call a webhook; this crate only awaits it.
@@ -22,12 +21,34 @@ pub trait Versions: Sync {
     /// Returns the schema of an `apiVersion`, or `None` if the resource no longer has it.
     fn schema(&self, api_version: &str) -> Option<Schema<'_>>;
 
-    /// Returns an object in a version that has a schema, normalized and without new defaults.
+    /// Returns an object in a version that has a schema, without new defaults.
     fn convert(
         &self,
         object: &Value,
         api_version: &str,
     ) -> impl Future<Output = Result<Value, Self::Error>> + Send;
+}
+
+/// An object, and the version that it is in.
+#[derive(Clone)]
+pub(crate) struct Versioned<'a> {
+    pub(crate) api_version: &'a str,
+    pub(crate) object: Value,
+}
+
+impl Versioned<'_> {
+    /// Converts the object. In its own version it stays as it is, with its zero values.
+    pub(crate) async fn convert<'a, V: Versions>(
+        self,
+        versions: &V,
+        api_version: &'a str,
+    ) -> Result<Versioned<'a>, V::Error> {
+        let object = match api_version == self.api_version {
+            true => self.object,
+            false => versions.convert(&self.object, api_version).await?,
+        };
+        Ok(Versioned { api_version, object })
+    }
 }
 
 /// A resource whose versions all have the same fields.
@@ -56,49 +77,4 @@ pub(crate) fn finish_now<T>(future: impl Future<Output = T>) -> T {
 /// Returns the versions other than `own` in which some manager has fields.
 pub(crate) fn others<'a>(entries: &'a [Entry], own: &str) -> BTreeSet<&'a str> {
     entries.iter().map(|entry| entry.api_version.as_str()).filter(|other| *other != own).collect()
-}
-
-/// Removes from `merged` what the applier owned `before`, and nobody owns now in any version.
-/// `owners` includes the applier's new configuration, in the version `own` of `merged`.
-pub(crate) async fn prune_across<V: Versions>(
-    versions: &V,
-    merged: &mut Value,
-    own: &str,
-    before: &Entry,
-    owners: &[Entry],
-) -> Result<(), V::Error> {
-    let remove = |object: &mut Value, version: &str, abandoned: &FieldSet| {
-        let Some(schema) = versions.schema(version) else { return };
-        let mut owned = FieldSet::default();
-        for owner in owners.iter().filter(|owner| owner.api_version == version) {
-            owned.extend(&owner.fields);
-        }
-        prune(schema.into(), object, abandoned, &owned, Unowned::Keep);
-    };
-
-    let mut whole = versions.convert(merged, &before.api_version).await?;
-    let mut pruned = whole.clone();
-    remove(&mut pruned, &before.api_version, &before.fields);
-
-    // Each further version restores what its managers own. Comparing two objects that went the
-    // same way cancels out whatever a conversion itself drops.
-    let mut route = Vec::from_iter(others(owners, own));
-    route.retain(|version| *version != before.api_version);
-    route.push(own);
-    let mut abandoned = FieldSet::default();
-    for version in route {
-        if pruned == whole {
-            return Ok(());
-        }
-        let Some(schema) = versions.schema(version) else { continue };
-        whole = versions.convert(&whole, version).await?;
-        pruned = versions.convert(&pruned, version).await?;
-        abandoned = Changes::between(schema.into(), Some(&whole), Some(&pruned)).removed;
-
-        pruned = whole.clone();
-        remove(&mut pruned, version, &abandoned);
-    }
-
-    remove(merged, own, &abandoned);
-    Ok(())
 }

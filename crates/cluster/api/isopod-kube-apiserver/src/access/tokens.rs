@@ -93,11 +93,17 @@ impl TokenIssuer {
                 "requested expiration of {asked_s} seconds shortened to {lifetime_s} seconds"
             ));
         }
-        self.admission.admit(call, Operation::Create, request, None).await?;
+
         let mut audiences = strings(&request["spec"]["audiences"]);
         if audiences.is_empty() {
             audiences.push(self.issuer.name.clone());
         }
+        let id = uuid::random();
+        set_metadata(request, "name", call.name.as_str());
+        set_metadata(request, "uid", id.as_str());
+        set_metadata(request, "creationTimestamp", call.now.as_str());
+        request["spec"]["audiences"] = audiences.clone().into();
+        self.admission.admit(call, Operation::Create, request, None).await?;
         let bound = self.bound_objects(call, &request["spec"]["boundObjectRef"])?;
 
         // Older clients read their pod's token only once, so it outlasts the expiry that the node
@@ -109,7 +115,7 @@ impl TokenIssuer {
         let issued_s = call.now_s;
         let extended_s = LIFETIME_EXTENDED_S.min(self.longest_lifetime_s);
         let expires_s = issued_s + if is_extended { extended_s } else { lifetime_s };
-        let id = uuid::random();
+
         let grant = Grant {
             id: &id,
             account: &account,
@@ -122,10 +128,6 @@ impl TokenIssuer {
             .issuer
             .issue(&grant)
             .ok_or_else(|| ApiError::internal("failed to sign the token"))?;
-        set_metadata(request, "name", call.name.as_str());
-        set_metadata(request, "uid", id);
-        set_metadata(request, "creationTimestamp", call.now.as_str());
-        request["spec"]["audiences"] = audiences.into();
         request["spec"]["expirationSeconds"] = lifetime_s.into();
         Ok(json!({"token": token, "expirationTimestamp": format_time(issued_s + lifetime_s)}))
     }

@@ -69,6 +69,10 @@ impl Strategy for Custom {
         self.version.prune(object)
     }
 
+    fn prune_unknown(&self, object: &mut Value) -> std::result::Result<Vec<String>, DecodeError> {
+        self.version.prune_unknown(object)
+    }
+
     fn set_defaults(&self, object: &mut Value) {
         self.version.set_defaults(object);
     }

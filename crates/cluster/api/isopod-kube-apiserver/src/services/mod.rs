@@ -284,6 +284,11 @@ impl Allocator<'_> {
     }
 
     fn next_ip(&self, family: &Value) -> Result<IpAddr> {
+        // As upstream, a dry run gets the range's own address, which no Service can have.
+        if let Some(range) = self.ranges(family).first().filter(|_| self.state.is_dry_run) {
+            return Ok(range.address(0));
+        }
+
         let free = self.ranges(family).into_iter().find_map(|range| {
             // The first address of the first range belongs to the Service `kubernetes`.
             let offsets = 2..=*range.offsets().end();

@@ -40,7 +40,12 @@ impl Writer {
         if call.served.group == "certificates.k8s.io" {
             set_requester(call, &mut object);
         }
-        if !matches!(metadata_text(&object, "resourceVersion"), "" | "0") {
+        for warning in call.served.builtin.iter().flat_map(|own| own.early_warnings(&object)) {
+            call.warnings.add(warning);
+        }
+
+        // Kubernetes' store makes this check, and a dry run does not reach it.
+        if !call.dry_run && !matches!(metadata_text(&object, "resourceVersion"), "" | "0") {
             return Err(ApiError::new(
                 500,
                 "",

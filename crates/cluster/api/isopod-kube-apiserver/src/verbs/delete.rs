@@ -83,6 +83,20 @@ impl DeleteOptions {
         Err(ApiError::invalid_option("DeleteOptions", error))
     }
 
+    /// Warns that a Job's default policy, unlike that of other workloads, keeps its pods.
+    pub(super) fn warn_of_orphans(&self, call: &Call) {
+        if call.served.is("Job")
+            && self.propagation_policy.is_none()
+            && self.orphan_dependents.is_none()
+        {
+            call.warnings.add(
+                "child pods are preserved by default when jobs are deleted; set \
+                 propagationPolicy=Background to remove them or set propagationPolicy=Orphan to \
+                 suppress this warning",
+            );
+        }
+    }
+
     pub(super) fn check_preconditions(&self, call: &Call, object: &Value) -> Result<()> {
         for (label, expected, name, hint) in [
             ("UID", &self.uid, "uid", "deleted and then recreated"),
@@ -185,6 +199,7 @@ impl Writer {
             .map(|object| Call {
                 namespace: object.namespace().into(),
                 name: object.name().into(),
+                is_batch: true,
                 ..call.clone()
             })
             .collect();
@@ -200,9 +215,14 @@ impl Writer {
 }
 
 /// Returns the call with the options that admission sees. Kubernetes has by then filled in a pod's
-/// grace period, and tied the deletion of a Namespace to its UID.
+/// grace period, and tied the deletion of a Namespace to its UID. For a collection it does that to
+/// a copy.
 fn with_effective_options(call: &Call, options: &DeleteOptions, old: &Value) -> Call {
     let mut call = call.clone();
+    if call.is_batch {
+        return call;
+    }
+
     let resource =
         call.served.builtin.filter(|_| metadata_text(old, "deletionTimestamp").is_empty());
     if let Some(grace_s) = resource.and_then(|own| own.grace_period(old, options.grace_period_s)) {

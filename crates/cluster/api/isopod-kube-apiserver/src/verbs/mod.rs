@@ -59,10 +59,10 @@ impl Verbs {
                 }
             }
             ("create", "eviction") => {
-                encoder.value(201, &self.writer.evict(&call, call.decode(input)?).await?)
+                encoder.value(201, &self.writer.evict(&call, call.decode_request(input)?).await?)
             }
             ("create", subresource) if subresource == "binding" || call.served.is("Binding") => {
-                encoder.value(201, &self.writer.bind(&call, call.decode(input)?).await?)
+                encoder.value(201, &self.writer.bind(&call, call.decode_request(input)?).await?)
             }
             ("create", "") if is_stored => {
                 // Admission must see a namespace or a quota that another server has just stored.
@@ -70,7 +70,7 @@ impl Verbs {
                 encoder.object(201, &*self.writer.create(&call, call.decode(input)?).await?)
             }
             ("create", _) => {
-                encoder.value(201, &self.reviewer.review(&call, call.decode(input)?).await?)
+                encoder.value(201, &self.reviewer.review(&call, call.decode_request(input)?).await?)
             }
             ("update" | "patch", subresource) => {
                 let change = match info.verb {
@@ -85,6 +85,7 @@ impl Verbs {
             }
             ("delete", _) => {
                 let (call, options) = DeleteOptions::from_request(call, query, input)?;
+                options.warn_of_orphans(&call);
                 let (object, is_gone) = self.writer.delete(&call, &options).await?;
                 if is_gone
                     && !call.served.builtin.is_some_and(|resource| resource.returns_deleted_object)
@@ -98,6 +99,7 @@ impl Verbs {
             }
             ("deletecollection", _) => {
                 let (call, options) = DeleteOptions::from_request(call, query, input)?;
+                options.warn_of_orphans(&call);
                 let (objects, metadata) = self.reader.select(&call, query).await?;
                 self.writer.delete_all(&call, &objects, &options).await?;
                 encoder.list(&objects, metadata)

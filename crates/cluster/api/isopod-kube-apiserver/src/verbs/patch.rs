@@ -85,19 +85,14 @@ impl Writer {
         let mut new = match change {
             Change::Replace(object) => return Ok(object.clone()),
             Change::Patch { input, patch } => patched(call, old, input, patch)?,
-            Change::Apply { config, force } => {
-                let mut merged = self.applied(call, old, config, *force).await?;
-                call.canonicalize(&mut merged)
-                    .map_err(|error| ApiError::new(500, "", error.to_string()))?;
-                merged
-            }
+            Change::Apply { config, force } => self.applied(call, old, config, *force).await?,
         };
         call.check_identity(&mut new)?;
         Ok(new)
     }
 
-    /// Merges an applied configuration of the resource's own kind into `old`.
-    pub(super) async fn applied(
+    /// Merges an applied configuration into `old`, and then adds the defaults.
+    async fn applied(
         &self,
         call: &Call,
         old: &Value,
@@ -107,34 +102,45 @@ impl Writer {
         if !config["metadata"].is_object() && !config["metadata"].is_null() {
             return Err(ApiError::bad_request("metadata must be an object"));
         }
-        let canonical = |merged: &mut Value| {
-            // A failure would leave the object half rewritten. The caller reports it from the
-            // whole one.
-            let mut normal = merged.clone();
-            if call.normalize(&mut normal).is_ok() {
-                *merged = normal;
-            }
+
+        let manager = call.field_manager();
+        let result = match call.subresource.as_str() {
+            "scale" => manager.apply(old, config, force, |_| {}).map_err(ApplyError::Patch),
+            _ => manager.apply_across(&self.converter.for_call(call), old, config, force).await,
         };
 
-        let converter = self.converter.for_call(call);
-        let result =
-            call.field_manager().apply_across(&converter, old, config, force, canonical).await;
-        result.map_err(|error| match error {
-            ApplyError::Patch(PatchError::Schema(cause)) => {
-                let served = &call.served;
-                let name = format!(
-                    "{}/{}",
-                    metadata_text(config, "namespace"),
-                    metadata_text(config, "name")
-                );
-                let kind = format!("{}/{}, Kind={}", served.group, served.version, served.kind);
-                let message =
-                    format!("failed to create typed patch object ({name}; {kind}): {cause}");
-                ApiError::new(500, "", message)
-            }
+        // Upstream gives these client errors no code of their own, and clients match their text.
+        let (api_version, kind) = call.served.body_kind(&call.subresource);
+        let core = if api_version.contains('/') { "" } else { "/" };
+        let kind = format!("{core}{api_version}, Kind={kind}");
+        let subject = format!(
+            "{}/{}; {kind}",
+            metadata_text(config, "namespace"),
+            metadata_text(config, "name")
+        );
+        let mut merged = result.map_err(|error| match error {
+            ApplyError::Patch(PatchError::Schema(cause)) => ApiError::new(
+                500,
+                "",
+                format!("failed to create typed patch object ({subject}): {cause}"),
+            ),
             ApplyError::Patch(error) => error.into(),
             ApplyError::Conversion(error) => error,
-        })
+        })?;
+
+        call.canonicalize_result(&mut merged).map_err(|cause| {
+            let is_base64 = cause.to_string().starts_with("illegal base64");
+            let decoding = if is_base64 { "error decoding from json: " } else { "" };
+            let message = format!(
+                "failed to convert new object ({subject}) to proper version: \
+                 unable to convert unstructured object to {kind}: {decoding}{cause}"
+            );
+            ApiError::new(500, "", message)
+        })?;
+        if let Some(resource) = call.served.builtin.filter(|_| call.subresource.is_empty()) {
+            resource.prepare_ownership(&mut merged);
+        }
+        Ok(merged)
     }
 }
 

@@ -77,7 +77,7 @@ impl Writer {
         let uid = metadata_text(&object, "uid");
         if !uid.is_empty() {
             return Err(call.conflict(&format!(
-                "uid mismatch: the provided object specified UID {uid}, \
+                "uid mismatch: the provided object specified uid {uid}, \
                  and no existing object was found"
             )));
         }

@@ -174,14 +174,14 @@ impl Webhooks {
         seen.check_kind(&mut object).map_err(|error| broken(error.to_string()))?;
         if !Arc::ptr_eq(&seen.served, &call.served) {
             let mut canonical = object.clone();
-            seen.canonicalize(&mut canonical).map_err(|error| broken(error.to_string()))?;
+            seen.canonicalize_result(&mut canonical).map_err(|error| broken(error.to_string()))?;
             // Without a conversion webhook, pruning would drop the fields of the call's version.
             if call.served.builtin.is_some() || call.served.conversion.is_some() {
                 object = canonical;
             }
             object = self.converter.convert_body(call, object, &seen.served, &call.served).await?;
         }
-        call.canonicalize(&mut object).map_err(|error| broken(error.to_string()))?;
+        call.canonicalize_result(&mut object).map_err(|error| broken(error.to_string()))?;
         Ok(object)
     }
 

@@ -36,7 +36,8 @@ pub(crate) async fn admission_request(
         "requestKind": kind(&call.served, &call.subresource),
         "requestResource": resource(&call.served),
         "requestSubResource": call.subresource,
-        "name": name,
+        // Kubernetes admits the deletions of a collection under the request's own, empty name.
+    "name": if call.is_batch { "" } else { name },
         "namespace": namespace,
         "userInfo": without_empty(call.user.info()),
     }));

@@ -1,5 +1,6 @@
 //! Patches and field ownership.
 
+mod ownership;
 mod versions;
 
 use isopod_kube_patch::{FieldManager, PatchError, Schema, json_patch, strategic_patch};
@@ -18,6 +19,10 @@ fn strategic_patches_merge_by_key_and_follow_directives() {
         (json!({"env": env("ca")}), "bca"),
         (json!({"env": [{"name": "b", "$patch": "delete"}]}), "ac"),
         (json!({"env": [{"$patch": "replace"}, {"name": "x"}]}), "x"),
+        (
+            json!({"env": [{"$patch": "replace"}, {"name": "x"}, {"name": "y"}, {"name": "x"}]}),
+            "xxy",
+        ),
         (json!({"$setElementOrder/env": env("abcd"), "env": env("d")}), "abcd"),
         (json!({"$setElementOrder/env": env("cba")}), "cba"),
     ] {

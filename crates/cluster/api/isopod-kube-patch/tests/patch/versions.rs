@@ -51,7 +51,7 @@ fn apply(applier: &str, live: &Value, spec: Value) -> Result<Value, PatchError> 
     let manager = FieldManager { api_version, ..manager(name, Schema::Custom(&disks.0)) };
     let live = run(disks.convert(live, api_version))?;
     let config = json!({"metadata": {"uid": "1"}, "spec": spec});
-    run(manager.apply_across(&disks, &live, &config, false, |_| {}))
+    run(manager.apply_across(&disks, &live, &config, false))
 }
 
 fn disk() -> Value {

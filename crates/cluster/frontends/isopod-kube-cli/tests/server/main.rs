@@ -14,6 +14,7 @@ mod machines;
 mod mock;
 mod peers;
 mod reads;
+mod sequences;
 mod startup;
 mod upstream;
 mod volumes;

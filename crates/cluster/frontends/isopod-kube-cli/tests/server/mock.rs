@@ -40,12 +40,14 @@ impl Mock {
                 .with_no_client_auth()
                 .with_single_cert(vec![identity.cert.der().clone()], key.into())?,
         );
-        let (listener, answer) = (TcpListener::bind("127.0.0.1:0")?, Arc::new(answer));
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let answer = Arc::new(answer);
         let address = listener.local_addr()?;
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (connection, answer) =
-                    (ServerConnection::new(tls.clone()).expect("valid settings"), answer.clone());
+                stream.set_nodelay(true).ok();
+                let connection = ServerConnection::new(tls.clone()).expect("valid settings");
+                let answer = answer.clone();
                 std::thread::spawn(move || serve(StreamOwned::new(connection, stream), &*answer));
             }
         });
@@ -61,30 +63,27 @@ impl Mock {
     }
 }
 
+/// Answers a connection's requests until the client closes it.
 fn serve(stream: impl Read + Write, answer: &dyn Fn(Received) -> Value) -> Result<()> {
     let mut stream = BufReader::new(stream);
-    let headers: Vec<_> =
-        stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let mut body = vec![
-        0;
-        headers
-            .iter()
-            .find_map(|line| line.strip_prefix("content-length: "))
-            .unwrap_or("0")
-            .parse()?
-    ];
-    stream.read_exact(&mut body)?;
-    let path =
-        headers.first().and_then(|line| line.split(' ').nth(1)).context("no path")?.to_owned();
-    let body =
-        answer(Received { path, headers, body: serde_json::from_slice(&body).unwrap_or_default() })
-            .to_string();
-    write!(
-        stream.get_mut(),
-        "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    )?;
-    stream.get_mut().flush()?;
-    // Like a real server, it keeps the connection until the client closes it.
-    Ok(stream.read_to_end(&mut Vec::new()).map(drop)?)
+    loop {
+        let lines = stream.by_ref().lines().map_while(Result::ok);
+        let headers: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        let path = headers.first().and_then(|line| line.split(' ').nth(1));
+        let path = path.context("no request")?.to_owned();
+
+        let mut fields = headers.iter().filter_map(|line| line.split_once(": "));
+        let length = fields.find(|(name, _)| name.eq_ignore_ascii_case("content-length"));
+        let mut body = vec![0; length.map_or("0", |(_, length)| length).parse()?];
+        stream.read_exact(&mut body)?;
+
+        let body = serde_json::from_slice(&body).unwrap_or_default();
+        let body = answer(Received { path, headers, body }).to_string();
+        let response = format!(
+            "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        stream.get_mut().write_all(response.as_bytes())?;
+        stream.get_mut().flush()?;
+    }
 }

@@ -79,7 +79,7 @@ fn a_service_cidr_adds_addresses_until_it_is_deleted() -> Result<()> {
 
     // The range of the flags comes first, and a dry run gets a placeholder for a node port.
     let (_, answer) = try_service(json!({"type": "NodePort"}))?;
-    assert!(answer.contains(r#""clusterIP":"10.43."#), "{answer}");
+    assert!(answer.contains(r#""clusterIP":"10.43.0.0""#), "{answer}");
     assert!(answer.contains(r#""nodePort":32769"#), "{answer}");
 
     api.ok(&format!("DELETE {RANGES}/more"), Value::Null)?;
@@ -109,7 +109,10 @@ fn workloads_are_answered_as_upstream() -> Result<()> {
         json!([{"metadata": {"name": "d"}, "spec": spec}])
     };
     workload["spec"]["volumeClaimTemplates"] = claims("1Gi");
-    api.ok(&format!("POST {APPS}/statefulsets"), workload)?;
+    api.ok(&format!("POST {APPS}/statefulsets"), workload.clone())?;
+    workload["metadata"] = json!({"name": "copy", "resourceVersion": "1"});
+    api.ok(&format!("POST {APPS}/statefulsets?dryRun=All"), workload)?;
+
     let respelled = json!({"spec": {"volumeClaimTemplates": claims("1073741824")}});
     api.ok(&format!("PATCH {APPS}/statefulsets/w"), respelled)?;
     let set = &api.get(&format!("{APPS}/statefulsets"))?["items"][0];
@@ -119,8 +122,42 @@ fn workloads_are_answered_as_upstream() -> Result<()> {
     let mut job = json!({"metadata": {"name": "j"}, "spec": {"template": {"spec": pod}}});
     job["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
     api.ok(&format!("POST {JOBS}"), job)?;
+    let (_, answer) = exchange(&api, &format!("DELETE {JOBS}/j?dryRun=All"), &[], &Value::Null)?;
+    assert!(answer.contains("child pods are preserved by default"), "{answer}");
     let deletion = format!("DELETE {JOBS}/j?propagationPolicy=Background");
     assert_eq!(api.code(&format!("{deletion}&uid=other"))?, 409);
     assert_eq!(api.ok(&deletion, Value::Null)?["kind"], "Status");
+    Ok(())
+}
+
+#[test]
+fn custom_resources_are_answered_as_upstream() -> Result<()> {
+    const THINGS: &str = "/apis/a.example/v1/things";
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    let fields = json!({"blob": {"type": "string", "format": "binary"}});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": fields}});
+    let definition = json!({"metadata": {"name": "things.a.example"}, "spec": {
+        "group": "a.example", "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+    }});
+    let line = "POST /apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let (_, answer) = exchange(&api, line, &[], &definition)?;
+    assert!(answer.contains(r#"unrecognized format "binary""#), "{answer}");
+
+    // A create drops a null that the schema does not allow, and an apply refuses it.
+    let thing = json!({"apiVersion": "a.example/v1", "kind": "Thing", "metadata": {"name": "t"}, "blob": null});
+    assert!(api.ok(&format!("POST {THINGS}"), thing.clone())?.get("blob").is_none());
+    let line = format!("PATCH {THINGS}/t?fieldManager=m");
+    assert_eq!(api.send(&line, "application/apply-patch+yaml", thing)?.0, 422);
+    assert_eq!(api.get(THINGS)?["metadata"]["continue"], "");
+
+    let metrics = String::from_utf8(api.raw("GET /metrics", &[], "")?.bytes(usize::MAX)?)?;
+    for series in [
+        r#"apiserver_request_sli_duration_seconds_bucket{component="apiserver",group="a.example",resource="things",scope="cluster",subresource="",verb="LIST",version="v1",le="30"}"#,
+        r#"apiserver_client_certificate_expiration_seconds_bucket{le="604800"} 0"#,
+    ] {
+        assert!(metrics.contains(series), "{series}");
+    }
     Ok(())
 }

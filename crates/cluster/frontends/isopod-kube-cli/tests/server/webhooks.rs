@@ -193,6 +193,15 @@ fn a_webhook_receives_the_members_and_options_that_upstream_sends() -> Result<()
         json!({"apiVersion": "meta.k8s.io/v1", "kind": "CreateOptions", "dryRun": ["All"], "fieldManager": "m"})
     );
 
+    let batch = received(&format!("DELETE {NAMESPACE}/pods"), Value::Null)?;
+    assert!(
+        batch.get("name").is_none() && batch["oldObject"]["metadata"]["name"] == "p",
+        "{batch}"
+    );
+    let eviction =
+        received("POST POD/eviction", json!({"metadata": {"name": "p"}, "deleteOptions": {}}))?;
+    assert_eq!(eviction["object"]["metadata"]["managedFields"][0]["subresource"], "eviction");
+
     for (line, pointer, expected) in [
         ("DELETE POD", "/options/gracePeriodSeconds", json!(30)),
         ("DELETE POD?gracePeriodSeconds=0", "/options/gracePeriodSeconds", json!(0)),
