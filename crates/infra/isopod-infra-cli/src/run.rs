@@ -1,11 +1,16 @@
 //! `plan`, `apply`, `destroy`, `refresh` and `import`.
 
+use std::sync::Mutex;
+
+use isopod_base::lock;
 use isopod_infra_backend::Store;
 use isopod_infra_config::{Config, Module, read_directory};
+use isopod_infra_engine::{Context, Event, Operation};
 use isopod_infra_install::InstalledModules;
 use isopod_infra_language::Diagnostic;
 use isopod_infra_model::{
-    Action, Address, Change, LANGUAGE_VERSION, Mode, Plan, PlanMode, PlanOptions, State, Target,
+    Action, Address, Change, LANGUAGE_VERSION, Mode, ObjectId, Plan, PlanMode, PlanOptions, State,
+    Target,
 };
 use isopod_infra_render::{Counts, outputs_json};
 use serde_json::json;
@@ -192,16 +197,30 @@ impl Run {
         self.session.ui.message("change_summary", text, json!({"changes": {"add": add, "change": change, "import": import, "remove": remove, "forget": forget, "operation": operation}}));
     }
 
-    fn execute(&mut self, plan: Plan) -> Outcome<()> {
+    /// Applies a plan, and counts what was done: `-target` can leave planned changes out.
+    fn execute(&mut self, plan: Plan) -> Outcome<Counts> {
         let session = &self.session;
         let prior = plan.prior_state.clone();
+        let counts = Mutex::new(Counts { add: 0, change: 0, remove: 0, ..Counts::of(&plan) });
+        let progress = |id: &ObjectId, event: Event<'_>| {
+            match event {
+                Event::Finished(Operation::Create, Some(_)) => lock(&counts).add += 1,
+                Event::Finished(Operation::Update, Some(_)) => lock(&counts).change += 1,
+                Event::Finished(Operation::Delete, Some(_)) => lock(&counts).remove += 1,
+                _ => {}
+            }
+            session.ui.progress(id, event);
+        };
+
         let (state, diagnostics) =
             session.with_engine(&self.config, &self.providers, |engine| {
+                let engine = Context { progress: &progress, ..*engine };
                 self.store
                     .journaled(&prior, |journal| engine.apply(plan, Some(journal), &mut |_, _| {}))
             })??;
         self.state = state;
-        session.ui.check(diagnostics)
+        session.ui.check(diagnostics)?;
+        Ok(*lock(&counts))
     }
 
     fn approve(&self, plan: &Plan) -> Outcome<bool> {
@@ -345,7 +364,6 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
     for round in 1..=MAX_ROUNDS {
         let plan = run.plan_and_show(options.clone())?;
         let deferred = plan.deferred.first().cloned();
-        let counts = Counts::of(&plan);
         if let Some(target) = deferred.as_ref().filter(|_| {
             round == MAX_ROUNDS || (round > 1 && !plan.changes.iter().any(Change::is_visible))
         }) {
@@ -365,7 +383,7 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
         options
             .replace
             .retain(|address| !plan.changes.iter().any(|change| change.id.address == *address));
-        run.execute(plan)?;
+        let counts = run.execute(plan)?;
         total = Counts {
             import: total.import + counts.import,
             add: total.add + counts.add,
@@ -413,9 +431,8 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
     )?;
     saved.adopt(&run.providers);
 
-    let counts = Counts::of(&saved.plan);
     let deferred = saved.plan.deferred.len();
-    run.execute(saved.plan)?;
+    let counts = run.execute(saved.plan)?;
     if deferred > 0 {
         run.session.ui.diagnostic(&Diagnostic::warning(
             "Deferred resources remain",

@@ -91,7 +91,7 @@ impl Graph<'_> {
         let mut blockers = Vec::new();
 
         // A condition may test the effect of anything upstream.
-        if !block.preconditions.is_empty() || !block.postconditions.is_empty() {
+        if self.has_conditions(node) {
             blockers.extend(self.ancestors(node));
         }
 

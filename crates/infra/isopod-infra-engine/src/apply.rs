@@ -1,8 +1,7 @@
-//! Carries out a plan, in the order that [`crate::order`] gives.
+//! Carries out the changes to single objects, and records their results.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use isopod_infra_config::{Provisioner, ResourceBlock};
 use isopod_infra_language::{Bindings, Diagnostic, Scope};
@@ -13,44 +12,13 @@ use isopod_infra_values::{Marks, Step, Value, format_path};
 
 use crate::graph::Item;
 use crate::instances::Instance;
-use crate::order::ApplyGraph;
 use crate::proposed::inconsistency;
 use crate::providers::Handle;
-use crate::schedule::{self, Work};
 use crate::scope::{ModuleInstance, ModuleScope};
 use crate::walk::{Job, Walk};
 use crate::{Event, Operation, decode, lock};
 
-struct Apply<'a> {
-    walk: &'a Walk<'a>,
-    deletions: Vec<Vec<ObjectId>>,
-    /// The nodes that failed in a block with several objects.
-    failed_groups: Mutex<Vec<usize>>,
-}
-
-enum ApplyJob {
-    Instance(Job),
-    Deletion(ObjectId, AtomicBool),
-}
-
-impl<'a> Walk<'a> {
-    pub(crate) fn run_apply(&'a self) {
-        let ordered = ApplyGraph::new(
-            self.graph,
-            &lock(&self.state),
-            &lock(&self.changes),
-            self.options.mode,
-        );
-        match ordered {
-            Ok(ApplyGraph { dependencies, deletions }) => {
-                let apply = Apply { walk: self, deletions, failed_groups: Mutex::default() };
-                schedule::run(&dependencies, self.context.parallelism, &apply);
-                apply.warn_of_held_back(&dependencies);
-            }
-            Err(cycle) => self.report(cycle),
-        }
-    }
-
+impl Walk<'_> {
     pub(crate) fn apply_instance(
         &self,
         node: usize,
@@ -66,7 +34,7 @@ impl<'a> Walk<'a> {
             .filter(|_| block.resource.mode != Mode::Ephemeral)
             .cloned();
         if change.is_none() && block.resource.mode == Mode::Managed {
-            return self.stored_value(&id.address);
+            return Ok(self.stored_value(&id.address)?);
         }
         self.preconditions(node, job, block, &scope)?;
         let value = match change {
@@ -127,6 +95,11 @@ impl<'a> Walk<'a> {
         }) {
             return Err(inconsistent("Provider produced inconsistent final plan", &path).into());
         }
+        // The unknown arguments have turned out to be the old ones, so the object stays as it is.
+        if diff.action == Action::NoOp {
+            return Ok(prior.value);
+        }
+
         let operation = if creating { Operation::Create } else { Operation::Update };
         self.begin(id, operation, handle, &prior.value)?;
         // If only the sensitivity changes, the provider has nothing to do.
@@ -181,8 +154,8 @@ impl<'a> Walk<'a> {
         let value = schema.mark_sensitive(&value);
         let object = |tainted| {
             Some(Arc::new(Object {
-                dependencies: self.graph.recorded_dependencies(node).clone(),
-                create_before_destroy: self.create_before_destroy[node],
+                dependencies: self.dependencies_to_record(node),
+                create_before_destroy: self.creates_first.contains(&id.address),
                 tainted,
                 other: old
                     .as_ref()
@@ -218,14 +191,14 @@ impl<'a> Walk<'a> {
         outcome.map(|()| value)
     }
 
-    /// Gives the object being replaced a deposed key, and notes it for the late node.
+    /// Gives the object being replaced a deposed key, and notes it for its deletion.
     fn depose(&self, id: &ObjectId) -> ObjectId {
         let deposed = ObjectId { deposed: Some(random_uuid()[..8].into()), ..id.clone() };
         lock(&self.changes).entry(id.clone()).and_modify(|change| change.id = deposed.clone());
         deposed
     }
 
-    fn delete(&self, planned_id: &ObjectId) -> Result<(), Diagnostics> {
+    pub(crate) fn delete(&self, planned_id: &ObjectId) -> Result<(), Diagnostics> {
         let Some(change) = lock(&self.changes).get(planned_id).cloned() else { return Ok(()) };
         let id = &change.id;
         let replacement_missing = change.action == Action::CreateThenDelete && id.deposed.is_none();
@@ -404,99 +377,4 @@ fn inconsistent(summary: &str, id: &ObjectId, handle: &Handle, path: &[Step]) ->
              than during the plan."
         ),
     )
-}
-
-impl Apply<'_> {
-    /// Names the changes that waited for a block of which some instance failed. OpenTofu would have
-    /// made those that need only the other instances.
-    fn warn_of_held_back(&self, dependencies: &[Vec<usize>]) {
-        let failed = lock(&self.failed_groups);
-        if failed.is_empty() || self.walk.context.interrupted.load(Relaxed) {
-            return;
-        }
-        let dependents = schedule::reversed(dependencies);
-        let waiting = failed.iter().flat_map(|node| dependents[*node].iter().copied());
-        let is_held_back = schedule::reachable(&dependents, waiting);
-
-        let mut blocks = BTreeSet::new();
-        for (node, ids) in self.deletions.iter().enumerate() {
-            let first = ids.first().filter(|_| is_held_back[node]);
-            blocks.extend(first.map(|id| id.address.without_keys().to_string()));
-        }
-        for change in lock(&self.walk.changes).values() {
-            let block = change.id.address.without_keys();
-            let is_written =
-                !matches!(change.action, Action::NoOp | Action::Delete | Action::Forget);
-            if is_written
-                && self.walk.graph.resources.get(&block).is_some_and(|node| is_held_back[*node])
-            {
-                blocks.insert(block.to_string());
-            }
-        }
-
-        if !blocks.is_empty() {
-            let detail = format!(
-                "A failed instance holds back all that depends on any instance of its block. The \
-                 next apply makes the remaining changes to these:\n  - {}",
-                Vec::from_iter(blocks).join("\n  - ")
-            );
-            self.walk.report(Diagnostic::warning("Changes were held back", detail));
-        }
-    }
-
-    /// Tells whether the plan covers several objects of the block that a node writes or deletes.
-    fn has_several_changes(&self, node: usize) -> bool {
-        let deleted = self.deletions[node].first().map(|id| id.address.without_keys());
-        let is_of_block = |id: &&ObjectId| {
-            let block = id.address.without_keys();
-            self.walk.graph.resources.get(&block) == Some(&node) || deleted.as_ref() == Some(&block)
-        };
-        lock(&self.walk.changes).keys().filter(is_of_block).nth(1).is_some()
-    }
-
-    fn has_succeeded(&self, node: usize, jobs: &[ApplyJob]) -> bool {
-        if node >= self.walk.graph.nodes.len() {
-            return jobs
-                .iter()
-                .all(|job| matches!(job, ApplyJob::Deletion(_, done) if done.load(Relaxed)));
-        }
-        let instances = jobs.iter().filter_map(|job| match job {
-            ApplyJob::Instance(job) => Some(job.clone()),
-            ApplyJob::Deletion(..) => None,
-        });
-        self.walk.finish(node, &instances.collect::<Vec<_>>())
-    }
-}
-
-impl Work for Apply<'_> {
-    type Job = ApplyJob;
-
-    fn start(&self, node: usize) -> Option<Vec<Self::Job>> {
-        if node < self.walk.graph.nodes.len() {
-            return Some(self.walk.start(node)?.into_iter().map(ApplyJob::Instance).collect());
-        }
-        Some(
-            self.deletions[node]
-                .iter()
-                .map(|id| ApplyJob::Deletion(id.clone(), false.into()))
-                .collect(),
-        )
-    }
-
-    fn run(&self, node: usize, job: &Self::Job) {
-        match job {
-            ApplyJob::Instance(job) => self.walk.run(node, job),
-            ApplyJob::Deletion(id, done) => {
-                done.store(self.walk.attempt(|| self.walk.delete(id)).is_some(), Relaxed)
-            }
-        }
-    }
-
-    fn finish(&self, node: usize, jobs: &[Self::Job]) -> bool {
-        let has_succeeded = self.has_succeeded(node, jobs);
-        if !has_succeeded && (jobs.len() > 1 || self.has_several_changes(node)) {
-            lock(&self.failed_groups).push(node);
-        }
-        has_succeeded
-    }
 }

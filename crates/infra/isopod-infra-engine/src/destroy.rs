@@ -1,6 +1,6 @@
 //! Plans the removal of the objects that the configuration no longer declares, or of all objects.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -27,21 +27,25 @@ struct Orphans<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// Groups the stored objects by their block. Those whose block is gone belong to the end of the
-    /// nearest module that is still there.
+    /// Groups the stored objects by their block. Those whose block is gone belong to the end of
+    /// their module, if that is still there.
     pub(crate) fn index_stored_objects(&mut self, state: &State) {
-        let graph = self.graph;
         for id in state.objects.keys() {
-            let block = id.address.without_keys();
-            let node = graph.resources.get(&block).copied().unwrap_or_else(|| {
-                let end = graph.nearest_module(&block.module).nodes.end - 1;
-                self.removed_by_node.entry(end).or_default().insert(block.to_string());
-                end
-            });
-            if block.resource.mode == Mode::Managed && self.options.mode == PlanMode::Normal {
+            let node = self.graph.node_of(&id.address).or_else(|| self.note_removed(&id.address));
+            if let Some(node) = node
+                && id.address.resource.mode == Mode::Managed
+                && self.options.mode == PlanMode::Normal
+            {
                 self.stored_by_node.entry(node).or_default().push(id.clone());
             }
         }
+    }
+
+    /// Notes that an instance's block is no longer declared, and returns the end of its module.
+    pub(crate) fn note_removed(&mut self, address: &Address) -> Option<usize> {
+        let end = self.graph.module_at(&address.module)?.close();
+        self.removed_by_node.entry(end).or_default().insert(address.without_keys().to_string());
+        Some(end)
     }
 
     /// Plans every stored object that the walk over the configuration left without a change.
@@ -70,8 +74,9 @@ impl<'a> Walk<'a> {
     /// Takes over, here and in `unrefreshed`, the effects of the normal plan that OpenTofu runs
     /// before every destroy. That plan is skipped where it can have none.
     ///
-    /// An object without changes keeps only the dependencies of its block. A data source that could
-    /// be read only after a change is forgotten, so a destroy that targets it takes nothing along.
+    /// An object without changes keeps only the dependencies of its block. A data source that is
+    /// no longer declared, or could be read only after a change, is forgotten, so a destroy that
+    /// targets it takes nothing along.
     /// The outputs, which a narrowed destroy leaves, take the planned values.
     pub(crate) fn settle_before_destroy(&self, unrefreshed: &mut State) {
         let state = lock(&self.state).clone();
@@ -97,13 +102,14 @@ impl<'a> Walk<'a> {
 
         // Without its data source, the apply would configure a provider with an unknown value.
         let provider_inputs = self.graph.provider_inputs();
-        for change in normal.changes.iter().filter(|change| change.action == Action::Read) {
-            let node = self.graph.resources.get(&change.id.address.without_keys());
-            let configures_provider = node.is_some_and(|node| provider_inputs[*node]);
-            if !configures_provider && !normal.prior_state.objects.contains_key(&change.id) {
-                lock(&self.state).set(change.id.clone(), None);
-            }
-        }
+        let is_dropped = |id: &ObjectId| {
+            id.address.resource.mode == Mode::Data
+                && !normal.errored
+                && !normal.prior_state.objects.contains_key(id)
+                && !self.graph.node_of(&id.address).is_some_and(|node| provider_inputs[node])
+        };
+        lock(&self.state).objects.retain(|id, _| !is_dropped(id));
+
         for change in normal.changes.iter().filter(|change| change.action == Action::NoOp) {
             let Some(settled) = normal.prior_state.objects.get(&change.id) else { continue };
             for state in [&mut *lock(&self.state), &mut *unrefreshed] {
@@ -116,26 +122,26 @@ impl<'a> Walk<'a> {
 
     /// Tells whether this plan is to delete an object. The object's block must have been visited.
     pub(crate) fn is_orphan(&self, id: &ObjectId) -> bool {
-        let targeted = self.is_targeted(&id.address);
-        let in_scope = match self.graph.resources.get(&id.address.without_keys()) {
-            Some(&node) => {
-                self.selected[node]
-                    && (targeted || self.whole[node])
-                    && !self.deferred[node].load(Relaxed)
-            }
-            // A module call that depends on an excluded resource is excluded with all its objects.
-            None => {
-                let expansion = self.graph.nearest_module(&id.address.module).nodes.start;
-                targeted && (self.options.excludes.is_empty() || self.selected[expansion])
-            }
-        };
-        in_scope && (id.deposed.is_some() || !lock(&self.visited).contains(&id.address))
+        let node = self.graph.node_of(&id.address).filter(|_| id.deposed.is_none());
+        let Some(node) = node else { return !self.spared.contains(id) };
+
+        let is_visited = lock(&self.visited).contains(&id.address);
+        if is_visited || !self.selected[node] || self.deferred[node].load(Relaxed) {
+            return false;
+        }
+        // OpenTofu compares the options only with the objects in module instances that exist. The
+        // apply compares them with the others (see `order::narrowing`).
+        let modules = self.instances_of(self.graph.nodes[node].module);
+        self.whole[node]
+            || self.is_targeted(&id.address)
+            || modules.iter().all(|module| module.path != id.address.module)
     }
 
     /// Adds the dependencies of their dependencies to objects that are about to be deleted.
     ///
     /// The first release of isopod recorded only the nearest ones. Objects that the walk visits get
-    /// the rest from the configuration, and these have to get it from the state.
+    /// the rest from the configuration, and these have to get it from the state. Only blocks that
+    /// the plan changes are added, as no others can order anything.
     fn complete_dependencies(&self, ids: &[ObjectId], state: &State) {
         let block_name = |id: &ObjectId| id.address.without_keys().to_string();
         let names = Vec::from_iter(state.objects.keys().map(block_name).collect::<BTreeSet<_>>());
@@ -151,9 +157,15 @@ impl<'a> Walk<'a> {
         }
         let closure = transitive_closure(&edges, &sorted(&edges).0, |_| true);
 
+        let mut changing: HashSet<String> = ids.iter().map(block_name).collect();
+        for change in lock(&self.changes).values().filter(|it| it.action != Action::NoOp) {
+            changing.insert(block_name(&change.id));
+        }
+
         for id in ids.iter().filter(|id| id.address.resource.mode == Mode::Managed) {
             // A destroy without a refresh visits no block.
             if self.options.mode == PlanMode::Destroy
+                && !self.refreshes_before_destroy
                 && let Some(node) = self.graph.resources.get(&id.address.without_keys())
             {
                 self.add_dependencies(id, self.graph.recorded_dependencies(*node).iter());
@@ -162,7 +174,8 @@ impl<'a> Walk<'a> {
             let Some(&block) = index.get(&block_name(id)) else { continue };
             let direct: BTreeSet<usize> = edges[block].iter().copied().collect();
             let missing = closure[block].iter().filter(|other| !direct.contains(other));
-            self.add_dependencies(id, missing.map(|other| &names[*other]));
+            let missing = missing.map(|other| &names[*other]);
+            self.add_dependencies(id, missing.filter(|name| changing.contains(*name)));
         }
     }
 

@@ -58,6 +58,8 @@ pub(crate) struct Node<'a> {
     /// expands a module also has those of the enclosing modules.
     pub waits_for: Vec<usize>,
     pub provider: Option<ProviderUse<'a>>,
+    /// The keys by which the node refers to a resource, unless it also refers to it as a whole.
+    instance_keys: BTreeMap<usize, Vec<Key>>,
 }
 
 /// The provider configuration of a resource. Its key is evaluated `levels` modules further up.
@@ -115,8 +117,13 @@ impl<'a> Graph<'a> {
         if !errors.is_empty() {
             return Err(errors);
         }
-        for edges in &mut graph.dependencies {
+        for (node, edges) in graph.nodes.iter_mut().zip(&mut graph.dependencies) {
             edges.sort_unstable();
+            // So far each reference has its own edge, so a surplus is one without a key.
+            node.instance_keys.retain(|other, keys| {
+                let first = edges.partition_point(|edge| edge < other);
+                edges.get(first + keys.len()) != Some(other)
+            });
             edges.dedup();
         }
         let (order, cycle) = sorted(&graph.dependencies);
@@ -129,7 +136,13 @@ impl<'a> Graph<'a> {
     }
 
     fn add_node(&mut self, module: usize, item: Item<'a>) -> usize {
-        self.nodes.push(Node { module, item, waits_for: Vec::new(), provider: None });
+        self.nodes.push(Node {
+            module,
+            item,
+            waits_for: Vec::new(),
+            provider: None,
+            instance_keys: BTreeMap::new(),
+        });
         self.dependencies.push(Vec::new());
         self.nodes.len() - 1
     }
@@ -355,9 +368,8 @@ impl<'a> Graph<'a> {
                 _ => expr.references(),
             };
             for traversal in references {
-                let target = self.target_of(module, traversal, false)?;
+                let target = self.add_reference(node, module, traversal)?;
                 self.warnings.extend(target.and_then(|target| self.deprecation(target, traversal)));
-                self.dependencies[node].extend(target);
             }
         }
         Ok(())
@@ -372,34 +384,36 @@ impl<'a> Graph<'a> {
 
     fn depend_on(&mut self, node: usize, module: usize, references: &[Traversal]) -> Result<()> {
         for traversal in references {
-            let target = self.target_of(module, traversal, true)?;
-            self.dependencies[node].extend(target);
+            let target = self.add_reference(node, module, traversal)?;
             self.nodes[node].waits_for.extend(target);
         }
         Ok(())
     }
 
-    /// Finds the node that a reference waits for. One output of a module does not wait for the rest.
-    fn target_of(
-        &self,
+    /// Adds the edge for a reference, and returns its end. One output of a module does not wait for
+    /// the rest.
+    fn add_reference(
+        &mut self,
+        node: usize,
         module: usize,
         traversal: &Traversal,
-        whole_module: bool,
     ) -> Result<Option<usize>> {
-        Ok(match self.resolve(module, traversal)? {
-            Referent::Contextual => None,
-            Referent::Node(node, _) => Some(node),
+        let target = match self.resolve(module, traversal)? {
+            Referent::Contextual => return Ok(None),
+            Referent::Node(target, steps) => {
+                if let Some(key) = self.mode(target).and_then(|_| instance_key(traversal, steps)) {
+                    self.nodes[node].instance_keys.entry(target).or_default().push(key);
+                }
+                target
+            }
             Referent::Module(child) => {
                 let child = &self.modules[child];
-                let output = output_name(traversal);
-                Some(
-                    output
-                        .filter(|_| !whole_module)
-                        .and_then(|name| child.names.get(&["output", "", name]).copied())
-                        .unwrap_or(child.nodes.end - 1),
-                )
+                let named = |name| child.names.get(&["output", "", name]).copied();
+                output_name(traversal).and_then(named).unwrap_or(child.close())
             }
-        })
+        };
+        self.dependencies[node].push(target);
+        Ok(Some(target))
     }
 
     pub(crate) fn resolve(&self, module: usize, traversal: &Traversal) -> Result<Referent> {
@@ -533,14 +547,37 @@ impl<'a> Graph<'a> {
         )
     }
 
-    /// Returns the module at a path, or else the last one on the way that is still called.
-    pub(crate) fn nearest_module(&self, path: &ModulePath) -> &ModuleNode<'a> {
-        let mut module = &self.modules[0];
-        for (name, _) in &path.0 {
-            let Some(child) = module.children.get(&**name) else { break };
-            module = &self.modules[*child];
-        }
-        module
+    /// Returns the module at a path, if the configuration still calls it.
+    pub(crate) fn module_at(&self, path: &ModulePath) -> Option<&ModuleNode<'a>> {
+        path.0.iter().try_fold(&self.modules[0], |module, (name, _)| {
+            Some(&self.modules[*module.children.get(&**name)?])
+        })
+    }
+
+    /// Returns the node of an instance's block, if the configuration still declares it.
+    pub(crate) fn node_of(&self, address: &Address) -> Option<usize> {
+        self.resources.get(&address.without_keys()).copied()
+    }
+
+    /// Returns the node that configures an instance of a provider.
+    pub(crate) fn provider_node(&self, address: &ProviderAddress) -> Option<usize> {
+        self.providers.get(&ProviderAddress { key: Key::None, ..address.clone() }).copied()
+    }
+
+    pub(crate) fn outputs(&self, module: usize) -> impl Iterator<Item = usize> {
+        let nodes = self.modules[module].nodes.clone();
+        nodes.filter(|node| matches!(self.nodes[*node].item, Item::Output(_)))
+    }
+
+    /// Returns the keys of the instances of `other` that a node names, or none if it needs all.
+    pub(crate) fn referenced_keys(&self, node: usize, other: usize) -> &[Key] {
+        self.nodes[node].instance_keys.get(&other).map_or(&[], Vec::as_slice)
+    }
+
+    /// Tells whether a node is a resource with a precondition or a postcondition.
+    pub(crate) fn has_conditions(&self, node: usize) -> bool {
+        let Item::Resource(block) = self.nodes[node].item else { return false };
+        !block.preconditions.is_empty() || !block.postconditions.is_empty()
     }
 
     /// Returns the kind of a resource node, or `None` for any other node.
@@ -565,6 +602,23 @@ impl<'a> Graph<'a> {
             item => path.prefix() + &item.local_name(),
         }
     }
+}
+
+impl ModuleNode<'_> {
+    /// Returns the node that evaluates the module's `count` or `for_each`.
+    pub(crate) fn expansion(&self) -> usize {
+        self.nodes.start
+    }
+
+    /// Returns the node that stands for the module as a whole.
+    pub(crate) fn close(&self) -> usize {
+        self.nodes.end - 1
+    }
+}
+
+/// Returns the constant key that follows the name of a resource, which has `steps` steps.
+pub(crate) fn instance_key(reference: &Traversal, steps: usize) -> Option<Key> {
+    Key::from_value(&reference.steps.get(steps).filter(|step| !step.is_attribute)?.key)
 }
 
 /// Returns the output in `module.NAME.OUTPUT` or `module.NAME[KEY].OUTPUT`.

@@ -1,5 +1,7 @@
 //! Evaluates `count`, `for_each` and `enabled`, and assembles the values of instances.
 
+use std::collections::BTreeMap;
+
 use isopod_infra_config::Repetition;
 use isopod_infra_language::{Expr, Result, Scope, describe_references, evaluate};
 use isopod_infra_model::Key;
@@ -152,5 +154,29 @@ pub(crate) fn assemble<'a>(
             Key::Name(name) => Some((name.clone(), value)),
             _ => None,
         })),
+    }
+}
+
+/// Like [`assemble`], for instances that need not be the declared ones. Keys of another kind are
+/// left out, and a gap in a `count` is unknown.
+pub(crate) fn assemble_sparse(
+    repetition: &Repetition,
+    mut instances: BTreeMap<Key, Value>,
+) -> Value {
+    match repetition {
+        Repetition::Single => instances.remove(&Key::None).unwrap_or(Value::UNKNOWN),
+        Repetition::Enabled(_) => instances.remove(&Key::None).unwrap_or(Value::NULL),
+        Repetition::ForEach(_) => {
+            assemble(repetition, instances.iter().map(|(key, value)| (key, value.clone())))
+        }
+        Repetition::Count(_) => {
+            let indexes = instances.keys().filter_map(|key| match key {
+                Key::Index(index @ 0..MAX_COUNT) => Some(*index),
+                _ => None,
+            });
+            let length = indexes.max().map_or(0, |last| last + 1);
+            let item = |index| instances.remove(&Key::Index(index)).unwrap_or(Value::UNKNOWN);
+            Value::tuple((0..length).map(item))
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! Validates, plans and applies a configuration.
 //!
 //! All three are walks over one dependency graph whose nodes are blocks, not instances, so the
-//! graph stays as small as the configuration. The engine does no IO of its own: providers,
-//! provisioners, progress and the journal are traits in [`Context`]. A [`Plan`] is plain data.
+//! graph stays as small as the configuration. An apply adds a task for each change of its plan.
+//! The engine does no IO of its own: providers, provisioners, progress and the journal are traits
+//! in [`Context`]. A [`Plan`] is plain data.
 //!
 //! ```no_run
 //! # fn example(context: &isopod_infra_engine::Context<'_>) {
@@ -20,6 +21,7 @@ mod deprecation;
 mod destroy;
 mod diff;
 mod ephemeral;
+mod execute;
 mod graph;
 mod instances;
 mod moves;
@@ -32,12 +34,13 @@ mod relevant;
 mod schedule;
 mod scope;
 mod targets;
+mod values;
 mod walk;
 
-use isopod_base::lock;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use isopod_base::lock;
 use isopod_infra_config::Config;
 use isopod_infra_language::Result;
 #[cfg(doc)]

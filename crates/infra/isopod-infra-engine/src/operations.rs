@@ -12,7 +12,7 @@ use isopod_infra_values::{Marks, Name, Value};
 
 use crate::graph::{Graph, Item};
 use crate::moves::{Moves, check_removed};
-use crate::order::stored_create_before_destroy;
+use crate::order::ApplyGraph;
 use crate::scope::ModuleScope;
 use crate::walk::{Phase, Walk};
 use crate::{Context, Journal, lock, targets};
@@ -172,26 +172,53 @@ impl Context<'_> {
         };
         let changes: BTreeMap<_, _> =
             plan.changes.into_iter().map(|change| (change.id.clone(), change)).collect();
+        let mut order = match ApplyGraph::new(&graph, &plan.prior_state, &changes, &plan.options) {
+            Ok(order) => order,
+            Err(cycle) => return (plan.prior_state, cycle.into()),
+        };
+
+        // As in OpenTofu, an output that the plan knows is stored even if the apply then fails.
+        let known = plan.outputs.iter().filter(|(_, change)| {
+            change.action != Action::Delete && change.after.is_wholly_known()
+        });
+        let known: BTreeMap<_, _> =
+            known.map(|(name, it)| (name.clone(), it.after.clone())).collect();
+
         let mut walk = Walk {
             journal,
-            create_before_destroy: stored_create_before_destroy(&graph, &changes),
-            changes: changes.into(),
+            creates_first: std::mem::take(&mut order.creates_first),
+            from_state: std::mem::take(&mut order.from_state),
+            outputs: known.into(),
+            diagnostics: Vec::from_iter(order.warning.take()).into(),
             ..Walk::new(*self, &graph, Phase::Apply, &plan.options, plan.prior_state)
         };
-        if plan.options.mode == PlanMode::Destroy {
-            walk.selected = graph.provider_inputs();
-        } else {
-            walk.select();
-            walk.select_outputs_of_changes();
+        for change in changes.values().filter(|change| change.action == Action::Forget) {
+            walk.note_removed(&change.id.address);
+        }
+        walk.changes = changes.into();
+
+        match &order.narrowing {
+            Some(narrowing) => {
+                walk.select_for_apply(narrowing);
+                lock(&walk.diagnostics).extend(narrowing.warning.clone());
+            }
+            None if plan.options.mode == PlanMode::Destroy => {
+                walk.selected = graph.provider_inputs()
+            }
+            None => walk.select(),
         }
         for node in
             plan.deferred.iter().filter_map(|target| graph.resources.get(&target.address()?))
         {
             walk.deferred[*node].store(true, Relaxed);
         }
-        walk.run_apply();
+
+        walk.run_apply(&order);
         if !walk.failed() {
             walk.inspect(inspect);
+        }
+        if plan.options.mode == PlanMode::RefreshOnly {
+            walk.warn_of_stale_outputs();
         }
         let diagnostics = walk.close();
         let mut state = std::mem::take(&mut *lock(&walk.state));
@@ -250,6 +277,20 @@ impl Walk<'_> {
     fn inspect(&self, inspect: Inspector<'_>) {
         if let Some(root) = self.instances_of(0).first() {
             inspect(&ModuleScope(self, root), &lock(&self.outputs).clone());
+        }
+    }
+
+    /// Names the outputs that keep their stored values in a refresh, where OpenTofu stores nulls.
+    fn warn_of_stale_outputs(&self) {
+        let outputs = lock(&self.outputs);
+        for (name, _) in outputs.iter().filter(|(_, value)| !value.is_wholly_known()) {
+            if lock(&self.state).outputs.contains_key(name) {
+                let detail = format!(
+                    "The output \"{name}\" keeps its stored value, because it depends on something \
+                     that only an apply can tell."
+                );
+                self.report(Diagnostic::warning("Output not refreshed", detail));
+            }
         }
     }
 

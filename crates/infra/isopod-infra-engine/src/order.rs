@@ -1,315 +1,277 @@
-//! The order of an apply: the configuration's graph, with a node for each group of deletions.
+//! The graph of an apply: the configuration's graph, with a task for each change of the plan.
 //!
-//! Creations and updates follow the configuration. Deletions cannot, because it may no longer hold
-//! their blocks, so they follow the dependencies that the state records. If A depends on B:
+//! The tasks wait for each other as the nodes of OpenTofu's `graph_builder_apply.go` do. That
+//! decides the order of provider calls, what a failure holds back, and what `-target` applies.
+//! The steps are those of its transformers, and their order matters:
 //!
-//! | rule | reason |
-//! | --- | --- |
-//! | A is destroyed before B is destroyed | A uses B to the end |
-//! | A is destroyed before B is created or updated | the change to B may need A out of the way |
-//! | B is destroyed before A is created, updated or read | A must see B's final set of objects |
-//! | an object is destroyed before its replacement is created | the two may not be able to coexist |
+//! 1. Creations, updates and reads follow the references of the configuration ([`references`]).
+//! 2. `create_before_destroy` spreads along these edges.
+//! 3. Blocks that no change needs stop holding anything back ([`references`]).
+//! 4. Deletions follow the dependencies that the state records ([`deletions`]).
+//! 5. `-target` and `-exclude` select among the tasks ([`narrowing`]).
+//! 6. isopod adds the order that OpenTofu's records have lost, and breaks cycles ([`edges`]).
 //!
-//! `create_before_destroy` on the destroyed object reverses the last three, so that it serves until
-//! everything has moved to its successor. Blocks without changes add no edges. The rules are those
-//! of OpenTofu's `transform_destroy_edge.go` and `transform_destroy_cbd.go`, applied to blocks
-//! instead of instances.
-//!
-//! Dependencies recorded by different runs can contradict each other or the configuration. OpenTofu
-//! then reports a cycle, and the user has to edit the state. Here the weakest edge of each cycle is
-//! dropped: see [`Strength`].
+//! OpenTofu links each instance to each instance that it depends on, which takes m × n edges for
+//! two blocks. Here such edges pass through a task that does nothing, which takes m + n.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod deletions;
+mod edges;
+mod narrowing;
+mod references;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use isopod_infra_language::{Diagnostic, Result};
-use isopod_infra_model::{Action, Change, Key, Mode, ObjectId, PlanMode, ProviderAddress, State};
+use isopod_infra_model::{
+    Action, Address, Change, Key, Mode, ModulePath, ObjectId, PlanMode, PlanOptions, State,
+};
 
+use self::deletions::Cohorts;
+use self::edges::{Acyclic, Edges};
+pub(crate) use self::narrowing::Narrowing;
 use crate::graph::{Graph, Item};
-use crate::schedule::{reachable, sorted};
+use crate::schedule::reachable;
+use crate::targets;
 
-/// The graph of an apply. The nodes of the configuration keep their numbers.
+/// The tasks of an apply. The first ones are the nodes of the configuration, with their numbers.
 pub(crate) struct ApplyGraph {
+    pub tasks: Vec<Task>,
     pub dependencies: Vec<Vec<usize>>,
-    /// The objects that each node destroys or forgets.
-    pub deletions: Vec<Vec<ObjectId>>,
+    pub groups: Vec<Group>,
+    /// The instances whose new objects are stored with `create_before_destroy`.
+    pub creates_first: HashSet<Address>,
+    /// The blocks that take their values from the state, without waiting for anything.
+    pub from_state: HashSet<usize>,
+    pub narrowing: Option<Narrowing>,
+    /// Names a cycle that was broken.
+    pub warning: Option<Diagnostic>,
 }
 
-/// The time of a deletion, relative to the creations and updates around it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Stage {
-    Early,
-    /// For `create_before_destroy`.
-    Late,
-    /// Only the state changes, so the order does not matter.
-    StateOnly,
+pub(crate) enum Task {
+    /// Evaluates the node with this number. A resource leaves out the module instances of its groups.
+    Node,
+    /// Evaluates `count` or `for_each` for a group.
+    Expand(usize),
+    /// Creates, updates, reads or checks one instance of a group.
+    Write(usize, Key),
+    /// Makes the value of a group's block from its instances.
+    Assemble(usize),
+    /// Follows a resource node and all of its groups.
+    Finish(usize),
+    /// Destroys or forgets an object.
+    Remove(ObjectId),
+    /// Does nothing, and so only passes on edges.
+    Join,
 }
 
-/// The harm of dropping an edge, from least to most.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Strength {
-    /// Orders a deletion and the change to another object, or follows an outdated record.
-    Preferred,
-    /// Orders two deletions as the configuration says, which may be newer than the objects.
-    Configured,
-    /// Orders two deletions as only the state says, which is how the objects were created.
-    Recorded,
-    /// A value, a provider or a replacement needs it. It is never dropped.
-    Required,
+/// The instances of one block in one instance of its module, if any of them is written.
+pub(crate) struct Group {
+    pub node: usize,
+    pub module: ModulePath,
+    /// The task of each instance that is written.
+    pub writes: HashMap<Key, usize>,
+    expand: usize,
+    assemble: usize,
 }
 
-/// The objects of one block that are deleted in one stage.
-#[derive(Default)]
-struct Deletion<'a> {
-    ids: Vec<ObjectId>,
-    dependencies: BTreeSet<&'a str>,
-    /// Those of `dependencies` that more than a deposed object with a successor records.
-    current_dependencies: BTreeSet<&'a str>,
-    providers: BTreeSet<usize>,
+/// One half of a replacement, or the whole of any other change.
+struct Operation<'a> {
+    task: usize,
+    role: Role,
+    change: &'a Change,
     /// The block's node, if the configuration still has it.
-    block: Option<usize>,
-    replaces: bool,
+    node: Option<usize>,
 }
 
-/// A block that creates, updates or reads something.
-struct Writer<'a> {
-    node: usize,
-    dependencies: BTreeSet<&'a str>,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    /// Creates, updates or reads.
+    Write,
+    /// Evaluates the conditions of an instance that does not change.
+    Check,
+    /// Destroys before the writes around it.
+    EarlyDeletion,
+    /// Destroys after the writes around it, for `create_before_destroy`.
+    LateDeletion,
+    /// Changes only the state.
+    Forget,
 }
 
-/// For each node, the nodes that it waits for. One of them can be listed with several strengths.
-struct Edges(Vec<Vec<(usize, Strength)>>);
+struct Builder<'a> {
+    graph: &'a Graph<'a>,
+    tasks: Vec<Task>,
+    edges: Edges,
+    operations: Vec<Operation<'a>>,
+    groups: Vec<Group>,
+    /// The groups of each node, by their module instance.
+    groups_of: Vec<BTreeMap<&'a ModulePath, usize>>,
+}
 
 impl ApplyGraph {
     pub(crate) fn new(
         graph: &Graph<'_>,
         state: &State,
         changes: &BTreeMap<ObjectId, Change>,
-        mode: PlanMode,
+        options: &PlanOptions,
     ) -> Result<Self> {
-        let renames = renamed_blocks(changes);
-        let mut deletions = group_deletions(graph, state, changes);
-        for deletion in deletions.values_mut() {
-            for (old, new) in &renames {
-                if deletion.dependencies.contains(old.as_str()) {
-                    deletion.dependencies.insert(new);
-                    deletion.current_dependencies.insert(new);
-                }
-            }
+        let mut builder = Builder::new(graph);
+        for change in changes.values() {
+            builder.add_write(change);
+            builder.add_removal(change, state);
         }
-        let writers = if deletions.is_empty() {
-            BTreeMap::new()
-        } else {
-            group_writers(graph, state, changes)
+
+        builder.connect_references();
+        let creates_first = builder.spread_create_before_destroy();
+        let is_used = builder.prune();
+        let is_normal = options.mode == PlanMode::Normal;
+        let from_state = if is_normal { builder.detach_outputs(&is_used) } else { HashSet::new() };
+
+        let cohorts = Cohorts::new(&mut builder, state);
+        cohorts.connect_recorded(&mut builder);
+        // A destroy has planned only what it applies, and a refresh has no operations.
+        let is_narrowed = is_normal && targets::is_narrowed(options);
+        let narrowing = is_narrowed.then(|| builder.narrow(&is_used, options));
+
+        cohorts.connect_inferred(&mut builder, changes);
+        if options.mode == PlanMode::Destroy {
+            builder.evaluate_before_removal();
+        }
+        let Acyclic { dependencies, first_cycle } =
+            builder.edges.without_cycles().map_err(|cycle| {
+                let summary = format!("Cycle: {}", builder.names(&cycle));
+                Diagnostic::error(summary, "Apply these changes in separate runs with -target.")
+            })?;
+        let warning = first_cycle.map(|cycle| {
+            let detail = format!(
+                "The dependencies in the state allow no order for {}. OpenTofu refuses such a plan. \
+                 isopod applies it, and keeps the recorded order of deletions where it can.",
+                builder.names(&cycle)
+            );
+            Diagnostic::warning("Recorded dependencies form a cycle", detail)
+        });
+
+        let Builder { tasks, groups, .. } = builder;
+        Ok(Self { tasks, dependencies, groups, creates_first, from_state, narrowing, warning })
+    }
+}
+
+impl<'a> Builder<'a> {
+    fn new(graph: &'a Graph<'a>) -> Self {
+        Self {
+            graph,
+            tasks: graph.nodes.iter().map(|_| Task::Node).collect(),
+            edges: Edges::new(graph.nodes.len()),
+            operations: Vec::new(),
+            groups: Vec::new(),
+            groups_of: vec![BTreeMap::new(); graph.nodes.len()],
+        }
+    }
+
+    fn add_task(&mut self, task: Task) -> usize {
+        self.tasks.push(task);
+        self.edges.add_task();
+        self.tasks.len() - 1
+    }
+
+    fn add_write(&mut self, change: &'a Change) {
+        let address = &change.id.address;
+        let Some(node) = self.graph.node_of(address) else { return };
+        let role = match change.action {
+            Action::Delete | Action::Forget => return,
+            // An ephemeral resource is opened by its node.
+            _ if address.resource.mode == Mode::Ephemeral => return,
+            Action::NoOp if self.graph.has_conditions(node) => Role::Check,
+            Action::NoOp => return,
+            _ => Role::Write,
         };
 
-        let first = graph.nodes.len();
-        let mut by_block = HashMap::<&str, Vec<(usize, Stage)>>::new();
-        for (node, (name, stage)) in (first..).zip(deletions.keys()) {
-            if *stage != Stage::StateOnly {
-                by_block.entry(name).or_default().push((node, *stage));
-            }
-        }
-        let deletions_of = |name: &str| by_block.get(name).into_iter().flatten().copied();
-
-        let mut edges = Edges::new(&graph.dependencies, deletions.len());
-        for (node, ((name, stage), deletion)) in (first..).zip(&deletions) {
-            for provider in &deletion.providers {
-                edges.add(node, *provider, Strength::Required);
-            }
-            // A destroy configures its providers from stored values, which must still be there.
-            if let Some(block) = deletion.block.filter(|_| mode == PlanMode::Destroy) {
-                edges.add(node, block, Strength::Required);
-            }
-            if *stage == Stage::StateOnly {
-                continue;
-            }
-
-            if let Some(writer) = writers.get(name) {
-                let strength =
-                    if deletion.replaces { Strength::Required } else { Strength::Preferred };
-                edges.order(node, *stage, writer.node, strength);
-            }
-
-            let configured =
-                deletion.block.map_or(&[][..], |block| graph.recorded_dependencies(block));
-            for &needed in deletion.dependencies.iter().filter(|needed| *needed != name) {
-                let strength = match configured.binary_search_by(|other| other.as_str().cmp(needed))
-                {
-                    Ok(_) => Strength::Configured,
-                    Err(_) if !deletion.current_dependencies.contains(needed) => {
-                        Strength::Preferred
-                    }
-                    Err(_) => Strength::Recorded,
-                };
-                for (other, _) in deletions_of(needed) {
-                    edges.add(other, node, strength);
-                }
-                if let Some(writer) = writers.get(needed) {
-                    edges.order(node, *stage, writer.node, Strength::Preferred);
-                }
-            }
-        }
-        for writer in writers.values() {
-            for (node, stage) in writer.dependencies.iter().flat_map(|name| deletions_of(name)) {
-                edges.order(node, stage, writer.node, Strength::Preferred);
-            }
-        }
-
-        let dependencies = edges.without_cycles().map_err(|cycle| {
-            let name =
-                |node: usize| match node.checked_sub(first).and_then(|n| deletions.keys().nth(n)) {
-                    Some((block, _)) => format!("{block} (destroy)"),
-                    None => graph.name(node),
-                };
-            let names: Vec<String> = cycle.into_iter().map(name).collect();
-            Diagnostic::error(
-                format!("Cycle: {}", names.join(", ")),
-                "Apply these changes in separate runs with -target.",
-            )
-        })?;
-
-        let mut ids = vec![Vec::new(); first];
-        ids.extend(deletions.into_values().map(|deletion| deletion.ids));
-        Ok(Self { dependencies, deletions: ids })
+        let group = self.group(node, &address.module);
+        let task = self.add_task(Task::Write(group, address.key.clone()));
+        let group = &mut self.groups[group];
+        group.writes.insert(address.key.clone(), task);
+        self.edges.require(task, group.expand);
+        self.edges.require(group.assemble, task);
+        self.operations.push(Operation { task, role, change, node: Some(node) });
     }
-}
 
-/// Marks the blocks whose objects are stored with `create_before_destroy` when an apply writes them.
-///
-/// The plan spreads the setting from every block that has it. OpenTofu's apply spreads it only from
-/// those that change, and its next refresh adds the rest.
-pub(crate) fn stored_create_before_destroy(
-    graph: &Graph<'_>,
-    changes: &BTreeMap<ObjectId, Change>,
-) -> Vec<bool> {
-    let origins = changes.values().filter_map(|change| {
-        let node = *graph.resources.get(&change.id.address.without_keys())?;
-        let Item::Resource(block) = graph.nodes[node].item else { return None };
-        let is_written = matches!(change.action, Action::Create | Action::Update);
-        (change.action == Action::CreateThenDelete || (is_written && block.create_before_destroy))
-            .then_some(node)
-    });
-    reachable(&graph.dependencies, origins)
-}
+    /// Returns the group of a block in a module instance, which it adds if need be.
+    fn group(&mut self, node: usize, module: &'a ModulePath) -> usize {
+        if let Some(group) = self.groups_of[node].get(module) {
+            return *group;
+        }
 
-/// Lists the old and new addresses of moved blocks. Recorded dependencies still have the old ones.
-fn renamed_blocks(changes: &BTreeMap<ObjectId, Change>) -> BTreeSet<(String, String)> {
-    let rename = |change: &Change| {
-        let old = change.previous_address.as_ref()?.without_keys();
-        Some((old.to_string(), change.id.address.without_keys().to_string()))
-    };
-    changes.values().filter_map(rename).collect()
-}
+        let group = self.groups.len();
+        let expand = self.add_task(Task::Expand(group));
+        let assemble = self.add_task(Task::Assemble(group));
+        self.edges.require(assemble, expand);
+        let writes = HashMap::new();
+        self.groups.push(Group { node, module: module.clone(), writes, expand, assemble });
+        self.groups_of[node].insert(module, group);
+        group
+    }
 
-fn group_deletions<'a>(
-    graph: &Graph<'_>,
-    state: &'a State,
-    changes: &BTreeMap<ObjectId, Change>,
-) -> BTreeMap<(String, Stage), Deletion<'a>> {
-    let mut groups = BTreeMap::<_, Deletion<'_>>::new();
-    for (id, change) in changes {
-        let Some(object) = state.objects.get(id) else { continue };
-        let stage = match change.action {
-            Action::Forget => Stage::StateOnly,
-            Action::Delete if id.address.resource.mode != Mode::Managed => Stage::StateOnly,
-            Action::Delete if object.create_before_destroy || id.deposed.is_some() => Stage::Late,
-            Action::Delete | Action::DeleteThenCreate => Stage::Early,
-            Action::CreateThenDelete => Stage::Late,
-            Action::NoOp | Action::Create | Action::Read | Action::Update => continue,
+    fn add_removal(&mut self, change: &'a Change, state: &State) {
+        let id = &change.id;
+        let Some(object) = state.objects.get(id) else { return };
+        let role = match change.action {
+            Action::Forget => Role::Forget,
+            // The block may be gone, so the object has to know.
+            Action::Delete if object.create_before_destroy => Role::LateDeletion,
+            Action::Delete if id.deposed.is_some() => Role::LateDeletion,
+            Action::Delete | Action::DeleteThenCreate => Role::EarlyDeletion,
+            Action::CreateThenDelete => Role::LateDeletion,
+            Action::NoOp | Action::Create | Action::Read | Action::Update => return,
         };
 
-        let block = id.address.without_keys();
-        let provider = ProviderAddress { key: Key::None, ..change.provider.clone() };
-        let group = groups.entry((block.to_string(), stage)).or_default();
-        group.ids.push(id.clone());
-        group.dependencies.extend(object.dependencies.iter().map(String::as_str));
-        // OpenTofu orders a deposed object by its successor's dependencies, which are kept up to date.
-        let current = state.objects.get(&id.address.clone().into()).unwrap_or(object);
-        group.dependencies.extend(current.dependencies.iter().map(String::as_str));
-        group.current_dependencies.extend(current.dependencies.iter().map(String::as_str));
-        group.providers.extend(graph.providers.get(&provider));
-        group.block = graph.resources.get(&block).copied();
-        group.replaces |= change.action.is_replace();
-    }
-    groups
-}
-
-fn group_writers<'a>(
-    graph: &'a Graph<'_>,
-    state: &'a State,
-    changes: &BTreeMap<ObjectId, Change>,
-) -> BTreeMap<String, Writer<'a>> {
-    let mut writers = BTreeMap::new();
-    for (id, change) in changes {
-        if matches!(change.action, Action::NoOp | Action::Delete | Action::Forget) {
-            continue;
+        let task = self.add_task(Task::Remove(id.clone()));
+        if let Some(provider) = self.graph.provider_node(&change.provider) {
+            self.edges.require(task, provider);
         }
-        let block = id.address.without_keys();
-        let Some(&node) = graph.resources.get(&block) else { continue };
-
-        // The plan has added the configured dependencies to those of a stored object.
-        let dependencies = match state.objects.get(id) {
-            Some(object) => &object.dependencies,
-            None => graph.recorded_dependencies(node),
-        };
-        writers
-            .entry(block.to_string())
-            .or_insert_with(|| Writer { node, dependencies: BTreeSet::new() })
-            .dependencies
-            .extend(dependencies.iter().map(String::as_str));
-    }
-    writers
-}
-
-impl Edges {
-    fn new(required: &[Vec<usize>], further_nodes: usize) -> Self {
-        let mut edges: Vec<Vec<_>> = required
-            .iter()
-            .map(|list| list.iter().map(|node| (*node, Strength::Required)).collect())
-            .collect();
-        edges.resize(required.len() + further_nodes, Vec::new());
-        Self(edges)
+        let node = self.graph.node_of(&id.address);
+        self.operations.push(Operation { task, role, change, node });
     }
 
-    fn add(&mut self, later: usize, earlier: usize, strength: Strength) {
-        self.0[later].push((earlier, strength));
+    /// Returns the instances whose new objects are stored with `create_before_destroy`.
+    ///
+    /// The plan spreads the setting from every block that has it. OpenTofu's apply spreads it only
+    /// from the instances that change (`ForcedCBDTransformer`), and its next refresh adds the rest.
+    fn spread_create_before_destroy(&self) -> HashSet<Address> {
+        let is_declared = |node: usize| matches!(self.graph.nodes[node].item, Item::Resource(it) if it.create_before_destroy);
+        let origins = self.operations.iter().filter(|operation| match operation.role {
+            Role::Write | Role::Check => {
+                operation.change.action == Action::CreateThenDelete
+                    || operation.node.is_some_and(is_declared)
+            }
+            Role::LateDeletion => true,
+            Role::EarlyDeletion | Role::Forget => false,
+        });
+        let is_reached = reachable(&self.edges.required, origins.map(|origin| origin.task));
+
+        let writes = self.operations.iter().filter(|operation| operation.role == Role::Write);
+        writes.filter(|it| is_reached[it.task]).map(|it| it.change.id.address.clone()).collect()
     }
 
-    /// Puts a deletion before or after a writer, as its stage says.
-    fn order(&mut self, deletion: usize, stage: Stage, writer: usize, strength: Strength) {
-        if stage == Stage::Late {
-            self.add(deletion, writer, strength);
-        } else {
-            self.add(writer, deletion, strength);
-        }
-    }
-
-    /// Drops the weakest edge of each cycle. Fails with a cycle whose edges are all required.
-    fn without_cycles(&self) -> Result<Vec<Vec<usize>>, Vec<usize>> {
-        let targets = |edges: &Vec<(usize, Strength)>| {
-            let mut nodes: Vec<usize> = edges.iter().map(|(node, _)| *node).collect();
-            nodes.sort_unstable();
-            nodes.dedup();
-            nodes
-        };
-        let mut dependencies: Vec<Vec<usize>> = self.0.iter().map(targets).collect();
-
-        while let (_, Some(cycle)) = sorted(&dependencies) {
-            let strength = |later: usize, earlier: usize| {
-                self.0[later].iter().filter(|edge| edge.0 == earlier).map(|edge| edge.1).max()
-            };
-            let weakest = cycle
-                .iter()
-                .zip(cycle.iter().cycle().skip(1))
-                .map(|(later, earlier)| (strength(*later, *earlier), *later, *earlier))
-                .min();
-            match weakest {
-                Some((strength, later, earlier)) if strength != Some(Strength::Required) => {
-                    dependencies[later].retain(|node| *node != earlier);
-                }
-                _ => return Err(cycle),
+    /// A destroy configures its providers from stored values, which must be read before they go.
+    fn evaluate_before_removal(&mut self) {
+        for operation in &self.operations {
+            if let Some(node) = operation.node {
+                self.edges.require(operation.task, node);
             }
         }
-        Ok(dependencies)
+    }
+
+    /// Lists the blocks and deletions in a cycle.
+    fn names(&self, cycle: &[usize]) -> String {
+        let name = |task: &usize| match &self.tasks[*task] {
+            Task::Node => Some(self.graph.name(*task)),
+            Task::Expand(group) | Task::Write(group, _) => {
+                Some(self.graph.name(self.groups[*group].node))
+            }
+            Task::Remove(id) => Some(format!("{id} (destroy)")),
+            Task::Assemble(_) | Task::Finish(_) | Task::Join => None,
+        };
+        let mut names: Vec<String> = cycle.iter().filter_map(name).collect();
+        names.dedup();
+        names.join(", ")
     }
 }

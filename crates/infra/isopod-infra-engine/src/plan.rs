@@ -5,14 +5,12 @@ use std::sync::Arc;
 use isopod_infra_config::{Repetition, ResourceBlock};
 use isopod_infra_language::{Bindings, Diagnostic, Expr, ExprKind, Scope, evaluate, evaluate_as};
 use isopod_infra_model::{
-    Action, Address, Change, Diagnostics, Key, Mode, ModulePath, Object, ObjectId, PlanMode,
-    Reason, Snapshot,
+    Action, Address, Change, Diagnostics, Key, Mode, Object, ObjectId, PlanMode, Reason, Snapshot,
 };
 use isopod_infra_values::{Marks, Step, Type, Value, format_path};
 
 use crate::ephemeral::OpenResource;
 use crate::graph::{Item, Referent};
-use crate::instances::assemble;
 use crate::proposed::proposed;
 use crate::providers::Handle;
 use crate::scope::ModuleScope;
@@ -126,51 +124,6 @@ impl Walk<'_> {
         lock(&self.state).objects.get(id).cloned()
     }
 
-    /// Returns the value that the state holds for an instance, or unknown.
-    pub(crate) fn stored_value(&self, address: &Address) -> Result<Value, Diagnostics> {
-        let Some(object) = self.stored(&address.clone().into()) else { return Ok(Value::UNKNOWN) };
-        let schema = self
-            .context
-            .providers
-            .unconfigured(&object.provider.source)?
-            .resource_schema(address.resource.mode, &address.resource.kind);
-        Ok(schema.map_or(Ok(Value::UNKNOWN), |schema| object.value(&schema))?)
-    }
-
-    /// Returns the value of a block that the walk leaves out, from the instances that are stored.
-    pub(crate) fn stored_block_value(
-        &self,
-        module: &ModulePath,
-        block: &ResourceBlock,
-    ) -> Result<Value, Diagnostics> {
-        let first =
-            Address { module: module.clone(), resource: block.resource.clone(), key: Key::None };
-        let fits = |key: &Key| match block.repetition {
-            Repetition::Count(_) => matches!(key, Key::Index(_)),
-            Repetition::ForEach(_) => matches!(key, Key::Name(_)),
-            Repetition::Single | Repetition::Enabled(_) => key.is_none(),
-        };
-        let addresses: Vec<Address> = lock(&self.state)
-            .instances(&first)
-            .filter(|(id, _)| id.deposed.is_none() && fits(&id.address.key))
-            .map(|(id, _)| id.address.clone())
-            .collect();
-
-        let has_gap = (0..).zip(&addresses).any(
-            |(position, address)| matches!(address.key, Key::Index(index) if index != position),
-        );
-        if has_gap || (addresses.is_empty() && matches!(block.repetition, Repetition::Single)) {
-            return Ok(Value::UNKNOWN);
-        }
-
-        let values =
-            addresses.iter().map(|address| Ok((&address.key, self.stored_value(address)?)));
-        Ok(assemble(
-            &block.repetition,
-            values.collect::<Result<Vec<_>, Diagnostics>>()?.into_iter(),
-        ))
-    }
-
     pub(crate) fn is_targeted(&self, address: &Address) -> bool {
         crate::targets::is_targeted(self.options, address)
     }
@@ -187,7 +140,7 @@ impl Walk<'_> {
             && !self.refreshes_before_destroy
             && block.resource.mode == Mode::Data;
         if unread || (!self.whole[node] && !self.is_targeted(&address)) {
-            return self.stored_value(&address);
+            return Ok(self.stored_value(&address)?);
         }
         self.warn_of_deprecated(node, &job.module, &job.instance);
         let outer = ModuleScope(self, &job.module);
@@ -267,33 +220,46 @@ impl Walk<'_> {
         Ok(after)
     }
 
-    /// Records a block's dependencies with its object. An object that is about to change keeps its
-    /// old ones too, because it uses them until then.
-    fn update_lifecycle(&self, node: usize, id: &ObjectId, keep_old: bool) {
+    /// Records a block's `create_before_destroy` and dependencies with its object.
+    ///
+    /// An object that may change keeps its old dependencies too, because it uses them until then.
+    /// As in OpenTofu, it gains the new ones only if it is refreshed.
+    fn update_lifecycle(&self, node: usize, id: &ObjectId, may_change: bool) {
         // The names of all dependencies take quadratic space, and a new object needs none yet.
         if self.stored(id).is_none() {
             return;
         }
-        let configured = self.graph.recorded_dependencies(node);
+        let configured = self.dependencies_to_record(node);
+        let is_refreshed = !self.options.skip_refresh || self.options.mode != PlanMode::Normal;
+
         let mut state = lock(&self.state);
         let Some(object) = state.objects.get_mut(id).map(Arc::make_mut) else { return };
         object.create_before_destroy = self.create_before_destroy[node];
-        if !keep_old || object.dependencies == *configured {
-            object.dependencies = configured.clone();
-            drop(state);
-        } else {
+        if !may_change || object.dependencies == configured {
+            object.dependencies = configured;
+        } else if is_refreshed {
             drop(state);
             self.add_dependencies(id, configured.iter());
         }
+    }
 
-        // To depend on a whole module is also to wait for the deletion of what it no longer declares.
-        if !self.removed_by_node.is_empty() {
-            let ancestors = self.graph.ancestors(node).iter();
-            self.add_dependencies(
-                id,
-                ancestors.filter_map(|end| self.removed_by_node.get(end)).flatten(),
-            );
+    /// Returns the dependencies of a block's objects. To depend on a whole module is also to depend
+    /// on the stored blocks that it no longer declares.
+    pub(crate) fn dependencies_to_record(&self, node: usize) -> Arc<Vec<String>> {
+        let declared = self.graph.recorded_dependencies(node);
+        if self.removed_by_node.is_empty() {
+            return declared.clone();
         }
+
+        let ancestors = self.graph.ancestors(node).iter();
+        let mut names: Vec<String> =
+            ancestors.filter_map(|end| self.removed_by_node.get(end)).flatten().cloned().collect();
+        if names.is_empty() {
+            return declared.clone();
+        }
+        names.extend(declared.iter().cloned());
+        names.sort();
+        Arc::new(names)
     }
 
     /// Notes that the plan changes an instance, for the data sources that depend on the node.
@@ -560,7 +526,7 @@ impl Walk<'_> {
             return Ok(value.marked(Marks::EPHEMERAL));
         }
         if self.options.mode != PlanMode::Normal {
-            return self.stored_value(&id.address);
+            return Ok(self.stored_value(&id.address)?);
         }
         self.note_change(node, &id.address);
         lock(&self.state).set(id.clone(), None);

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use isopod_infra_config::Repetition;
 use isopod_infra_language::{Cache, CallError, Result, Scope, Traversal};
-use isopod_infra_model::ModulePath;
+use isopod_infra_model::{Address, ModulePath};
 use isopod_infra_values::{Value, convert};
 
-use crate::graph::{Graph, Referent};
+use crate::graph::{Graph, Item, Referent, instance_key};
 use crate::instances::{Instance, assemble};
 use crate::lock;
 use crate::walk::{Phase, Walk};
@@ -99,12 +99,38 @@ impl ModuleInstance {
 /// The names of one module instance.
 pub(crate) struct ModuleScope<'a>(pub &'a Walk<'a>, pub &'a ModuleInstance);
 
+impl ModuleScope<'_> {
+    /// Returns the instance that a reference names, if its block has no value yet. An apply lets
+    /// such a reference wait only for that instance, whose result is then in the state.
+    fn unfinished_instance(
+        &self,
+        node: usize,
+        reference: &Traversal,
+        steps: usize,
+    ) -> Option<Address> {
+        let Self(walk, module) = self;
+        let Item::Resource(block) = walk.graph.nodes[node].item else { return None };
+        let is_unfinished = walk.phase == Phase::Apply
+            && module.values[node - module.first_node].get().is_none()
+            && !walk.deferred[node].load(Ordering::Relaxed);
+        if !is_unfinished {
+            return None;
+        }
+
+        let key = instance_key(reference, steps)?;
+        Some(Address { module: module.path.clone(), resource: block.resource.clone(), key })
+    }
+}
+
 impl Scope for ModuleScope<'_> {
     fn resolve(&self, traversal: &Traversal) -> Result<(Value, usize)> {
         let Self(walk, instance) = self;
         let invalid = |summary: &str, detail: &str| Err(traversal.span.error(summary, detail));
         match walk.graph.resolve(instance.module, traversal)? {
-            Referent::Node(node, steps) => Ok((instance.get(node), steps)),
+            Referent::Node(node, steps) => match self.unfinished_instance(node, traversal, steps) {
+                Some(address) => Ok((walk.stored_value(&address)?, steps + 1)),
+                None => Ok((instance.get(node), steps)),
+            },
             Referent::Module(child) => {
                 Ok((instance.call_value(walk, child, &walk.outputs_done[child]), 1))
             }

@@ -6,12 +6,41 @@
 use std::collections::{HashMap, HashSet};
 
 use isopod_infra_language::{Diagnostic, ExprKind};
-use isopod_infra_model::{Action, Address, ObjectId, PlanOptions, State, Target};
+use isopod_infra_model::{Address, ObjectId, PlanOptions, State, Target};
 
-use crate::graph::{Graph, Item};
+use crate::graph::{Graph, Item, ModuleNode};
 use crate::lock;
+use crate::order::Narrowing;
 use crate::schedule::{reachable, reversed};
 use crate::walk::Walk;
+
+/// A stored object that no block plans: it is deposed, or its block is gone.
+///
+/// In OpenTofu's graph it is a node of its own, between the expansion and the end of its module. So
+/// the options select it by its address, or with the whole module, but not with its block.
+struct Stray {
+    id: ObjectId,
+    /// Its provider, and the expansion of its module.
+    needs: Vec<usize>,
+    /// The end of its module, if that is still called.
+    close: Option<usize>,
+}
+
+impl Stray {
+    fn list(graph: &Graph<'_>, state: &State) -> Vec<Self> {
+        let mut strays = Vec::new();
+        for (id, object) in &state.objects {
+            if id.deposed.is_none() && graph.node_of(&id.address).is_some() {
+                continue;
+            }
+            let module = graph.module_at(&id.address.module);
+            let provider = graph.provider_node(&object.provider);
+            let needs = module.map(ModuleNode::expansion).into_iter().chain(provider).collect();
+            strays.push(Self { id: id.clone(), needs, close: module.map(ModuleNode::close) });
+        }
+        strays
+    }
+}
 
 pub(crate) fn is_narrowed(options: &PlanOptions) -> bool {
     !options.targets.is_empty() || !options.excludes.is_empty()
@@ -25,7 +54,7 @@ pub(crate) fn is_targeted(options: &PlanOptions, address: &Address) -> bool {
 
 impl Graph<'_> {
     /// Lists the resource nodes that some of the addresses lead into.
-    fn named<'t>(&self, targets: impl IntoIterator<Item = &'t Target>) -> Vec<usize> {
+    pub(crate) fn named<'t>(&self, targets: impl IntoIterator<Item = &'t Target>) -> Vec<usize> {
         let blocks: Vec<Target> = targets.into_iter().map(Target::without_keys).collect();
         self.resources
             .iter()
@@ -34,16 +63,55 @@ impl Graph<'_> {
             .collect()
     }
 
+    /// Returns the blocks and the strays that are neither targets nor dependencies of targets.
+    fn untargeted<'s>(
+        &self,
+        options: &PlanOptions,
+        named: &[usize],
+        strays: &'s [Stray],
+    ) -> (Vec<usize>, Vec<&'s Stray>) {
+        let mut origins = named.to_vec();
+        let mut spared: Vec<&Stray> = strays.iter().collect();
+        loop {
+            let is_needed = reachable(&self.dependencies, origins.iter().copied());
+            let is_selected = |stray: &mut &Stray| {
+                is_targeted(options, &stray.id.address)
+                    || stray.close.is_some_and(|it| is_needed[it])
+            };
+            let selected: Vec<&Stray> = spared.extract_if(.., is_selected).collect();
+            if selected.is_empty() {
+                let blocks = self.resources.values().copied();
+                return (blocks.filter(|node| !is_needed[*node]).collect(), spared);
+            }
+            origins.extend(selected.iter().flat_map(|stray| &stray.needs));
+        }
+    }
+
+    /// Returns the blocks and the strays that are excluded or depend on something that is. A block
+    /// that loses only some instances stays, but its dependents go.
+    fn excluded<'s>(
+        &self,
+        options: &PlanOptions,
+        named: &[usize],
+        strays: &'s [Stray],
+        dependents: &[Vec<usize>],
+    ) -> (Vec<usize>, Vec<&'s Stray>) {
+        let is_named = |stray: &Stray| !is_targeted(options, &stray.id.address);
+        let closes = strays.iter().filter(|stray| is_named(stray)).filter_map(|stray| stray.close);
+        let users = named.iter().flat_map(|node| dependents[*node].iter().copied());
+        let is_downstream = reachable(dependents, users.chain(closes));
+
+        let keyless = options.excludes.iter().filter(|target| **target == target.without_keys());
+        let blocks = self.resources.values().copied().filter(|node| is_downstream[*node]);
+        let spared = strays
+            .iter()
+            .filter(|stray| is_named(stray) || stray.needs.iter().any(|node| is_downstream[*node]));
+        (blocks.chain(self.named(keyless)).collect(), spared.collect())
+    }
+
     /// Marks the provider configurations and all that they refer to.
     pub(crate) fn provider_inputs(&self) -> Vec<bool> {
         reachable(&self.dependencies, self.providers.values().copied())
-    }
-
-    fn root_outputs(&self) -> impl Iterator<Item = usize> {
-        self.modules[0]
-            .nodes
-            .clone()
-            .filter(|node| matches!(self.nodes[*node].item, Item::Output(_)))
     }
 }
 
@@ -80,19 +148,15 @@ impl Walk<'_> {
 
         let dependents = reversed(&graph.dependencies);
         let named = graph.named(options.targets.iter().chain(&options.excludes));
-        let left_out: Vec<usize> = if options.targets.is_empty() {
-            // A block that loses only some instances stays, but its dependents go.
-            let keyless =
-                options.excludes.iter().filter(|target| **target == target.without_keys());
-            let downstream = named.iter().flat_map(|node| dependents[*node].iter().copied());
-            let downstream = reachable(&dependents, downstream);
-            let resources = graph.resources.values().copied();
-            resources.filter(|node| downstream[*node]).chain(graph.named(keyless)).collect()
-        } else {
-            let needed = reachable(&graph.dependencies, named.iter().copied());
-            graph.resources.values().copied().filter(|node| !needed[*node]).collect()
+        let strays = Stray::list(graph, &lock(&self.state));
+        let (mut left_out, spared) = match options.targets.is_empty() {
+            true => graph.excluded(options, &named, &strays, &dependents),
+            false => graph.untargeted(options, &named, &strays),
         };
 
+        // A module is not complete while one of its objects is left alone.
+        left_out.extend(spared.iter().filter_map(|stray| stray.close));
+        self.spared = spared.into_iter().map(|stray| stray.id.clone()).collect();
         self.selected =
             reachable(&dependents, left_out).into_iter().map(|skipped| !skipped).collect();
         for node in named {
@@ -100,7 +164,7 @@ impl Walk<'_> {
         }
 
         // An output that no resource feeds has nothing to do with any target.
-        for output in graph.root_outputs() {
+        for output in graph.outputs(0) {
             self.selected[output] &=
                 graph.ancestors(output).iter().any(|node| graph.mode(*node).is_some());
         }
@@ -131,47 +195,20 @@ impl Walk<'_> {
         }
     }
 
-    /// Adds to a narrowed apply the outputs that combine its changes with other resources, so that
-    /// those who read the state do not get stale values. The others' values come from the state.
-    ///
-    /// As in OpenTofu, this holds for resources that an output names itself. One that it reaches
-    /// through a local value or a module keeps the output as it is.
-    pub(crate) fn select_outputs_of_changes(&mut self) {
-        let graph = self.graph;
-        if !is_narrowed(self.options) {
-            return;
+    /// Selects the nodes that a narrowed apply needs, and those of its plan that can be evaluated.
+    pub(crate) fn select_for_apply(&mut self, narrowing: &Narrowing) {
+        self.select();
+        for (node, selected) in self.selected.iter_mut().enumerate() {
+            *selected = narrowing.is_needed[node] || (*selected && !narrowing.is_stale[node]);
         }
-
-        let changing: HashSet<usize> = lock(&self.changes)
-            .values()
-            .filter(|change| {
-                !matches!(change.action, Action::NoOp | Action::Delete | Action::Forget)
-            })
-            .filter_map(|change| graph.resources.get(&change.id.address.without_keys()).copied())
-            .collect();
-        let indirect = graph
-            .root_outputs()
-            .flat_map(|output| graph.dependencies[output].iter().copied())
-            .filter(|node| graph.mode(*node).is_none());
-        let in_use = reachable(&graph.dependencies, indirect.chain(changing));
-
-        for output in graph.root_outputs() {
-            let (used, unused): (Vec<usize>, Vec<usize>) =
-                graph.dependencies[output].iter().partition(|node| in_use[**node]);
-            let has_resource = used
-                .iter()
-                .flat_map(|node| graph.ancestors(*node).iter().chain([node]))
-                .any(|node| graph.mode(*node).is_some());
-            if has_resource && used.iter().all(|node| self.selected[*node]) {
-                self.selected[output] = true;
-                self.from_state.extend(unused);
-            }
+        for output in self.graph.outputs(0) {
+            self.selected[output] = narrowing.is_needed[output];
         }
     }
 }
 
 /// Returns the objects that a destroy removes: the targets and all that depend on them, or all but
-/// the excluded objects and those that they depend on.
+/// the excluded objects and those that they depend on. A deposed object goes by its address alone.
 pub(crate) fn destroyed<'a>(state: &'a State, options: &PlanOptions) -> HashSet<&'a ObjectId> {
     if !is_narrowed(options) {
         return state.objects.keys().collect();
@@ -179,7 +216,7 @@ pub(crate) fn destroyed<'a>(state: &'a State, options: &PlanOptions) -> HashSet<
 
     let mut instances = HashMap::<String, Vec<&ObjectId>>::new();
     let mut dependents = HashMap::<&str, Vec<&ObjectId>>::new();
-    for (id, object) in &state.objects {
+    for (id, object) in state.objects.iter().filter(|(id, _)| id.deposed.is_none()) {
         instances.entry(id.address.without_keys().to_string()).or_default().push(id);
         for name in object.dependencies.iter() {
             dependents.entry(name).or_default().push(id);
@@ -190,6 +227,7 @@ pub(crate) fn destroyed<'a>(state: &'a State, options: &PlanOptions) -> HashSet<
     let mut pending: Vec<&ObjectId> =
         state.objects.keys().filter(|id| is_targeted(options, &id.address) != excluding).collect();
     let mut reached: HashSet<&ObjectId> = pending.iter().copied().collect();
+    pending.retain(|id| id.deposed.is_none());
     while let Some(id) = pending.pop() {
         let neighbours: Vec<&Vec<&ObjectId>> = if excluding {
             state.objects[id].dependencies.iter().filter_map(|name| instances.get(name)).collect()

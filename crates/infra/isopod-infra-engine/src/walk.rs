@@ -9,15 +9,15 @@ use isopod_infra_config::{Import, Output, Repetition, ResourceBlock, Variable};
 use isopod_infra_functions::Functions;
 use isopod_infra_language::{Bindings, Diagnostic, Span, evaluate, evaluate_as};
 use isopod_infra_model::{
-    Address, Change, Diagnostics, Key, ModulePath, ObjectId, PlanMode, PlanOptions,
-    ProviderAddress, State, Target,
+    Address, Change, Diagnostics, Key, ModulePath, ObjectId, PlanOptions, ProviderAddress, State,
+    Target,
 };
 use isopod_infra_values::{Marks, Name, Type, Value, convert};
 
 use crate::checks::Checks;
 use crate::ephemeral::{EphemeralUsers, OpenResource};
 use crate::graph::{Graph, Item};
-use crate::instances::{Instance, assemble, expand, expand_import};
+use crate::instances::{Instance, expand, expand_import};
 use crate::moves::Moves;
 use crate::providers::ProviderSlot;
 use crate::schedule::{self, Work};
@@ -54,10 +54,14 @@ pub(crate) struct Walk<'a> {
     pub stored_by_node: HashMap<usize, Vec<ObjectId>>,
     /// The stored blocks that are no longer declared, by the node that ends their module.
     pub removed_by_node: HashMap<usize, BTreeSet<String>>,
-    /// The resources that take their values from the state if they are not selected.
+    /// The deposed objects, and those of undeclared blocks, that `-target` or `-exclude` spare.
+    pub spared: HashSet<ObjectId>,
+    /// The resources that are not visited, and take their values from the state.
     pub from_state: HashSet<usize>,
-    /// The blocks whose objects are planned or stored with `create_before_destroy`.
+    /// The blocks whose objects are planned with `create_before_destroy`.
     pub create_before_destroy: Vec<bool>,
+    /// The instances whose objects an apply stores with `create_before_destroy`.
+    pub creates_first: HashSet<Address>,
     /// A destroy plan first reads the objects and data sources, as a normal plan does.
     pub refreshes_before_destroy: bool,
     pub providers: Mutex<HashMap<ProviderAddress, Arc<ProviderSlot>>>,
@@ -123,8 +127,10 @@ impl<'a> Walk<'a> {
             changing: Mutex::default(),
             stored_by_node: HashMap::new(),
             removed_by_node: HashMap::new(),
+            spared: HashSet::new(),
             from_state: HashSet::new(),
             create_before_destroy: Vec::new(),
+            creates_first: HashSet::new(),
             refreshes_before_destroy: !options.skip_refresh && !state.objects.is_empty(),
             state: state.into(),
             providers: Mutex::default(),
@@ -430,27 +436,61 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Returns the values of a block's instances in one module. Those that `-target` or `-exclude`
-    /// kept from being created are left out, except where they would leave a gap in a `count`.
-    fn present_instances<'j>(
+    /// Starts a node in some instances of its module.
+    pub(crate) fn start_in<'m>(
         &self,
         node: usize,
-        block: &ResourceBlock,
-        jobs: &'j [Job],
-    ) -> Vec<(&'j Key, Value)> {
-        let result = |job: &'j Job| Some((&job.instance.key, job.result.get()?.clone()));
-        let mut instances: Vec<_> = jobs.iter().filter_map(result).collect();
-        if self.whole[node] || self.options.mode != PlanMode::Normal {
-            return instances;
+        mut modules: impl Iterator<Item = &'m Arc<ModuleInstance>>,
+    ) -> Option<Vec<Job>> {
+        let item = &self.graph.nodes[node].item;
+        let is_resource = matches!(item, Item::Resource(_));
+        let mut jobs = Vec::new();
+
+        if let Item::Resource(block) = item
+            && self.from_state.contains(&node)
+            && !self.deferred[node].load(Relaxed)
+        {
+            for module in modules {
+                let value = self.attempt(|| Ok(self.stored_block_value(&module.path, block)?))?;
+                module.set(node, value);
+            }
+            return Some(jobs);
         }
 
-        let is_absent = |(_, value): &(&Key, Value)| *value == Value::UNKNOWN;
-        match block.repetition {
-            Repetition::ForEach(_) => instances.retain(|instance| !is_absent(instance)),
-            Repetition::Count(_) => while instances.pop_if(|last| is_absent(last)).is_some() {},
-            Repetition::Single | Repetition::Enabled(_) => {}
+        let inherited =
+            self.graph.dependencies[node].iter().any(|other| self.deferred[*other].load(Relaxed));
+        let deferred = self.deferred[node].fetch_or(inherited, Relaxed) || inherited;
+        if !self.selected[node] || (is_resource && deferred) {
+            return Some(jobs);
         }
-        instances
+
+        let visited = self.attempt(|| match item {
+            Item::Expand => self.expand_module(node, self.graph.nodes[node].module),
+            _ => modules.try_for_each(|module| self.visit(node, module, &mut jobs)),
+        });
+        if is_resource && self.deferred[node].load(Relaxed) {
+            jobs.clear();
+        }
+        visited.map(|()| jobs)
+    }
+
+    /// Takes the results of a node's jobs, and tells whether all succeeded.
+    pub(crate) fn conclude(&self, node: usize, jobs: &[Job]) -> bool {
+        if jobs.iter().any(|job| job.result.get().is_none()) {
+            return false;
+        }
+
+        // Deletions are planned after the walk, but data sources have to know of them now.
+        for id in self.stored_by_node.get(&node).into_iter().flatten() {
+            if id.deposed.is_none() && self.is_orphan(id) {
+                self.note_change(node, &id.address);
+            }
+        }
+
+        if matches!(self.graph.nodes[node].item, Item::Output(_)) {
+            self.outputs_done[self.graph.nodes[node].module].fetch_add(1, Release);
+        }
+        self.set_block_values(node, jobs).is_some()
     }
 
     fn visit(
@@ -479,7 +519,7 @@ impl<'a> Walk<'a> {
             Item::Resource(block) => {
                 let instances = self.expand(node, &block.repetition, module)?;
                 if instances.as_ref().is_some_and(Vec::is_empty) {
-                    module.set(node, assemble(&block.repetition, [].into_iter()));
+                    module.set(node, self.block_value(node, block, &module.path, &[])?);
                 }
                 jobs.extend(instances.into_iter().flatten().map(|instance| Job {
                     module: module.clone(),
@@ -502,36 +542,7 @@ impl Work for Walk<'_> {
     type Job = Job;
 
     fn start(&self, node: usize) -> Option<Vec<Job>> {
-        let item = &self.graph.nodes[node].item;
-        let module = self.graph.nodes[node].module;
-        let mut jobs = Vec::new();
-        let is_resource = matches!(item, Item::Resource(_));
-        let inherited =
-            self.graph.dependencies[node].iter().any(|other| self.deferred[*other].load(Relaxed));
-        let deferred = self.deferred[node].fetch_or(inherited, Relaxed) || inherited;
-        if let Item::Resource(block) = item
-            && !self.selected[node]
-            && self.from_state.contains(&node)
-        {
-            for instance in self.instances_of(module) {
-                instance
-                    .set(node, self.attempt(|| self.stored_block_value(&instance.path, block))?);
-            }
-        }
-        if !self.selected[node] || (is_resource && deferred) {
-            return Some(jobs);
-        }
-        let visited = self.attempt(|| match item {
-            Item::Expand => self.expand_module(node, module),
-            _ => self
-                .instances_of(module)
-                .iter()
-                .try_for_each(|instance| self.visit(node, instance, &mut jobs)),
-        });
-        if is_resource && self.deferred[node].load(Relaxed) {
-            jobs.clear();
-        }
-        visited.map(|()| jobs)
+        self.start_in(node, self.instances_of(self.graph.nodes[node].module).iter())
     }
 
     fn run(&self, node: usize, job: &Job) {
@@ -541,7 +552,7 @@ impl Work for Walk<'_> {
                 Phase::Validate => self.validate_instance(node, job, block),
                 Phase::Plan => self.plan_instance(node, job, block),
                 Phase::Apply => self.apply_instance(node, job, block),
-                Phase::Inspect => self.stored_value(&job.address(block)),
+                Phase::Inspect => self.stored_value(&job.address(block)).map_err(Into::into),
             };
             let placed =
                 |errors: Diagnostics| errors.into_iter().map(|error| error.at(&block.span));
@@ -557,33 +568,10 @@ impl Work for Walk<'_> {
     }
 
     fn finish(&self, node: usize, jobs: &[Job]) -> bool {
-        if jobs.iter().any(|job| job.result.get().is_none()) {
-            return false;
+        let has_succeeded = self.conclude(node, jobs);
+        if has_succeeded {
+            self.close_unused_after(node);
         }
-
-        // Deletions are planned after the walk, but data sources have to know of them now.
-        for id in self.stored_by_node.get(&node).into_iter().flatten() {
-            if id.deposed.is_none() && self.is_orphan(id) {
-                self.note_change(node, &id.address);
-            }
-        }
-
-        match self.graph.nodes[node].item {
-            Item::Output(_) => {
-                self.outputs_done[self.graph.nodes[node].module].fetch_add(1, Release);
-            }
-            Item::Resource(block)
-                if self.phase != Phase::Validate
-                    || matches!(block.repetition, Repetition::Single) =>
-            {
-                for group in jobs.chunk_by(|a, b| Arc::ptr_eq(&a.module, &b.module)) {
-                    let instances = self.present_instances(node, block, group);
-                    group[0].module.set(node, assemble(&block.repetition, instances.into_iter()));
-                }
-            }
-            _ => {}
-        }
-        self.close_unused_after(node);
-        true
+        has_succeeded
     }
 }

@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
-/// The line of a provisioner that fails.
-pub(crate) const FAILING_COMMAND: &str = "command = \"false\"";
+/// The command of a provisioner that fails.
+pub(crate) const FAILING_COMMAND: &str = "\"false\"";
 
 const ROUNDS: usize = 5;
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -87,6 +87,8 @@ enum Repetition {
 #[derive(Clone, Copy, PartialEq)]
 enum Link {
     Input,
+    /// An input that names one instance by its key.
+    Instance,
     Trigger,
     DependsOn,
     ReplaceTriggeredBy,
@@ -104,7 +106,7 @@ struct Block {
     generation: usize,
     create_before_destroy: bool,
     ignores_input: bool,
-    /// `create` or `destroy`, if a provisioner fails then.
+    /// `create` or `destroy`, if a provisioner of the first instance fails then.
     fails: Option<&'static str>,
 }
 
@@ -145,22 +147,24 @@ impl Generator {
         }
 
         let index = self.random.below(root.blocks.len());
-        let block = &mut root.blocks[index];
-        let address = match self.random.one_in(2) {
-            true => block.address(),
-            false => block.address() + &self.key(&block.repetition),
-        };
-        let is_single_resource =
-            block.kind == Kind::Resource && block.repetition == Repetition::Single;
+        let mut block = &mut root.blocks[index];
+        let mut address = self.address_in(block);
+        let is_resource = block.kind == Kind::Resource;
+        if block.kind == Kind::Module && self.random.one_in(3) {
+            let index = self.random.below(child.blocks.len());
+            block = &mut child.blocks[index];
+            address = format!("{address}.{}", self.address_in(block));
+        }
+
         let may_destroy = root.removed.is_empty() && child.removed.is_empty();
         let flags = match self.random.below(16) {
             0 | 1 => format!(" -target={address}"),
             2 => format!(" -exclude={address}"),
-            3 if block.kind == Kind::Resource => format!(" -replace={address}"),
+            3 if is_resource => format!(" -replace={address}"),
             4 if may_destroy => format!(" -destroy -target={address}"),
             5 if may_destroy => " -destroy".into(),
             6 => " -refresh=false".into(),
-            7..=10 if is_single_resource => {
+            7..=10 if block.kind == Kind::Resource => {
                 block.generation += 1;
                 block.fails = Some(["create", "destroy"][self.random.below(2)]);
                 String::new()
@@ -169,6 +173,14 @@ impl Generator {
         };
         self.is_settled = flags.is_empty() && block.fails.is_none();
         flags
+    }
+
+    /// Returns the address of a block, or of one of its instances.
+    fn address_in(&mut self, block: &Block) -> String {
+        match self.random.one_in(2) {
+            true => block.address(),
+            false => block.address() + &self.key(&block.repetition),
+        }
     }
 
     fn edit(&mut self, body: &mut Body) {
@@ -254,7 +266,7 @@ impl Generator {
 
     fn links(&mut self, earlier: &[Block]) -> Vec<(usize, Link)> {
         let kinds =
-            [Link::Input, Link::Input, Link::Trigger, Link::DependsOn, Link::ReplaceTriggeredBy];
+            [Link::Input, Link::Instance, Link::Trigger, Link::DependsOn, Link::ReplaceTriggeredBy];
         let link =
             |block: &Block| Some((block.id, *kinds.get(self.random.below(2 * kinds.len()))?));
         earlier.iter().filter_map(link).collect()
@@ -277,6 +289,31 @@ impl Block {
             Repetition::Single => format!("{}.{name}", self.address()),
             _ => format!("[for instance in {} : instance.{name}]", self.address()),
         }
+    }
+
+    /// Returns the key of the first instance as a literal, if there is one.
+    fn first_key(&self) -> Option<String> {
+        match &self.repetition {
+            Repetition::Single | Repetition::Count(0) => None,
+            Repetition::Count(_) => Some("0".into()),
+            Repetition::ForEach(keys) => Some(format!("{:?}", keys.first()?)),
+        }
+    }
+
+    /// Returns an expression for the `id` of the first instance.
+    fn first_id(&self) -> String {
+        let name = if self.kind == Kind::Data { "outputs.id" } else { "id" };
+        match self.first_key() {
+            Some(key) => format!("{}[{key}].{name}", self.address()),
+            None => self.attribute("id"),
+        }
+    }
+
+    fn failing_command(&self) -> String {
+        let Some(first) = self.first_key() else { return FAILING_COMMAND.into() };
+        let is_counted = matches!(self.repetition, Repetition::Count(_));
+        let key = if is_counted { "count.index" } else { "each.key" };
+        format!("{key} == {first} ? {FAILING_COMMAND} : \"true\"")
     }
 }
 
@@ -313,7 +350,8 @@ impl Body {
         let ids = |link| list(linked(link).map(|other| other.attribute("id")).collect());
 
         let outer = if !self.is_root && index == 0 { "var.input" } else { "" };
-        let input = format!("[{}, [{}], [{outer}]]", block.version, ids(Link::Input));
+        let firsts = list(linked(Link::Instance).map(Block::first_id).collect());
+        let input = format!("[{}, [{}], [{firsts}], [{outer}]]", block.version, ids(Link::Input));
         let mut lines = match block.kind {
             Kind::Module => vec![
                 format!("module \"{}\" {{", block.name),
@@ -361,8 +399,9 @@ impl Body {
             Repetition::ForEach(keys) => lines.push(format!("for_each = toset({keys:?})")),
         }
         if let Some(when) = block.fails {
+            let command = block.failing_command();
             lines.push(format!(
-                "provisioner \"local-exec\" {{\n    when = {when}\n    {FAILING_COMMAND}\n  }}"
+                "provisioner \"local-exec\" {{\n    when = {when}\n    command = {command}\n  }}"
             ));
         }
         lines.join("\n  ") + "\n}\n"

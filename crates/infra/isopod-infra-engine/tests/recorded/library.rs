@@ -1,13 +1,13 @@
 //! Runs the commands of scenarios with the libraries, in this process.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use isopod_infra_builtin::{BuiltinProvisioners, TerraformProvider};
 use isopod_infra_config::{Config, Loader, Module, ModuleRequest, read_directory};
-use isopod_infra_engine::{Context, Event, Operation};
+use isopod_infra_engine::{Context, Event};
 use isopod_infra_language::{Diagnostic, Result, Source};
 use isopod_infra_model::{
     Address, ChangeRequest, Diagnostics, Mode, Object, ObjectId, Plan, PlanMode, PlanOptions,
@@ -19,15 +19,11 @@ use isopod_infra_values::{Step, Value};
 use isopod_testkit::TempDir;
 
 use crate::scenario::{Directory, Output};
-use crate::step::{Engine, Order, shorten};
+use crate::step::{Engine, Order};
 
 pub(crate) struct Library {
     directory: TempDir,
     plan: RefCell<Plan>,
-    /// OpenTofu's transcript of the step. With it, operations that nothing waits for are not probed.
-    pub expected: RefCell<Option<String>>,
-    /// The last apply warned that a failed instance held back more than it would in OpenTofu.
-    pub held_back: Cell<bool>,
 }
 
 /// The outside world of one operation. Tests share a working directory, so paths are made absolute.
@@ -37,19 +33,16 @@ struct World {
     inner: Arc<TerraformProvider>,
     /// While the order is probed, provisioners do nothing, and the operation of this name fails.
     probe: Option<String>,
-    /// This copy serves the instance that the probe names.
-    is_probed: bool,
+    /// The instance that this copy serves in a probe.
+    instance: String,
+    /// The operations that a probe has started.
+    started: Arc<Mutex<Vec<String>>>,
 }
 
 impl Library {
     pub(crate) fn new() -> Self {
         let directory = isopod_testkit::temp_dir("infra").unwrap();
-        Self {
-            directory,
-            plan: RefCell::default(),
-            expected: RefCell::default(),
-            held_back: false.into(),
-        }
+        Self { directory, plan: RefCell::default() }
     }
 
     fn world(&self, probe: Option<&str>) -> World {
@@ -57,7 +50,8 @@ impl Library {
             directory: self.directory.path().into(),
             inner: Arc::new(TerraformProvider::new(Default::default())),
             probe: probe.map(str::to_owned),
-            is_probed: false,
+            instance: String::new(),
+            started: Arc::default(),
         }
     }
 
@@ -90,8 +84,8 @@ impl Library {
                 Ok(plan_json(&self.plan.borrow(), &config, &world).to_string())
             }
             ["apply", "plan"] => {
-                let (state, diagnostics) = engine.apply(self.plan.take(), None, &mut |_, _| {});
-                self.held_back.set(diagnostics.iter().any(|it| it.summary.contains("held back")));
+                let (state, diagnostics) =
+                    engine.apply(self.plan.borrow().clone(), None, &mut |_, _| {});
                 let state = State { serial: state.serial + 1, lineage: "test".into(), ..state };
                 std::fs::write(self.path("terraform.tfstate"), state.to_text()).unwrap();
                 errors(diagnostics).map(|()| String::new())
@@ -147,30 +141,21 @@ impl Engine for Library {
     fn order(&self, operations: &[String]) -> Order {
         let config = self.config().unwrap();
         let started_despite = |failing: &str| {
-            let started = Mutex::new(Vec::new());
-            let progress = |id: &ObjectId, event: Event<'_>| {
-                if let Event::Started(operation, _) = event {
-                    let verb = if operation == Operation::Delete { "destroy" } else { "write" };
-                    started.lock().unwrap().push(format!("{verb} {}", id.address));
-                }
-            };
             let world = self.world(Some(failing));
-            let engine = Context { parallelism: 1, ..world.context(&config, &progress) };
+            let engine = Context { parallelism: 1, ..world.context(&config, &|_, _| {}) };
             engine.apply(self.plan.borrow().clone(), None, &mut |_, _| {});
-            started.into_inner().unwrap()
+            std::mem::take(&mut *world.started.lock().unwrap())
         };
 
+        // `-target` and `-exclude` can leave operations out.
+        let applied = started_despite("no operation");
+        let applied: Vec<&String> = operations.iter().filter(|it| applied.contains(it)).collect();
+
         let mut order = Order::new();
-        let expected = self.expected.borrow();
-        let is_awaited = |first: &&String| {
-            expected
-                .as_ref()
-                .is_none_or(|text| text.contains(&format!("order {} <", shorten(first))))
-        };
-        for first in operations.iter().filter(is_awaited) {
+        for &first in &applied {
             let started = started_despite(first);
-            let waiting = operations.iter().filter(|second| !started.contains(second));
-            order.extend(waiting.map(|second| (first.clone(), second.clone())));
+            let waiting = applied.iter().filter(|second| !started.contains(second));
+            order.extend(waiting.map(|&second| (first.clone(), second.clone())));
         }
         order
     }
@@ -206,9 +191,11 @@ impl World {
         })
     }
 
+    /// Notes that a probe has started an operation, and fails the one that it names.
     fn injected_failure(&self, verb: &str) -> Option<Reply> {
-        let fails =
-            self.is_probed && self.probe.as_ref().is_some_and(|name| name.starts_with(verb));
+        let name = format!("{verb} {}", self.instance);
+        let fails = *self.probe.as_ref()? == name;
+        self.started.lock().unwrap().push(name);
         fails.then(|| Err(Diagnostic::error("Injected failure", "")).into())
     }
 }
@@ -229,8 +216,8 @@ impl Providers for World {
     }
 
     fn stand_in(&self, _: &ProviderSource, instance: &Address) -> Option<Arc<dyn Provider>> {
-        let (_, address) = self.probe.as_ref()?.split_once(' ')?;
-        Some(Arc::new(Self { is_probed: address == instance.to_string(), ..self.clone() }))
+        self.probe.as_ref()?;
+        Some(Arc::new(Self { instance: instance.to_string(), ..self.clone() }))
     }
 
     fn start(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>> {
@@ -279,12 +266,13 @@ impl Provider for World {
     }
 
     fn plan(&self, request: ChangeRequest<'_>) -> Reply {
-        self.inner.plan(request)
+        // A write starts by planning again, and may find that nothing is left to apply.
+        self.injected_failure("write").unwrap_or_else(|| self.inner.plan(request))
     }
 
     fn apply(&self, request: ChangeRequest<'_>) -> Reply {
-        let verb = if request.next.is_null() { "destroy" } else { "write" };
-        self.injected_failure(verb).unwrap_or_else(|| self.inner.apply(request))
+        let failure = request.next.is_null().then(|| self.injected_failure("destroy")).flatten();
+        failure.unwrap_or_else(|| self.inner.apply(request))
     }
 
     fn import(&self, kind: &str, id: &str) -> Reply {

@@ -7,8 +7,10 @@ mod generator;
 mod library;
 mod peers;
 mod provider;
+mod recording;
 mod scenario;
 mod side_by_side;
+mod snapshot;
 mod step;
 mod traced;
 

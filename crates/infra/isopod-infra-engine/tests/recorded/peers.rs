@@ -1,16 +1,23 @@
 //! The scenarios and fresh histories on `tofu`, which must be on `PATH`.
 //!
-//! `HISTORY_SEED` names the first fresh history, or several with commas, and `HISTORIES` the number
-//! that start at each. The default seeds agree; DESIGN.md names three that do not.
-//! A history that differs prints its configuration and the differing lines.
+//! Each run draws its own seeds and prints them. A history that differs prints its configuration
+//! and the differing lines.
+//!
+//! | variable | meaning |
+//! | --- | --- |
+//! | `HISTORY_SEED` | the first seed, or several with commas |
+//! | `HISTORIES` | the number of histories that start at each |
+//! | `HISTORY_RECORDINGS` | a directory that keeps OpenTofu's answers, for replays |
 
 use std::collections::HashMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use isopod_testkit::{Limited, is_root, peer, skip};
 
 use crate::library::Library;
+use crate::recording::Recording;
 use crate::scenario::{self, Directory, Output};
 use crate::side_by_side::{self, Tally};
 use crate::step::{self, Engine, Order};
@@ -66,7 +73,7 @@ fn opentofu_gives_the_recorded_histories() {
 fn the_trace_of_opentofu_gives_the_recorded_histories() {
     let Some(program) = program() else { return };
     let actual = scenario::run_all(&generator::histories(0..RECORDED_HISTORIES), &|text| {
-        step::run(&TracedTofu::new(&program), text)
+        step::run(&TracedTofu::new(&program, Recording::default()), text)
     });
     scenario::compare(&read("histories.golden"), &actual, "=== ");
 }
@@ -75,15 +82,20 @@ fn the_trace_of_opentofu_gives_the_recorded_histories() {
 fn fresh_histories_agree_on_each_engine_and_on_both_in_turn() {
     let Some(program) = program() else { return };
     let setting = |name| std::env::var(name).ok();
-    let firsts = setting("HISTORY_SEED").unwrap_or_else(|| "200400".into());
+    let drawn = || u32::from_le_bytes(isopod_base::id::random_bytes()).to_string();
+    let firsts = setting("HISTORY_SEED").unwrap_or_else(drawn);
     let count: u64 = setting("HISTORIES").map_or(60, |count| count.parse().unwrap());
+    let recordings = setting("HISTORY_RECORDINGS").map(PathBuf::from);
+    // The test runner does not capture this, so the seeds of a run that passes are known too.
+    writeln!(std::io::stderr(), "HISTORY_SEED={firsts} HISTORIES={count}").unwrap();
 
     let firsts = firsts.split(',').map(|seed| seed.parse::<u64>().unwrap());
     let mut tally = Tally::default();
     for seed in firsts.flat_map(|first| first..first + count) {
-        side_by_side::run(&program, seed, &mut tally);
+        let path = recordings.as_ref().map(|directory| directory.join(format!("{seed}.json")));
+        side_by_side::run(&program, seed, Recording::open(path), &mut tally);
     }
-    println!("{tally:?}");
+    writeln!(std::io::stderr(), "{tally:?}").unwrap();
     assert!(tally.differing_seeds.is_empty(), "these seeds differ: {:?}", tally.differing_seeds);
 }
 
@@ -125,7 +137,7 @@ impl Engine for Tofu<'_> {
                 edges.entry(later).or_default().push(earlier);
             }
         }
-        assert!(!edges.is_empty(), "{dot}");
+        assert!(dot.starts_with("digraph"), "{dot}");
 
         traced::order_in_graph(&edges, operations)
     }

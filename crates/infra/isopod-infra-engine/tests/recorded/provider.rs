@@ -9,8 +9,8 @@ use isopod_infra_config::{Config, Loader, Module, ModuleRequest};
 use isopod_infra_engine::Context;
 use isopod_infra_language::{Result, Source};
 use isopod_infra_model::{
-    Action, AttributeSchema, ChangeRequest, Diagnostics, Mode, Object, Plan, Provider,
-    ProviderSchema, ProviderSource, Providers, Reply, Schema, Snapshot, State,
+    Action, AttributeSchema, ChangeRequest, Diagnostics, Mode, Object, Plan, PlanMode, PlanOptions,
+    Provider, ProviderSchema, ProviderSource, Providers, Reply, Schema, Snapshot, State,
 };
 use isopod_infra_render::{change_json, plan_text};
 use isopod_infra_values::{Step, Type, Value, format_path};
@@ -27,7 +27,7 @@ struct Scripted {
 
 impl Scripted {
     fn new() -> Self {
-        let config = Schema::new::<&str>([], []);
+        let config = Schema::new([("host", AttributeSchema::optional(Type::String))], []);
         let schema = ProviderSchema { config, functions: Default::default(), plans_destroy: false };
         Self { schema, calls: Arc::default(), meta: Value::NULL }
     }
@@ -108,6 +108,17 @@ impl Provider for Scripted {
 
     fn resource_types(&self, _: Mode) -> Vec<String> {
         Vec::new()
+    }
+
+    fn configure(&self, config: &Value) -> Reply {
+        if !config.get("host").is_null() {
+            self.log(format!("configure {:?}", config.get("host").as_str()));
+        }
+        Value::NULL.into()
+    }
+
+    fn open(&self, _: Mode, _: &str, config: &Value) -> Reply {
+        config.clone().into()
     }
 
     fn meta_schema(&self) -> Option<Arc<Schema>> {
@@ -313,10 +324,8 @@ fn an_exclusion_without_the_key_of_its_module_warns() {
     for (exclude, warns) in
         [("module.m.test_thing.a", true), ("module.m[0].test_thing.a", false), ("module.m", false)]
     {
-        let options = isopod_infra_model::PlanOptions {
-            excludes: vec![exclude.parse().unwrap()],
-            ..Default::default()
-        };
+        let options =
+            PlanOptions { excludes: vec![exclude.parse().unwrap()], ..Default::default() };
         let (_, diagnostics) = provider.with_engine(root, child, |it| it.plan(&state, options));
         let warning = "Ineffective -exclude option";
         assert_eq!(summaries(&diagnostics).contains(&warning), warns, "{exclude}");
@@ -385,19 +394,81 @@ fn doubtful_provider_declarations_warn() {
 }
 
 #[test]
-fn a_failed_instance_names_the_changes_that_it_holds_back() {
-    for (count, expected) in [(1, &[][..]), (2, &["Changes were held back"])] {
-        let root = format!(
-            "resource \"test_thing\" \"a\" {{\ncount = {count}\n\
-             provisioner \"local-exec\" {{ command = \"test ${{count.index}} = 1\" }}\n}}\n\
-             resource \"test_thing\" \"b\" {{ depends_on = [test_thing.a] }}"
-        );
-        let provider = Scripted::new();
-        let (plan, _) = provider.plan_of(&root, "", &State::default());
-        let (_, mut diagnostics) =
-            provider.with_engine(&root, "", |engine| engine.apply(plan, None, &mut |_, _| {}));
-        diagnostics.retain(|diagnostic| diagnostic.is_warning);
+fn a_narrowed_apply_names_the_changes_that_it_leaves_out() {
+    let root = |base: &str, target: &str| {
+        format!(
+            "resource \"test_thing\" \"base\" {{ a = \"{base}\" }}\n\
+             resource \"test_thing\" \"top\" {{\na = \"{target}\"\ndepends_on = [test_thing.base]\n}}"
+        )
+    };
+    let provider = Scripted::new();
+    let state = provider.state_of(&root("1", "1"));
+
+    for (target, expected) in [("1", &["update test_thing.base"][..]), ("2", &[])] {
+        let targets = vec!["test_thing.top".parse().unwrap()];
+        let (_, diagnostics) = provider.with_engine(&root("2", target), "", |engine| {
+            let (plan, _) = engine.plan(&state, PlanOptions { targets, ..Default::default() });
+            engine.apply(plan, None, &mut |_, _| {})
+        });
+        let named = diagnostics.iter().flat_map(|warning| warning.detail.split("\n  - ").skip(1));
+        assert_eq!(Vec::from_iter(named), expected);
+    }
+}
+
+/// A normal plan would read the data source only after the change to its dependency.
+#[test]
+fn a_targeted_destroy_configures_its_provider_from_a_pending_data_source() {
+    let root = |version: &str| {
+        format!(
+            "resource \"other_cluster\" \"a\" {{ a = \"{version}\" }}\n\
+             data \"other_address\" \"a\" {{\na = \"here\"\ndepends_on = [other_cluster.a]\n}}\n\
+             provider \"test\" {{ host = data.other_address.a.a }}\n\
+             resource \"test_thing\" \"a\" {{}}"
+        )
+    };
+    let state = Scripted::new().state_of(&root("1"));
+    let targets = vec!["test_thing.a".parse().unwrap()];
+    let options = PlanOptions { mode: PlanMode::Destroy, targets, ..Default::default() };
+    let (plan, _) = Scripted::new().with_engine(&root("2"), "", |it| it.plan(&state, options));
+
+    let provider = Scripted::new();
+    let (state, diagnostics) =
+        provider.with_engine(&root("2"), "", |engine| engine.apply(plan, None, &mut |_, _| {}));
+    assert_eq!(summaries(&diagnostics), [""; 0]);
+    assert_eq!(provider.calls(), ["configure Some(\"here\")"]);
+    let left = Vec::from_iter(state.objects.keys().map(ToString::to_string));
+    assert_eq!(left, ["data.other_address.a", "other_cluster.a"]);
+}
+
+#[test]
+fn an_apply_warns_where_it_departs_from_opentofu() {
+    let before = r#"
+        resource "test_thing" "a" { a = "x" }
+        resource "test_thing" "b" { depends_on = [test_thing.a] }
+        output "o" { value = test_thing.a.a }
+    "#;
+    let turned_around = r#"
+        resource "test_thing" "a" {
+          secret     = "x"
+          depends_on = [test_thing.b]
+        }
+        resource "test_thing" "b" { secret = "x" }
+    "#;
+    let not_created = r#"
+        resource "test_thing" "c" { a = "x" }
+        output "o" { value = test_thing.c.a }
+    "#;
+    let provider = Scripted::new();
+    let state = provider.state_of(before);
+    for (root, mode, expected) in [
+        (before, PlanMode::RefreshOnly, &[][..]),
+        (turned_around, PlanMode::Normal, &["Recorded dependencies form a cycle"]),
+        (not_created, PlanMode::RefreshOnly, &["Output not refreshed"]),
+    ] {
+        let (_, diagnostics) = provider.with_engine(root, "", |engine| {
+            let (plan, _) = engine.plan(&state, PlanOptions { mode, ..Default::default() });
+            engine.apply(plan, None, &mut |_, _| {})
+        });
         assert_eq!(summaries(&diagnostics), expected);
-        assert!(diagnostics.iter().all(|warning| warning.detail.ends_with("- test_thing.b")));
     }
 }

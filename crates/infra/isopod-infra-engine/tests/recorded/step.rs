@@ -1,7 +1,7 @@
 //! `$ step ARGUMENTS`: plans and applies, and prints the actions, their order and the state.
 //!
 //! Operations run concurrently, so a log of them differs between runs. What is compared instead is
-//! which operation waits for which. isopod may wait for more than OpenTofu does, but never for less.
+//! which operation waits for which.
 
 use std::collections::BTreeSet;
 
@@ -43,16 +43,6 @@ pub(crate) fn step(engine: &impl Engine, arguments: &str) -> String {
             let notes = [text(&change["action_reason"]), text(&change["previous_address"])];
             lines.push(format!("plan {address} {} {}", actions.join("+"), notes.join(" ").trim()));
         }
-    }
-
-    // OpenTofu plans the changes to a target's dependencies, but skips them if the target has none.
-    if let Some(target) =
-        arguments.trim().strip_prefix("-target=").filter(|rest| !rest.contains(' '))
-        && !operations.iter().any(|name| name.starts_with(&format!("write {target}")))
-        && operations.iter().any(|name| !name.contains(target))
-    {
-        lines.sort();
-        return lines.join("\n") + "\nnot applied\n";
     }
 
     // The deletions of a current and a deposed object have the same name.
@@ -134,9 +124,8 @@ pub(crate) fn compare(expected: &str, actual: &str) {
                 got += "\n=== ";
                 break;
             }
-            let is_extra = |line: &&str| line.starts_with("order ") && !expected.contains(*line);
             wanted += expected;
-            got.extend(actual.split_inclusive('\n').filter(|line| !is_extra(line)));
+            got += actual;
         }
     }
     scenario::compare(&wanted, &got, "=== ");

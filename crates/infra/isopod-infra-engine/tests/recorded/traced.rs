@@ -13,7 +13,8 @@ use std::process::{Command, Stdio};
 use isopod_testkit::{Limited, TempDir};
 use serde_json::{Value as Json, json};
 
-use crate::scenario::{Directory, Output, elements};
+use crate::recording::{Entry, Recording, Run};
+use crate::scenario::{Directory, Output};
 use crate::step::{Engine, Order};
 
 pub(crate) const STATE: &str = "terraform.tfstate";
@@ -22,51 +23,65 @@ const LOG: &str = "trace.log";
 pub(crate) struct TracedTofu<'a> {
     program: &'a Path,
     directory: TempDir,
-    last: RefCell<Run>,
-}
-
-/// The outcome of an apply, which is held back until the step asks to apply its plan.
-#[derive(Default)]
-struct Run {
-    code: i32,
-    messages: Vec<Json>,
-    log: String,
-    state: String,
+    pub recording: Recording,
+    /// The last apply, whose state is held back until the step asks to apply its plan.
+    last: RefCell<Entry>,
 }
 
 impl<'a> TracedTofu<'a> {
-    pub(crate) fn new(program: &'a Path) -> Self {
+    pub(crate) fn new(program: &'a Path, recording: Recording) -> Self {
         let directory = isopod_testkit::temp_dir("infra").unwrap();
-        Self { program, directory, last: RefCell::default() }
+        Self { program, directory, recording, last: RefCell::default() }
     }
 
-    /// Returns the command that plans and applies. It needs no network, as nothing is installed.
-    pub(crate) fn apply_command(&self, flags: &str) -> Command {
+    /// Returns all that a run depends on, apart from the state.
+    pub(crate) fn input(&self, flags: &str) -> String {
+        format!("{flags}\n{}{}", self.read("main.tf"), self.read("m/main.tf"))
+    }
+
+    /// Returns the state that the last step started from.
+    pub(crate) fn earlier_state(&self) -> String {
+        self.last.borrow().before.clone()
+    }
+
+    /// Plans and applies, or finds such a run in the recording.
+    pub(crate) fn apply(&self, flags: &str) -> Entry {
+        self.recording.find_or_run(self.input(flags), self.read(STATE), || self.start(flags))
+    }
+
+    /// Runs `tofu`. It needs no network, as nothing is installed.
+    fn start(&self, flags: &str) -> Run {
         self.record_modules();
+        fs::write(self.path(LOG), "").unwrap();
+        let before = self.read(STATE);
 
         let mut command = Command::new(self.program);
         command.args(["apply", "-auto-approve", "-json"]).args(flags.split_whitespace());
         command.current_dir(self.path(".")).stdin(Stdio::null());
         command.env("HOME", self.path(".")).env_remove("TF_CLI_CONFIG_FILE");
         command.envs([("GOMAXPROCS", "1"), ("GOGC", "off")]);
-        command
-    }
+        command.env("TF_LOG", "trace").env("TF_LOG_PATH", self.path(LOG));
+        let output = Limited::HANG.output(&mut command).unwrap();
 
-    /// Tells whether the last apply left out a planned operation, as it may do with `-target`.
-    pub(crate) fn skipped_an_operation(&self) -> bool {
-        let run = self.last.borrow();
-        let plan = self.plan_json();
-        elements(&plan["resource_changes"]).iter().any(|change| {
-            let address = change["address"].as_str().unwrap();
-            elements(&change["change"]["actions"]).iter().any(|action| {
-                let node = match action.as_str().unwrap() {
-                    "create" | "update" | "read" => format!("  {address} - "),
-                    "delete" => format!("  {address} (destroy"),
-                    _ => return false,
-                };
-                !run.graph().contains(&node)
-            })
-        })
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let messages = stdout.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
+        let is_compared = |it: &Json| it["type"] == "planned_change" || it["type"] == "diagnostic";
+
+        let log = self.read(LOG);
+        let (_, applied) = log.split_once("Building and walking apply graph").unwrap_or_default();
+        let graph = applied.rsplit_once("with new graph:\n").map(|(_, rest)| rest);
+        let replaced =
+            log.lines().filter_map(|it| it.split_once("found CreateThenDelete change for "));
+
+        // OpenTofu rewrites its state file in place, so a kill can tear it.
+        let after = self.read(STATE);
+        Run {
+            code: output.status.code().unwrap_or(-1),
+            messages: messages.filter(is_compared).collect(),
+            graph: graph.and_then(|rest| rest.split("  ------").next()).map(str::to_owned),
+            creates_first: replaced.map(|(_, address)| address.to_owned()).collect(),
+            state: if serde_json::from_str::<Json>(&after).is_ok() { after } else { before },
+        }
     }
 
     /// Writes what `init` would for the calls of the generator's one module.
@@ -84,12 +99,6 @@ impl<'a> TracedTofu<'a> {
 }
 
 impl Run {
-    /// Returns the last graph in the log, in which each node is followed by its indented dependencies.
-    fn graph(&self) -> &str {
-        let (_, rest) = self.log.rsplit_once("with new graph:\n").unwrap_or_default();
-        rest.split("  ------").next().unwrap()
-    }
-
     fn of_type(&self, kind: &'static str) -> impl Iterator<Item = &Json> {
         self.messages.iter().filter(move |message| message["type"] == kind)
     }
@@ -103,9 +112,9 @@ impl Run {
     /// Converts a `planned_change` message to the format of `show -json`.
     fn resource_change(&self, change: &Json) -> Json {
         let address = change["resource"]["addr"].as_str().unwrap();
-        let creates_first = format!("found CreateThenDelete change for {address}\n");
+        let creates_first = self.creates_first.iter().any(|other| other == address);
         let actions = match change["action"].as_str().unwrap() {
-            "replace" if self.log.contains(&creates_first) => vec!["create", "delete"],
+            "replace" if creates_first => vec!["create", "delete"],
             "replace" => vec!["delete", "create"],
             "move" | "noop" => vec!["no-op"],
             "remove" => vec!["forget"],
@@ -134,38 +143,25 @@ impl Directory for TracedTofu<'_> {
     }
 
     fn plan(&self, flags: &str) -> Result<String, String> {
-        self.last.take();
-        let before = self.read(STATE);
-        fs::write(self.path(LOG), "").unwrap();
-        let mut command = self.apply_command(flags);
-        command.env("TF_LOG", "trace").env("TF_LOG_PATH", self.path(LOG));
-        let output = Limited::HANG.output(&mut command).unwrap();
-
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        let run = Run {
-            code: output.status.code().unwrap_or(-1),
-            messages: stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect(),
-            log: self.read(LOG),
-            state: self.read(STATE),
+        let entry = self.apply(flags);
+        fs::write(self.path(STATE), &entry.before).unwrap();
+        let outcome = match entry.run.graph {
+            Some(_) => Ok(String::new()),
+            None => Err(entry.run.output().failure()),
         };
-        fs::write(self.path(STATE), before).unwrap();
-
-        if !run.log.contains("Building and walking apply graph") {
-            return Err(run.output().failure());
-        }
-        self.last.replace(run);
-        Ok(String::new())
+        self.last.replace(entry);
+        outcome
     }
 
     fn plan_json(&self) -> Json {
-        let run = self.last.borrow();
+        let run = &self.last.borrow().run;
         let changes = run.of_type("planned_change").map(|it| run.resource_change(&it["change"]));
         json!({"resource_changes": Vec::from_iter(changes)})
     }
 
     fn run(&self, arguments: &str) -> Output {
         assert_eq!(arguments, "apply plan");
-        let run = self.last.borrow();
+        let run = &self.last.borrow().run;
         fs::write(self.path(STATE), &run.state).unwrap();
         run.output()
     }
@@ -173,8 +169,8 @@ impl Directory for TracedTofu<'_> {
 
 impl Engine for TracedTofu<'_> {
     fn order(&self, operations: &[String]) -> Order {
-        let run = self.last.borrow();
-        let dump = run.graph();
+        let last = self.last.borrow();
+        let dump = last.run.graph.as_deref().unwrap();
 
         let mut edges = HashMap::<&str, Vec<&str>>::new();
         let mut later = "";
@@ -184,7 +180,7 @@ impl Engine for TracedTofu<'_> {
                 None => later = line.trim(),
             }
         }
-        assert!(!edges.is_empty(), "{dump}");
+        assert!(dump.contains("root - "), "{dump}");
         order_in_graph(&edges, operations)
     }
 }
