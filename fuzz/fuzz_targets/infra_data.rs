@@ -9,7 +9,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         drop(msgpack::encode(&value, &Type::Dynamic));
     }
     let (signature, keyring) = bytes.split_at(bytes.len() / 2);
-    assert!(isopod_infra_install::verify_signature(b"sums", signature, keyring).is_err());
+    assert!(isopod_infra_install::check_signature(b"sums", signature, keyring).is_err());
     let text = String::from_utf8_lossy(bytes);
     drop(json::decode_untyped(&text));
     drop(State::parse(&text).map(|state| state.to_text()));

@@ -7,7 +7,7 @@ use isopod_etcd_client::proto::etcdserverpb::{
 use isopod_etcd_client::{Client, Options, TlsOptions};
 
 use crate::settings::Settings;
-use crate::{Backend, Failure, LockInfo};
+use crate::{BackendError, LockInfo, Storage};
 
 const LOCK_SUFFIX: &str = ".lockinfo";
 
@@ -19,13 +19,13 @@ struct Etcd {
     locking: bool,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let endpoints = settings.take("endpoints");
     let mut options = Options::new(
         endpoints.children().chain([&endpoints]).filter_map(|endpoint| endpoint.as_str()),
     );
     if options.endpoints.is_empty() {
-        return Err("the argument \"endpoints\" is required".into());
+        return Err(BackendError::MissingArgument("endpoints"));
     }
     let mut endpoints: Vec<String> = options.endpoints.iter().map(ToString::to_string).collect();
     endpoints.sort();
@@ -62,7 +62,7 @@ impl Etcd {
         format!("{}{workspace}{suffix}", self.prefix).into_bytes()
     }
 
-    fn value(&self, key: Vec<u8>) -> Result<Option<Vec<u8>>, Failure> {
+    fn value(&self, key: Vec<u8>) -> Result<Option<Vec<u8>>, BackendError> {
         Ok(self
             .runtime
             .block_on(self.client.range(RangeRequest { key: key.into(), ..Default::default() }))?
@@ -71,7 +71,7 @@ impl Etcd {
             .map(|pair| pair.value.to_vec()))
     }
 
-    fn remove(&self, key: Vec<u8>) -> Result<(), Failure> {
+    fn remove(&self, key: Vec<u8>) -> Result<(), BackendError> {
         Ok(self
             .runtime
             .block_on(
@@ -82,16 +82,16 @@ impl Etcd {
     }
 }
 
-impl Backend for Etcd {
+impl Storage for Etcd {
     fn location(&self, workspace: &str) -> Option<String> {
         Some(format!("etcdv3 {} {}{workspace}", self.endpoints.join(","), self.prefix))
     }
 
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         self.value(self.key(workspace, ""))
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         Ok(self
             .runtime
             .block_on(self.client.put(PutRequest {
@@ -102,11 +102,11 @@ impl Backend for Etcd {
             .map(drop)?)
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         self.remove(self.key(workspace, ""))
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let request = RangeRequest {
             key: self.key("", "\0").into(),
             range_end: self.key("", "\x7f").into(),
@@ -121,7 +121,7 @@ impl Backend for Etcd {
             .collect())
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let key = self.key(workspace, LOCK_SUFFIX);
         let absent = Compare {
             key: key.clone().into(),
@@ -151,7 +151,7 @@ impl Backend for Etcd {
         Ok(Some(LockInfo::parse(&self.value(key)?.unwrap_or_default())))
     }
 
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         let Some(holder) = self.value(self.key(workspace, LOCK_SUFFIX))?.filter(|_| self.locking)
         else {
             return Ok(());

@@ -1,6 +1,6 @@
 //! The `gcs` backend. A workspace is the object `PREFIX/NAME.tfstate`, and its lock `PREFIX/NAME.tflock`.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_aws::http::{Answer, Http};
@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::google::{Google, path_or_contents};
 use crate::settings::{Settings, variable};
-use crate::{Backend, Failure, LockInfo};
+use crate::{BackendError, LockInfo, Storage};
 
 const STATE_SUFFIX: &str = ".tfstate";
 const LOCK_SUFFIX: &str = ".tflock";
@@ -46,7 +46,7 @@ struct Listing {
     next_page_token: String,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let bucket = settings.required("bucket", &[])?;
     let mut prefix =
         settings.text("prefix", &[]).unwrap_or_default().trim_start_matches('/').to_owned();
@@ -70,7 +70,9 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
     let kms_key = settings.text("kms_encryption_key", &["GOOGLE_KMS_ENCRYPTION_KEY"]);
     let key_headers = match settings.text("encryption_key", &["GOOGLE_ENCRYPTION_KEY"]) {
         Some(_) if kms_key.is_some() => {
-            return Err("only one of encryption_key and kms_encryption_key can be set".into());
+            return Err(BackendError::InvalidSetting(
+                "only one of encryption_key and kms_encryption_key can be set",
+            ));
         }
         Some(key) => key_headers(path_or_contents(&key)?.trim())?,
         None => Vec::new(),
@@ -91,9 +93,10 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
     }))
 }
 
-fn key_headers(key: &str) -> Result<Vec<(String, String)>, Failure> {
+fn key_headers(key: &str) -> Result<Vec<(String, String)>, BackendError> {
     let bytes = BASE64_STANDARD.decode(key).ok().filter(|bytes| bytes.len() == 32);
-    let bytes = bytes.ok_or("encryption_key must be 32 bytes in base64")?;
+    let bytes =
+        bytes.ok_or(BackendError::InvalidSetting("encryption_key must be 32 bytes in base64"))?;
     Ok(vec![
         ("x-goog-encryption-algorithm".into(), "AES256".into()),
         ("x-goog-encryption-key".into(), key.into()),
@@ -113,14 +116,14 @@ impl Gcs {
         rest: &str,
         headers: &[(String, String)],
         body: &[u8],
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, BackendError> {
         let mut headers = headers.to_vec();
         if let Some(google) = &self.google {
             headers.push(("authorization".into(), format!("Bearer {}", google.token(&self.http)?)));
         }
         let upload = if method == "POST" { "/upload" } else { "" };
         let url = format!("{}{upload}{API_PATH}/b/{}/o{rest}", self.server, encode(&self.bucket));
-        self.http.send(method, &url, &headers, body)
+        Ok(self.http.send(method, &url, &headers, body)?)
     }
 
     fn upload(
@@ -129,19 +132,19 @@ impl Gcs {
         options: &str,
         headers: &[(String, String)],
         body: &[u8],
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, BackendError> {
         // Emulators take a JSON upload for the metadata of an object.
         let headers = [headers, &[("content-type".into(), "text/plain".into())]].concat();
         self.send("POST", &format!("?uploadType=media&name={name}{options}"), &headers, body)
     }
 
     fn held(&self) -> MutexGuard<'_, Option<String>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        isopod_base::lock(&self.held)
     }
 }
 
-impl Backend for Gcs {
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+impl Storage for Gcs {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let name = self.name(workspace, STATE_SUFFIX);
         let answer = self.send("GET", &format!("/{name}?alt=media"), &self.key_headers, &[])?;
         if answer.status == 404 {
@@ -151,24 +154,24 @@ impl Backend for Gcs {
         Ok(answer.optional()?.filter(|bytes| !bytes.is_empty()))
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         let options = self
             .kms_key
             .as_ref()
             .map(|key| format!("&kmsKeyName={}", encode(key)))
             .unwrap_or_default();
         self.upload(&self.name(workspace, STATE_SUFFIX), &options, &self.key_headers, bytes)?
-            .success()
-            .map(drop)
+            .success()?;
+        Ok(())
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         self.send("DELETE", &format!("/{}", self.name(workspace, STATE_SUFFIX)), &[], &[])?
-            .success()
-            .map(drop)
+            .success()?;
+        Ok(())
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let mut names = Vec::new();
         let mut page = String::new();
         loop {
@@ -188,7 +191,7 @@ impl Backend for Gcs {
         }
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let name = self.name(workspace, LOCK_SUFFIX);
         let path = format!("gs://{}/{}{workspace}{LOCK_SUFFIX}", self.bucket, self.prefix);
         let record = LockInfo { path, ..info.clone() }.to_json();
@@ -212,23 +215,19 @@ impl Backend for Gcs {
         }
     }
 
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         let generation = self.held().take().unwrap_or_else(|| info.id.clone());
         if !generation.parse::<u64>().is_ok_and(|number| number > 0) {
-            return Err(format!(
-                "the lock ID \"{generation}\" is not the number that the lock error shows"
-            )
-            .into());
+            return Err(BackendError::LockIdNotNumeric(generation.to_string()));
         }
 
         let rest = format!("/{}?ifGenerationMatch={generation}", self.name(workspace, LOCK_SUFFIX));
         let answer = self.send("DELETE", &rest, &[], &[])?;
         if answer.status == 412 {
-            return Err(
-                format!("the lock ID \"{generation}\" does not match the existing lock").into()
-            );
+            return Err(BackendError::LockIdUnknown(generation.to_string()));
         }
-        answer.optional().map(drop)
+        answer.optional()?;
+        Ok(())
     }
 
     fn location(&self, workspace: &str) -> Option<String> {

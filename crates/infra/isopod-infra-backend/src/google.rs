@@ -1,7 +1,7 @@
 //! Access tokens for Google Cloud, from the sources of Application Default Credentials.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
@@ -11,7 +11,7 @@ use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use crate::Failure;
+use crate::BackendError;
 use crate::oauth::{Token, exchange};
 use crate::settings::{Settings, expand_home, read_text, variable};
 
@@ -71,13 +71,13 @@ struct SubjectSource {
 }
 
 /// Returns the contents of a file, or the text itself if it names none.
-pub(crate) fn path_or_contents(text: &str) -> Result<String, Failure> {
-    if expand_home(text).exists() { read_text(text) } else { Ok(text.into()) }
+pub(crate) fn path_or_contents(text: &str) -> Result<String, BackendError> {
+    if expand_home(text).exists() { Ok(read_text(text)?) } else { Ok(text.into()) }
 }
 
 impl Google {
     /// Takes the credentials. `variables` may stand in for the argument `credentials`.
-    pub(crate) fn new(settings: &mut Settings, variables: &[&str]) -> Result<Self, Failure> {
+    pub(crate) fn new(settings: &mut Settings, variables: &[&str]) -> Result<Self, BackendError> {
         let token = settings.text("access_token", &["GOOGLE_OAUTH_ACCESS_TOKEN"]);
         let file = settings.text("credentials", variables);
         let file = file.or_else(|| variable("GOOGLE_APPLICATION_CREDENTIALS"));
@@ -101,8 +101,8 @@ impl Google {
         Ok(Self { source, impersonation, current: Mutex::default() })
     }
 
-    pub(crate) fn token(&self, http: &Http) -> Result<String, Failure> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn token(&self, http: &Http) -> Result<String, BackendError> {
+        let mut current = isopod_base::lock(&self.current);
         if let Some((token, _)) =
             current.as_ref().filter(|(_, fetched)| fetched.elapsed() < RENEWAL_INTERVAL)
         {
@@ -114,11 +114,11 @@ impl Google {
             Err(why) => current
                 .clone()
                 .map(|(token, _)| token)
-                .ok_or_else(|| format!("cannot get Google credentials: {why}").into()),
+                .ok_or_else(|| BackendError::context("cannot get Google credentials", why)),
         }
     }
 
-    fn fetch(&self, http: &Http) -> Result<String, Failure> {
+    fn fetch(&self, http: &Http) -> Result<String, BackendError> {
         let token = match &self.source {
             Source::Token(token) => token.clone(),
             Source::File(text) => from_file(http, &path_or_contents(text)?)?,
@@ -134,9 +134,7 @@ impl Google {
                     &[("metadata-flavor".into(), "Google".into())],
                     &[],
                 );
-                let answer = answer.map_err(|why| {
-                    format!("none are configured, and there is no metadata server ({why})")
-                })?;
+                let answer = answer.map_err(BackendError::NoMetadataServer)?;
                 answer.json::<Token>()?.access_token
             }
         };
@@ -147,11 +145,9 @@ impl Google {
     }
 }
 
-fn from_file(http: &Http, text: &str) -> Result<String, Failure> {
+fn from_file(http: &Http, text: &str) -> Result<String, BackendError> {
     // The text is secret, so the error does not quote it.
-    let file = serde_json::from_str(text).map_err(|_| {
-        "the credentials are not a file or JSON of the type service_account, authorized_user or external_account"
-    })?;
+    let file = serde_json::from_str(text).map_err(|_| BackendError::Credentials("the credentials are not a file or JSON of the type service_account, authorized_user or external_account"))?;
     match file {
         CredentialsFile::ServiceAccount { client_email, private_key, token_uri } => {
             let url = token_uri.as_deref().unwrap_or(TOKEN_URL);
@@ -199,25 +195,25 @@ fn from_file(http: &Http, text: &str) -> Result<String, Failure> {
 }
 
 impl SubjectSource {
-    fn read(&self, http: &Http) -> Result<String, Failure> {
-        let text =
-            match (&self.file, &self.url, &self.environment_id) {
-                (Some(path), _, None) => read_text(path)?,
-                (None, Some(url), None) => String::from_utf8(
-                    http.send("GET", url, &Vec::from_iter(self.headers.clone()), &[])?.success()?,
-                )?,
-                _ => return Err(
-                    "isopod supports an external_account only with a file or a url as its source"
-                        .into(),
-                ),
-            };
+    fn read(&self, http: &Http) -> Result<String, BackendError> {
+        let text = match (&self.file, &self.url, &self.environment_id) {
+            (Some(path), _, None) => read_text(path)?,
+            (None, Some(url), None) => String::from_utf8(
+                http.send("GET", url, &Vec::from_iter(self.headers.clone()), &[])?.success()?,
+            )?,
+            _ => {
+                return Err(BackendError::Credentials(
+                    "isopod supports an external_account only with a file or a url as its source",
+                ));
+            }
+        };
         let Some(field) = self.format.get("subject_token_field_name") else {
             return Ok(text.trim().into());
         };
         let document: Json = serde_json::from_str(&text)?;
         Ok(document[field]
             .as_str()
-            .ok_or_else(|| format!("the subject token has no field {field}"))?
+            .ok_or_else(|| BackendError::NoTokenField(field.to_string()))?
             .into())
     }
 }
@@ -227,7 +223,7 @@ fn impersonate(
     url: &str,
     delegates: &[String],
     token: &str,
-) -> Result<String, Failure> {
+) -> Result<String, BackendError> {
     let headers = [
         ("content-type".into(), "application/json".into()),
         ("authorization".into(), format!("Bearer {token}")),
@@ -236,11 +232,11 @@ fn impersonate(
     Ok(http.send("POST", url, &headers, request.as_bytes())?.json::<Token>()?.access_token)
 }
 
-fn sign_jwt(claims: &Json, pem: &str) -> Result<String, Failure> {
+fn sign_jwt(claims: &Json, pem: &str) -> Result<String, BackendError> {
     let der = BASE64_STANDARD
         .decode(pem.lines().filter(|line| !line.starts_with("-----")).collect::<String>())?;
-    let key =
-        RsaKeyPair::from_pkcs8(&der).map_err(|_| "the private_key is not an RSA key in PKCS #8")?;
+    let key = RsaKeyPair::from_pkcs8(&der)
+        .map_err(|_| BackendError::Credentials("the private_key is not an RSA key in PKCS #8"))?;
 
     let parts = [json!({"alg": "RS256", "typ": "JWT"}).to_string(), claims.to_string()];
     let message = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
@@ -251,6 +247,6 @@ fn sign_jwt(claims: &Json, pem: &str) -> Result<String, Failure> {
         message.as_bytes(),
         &mut signature,
     )
-    .map_err(|_| "cannot sign with the private_key")?;
+    .map_err(|_| BackendError::Credentials("cannot sign with the private_key"))?;
     Ok(format!("{message}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
 }

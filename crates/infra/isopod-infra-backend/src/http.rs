@@ -1,6 +1,6 @@
 //! The `http` backend: GET and POST for the state, LOCK and UNLOCK for its lock.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -8,7 +8,7 @@ use isopod_aws::http::{Answer, Http};
 use md5::{Digest, Md5};
 
 use crate::settings::Settings;
-use crate::{Backend, DEFAULT_WORKSPACE, Failure, LockInfo};
+use crate::{BackendError, DEFAULT_WORKSPACE, LockInfo, Storage};
 
 struct HttpBackend {
     http: Http,
@@ -20,7 +20,7 @@ struct HttpBackend {
     lock_id: Mutex<Option<String>>,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let address = settings.required("address", &["TF_HTTP_ADDRESS"])?;
     let insecure = settings.flag("skip_cert_verification", &[]);
     let mut headers = Vec::from_iter(settings.map("headers"));
@@ -35,11 +35,11 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
             ("authorization".into(), isopod_http::basic_authorization(&user, &password))
         }),
     );
-    let mut http = Http::new(
-        text("client_ca_certificate_pem"),
-        text("client_certificate_pem").zip(text("client_private_key_pem")),
-        insecure,
+    let identity = crate::tls::identity(
+        ("client_certificate_pem", text("client_certificate_pem")),
+        ("client_private_key_pem", text("client_private_key_pem")),
     )?;
+    let mut http = Http::new(text("client_ca_certificate_pem"), identity, insecure)?;
     let duration = |seconds: u32| Duration::from_secs(seconds.into());
     http.retries = retries.unwrap_or(http.retries);
     http.min_wait = min_wait.map_or(http.min_wait, duration);
@@ -61,7 +61,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
 }
 
 /// Removes `USER:PASSWORD@` from a URL, and returns the header that it stands for.
-fn split_login(url: &str) -> Result<(String, Option<String>), Failure> {
+fn split_login(url: &str) -> Result<(String, Option<String>), BackendError> {
     let (url, login) = isopod_http::Url::parse_with_login(url)?;
     let plain = format!("{}://{}{}", url.scheme().as_str(), url.authority(), url.target());
     Ok((plain, login.map(|(user, password)| isopod_http::basic_authorization(&user, &password))))
@@ -69,7 +69,7 @@ fn split_login(url: &str) -> Result<(String, Option<String>), Failure> {
 
 impl HttpBackend {
     fn lock_id(&self) -> MutexGuard<'_, Option<String>> {
-        self.lock_id.lock().unwrap_or_else(PoisonError::into_inner)
+        isopod_base::lock(&self.lock_id)
     }
 
     fn send(
@@ -78,9 +78,11 @@ impl HttpBackend {
         method: &str,
         url: &str,
         body: &[u8],
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, BackendError> {
         if workspace != DEFAULT_WORKSPACE {
-            return Err("the http backend does not support workspaces".into());
+            return Err(BackendError::InvalidSetting(
+                "the http backend does not support workspaces",
+            ));
         }
         let (url, login) = split_login(url)?;
         let mut headers = self.headers.clone();
@@ -93,38 +95,39 @@ impl HttpBackend {
                 ("content-md5".into(), BASE64_STANDARD.encode(Md5::digest(body))),
             ]);
         }
-        self.http.send(method, &url, &headers, body)
+        Ok(self.http.send(method, &url, &headers, body)?)
     }
 }
 
-impl Backend for HttpBackend {
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+impl Storage for HttpBackend {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         Ok(self
             .send(workspace, "GET", &self.address, &[])?
             .optional()?
             .filter(|body| !body.is_empty()))
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         let query = self
             .lock_id()
             .as_ref()
             .map(|id| format!("{}ID={id}", if self.address.contains('?') { '&' } else { '?' }))
             .unwrap_or_default();
         self.send(workspace, &self.update_method, &format!("{}{query}", self.address), bytes)?
-            .success()
-            .map(drop)
+            .success()?;
+        Ok(())
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
-        self.send(workspace, "DELETE", &self.address, &[])?.success().map(drop)
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
+        self.send(workspace, "DELETE", &self.address, &[])?.success()?;
+        Ok(())
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         Ok(Vec::new())
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let Some((method, url)) = &self.lock else { return Ok(None) };
         let answer = self.send(workspace, method, url, info.to_json().as_bytes())?;
         if !matches!(answer.status, 409 | 423) {
@@ -136,7 +139,7 @@ impl Backend for HttpBackend {
         Ok(None)
     }
 
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         if let Some((method, url)) = &self.unlock {
             self.send(workspace, method, url, info.to_json().as_bytes())?.success()?;
         }

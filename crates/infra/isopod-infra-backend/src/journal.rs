@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use isopod_infra_engine::{Journal, Operation};
 use isopod_infra_language::{Diagnostic, Result};
@@ -166,7 +166,7 @@ impl ApplyJournal {
     }
 
     fn tail(&self) -> MutexGuard<'_, Tail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+        isopod_base::lock(&self.tail)
     }
 
     fn append(&self, record: &Record, sync: bool, update: impl FnOnce(&mut Tail)) -> Result<()> {

@@ -4,11 +4,11 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
-use isopod_aws::http::{Answer, Http};
+use isopod_aws::http::{Answer, Http, Tls};
 use serde_json::{Value as Json, json};
 
 use crate::settings::Settings;
-use crate::{Backend, Failure, LockInfo, MAX_STATE_BYTES};
+use crate::{BackendError, LockInfo, MAX_STATE_BYTES, Storage};
 
 const LOCK_ANNOTATION: &str = "app.terraform.io/lock-info";
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -30,9 +30,10 @@ struct Access {
     certificate: Option<String>,
     key: Option<String>,
     insecure: bool,
+    server_name: Option<String>,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let (suffix, namespace) = (
         settings.required("secret_suffix", &[])?,
         settings.text("namespace", &["KUBE_NAMESPACE"]).unwrap_or("default".into()),
@@ -50,15 +51,19 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
         )?,
         None => Access::default(),
     };
-    let identity = settings
-        .text("client_certificate", &["KUBE_CLIENT_CERT_DATA"])
-        .or(base.certificate)
-        .zip(settings.text("client_key", &["KUBE_CLIENT_KEY_DATA"]).or(base.key));
-    let http = Http::new(
-        settings.text("cluster_ca_certificate", &["KUBE_CLUSTER_CA_CERT_DATA"]).or(base.authority),
-        identity,
-        settings.flag("insecure", &["KUBE_INSECURE"]) || base.insecure,
-    )?;
+    let certificate = settings.text("client_certificate", &["KUBE_CLIENT_CERT_DATA"]);
+    let key = settings.text("client_key", &["KUBE_CLIENT_KEY_DATA"]);
+    let authority = settings.text("cluster_ca_certificate", &["KUBE_CLUSTER_CA_CERT_DATA"]);
+    let tls = Tls {
+        authority: authority.or(base.authority),
+        identity: crate::tls::identity(
+            ("client_certificate", certificate.or(base.certificate)),
+            ("client_key", key.or(base.key)),
+        )?,
+        insecure: settings.flag("insecure", &["KUBE_INSECURE"]) || base.insecure,
+        server_name: base.server_name,
+    };
+    let http = Http::with_tls(isopod_http::Options::from_environment(), tls)?;
     let mut headers = vec![("content-type".into(), "application/json".into())];
     headers.extend(
         settings
@@ -66,10 +71,9 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
             .or(base.token)
             .map(|token| ("authorization".into(), format!("Bearer {}", token.trim()))),
     );
-    let host = settings
-        .text("host", &["KUBE_HOST"])
-        .or(base.host)
-        .ok_or("one of host, config_path and in_cluster_config is required")?;
+    let host = settings.text("host", &["KUBE_HOST"]).or(base.host).ok_or(
+        BackendError::InvalidSetting("one of host, config_path and in_cluster_config is required"),
+    )?;
     let host = format!(
         "{}{}",
         if host.contains("://") { "" } else { "https://" },
@@ -80,7 +84,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
     settings.take("load_config_file");
     // The record of a backend has an empty list where there is no such block.
     if settings.take("exec").children().next().is_some() {
-        return Err("isopod does not support the argument \"exec\"".into());
+        return Err(BackendError::UnsupportedArgument("exec".into()));
     }
     settings.done();
     let (secrets, leases) = (
@@ -90,7 +94,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
     Ok(Box::new(Kubernetes { http, headers, secrets, leases, suffix, labels }))
 }
 
-fn in_cluster() -> Result<Access, Failure> {
+fn in_cluster() -> Result<Access, BackendError> {
     let read = |name| std::fs::read_to_string(Path::new(SERVICE_ACCOUNT).join(name));
     let host = format!(
         "{}:{}",
@@ -106,10 +110,10 @@ fn in_cluster() -> Result<Access, Failure> {
 }
 
 /// Reads a kubeconfig with the reader that every other part of isopod uses.
-fn kubeconfig(path: &Path, context: Option<&str>) -> Result<Access, Failure> {
+fn kubeconfig(path: &Path, context: Option<&str>) -> Result<Access, BackendError> {
     let config = isopod_kube_client::Config::load(Some(path), context)?;
     let read_token = |file: &Path| {
-        std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
+        std::fs::read_to_string(file).map_err(|error| BackendError::file(file, error))
     };
     let file_token = config.token_file.as_deref().map(read_token).transpose()?;
     let (certificate, key) = config.identity.unzip();
@@ -118,6 +122,7 @@ fn kubeconfig(path: &Path, context: Option<&str>) -> Result<Access, Failure> {
         host: Some(config.server),
         token: file_token.or(config.token),
         insecure: config.is_insecure,
+        server_name: config.tls_server_name,
         authority: config.ca.map(String::from_utf8).transpose()?,
         certificate: certificate.map(String::from_utf8).transpose()?,
         key: key.map(String::from_utf8).transpose()?,
@@ -129,7 +134,7 @@ impl Kubernetes {
         format!("tfstate-{workspace}-{}", self.suffix)
     }
 
-    fn fetch(&self, collection: &str, name: &str) -> Result<Option<Json>, Failure> {
+    fn fetch(&self, collection: &str, name: &str) -> Result<Option<Json>, BackendError> {
         Ok(self
             .http
             .send("GET", &format!("{collection}/{name}"), &self.headers, &[])?
@@ -145,7 +150,7 @@ impl Kubernetes {
         name: &str,
         workspace: &str,
         mut object: Json,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, BackendError> {
         let exists = !object["metadata"]["resourceVersion"].is_null();
         if !exists {
             let mut labels = self.labels.clone();
@@ -164,7 +169,7 @@ impl Kubernetes {
         } else {
             ("POST", collection.to_owned())
         };
-        self.http.send(method, &url, &self.headers, object.to_string().as_bytes())
+        Ok(self.http.send(method, &url, &self.headers, object.to_string().as_bytes())?)
     }
 }
 
@@ -181,12 +186,12 @@ fn holder(lease: &Json) -> Option<LockInfo> {
     })
 }
 
-impl Backend for Kubernetes {
+impl Storage for Kubernetes {
     fn location(&self, workspace: &str) -> Option<String> {
         Some(format!("kubernetes {}/{}", self.secrets, self.name(workspace)))
     }
 
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let secret = self.fetch(&self.secrets, &self.name(workspace))?.unwrap_or_default();
         let Some(data) = secret["data"]["tfstate"].as_str() else { return Ok(None) };
         let mut bytes = Vec::new();
@@ -196,25 +201,27 @@ impl Backend for Kubernetes {
         Ok(Some(bytes))
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
         encoder.write_all(bytes)?;
         let mut secret = self.fetch(&self.secrets, &self.name(workspace))?.unwrap_or_else(|| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"annotations": {"encoding": "gzip"}}}));
         secret["data"]["tfstate"] = BASE64.encode(encoder.finish()?).into();
-        self.store(&self.secrets, &self.name(workspace), workspace, secret)?.success().map(drop)
+        self.store(&self.secrets, &self.name(workspace), workspace, secret)?.success()?;
+        Ok(())
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         let urls = [
             format!("{}/{}", self.secrets, self.name(workspace)),
             format!("{}/lock-{}", self.leases, self.name(workspace)),
         ];
-        urls.iter().try_for_each(|url| {
-            self.http.send("DELETE", url, &self.headers, &[])?.optional().map(drop)
-        })
+        for url in &urls {
+            self.http.send("DELETE", url, &self.headers, &[])?.optional()?;
+        }
+        Ok(())
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let url = format!(
             "{}?labelSelector=tfstate%3Dtrue%2CtfstateSecretSuffix%3D{}",
             self.secrets, self.suffix
@@ -231,7 +238,7 @@ impl Backend for Kubernetes {
             .collect())
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let name = format!("lock-{}", self.name(workspace));
         let mut lease = self
             .fetch(&self.leases, &name)?
@@ -246,18 +253,20 @@ impl Backend for Kubernetes {
             let winner = self.fetch(&self.leases, &name)?.as_ref().and_then(holder);
             Ok(winner.unwrap_or_default().unless_same(info))
         } else {
-            answer.success().map(|_| None)
+            answer.success()?;
+            Ok(None)
         }
     }
 
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         let name = format!("lock-{}", self.name(workspace));
         let Some(mut lease) = self.fetch(&self.leases, &name)? else { return Ok(()) };
-        info.check_holder(&holder(&lease).ok_or("the state is not locked")?)?;
+        info.check_holder(&holder(&lease).ok_or(BackendError::Lock("the state is not locked"))?)?;
         lease["spec"]["holderIdentity"] = Json::Null;
         lease["metadata"]["annotations"]
             .as_object_mut()
             .and_then(|annotations| annotations.remove(LOCK_ANNOTATION));
-        self.store(&self.leases, &name, workspace, lease)?.success().map(drop)
+        self.store(&self.leases, &name, workspace, lease)?.success()?;
+        Ok(())
     }
 }

@@ -13,8 +13,10 @@
 //! ```
 
 mod azure;
+mod compat;
 mod consul;
 mod encryption;
+mod error;
 mod etcd;
 mod gcs;
 mod google;
@@ -30,9 +32,9 @@ mod s3;
 #[doc(hidden)]
 pub mod schema;
 mod settings;
+mod storage;
 mod store;
-
-use std::path::PathBuf;
+mod tls;
 
 use isopod_base::times::Timestamp;
 use isopod_infra_language::{Diagnostic, Result};
@@ -40,54 +42,18 @@ use isopod_infra_model::{LANGUAGE_VERSION, random_uuid};
 use isopod_infra_values::Value;
 use serde::{Deserialize, Serialize};
 
+pub use compat::{Backend, Failure};
 pub use encryption::Encryption;
+use error::BackendError;
 pub use journal::ApplyJournal;
+#[doc(hidden)]
+pub use pg::parse_untrusted as fuzz_postgres;
+use storage::Storage;
 pub use store::Store;
 
 /// The workspace that always exists.
 pub const DEFAULT_WORKSPACE: &str = "default";
 const MAX_STATE_BYTES: usize = 1 << 30;
-
-/// The reason for which a backend failed.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
-
-/// A place that keeps the state of each workspace.
-pub trait Backend: Send + Sync {
-    /// Returns the stored bytes, if there are any.
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure>;
-
-    /// Replaces the stored bytes atomically.
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure>;
-
-    /// Removes a workspace.
-    fn delete(&self, workspace: &str) -> Result<(), Failure>;
-
-    /// Lists the workspaces; the default one may be left out.
-    fn workspaces(&self) -> Result<Vec<String>, Failure>;
-
-    /// Takes the lock. Returns its holder if somebody else has it.
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure>;
-
-    /// Releases the lock if it has the identifier of `info`.
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure>;
-
-    /// Returns the state file, if it is on this machine.
-    fn local_path(&self, _workspace: &str) -> Option<PathBuf> {
-        None
-    }
-
-    /// Names the place of a workspace's state, to which journals and saved plans are bound.
-    /// It must differ between places, and stay the same when credentials or options change.
-    fn location(&self, _workspace: &str) -> Option<String> {
-        None
-    }
-
-    /// Fails if a workspace has no state, but an earlier release has left one in another place.
-    #[doc(hidden)]
-    fn check_not_misplaced(&self, _workspace: &str) -> Result<(), Failure> {
-        Ok(())
-    }
-}
 
 /// The holder of a lock, in the form that OpenTofu stores.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -137,21 +103,13 @@ impl LockInfo {
         (self.id != own.id).then_some(self)
     }
 
-    fn check_holder(&self, holder: &Self) -> Result<(), Failure> {
+    fn check_holder(&self, holder: &Self) -> Result<(), BackendError> {
         if holder.id == self.id {
             Ok(())
         } else {
-            Err(format!(
-                "the lock ID \"{}\" does not match the existing lock ID \"{}\"",
-                self.id, holder.id
-            )
-            .into())
+            Err(BackendError::LockIdDiffers { given: self.id.clone(), held: holder.id.clone() })
         }
     }
-}
-
-fn hex(bytes: impl AsRef<[u8]>) -> String {
-    bytes.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Opens a backend by its type, with the arguments of its block as an object.
@@ -177,10 +135,11 @@ pub fn open(kind: &str, config: &Value) -> Result<Box<dyn Backend>> {
             ));
         }
     };
-    settings.finish().and(backend).map_err(|why| {
+    let backend = settings.finish().and(backend).map_err(|why| {
         Diagnostic::error(
             "Invalid backend configuration",
             format!("Cannot use the \"{kind}\" backend: {why}."),
         )
-    })
+    })?;
+    Ok(Box::new(compat::BuiltIn(backend)))
 }

@@ -4,13 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 
 use crate::settings::Settings;
-use crate::{Backend, DEFAULT_WORKSPACE, Failure, LockInfo};
+use crate::{BackendError, DEFAULT_WORKSPACE, LockInfo, Storage};
 
 /// Closing any descriptor of a file drops its `fcntl` locks, so the locked one serves all reads.
 struct Local {
@@ -19,7 +19,7 @@ struct Local {
     locked: Mutex<Option<(PathBuf, File)>>,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let path = settings.text("path", &[]).unwrap_or_else(|| "terraform.tfstate".into()).into();
     let workspace_directory =
         settings.text("workspace_dir", &[]).unwrap_or_else(|| "terraform.tfstate.d".into()).into();
@@ -40,7 +40,7 @@ pub(crate) fn directory_of(path: &Path) -> &Path {
 }
 
 /// Writes the backup of a state. It may be a link, a device such as `/dev/null`, or a mount point.
-pub(crate) fn write_backup(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
+pub(crate) fn write_backup(path: &Path, bytes: &[u8]) -> Result<(), BackendError> {
     let replaceable = fs::symlink_metadata(path).map_or(true, |metadata| metadata.is_file());
     if replaceable {
         match isopod_base::files::replace_volatile(path, bytes, 0o600) {
@@ -50,7 +50,7 @@ pub(crate) fn write_backup(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     }
     let opened = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
     let written = opened.and_then(|mut file| file.write_all(bytes));
-    written.map_err(|error| format!("{}: {error}", path.display()).into())
+    written.map_err(|error| BackendError::file(path, error))
 }
 
 fn overwrite(file: &File, bytes: &[u8]) -> io::Result<()> {
@@ -78,12 +78,12 @@ impl Local {
     }
 
     fn locked(&self) -> MutexGuard<'_, Option<(PathBuf, File)>> {
-        self.locked.lock().unwrap_or_else(PoisonError::into_inner)
+        isopod_base::lock(&self.locked)
     }
 }
 
-impl Backend for Local {
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+impl Storage for Local {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let (path, mut bytes) = (self.file(workspace), Vec::new());
         let read = match self.locked().as_mut().filter(|(locked, _)| *locked == path) {
             Some((_, file)) => file.rewind().and_then(|()| file.read_to_end(&mut bytes)),
@@ -91,13 +91,13 @@ impl Backend for Local {
         };
         match read {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(format!("{}: {error}", path.display()).into())
+                Err(BackendError::file(&path, error))
             }
             _ => Ok(Some(bytes).filter(|bytes| !bytes.is_empty())),
         }
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         let path = self.file(workspace);
         fs::create_dir_all(directory_of(&path))?;
         let mut new =
@@ -123,16 +123,16 @@ impl Backend for Local {
                 Some(file) => overwrite(file, bytes)?,
                 None => overwrite(&File::options().write(true).open(&path)?, bytes)?,
             },
-            (Err(error), _) => return Err(format!("{}: {}", path.display(), error.error).into()),
+            (Err(error), _) => return Err(BackendError::file(&path, error.error)),
         }
         Ok(File::open(directory_of(&path))?.sync_all()?)
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         Ok(fs::remove_dir_all(self.workspace_directory.join(workspace))?)
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let entries = fs::read_dir(&self.workspace_directory).into_iter().flatten().flatten();
         Ok(entries
             .filter(|entry| entry.path().is_dir())
@@ -140,7 +140,7 @@ impl Backend for Local {
             .collect())
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let path = self.file(workspace);
         fs::create_dir_all(directory_of(&path))?;
         let file = File::options()
@@ -171,11 +171,11 @@ impl Backend for Local {
         Ok(None)
     }
 
-    fn unlock(&self, _: &str, _: &LockInfo) -> Result<(), Failure> {
-        let (path, file) = self.locked().take().ok_or(
+    fn unlock(&self, _: &str, _: &LockInfo) -> Result<(), BackendError> {
+        let (path, file) = self.locked().take().ok_or(BackendError::Lock(
             "a local state cannot be unlocked by another process; the lock ends with the process \
              that holds it",
-        )?;
+        ))?;
         fs::remove_file(beside(&path, "lock.info")).ok();
         if file.metadata()?.len() == 0 {
             fs::remove_file(&path).ok();

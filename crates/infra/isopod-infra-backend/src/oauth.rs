@@ -3,7 +3,7 @@
 use isopod_aws::http::Http;
 use serde::Deserialize;
 
-use crate::Failure;
+use crate::BackendError;
 
 pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
 
@@ -14,7 +14,11 @@ pub(crate) struct Token {
 }
 
 /// Posts a form, and returns the access token in the answer.
-pub(crate) fn exchange(http: &Http, url: &str, form: &[(&str, &str)]) -> Result<String, Failure> {
+pub(crate) fn exchange(
+    http: &Http,
+    url: &str,
+    form: &[(&str, &str)],
+) -> Result<String, BackendError> {
     let fields: Vec<_> =
         form.iter().map(|(name, value)| format!("{name}={}", isopod_http::encode(value))).collect();
     let headers = [("content-type".into(), FORM.into())];

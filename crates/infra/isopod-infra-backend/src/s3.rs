@@ -6,12 +6,13 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_aws::http::Answer;
 use isopod_aws::{Aws, Call, xml_texts};
+use isopod_base::hex;
 use isopod_http::encode;
 use md5::{Digest, Md5};
 use serde_json::{Value as Json, json};
 
 use crate::settings::Settings;
-use crate::{Backend, DEFAULT_WORKSPACE, Failure, LockInfo, hex};
+use crate::{BackendError, DEFAULT_WORKSPACE, LockInfo, Storage};
 
 const DEFAULT_PREFIX: &str = "env:/";
 const LOCK_SUFFIX: &str = ".tflock";
@@ -38,7 +39,7 @@ struct S3 {
     table: Option<String>,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let bucket = settings.required("bucket", &[])?;
     let key = settings.required("key", &[])?;
     let aws = Aws::new(settings)?;
@@ -83,7 +84,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure>
 }
 
 /// Returns the headers of server-side encryption: those for writing, and those of a customer's key.
-fn encryption_headers(settings: &mut Settings) -> Result<(Headers, Headers), Failure> {
+fn encryption_headers(settings: &mut Settings) -> Result<(Headers, Headers), BackendError> {
     let kms_key = settings.text("kms_key_id", &[]);
     let customer_key = settings.text("sse_customer_key", &["AWS_SSE_CUSTOMER_KEY"]);
     let mut writing = Headers::new();
@@ -91,7 +92,9 @@ fn encryption_headers(settings: &mut Settings) -> Result<(Headers, Headers), Fai
 
     match (settings.flag("encrypt", &[]), kms_key, customer_key) {
         (_, Some(_), Some(_)) => {
-            return Err("only one of kms_key_id and sse_customer_key can be set".into());
+            return Err(BackendError::InvalidSetting(
+                "only one of kms_key_id and sse_customer_key can be set",
+            ));
         }
         // As in OpenTofu, a key has an effect only together with `encrypt`.
         (false, ..) => {}
@@ -102,7 +105,9 @@ fn encryption_headers(settings: &mut Settings) -> Result<(Headers, Headers), Fai
         ]),
         (true, None, Some(key)) => {
             let bytes = BASE64_STANDARD.decode(&key).ok().filter(|bytes| bytes.len() == 32);
-            let bytes = bytes.ok_or("sse_customer_key must be 32 bytes in base64")?;
+            let bytes = bytes.ok_or(BackendError::InvalidSetting(
+                "sse_customer_key must be 32 bytes in base64",
+            ))?;
             customer.extend([
                 ("x-amz-server-side-encryption-customer-algorithm", "AES256".into()),
                 ("x-amz-server-side-encryption-customer-key", key),
@@ -135,17 +140,17 @@ impl S3 {
         key: &str,
         headers: &[(&str, String)],
         body: &[u8],
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, BackendError> {
         let url = format!("{}/{}", self.bucket_url, encode(key).replace("%2F", "/"));
-        self.aws.send(Call { service: "s3", method, url: &url, headers, body })
+        Ok(self.aws.send(Call { service: "s3", method, url: &url, headers, body })?)
     }
 
-    fn get_object(&self, key: &str) -> Result<Option<Vec<u8>>, Failure> {
+    fn get_object(&self, key: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let answer = self.request("GET", key, &self.customer_key_headers, &[])?;
         if answer.status == 404 && answer.mentions("NoSuchBucket") {
-            return Err(format!("the bucket {} does not exist", self.bucket).into());
+            return Err(BackendError::NoBucket(self.bucket.clone()));
         }
-        answer.optional()
+        Ok(answer.optional()?)
     }
 
     fn put_object(
@@ -154,7 +159,7 @@ impl S3 {
         mut headers: Headers,
         tags: &BTreeMap<String, String>,
         body: &[u8],
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, BackendError> {
         headers.extend(self.put_headers.iter().chain(&self.customer_key_headers).cloned());
         headers.push(("content-type", "application/json".into()));
         headers.push(("content-md5", BASE64_STANDARD.encode(Md5::digest(body))));
@@ -166,8 +171,9 @@ impl S3 {
         self.request("PUT", key, &headers, body)
     }
 
-    fn delete_object(&self, key: &str) -> Result<(), Failure> {
-        self.request("DELETE", key, &[], &[])?.success().map(drop)
+    fn delete_object(&self, key: &str) -> Result<(), BackendError> {
+        self.request("DELETE", key, &[], &[])?.success()?;
+        Ok(())
     }
 
     fn item_name(&self, workspace: &str, suffix: &str) -> String {
@@ -175,36 +181,41 @@ impl S3 {
     }
 
     /// Calls DynamoDB. Without a table every call succeeds and finds nothing.
-    fn dynamodb(&self, action: &str, mut request: Json) -> Result<Json, Failure> {
+    fn dynamodb(&self, action: &str, mut request: Json) -> Result<Json, BackendError> {
         let Some(table) = &self.table else { return Ok(Json::Null) };
         request["TableName"] = json!(table);
-        self.aws
+        Ok(self
+            .aws
             .call_json("dynamodb", "1.0", &format!("DynamoDB_20120810.{action}"), &request)?
-            .json()
+            .json()?)
     }
 
-    fn get_item(&self, name: &str, attribute: &str) -> Result<Option<String>, Failure> {
+    fn get_item(&self, name: &str, attribute: &str) -> Result<Option<String>, BackendError> {
         let request = json!({"Key": {"LockID": {"S": name}}, "ConsistentRead": true});
         Ok(self.dynamodb("GetItem", request)?["Item"][attribute]["S"].as_str().map(Into::into))
     }
 
-    fn delete_item(&self, name: &str) -> Result<(), Failure> {
+    fn delete_item(&self, name: &str) -> Result<(), BackendError> {
         self.dynamodb("DeleteItem", json!({"Key": {"LockID": {"S": name}}})).map(drop)
     }
 
-    fn table_holder(&self, workspace: &str) -> Result<Option<LockInfo>, Failure> {
+    fn table_holder(&self, workspace: &str) -> Result<Option<LockInfo>, BackendError> {
         let info = self.get_item(&self.item_name(workspace, ""), "Info")?;
         Ok(info.map(|info| LockInfo::parse(info.as_bytes())))
     }
 
-    fn file_holder(&self, workspace: &str) -> Result<Option<LockInfo>, Failure> {
+    fn file_holder(&self, workspace: &str) -> Result<Option<LockInfo>, BackendError> {
         if !self.use_lockfile {
             return Ok(None);
         }
         Ok(self.get_object(&self.lock_key(workspace))?.map(|body| LockInfo::parse(&body)))
     }
 
-    fn lock_file(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock_file(
+        &self,
+        workspace: &str,
+        info: &LockInfo,
+    ) -> Result<Option<LockInfo>, BackendError> {
         let if_absent = vec![("if-none-match", "*".into())];
         let body = info.to_json().into_bytes();
         let answer =
@@ -212,10 +223,15 @@ impl S3 {
         if matches!(answer.status, 409 | 412) {
             return Ok(self.file_holder(workspace)?.unwrap_or_default().unless_same(info));
         }
-        answer.success().map(|_| None)
+        answer.success()?;
+        Ok(None)
     }
 
-    fn lock_table(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock_table(
+        &self,
+        workspace: &str,
+        info: &LockInfo,
+    ) -> Result<Option<LockInfo>, BackendError> {
         let request = json!({
             "Item": {"LockID": {"S": self.item_name(workspace, "")}, "Info": {"S": info.to_json()}},
             "ConditionExpression": "attribute_not_exists(LockID)",
@@ -227,47 +243,46 @@ impl S3 {
     }
 }
 
-impl Backend for S3 {
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+impl Storage for S3 {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let item = self.item_name(workspace, DIGEST_SUFFIX);
         let mut attempt = 1;
         loop {
             let state = self.get_object(&self.key(workspace))?.filter(|bytes| !bytes.is_empty());
             // As in OpenTofu, a reader of remote state needs no access to the table.
             let expected = self.get_item(&item, "Digest").ok().flatten().unwrap_or_default();
-            let actual = state.as_ref().map(|bytes| hex(Md5::digest(bytes))).unwrap_or_default();
+            let actual =
+                state.as_ref().map(|bytes| hex::encode(Md5::digest(bytes))).unwrap_or_default();
             if expected.is_empty() || expected == actual {
                 return Ok(state);
             }
             if attempt == DIGEST_ATTEMPTS {
-                return Err(format!(
-                    "the state in S3 does not have the digest that DynamoDB records, so it may be \
-                     outdated. If you have checked that it is the right one, set Digest of the item \
-                     {item} to \"{actual}\""
-                )
-                .into());
+                return Err(BackendError::DigestDiffers {
+                    item: item.to_string(),
+                    actual: actual.to_string(),
+                });
             }
             attempt += 1;
             std::thread::sleep(DIGEST_WAIT);
         }
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         self.put_object(&self.key(workspace), Headers::new(), &self.state_tags, bytes)?
             .success()?;
         let item = json!({
             "LockID": {"S": self.item_name(workspace, DIGEST_SUFFIX)},
-            "Digest": {"S": hex(Md5::digest(bytes))},
+            "Digest": {"S": hex::encode(Md5::digest(bytes))},
         });
         self.dynamodb("PutItem", json!({"Item": item})).map(drop)
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         self.delete_object(&self.key(workspace))?;
         self.delete_item(&self.item_name(workspace, DIGEST_SUFFIX))
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let prefix = &self.workspace_prefix;
         let mut names = Vec::new();
         let mut page = String::new();
@@ -289,7 +304,7 @@ impl Backend for S3 {
         }
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let info = &LockInfo { path: self.item_name(workspace, ""), ..info.clone() };
         if self.use_lockfile
             && let Some(holder) = self.lock_file(workspace, info)?
@@ -304,7 +319,7 @@ impl Backend for S3 {
         outcome
     }
 
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         if let Some(holder) = self.table_holder(workspace)? {
             info.check_holder(&holder)?;
             self.delete_item(&self.item_name(workspace, ""))?;
@@ -316,7 +331,7 @@ impl Backend for S3 {
 
     /// Earlier releases took an empty prefix for the default one. The object is not adopted,
     /// because it may also belong to another configuration.
-    fn check_not_misplaced(&self, workspace: &str) -> Result<(), Failure> {
+    fn check_not_misplaced(&self, workspace: &str) -> Result<(), BackendError> {
         if !self.workspace_prefix.is_empty() || workspace == DEFAULT_WORKSPACE {
             return Ok(());
         }
@@ -329,12 +344,7 @@ impl Backend for S3 {
             return Ok(());
         }
 
-        Err(format!(
-            "there is no state at {key}, but there is one at {old_key}, where earlier releases of \
-             isopod put it if workspace_key_prefix was empty. Move that object, or remove the \
-             argument and run init -reconfigure"
-        )
-        .into())
+        Err(BackendError::MisplacedState { key: key.to_string(), old_key: old_key.to_string() })
     }
 
     fn location(&self, workspace: &str) -> Option<String> {

@@ -6,13 +6,13 @@ use isopod_aws::Arguments;
 pub(crate) use isopod_aws::{expand_home, read_text, variable};
 use isopod_infra_values::{Attributes, Type, Value, convert};
 
-use crate::Failure;
+use crate::BackendError;
 
 pub(crate) struct Settings {
     left: Attributes,
     asked: bool,
     /// The first argument whose value has the wrong type.
-    invalid: Option<String>,
+    invalid: Option<(String, Type)>,
 }
 
 impl Settings {
@@ -32,8 +32,7 @@ impl Settings {
 
     fn converted(&mut self, name: &str, value: &Value, ty: &Type) -> Value {
         convert(value, ty).unwrap_or_else(|_| {
-            let problem = format!("the argument \"{name}\" must be of type {}", ty.describe());
-            self.invalid.get_or_insert(problem);
+            self.invalid.get_or_insert((name.into(), ty.clone()));
             Value::NULL
         })
     }
@@ -49,8 +48,12 @@ impl Settings {
         given.or_else(|| variables.iter().find_map(|name| variable(name)))
     }
 
-    pub(crate) fn required(&mut self, name: &str, variables: &[&str]) -> Result<String, Failure> {
-        Arguments::required(self, name, variables)
+    pub(crate) fn required(
+        &mut self,
+        name: &str,
+        variables: &[&str],
+    ) -> Result<String, BackendError> {
+        Ok(Arguments::required(self, name, variables)?)
     }
 
     pub(crate) fn optional_flag(&mut self, name: &str, variables: &[&str]) -> Option<bool> {
@@ -66,8 +69,8 @@ impl Settings {
         &mut self,
         name: &str,
         variables: &[&str],
-    ) -> Result<Option<u32>, Failure> {
-        Arguments::number(self, name, variables)
+    ) -> Result<Option<u32>, BackendError> {
+        Ok(Arguments::number(self, name, variables)?)
     }
 
     pub(crate) fn list(&mut self, name: &str) -> Vec<String> {
@@ -85,8 +88,8 @@ impl Settings {
     pub(crate) fn nested<T>(
         &mut self,
         name: &str,
-        read: impl FnOnce(&mut Self) -> Result<T, Failure>,
-    ) -> Result<Option<T>, Failure> {
+        read: impl FnOnce(&mut Self) -> Result<T, BackendError>,
+    ) -> Result<Option<T>, BackendError> {
         let value = self.take(name);
         let object = match value.items() {
             Some([]) => return Ok(None),
@@ -95,13 +98,17 @@ impl Settings {
             _ => &value,
         };
         if object.attributes().is_none() {
-            return Err(format!("the argument \"{name}\" must be an object").into());
+            return Err(BackendError::NotObject(name.into()));
         }
 
         let mut inner = Self::new(object);
         let result = read(&mut inner);
         inner.asked = result.is_ok();
-        inner.finish().and(result).map(Some).map_err(|why| format!("in {name}, {why}").into())
+        inner
+            .finish()
+            .and(result)
+            .map(Some)
+            .map_err(|cause| BackendError::InBlock { name: name.into(), cause: cause.into() })
     }
 
     /// Says that the backend has taken all the arguments that it knows.
@@ -109,14 +116,12 @@ impl Settings {
         self.asked = true;
     }
 
-    pub(crate) fn finish(&self) -> Result<(), Failure> {
-        if let Some(problem) = &self.invalid {
-            return Err(problem.as_str().into());
+    pub(crate) fn finish(&self) -> Result<(), BackendError> {
+        if let Some((name, ty)) = &self.invalid {
+            return Err(BackendError::WrongType { name: name.clone(), ty: ty.describe() });
         }
         match self.left.iter().find(|(_, value)| self.asked && !value.is_null()) {
-            Some((name, _)) => {
-                Err(format!("isopod does not support the argument \"{name}\"").into())
-            }
+            Some((name, _)) => Err(BackendError::UnsupportedArgument(name.to_string())),
             None => Ok(()),
         }
     }
@@ -146,8 +151,17 @@ impl Arguments for Settings {
     fn nested<T>(
         &mut self,
         name: &str,
-        read: impl FnOnce(&mut Self) -> Result<T, Failure>,
-    ) -> Result<Option<T>, Failure> {
-        Settings::nested(self, name, read)
+        read: impl FnOnce(&mut Self) -> Result<T, isopod_aws::Failure>,
+    ) -> Result<Option<T>, isopod_aws::Failure> {
+        Ok(Settings::nested(self, name, |inner| Ok(read(inner)?))?)
+    }
+}
+
+/// Parses the value of a variable as Go's `strconv.ParseBool` does, but in any case.
+pub(crate) fn parse_boolean(name: &str, text: &str) -> Result<bool, BackendError> {
+    match text.to_lowercase().as_str() {
+        "true" | "t" | "1" => Ok(true),
+        "false" | "f" | "0" => Ok(false),
+        _ => Err(BackendError::NotBoolean(name.into())),
     }
 }

@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::history::History;
 use crate::journal::{self, ApplyJournal, Recovered};
 use crate::recovery::{FINGERPRINT_LENGTH, JournalFiles, conflicts_warning, in_flight_warning};
-use crate::{Backend, DEFAULT_WORKSPACE, Encryption, Failure, LockInfo, local};
+use crate::{Backend, BackendError, DEFAULT_WORKSPACE, Encryption, Failure, LockInfo, local};
 
 const INTERRUPT_POLL: Duration = Duration::from_millis(100);
 const LOCK_RETRY: Duration = Duration::from_millis(250);
@@ -159,10 +159,7 @@ impl Store {
         if matches!(self.backend.lock(&self.workspace, &probe), Ok(None)) {
             self.backend.unlock(&self.workspace, &probe).map_err(&failed)?;
             let workspace = &self.workspace;
-            return Err(failed(
-                format!("the state of workspace \"{workspace}\" is not locked, or locking is off")
-                    .into(),
-            ));
+            return Err(failed(BackendError::NotLocked(workspace.clone()).into()));
         }
 
         let info = LockInfo { id: id.into(), ..LockInfo::default() };
@@ -304,7 +301,7 @@ impl Store {
             self.remember(self.stored.serial, &original);
             if let Some(backup) = &self.backup {
                 local::write_backup(backup, &original)
-                    .map_err(failed("Failed to back up state"))?;
+                    .map_err(|error| failed("Failed to back up state")(error.into()))?;
             }
         }
         self.backend.put(&self.workspace, &bytes).map_err(failed("Failed to save state"))?;

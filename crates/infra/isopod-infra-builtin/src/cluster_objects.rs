@@ -12,7 +12,7 @@ use isopod_infra_values::{Type, Value};
 use isopod_kube_client::{Client, Config, Discovery, Object, Patch, default_data_directory};
 use serde_json::{Value as Json, json};
 
-use crate::{Failure, text, with};
+use crate::{BuiltinError, text, with};
 
 pub(crate) const KIND: &str = "isopod_manifest";
 const MANAGER: &str = "isopod-infra";
@@ -34,14 +34,14 @@ pub(crate) fn schema() -> Schema {
 }
 
 /// Parses a manifest, which must name one object.
-pub(crate) fn parse(manifest: &str) -> Result<Json, Failure> {
+pub(crate) fn parse(manifest: &str) -> Result<Json, BuiltinError> {
     let object =
         isopod_yaml::parse_one(manifest, &isopod_yaml::Options::kubernetes())?.to_json()?;
     match ["/apiVersion", "/kind", "/metadata/name"]
         .into_iter()
         .find(|field| object.pointer(field).is_none_or(|value| value.text().is_empty()))
     {
-        Some(field) => Err(format!("the manifest has no {}", field[1..].replace('/', ".")).into()),
+        Some(field) => Err(BuiltinError::ManifestLacks(field[1..].replace('/', "."))),
         None => Ok(object),
     }
 }
@@ -58,7 +58,7 @@ pub(crate) fn changes_identity(old: &Value, new: &Value) -> bool {
 }
 
 /// Returns the resource with `in_sync` up to date, or null if the object is gone.
-pub(crate) async fn read(resource: &Value) -> Result<Value, Failure> {
+pub(crate) async fn read(resource: &Value) -> Result<Value, BuiltinError> {
     let cluster = Cluster::connect(resource)?;
     let Some(live) = cluster.find(text(resource, "id")).await? else {
         return Ok(Value::Null(resource.ty()));
@@ -70,19 +70,19 @@ pub(crate) async fn read(resource: &Value) -> Result<Value, Failure> {
 }
 
 /// Creates or updates the object. Its `id` is its path in the API.
-pub(crate) async fn apply(prior: &Value, planned: &Value) -> Result<Value, Failure> {
+pub(crate) async fn apply(prior: &Value, planned: &Value) -> Result<Value, BuiltinError> {
     let cluster = Cluster::connect(planned)?;
     let object = parse(text(planned, "manifest"))?;
     let path = cluster.path(&object).await?;
     let existing = cluster.find(&path).await?;
     if prior.is_null() && existing.is_some() {
-        return Err(format!("{path} already exists; import it to manage it").into());
+        return Err(BuiltinError::Exists(path.to_string()));
     }
     if !prior.is_null() && text(prior, "id") != path {
         let uid = |object: Option<Json>| object.map(|object| object["metadata"]["uid"].clone());
         if uid(cluster.find(text(prior, "id")).await?) != uid(existing) {
             let old = text(prior, "id");
-            return Err(format!("the manifest names {path}, not {old}; use -replace").into());
+            return Err(BuiltinError::OtherObject { path: path.to_string(), old: old.to_string() });
         }
     }
     cluster.apply(&path, &object, "").await?;
@@ -90,7 +90,7 @@ pub(crate) async fn apply(prior: &Value, planned: &Value) -> Result<Value, Failu
 }
 
 /// Deletes the object, and waits until it is gone, so that a replacement can take its name.
-pub(crate) async fn delete(resource: &Value) -> Result<(), Failure> {
+pub(crate) async fn delete(resource: &Value) -> Result<(), BuiltinError> {
     let cluster = Cluster::connect(resource)?;
     let path = text(resource, "id");
     let options = json!({"propagationPolicy": "Background"});
@@ -101,7 +101,7 @@ pub(crate) async fn delete(resource: &Value) -> Result<(), Failure> {
     let deadline = Instant::now() + DELETE_TIMEOUT;
     while cluster.find(path).await?.is_some() {
         if Instant::now() > deadline {
-            return Err(format!("{path} is still being deleted; look at its finalizers").into());
+            return Err(BuiltinError::StillDeleting(path.to_string()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -124,7 +124,7 @@ struct Cluster {
 
 impl Cluster {
     /// As `isopod up`, it reads `~/.kube/config` only if that is named: it may lead to production.
-    fn connect(resource: &Value) -> Result<Self, Failure> {
+    fn connect(resource: &Value) -> Result<Self, BuiltinError> {
         let local = default_data_directory().join("kubeconfig");
         let is_listed = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
         let named = resource.get("kubeconfig").as_str().map(Path::new);
@@ -133,20 +133,25 @@ impl Cluster {
         Ok(Self { client: Client::new(&config, MANAGER)?, namespace: config.namespace })
     }
 
-    async fn find(&self, path: &str) -> Result<Option<Json>, Failure> {
+    async fn find(&self, path: &str) -> Result<Option<Json>, BuiltinError> {
         match self.client.send(Method::GET, path, &Json::Null).await {
             Err(error) if error.is_not_found() => Ok(None),
             result => Ok(Some(result?)),
         }
     }
 
-    async fn apply(&self, path: &str, object: &Json, parameters: &str) -> Result<Json, Failure> {
+    async fn apply(
+        &self,
+        path: &str,
+        object: &Json,
+        parameters: &str,
+    ) -> Result<Json, BuiltinError> {
         let path =
             format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict{parameters}");
         Ok(self.client.patch(&path, Patch::Apply, object).await?)
     }
 
-    async fn path(&self, object: &Json) -> Result<String, Failure> {
+    async fn path(&self, object: &Json) -> Result<String, BuiltinError> {
         let version = object["apiVersion"].text();
         let kind = object["kind"].text();
         let mut key = object.key();
@@ -159,7 +164,10 @@ impl Cluster {
                 return Ok(found.resource.path(&key));
             }
             if Instant::now() > deadline {
-                return Err(format!("the cluster has no kind {kind} in {version}").into());
+                return Err(BuiltinError::UnknownKind {
+                    kind: kind.to_string(),
+                    version: version.to_string(),
+                });
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -6,7 +6,7 @@ use isopod_infra_model::{AttributeSchema as Attribute, Schema};
 use isopod_infra_values::{Type, Value, json::encode};
 use serde_json::{Value as Json, json};
 
-use crate::{Failure, text, with};
+use crate::{BuiltinError, text, with};
 
 pub(crate) struct Engine {
     pub client: Client,
@@ -88,7 +88,7 @@ impl Engine {
     }
 
     /// Returns the object with the attributes that can change outside, or null if it is gone.
-    pub(crate) fn read(&self, kind: &str, object: &Value) -> Result<Value, Failure> {
+    pub(crate) fn read(&self, kind: &str, object: &Value) -> Result<Value, BuiltinError> {
         let Some(found) =
             self.inspect(kind, text(object, if kind == "isopod_image" { "name" } else { "id" }))?
         else {
@@ -109,22 +109,27 @@ impl Engine {
         ))
     }
 
-    pub(crate) fn import(&self, kind: &str, id: &str, empty: &Value) -> Result<Value, Failure> {
+    pub(crate) fn import(
+        &self,
+        kind: &str,
+        id: &str,
+        empty: &Value,
+    ) -> Result<Value, BuiltinError> {
         if kind == "isopod_container" {
-            return Err("containers cannot be imported; remove the container and apply".into());
+            return Err(BuiltinError::Unsupported(
+                "containers cannot be imported; remove the container and apply",
+            ));
         }
         self.read(kind, &with(empty, [("id", id.into()), ("name", id.into())]))
     }
 
-    pub(crate) fn create(&self, kind: &str, planned: &Value) -> Result<Value, Failure> {
+    pub(crate) fn create(&self, kind: &str, planned: &Value) -> Result<Value, BuiltinError> {
         let (given, name): (Json, _) =
             (serde_json::from_str(&encode(planned))?, text(planned, "name"));
         match kind {
             "isopod_image" => self.ensure_image(name, text(planned, "platform"))?,
             "isopod_volume" if self.inspect(kind, name)?.is_some() => {
-                return Err(
-                    format!("the volume {name} already exists; import it to manage it").into()
-                );
+                return Err(BuiltinError::Exists(format!("the volume {name}")));
             }
             "isopod_volume" => drop(self.post(
                 "/volumes/create",
@@ -156,7 +161,7 @@ impl Engine {
         })
     }
 
-    pub(crate) fn set_running(&self, container: &Value) -> Result<(), Failure> {
+    pub(crate) fn set_running(&self, container: &Value) -> Result<(), BuiltinError> {
         let action =
             if container.get("running").as_bool() == Some(true) { "start" } else { "stop" };
         match self.call(
@@ -169,7 +174,7 @@ impl Engine {
     }
 
     /// Removes an object. An image stays, because other containers may use it.
-    pub(crate) fn delete(&self, kind: &str, object: &Value) -> Result<(), Failure> {
+    pub(crate) fn delete(&self, kind: &str, object: &Value) -> Result<(), BuiltinError> {
         let path = path(kind, text(object, "id"));
         let removed = match kind {
             "isopod_image" => Ok(()),
@@ -186,7 +191,7 @@ impl Engine {
     }
 }
 
-fn container_request(given: &Json) -> Result<Json, Failure> {
+fn container_request(given: &Json) -> Result<Json, BuiltinError> {
     let mut exposed = json!({});
     let mut bindings = json!({});
     for port in given["ports"].as_array().into_iter().flatten().filter_map(Json::as_str) {
@@ -197,9 +202,7 @@ fn container_request(given: &Json) -> Result<Json, Failure> {
         let (number, protocol) = inner.split_once('/').unwrap_or((inner, "tcp"));
         let key = format!(
             "{}/{protocol}",
-            number.parse::<u16>().map_err(|_| format!(
-                "the port \"{port}\" is not [[ADDRESS:]HOST_PORT:]PORT[/PROTOCOL]"
-            ))?
+            number.parse::<u16>().map_err(|_| BuiltinError::ContainerPort(port.to_string()))?
         );
         let binding = json!({"HostIp": address.trim_matches(['[', ']']), "HostPort": host_port});
         bindings[&key] =

@@ -12,7 +12,7 @@ use isopod_infra_model::{
 use isopod_infra_values::{Step, Type, Value};
 
 use crate::engine_objects::{self, Engine};
-use crate::{Failure, Schemas, cluster_objects, machines, with};
+use crate::{BuiltinError, Schemas, cluster_objects, machines, with};
 
 /// The provider `terraform.io/builtin/isopod`.
 pub struct IsopodProvider {
@@ -43,25 +43,25 @@ impl IsopodProvider {
     fn with_engine(
         &self,
         kind: &str,
-        action: impl FnOnce(&Engine, &Schema) -> Result<Value, Failure>,
+        action: impl FnOnce(&Engine, &Schema) -> Result<Value, BuiltinError>,
     ) -> Reply {
         let result = self
             .engine
             .get()
             .zip(self.schemas.get(Mode::Managed, kind))
-            .ok_or_else(|| "the provider is not configured".into())
+            .ok_or(BuiltinError::NotConfigured)
             .and_then(|(engine, schema)| action(engine, &schema));
         result.map_err(|why| failure(kind, &why)).into()
     }
 }
 
-fn failure(kind: &str, why: &Failure) -> Diagnostic {
+fn failure(kind: &str, why: &BuiltinError) -> Diagnostic {
     let summary = match kind {
         cluster_objects::KIND => "Cluster request failed",
         machines::KIND => "Machine operation failed",
         _ => "Engine request failed",
     };
-    Diagnostic::error(summary, isopod_base::chain(&**why).to_string())
+    Diagnostic::error(summary, isopod_base::chain(why).to_string())
 }
 
 /// Plans a manifest. It is applied again if it has changed or if the object has drifted.
@@ -92,9 +92,11 @@ impl Provider for IsopodProvider {
     }
 
     fn configure(&self, config: &Value) -> Reply {
-        let connect = || -> Result<Value, Failure> {
+        let connect = || -> Result<Value, BuiltinError> {
             if !config.is_wholly_known() {
-                return Err("the host must be known during the plan".into());
+                return Err(BuiltinError::InvalidArgument(
+                    "the host must be known during the plan",
+                ));
             }
             let host = config.get("host").as_str().map(str::to_owned).or_else(|| {
                 ["ISOPOD_HOST", "DOCKER_HOST"]
@@ -202,7 +204,7 @@ impl Provider for IsopodProvider {
     fn import(&self, kind: &str, id: &str) -> Reply {
         self.with_engine(kind, |engine, schema| match kind {
             cluster_objects::KIND => Ok(with(&schema.empty_value(), [("id", id.into())])),
-            machines::KIND => Err("machines cannot be imported".into()),
+            machines::KIND => Err(BuiltinError::Unsupported("machines cannot be imported")),
             _ => engine.import(kind, id, &schema.empty_value()),
         })
     }

@@ -9,6 +9,7 @@
 
 mod cluster_objects;
 mod engine_objects;
+mod error;
 mod isopod;
 mod machines;
 mod provisioners;
@@ -20,11 +21,10 @@ use std::sync::Arc;
 
 use isopod_infra_model::{Mode, ProviderSchema, Schema};
 
+use error::BuiltinError;
 pub use isopod::IsopodProvider;
 pub use provisioners::{BuiltinProvisioners, InterruptibleProvisioners};
 pub use terraform::{TerraformProvider, literal};
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The schemas of a built-in provider.
 struct Schemas {

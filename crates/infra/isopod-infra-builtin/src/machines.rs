@@ -12,7 +12,7 @@ use isopod_infra_model::{AttributeSchema as Attribute, Schema};
 use isopod_infra_values::{Type, Value, json::encode};
 use serde_json::{Value as Json, json};
 
-use crate::{Failure, text, with};
+use crate::{BuiltinError, text, with};
 
 pub(crate) const KIND: &str = "isopod_machine";
 /// The project. It is not in `.terraform`, which users delete without a second thought.
@@ -40,7 +40,7 @@ pub(crate) fn schema() -> Schema {
 }
 
 /// Returns the machine with its power state, or null if it is gone.
-pub(crate) fn read(machine: &Value) -> Result<Value, Failure> {
+pub(crate) fn read(machine: &Value) -> Result<Value, BuiltinError> {
     let name = text(machine, "name");
     if !description_file(name)?.exists() {
         return Ok(Value::Null(machine.ty()));
@@ -53,10 +53,10 @@ pub(crate) fn read(machine: &Value) -> Result<Value, Failure> {
 }
 
 /// Adds the machine to the project. [`set_running`] creates and boots it.
-pub(crate) fn create(planned: &Value) -> Result<Value, Failure> {
+pub(crate) fn create(planned: &Value) -> Result<Value, BuiltinError> {
     let name = text(planned, "name");
     if !read(planned)?.is_null() {
-        return Err(format!("a machine named {name} already exists in {PROJECT}").into());
+        return Err(BuiltinError::MachineExists { name: name.to_string(), project: PROJECT });
     }
     let description = describe(planned)?.to_string();
     fs::create_dir_all(PROJECT)?;
@@ -67,7 +67,7 @@ pub(crate) fn create(planned: &Value) -> Result<Value, Failure> {
 }
 
 /// Boots or halts a machine. A new one is booted in any case, because that creates its disk.
-pub(crate) fn set_running(machine: &Value, is_new: bool) -> Result<(), Failure> {
+pub(crate) fn set_running(machine: &Value, is_new: bool) -> Result<(), BuiltinError> {
     let name = text(machine, "name");
     let runs = machine.get("running").as_bool() == Some(true);
     if runs || is_new {
@@ -76,7 +76,7 @@ pub(crate) fn set_running(machine: &Value, is_new: bool) -> Result<(), Failure> 
     if runs { Ok(()) } else { devbox(&["halt", name]).map(drop) }
 }
 
-pub(crate) fn delete(machine: &Value) -> Result<(), Failure> {
+pub(crate) fn delete(machine: &Value) -> Result<(), BuiltinError> {
     let name = text(machine, "name");
     if description_file(name)?.exists() {
         devbox(&["destroy", "--force", name])?;
@@ -85,16 +85,16 @@ pub(crate) fn delete(machine: &Value) -> Result<(), Failure> {
     Ok(())
 }
 
-fn description_file(name: &str) -> Result<PathBuf, Failure> {
+fn description_file(name: &str) -> Result<PathBuf, BuiltinError> {
     let is_label = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     if !is_label || name.is_empty() || name.starts_with('-') {
-        return Err(format!("the name {name:?} must be letters, digits and hyphens").into());
+        return Err(BuiltinError::MachineName(name.to_string()));
     }
     Ok(Path::new(PROJECT).join(format!("{name}.json")))
 }
 
 /// Returns the document that `machines.rb` reads.
-fn describe(planned: &Value) -> Result<Json, Failure> {
+fn describe(planned: &Value) -> Result<Json, BuiltinError> {
     let mut description: Json = serde_json::from_str(&encode(&planned.unknown_as_null()))?;
     description["format"] = json!(FORMAT);
     let file = Path::new(text(planned, "box"));
@@ -109,20 +109,20 @@ fn describe(planned: &Value) -> Result<Json, Failure> {
         let port = port.as_str().unwrap_or_default();
         let (host, guest) = port.split_once(':').unwrap_or_default();
         let pair = host.parse::<u16>().ok().zip(guest.parse::<u16>().ok());
-        pair.ok_or_else(|| format!("the port {port:?} is not HOST_PORT:PORT"))
+        pair.ok_or_else(|| BuiltinError::MachinePort(port.to_string()))
     });
     description["ports"] = json!(ports.collect::<Result<Vec<_>, _>>()?);
     Ok(description)
 }
 
-fn devbox(arguments: &[&str]) -> Result<String, Failure> {
+fn devbox(arguments: &[&str]) -> Result<String, BuiltinError> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg0("isopod").arg("devbox").args(arguments).env("VAGRANT_CWD", PROJECT);
     command.env_remove("VAGRANT_VAGRANTFILE").env_remove("VAGRANT_DOTFILE_PATH");
     let output = command.stdin(Stdio::null()).output()?;
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stderr);
-        return Err(message.trim().trim_start_matches("isopod: ").into());
+        return Err(BuiltinError::Devbox(message.trim().trim_start_matches("isopod: ").into()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

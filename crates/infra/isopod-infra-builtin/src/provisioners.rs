@@ -7,17 +7,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use isopod_base::Backoff;
 use isopod_infra_model::{AttributeSchema as Attribute, Provisioners, Schema};
 use isopod_infra_values::{Type, Value, quote};
 
-use crate::{Failure, ssh};
+use crate::{BuiltinError, ssh};
 
 /// The number of lines of a failed command's output that its error repeats.
 const KEPT_LINES: usize = 50;
 /// The most pieces of output that wait to be printed.
 const QUEUE_LENGTH: usize = 64;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const INTERRUPTED: &str = "stopped by an interrupt";
 
 pub(crate) type Output<'a> = &'a (dyn Fn(&str) + Sync);
 
@@ -93,7 +93,7 @@ fn forward<T>(
     queue: &Receiver<T>,
     interrupted: &AtomicBool,
     mut take: impl FnMut(T),
-) -> Result<(), Failure> {
+) -> Result<(), BuiltinError> {
     while !interrupted.load(Ordering::Relaxed) {
         match queue.recv_timeout(POLL_INTERVAL) {
             Ok(item) => take(item),
@@ -101,17 +101,17 @@ fn forward<T>(
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
     }
-    Err(INTERRUPTED.into())
+    Err(BuiltinError::Interrupted)
 }
 
 /// Runs a provisioner on a thread that an interrupt abandons. Its connection ends with the process.
 fn over_ssh(
-    provision: fn(&Value, &Value, Output<'_>) -> Result<(), Failure>,
+    provision: fn(&Value, &Value, Output<'_>) -> Result<(), BuiltinError>,
     config: &Value,
     connection: &Value,
     output: Output<'_>,
     interrupted: &AtomicBool,
-) -> Result<(), Failure> {
+) -> Result<(), BuiltinError> {
     let (sender, lines) = mpsc::sync_channel(QUEUE_LENGTH);
     let config = config.clone();
     let connection = connection.clone();
@@ -120,15 +120,19 @@ fn over_ssh(
     });
 
     forward(&lines, interrupted, |line| output(&line))?;
-    worker.join().map_err(|_| "the provisioner crashed")?
+    worker.join().map_err(|_| BuiltinError::Crashed)?
 }
 
-fn local_exec(config: &Value, output: Output<'_>, interrupted: &AtomicBool) -> Result<(), Failure> {
+fn local_exec(
+    config: &Value,
+    output: Output<'_>,
+    interrupted: &AtomicBool,
+) -> Result<(), BuiltinError> {
     let script = config
         .get("command")
         .as_str()
         .filter(|script| !script.is_empty())
-        .ok_or("The command must be a non-empty string.")?;
+        .ok_or(BuiltinError::InvalidArgument("The command must be a non-empty string."))?;
     let mut words: Vec<&str> =
         config.get("interpreter").children().filter_map(Value::as_str).collect();
     if words.is_empty() {
@@ -161,7 +165,7 @@ fn local_exec(config: &Value, output: Output<'_>, interrupted: &AtomicBool) -> R
             command.current_dir(directory);
         });
     stream(command, output, interrupted)
-        .map_err(|why| format!("Error running command '{script}': {why}").into())
+        .map_err(|cause| BuiltinError::Command { script: script.into(), cause: cause.into() })
 }
 
 /// Runs a command and passes on each line of its output and errors.
@@ -169,7 +173,7 @@ fn stream(
     mut command: Command,
     output: Output<'_>,
     interrupted: &AtomicBool,
-) -> Result<(), Failure> {
+) -> Result<(), BuiltinError> {
     let (mut reader, writer) = std::io::pipe()?;
     let mut child = command.stdout(writer.try_clone()?).stderr(writer).spawn()?;
     // The command holds the pipe's writing ends, which would keep it open for ever.
@@ -189,16 +193,15 @@ fn stream(
     let mut lines = Lines::new(output);
     let mut stopped = forward(&chunks, interrupted, |chunk| lines.push(&chunk)).is_err();
     // A command that redirects its output closes the pipe before it ends.
-    let mut pause = Duration::from_micros(100);
+    let mut backoff = Backoff::without_jitter(Duration::from_micros(100), POLL_INTERVAL);
     while !stopped && child.try_wait()?.is_none() {
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(POLL_INTERVAL);
+        std::thread::sleep(backoff.next_wait());
         stopped = interrupted.load(Ordering::Relaxed);
     }
     if stopped && child.try_wait()?.is_none() {
         child.kill()?;
         child.wait()?;
-        return lines.finish(Some(INTERRUPTED.into()));
+        return lines.finish(Some(BuiltinError::Interrupted.to_string()));
     }
 
     let status = child.wait()?;
@@ -227,12 +230,12 @@ impl<'a> Lines<'a> {
     }
 
     /// Passes on the rest, and returns an error if the command had a failure.
-    pub(crate) fn finish(mut self, failure: Option<String>) -> Result<(), Failure> {
+    pub(crate) fn finish(mut self, failure: Option<String>) -> Result<(), BuiltinError> {
         if !self.partial.is_empty() {
             self.end_line();
         }
         failure.map_or(Ok(()), |failure| {
-            Err(format!("{failure}. Output: {}", Vec::from(self.last).join("\n")).into())
+            Err(BuiltinError::Failed { status: failure, output: Vec::from(self.last).join("\n") })
         })
     }
 

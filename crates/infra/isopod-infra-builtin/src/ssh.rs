@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use isopod_infra_values::Value;
 use isopod_ssh::{Session, Target, quote};
 
-use crate::Failure;
+use crate::BuiltinError;
 use crate::provisioners::{Lines, Output};
 
 /// The supported arguments of a `connection` block. Any other is refused when it is decoded.
@@ -39,12 +39,13 @@ fn setting<'a>(settings: &'a Value, name: &str) -> Option<&'a str> {
 }
 
 /// Reads the settings whose names begin with `prefix`. A bastion inherits the target's credentials.
-fn target(settings: &Value, prefix: &str) -> Result<Target, Failure> {
+fn target(settings: &Value, prefix: &str) -> Result<Target, BuiltinError> {
     let own = |name: &str| setting(settings, &format!("{prefix}{name}"));
     let inherited = |name: &str| own(name).or(setting(settings, name));
-    let host = own("host").ok_or("The host of a connection cannot be empty.")?;
+    let host = own("host")
+        .ok_or(BuiltinError::InvalidArgument("The host of a connection cannot be empty."))?;
     let port = inherited("port").unwrap_or("22");
-    let port = port.parse().map_err(|_| format!("The port \"{port}\" is not a port number."))?;
+    let port = port.parse().map_err(|_| BuiltinError::SshPort(port.to_string()))?;
     Ok(Target {
         private_keys: inherited("private_key").into_iter().map(str::to_owned).collect(),
         certificate: inherited("certificate").map(str::to_owned),
@@ -57,18 +58,20 @@ fn target(settings: &Value, prefix: &str) -> Result<Target, Failure> {
 }
 
 /// Connects, and tries again until the timeout while the machine may still be booting.
-fn connect(settings: &Value, output: Output<'_>) -> Result<Session, Failure> {
+fn connect(settings: &Value, output: Output<'_>) -> Result<Session, BuiltinError> {
     if settings.is_null() {
-        return Err("This provisioner needs a connection block.".into());
+        return Err(BuiltinError::InvalidArgument("This provisioner needs a connection block."));
     }
     if setting(settings, "type").is_some_and(|kind| kind != "ssh") {
-        return Err("isopod supports only connections of type ssh, not winrm.".into());
+        return Err(BuiltinError::Unsupported(
+            "isopod supports only connections of type ssh, not winrm.",
+        ));
     }
     let bastion = setting(settings, "bastion_host").map(|_| target(settings, "bastion_"));
     let target = Target { bastion: bastion.transpose()?.map(Box::new), ..target(settings, "")? };
     let timeout = setting(settings, "timeout").unwrap_or("5m");
     let timeout = isopod_base::units::parse_duration(timeout)
-        .map_err(|_| format!("The timeout \"{timeout}\" is not a duration."))?;
+        .map_err(|_| BuiltinError::SshTimeout(timeout.to_string()))?;
     let began = Instant::now();
     output(&format!("Connecting to remote host {} via SSH...", target.host));
     loop {
@@ -85,14 +88,19 @@ pub(crate) fn remote_exec(
     config: &Value,
     settings: &Value,
     output: Output<'_>,
-) -> Result<(), Failure> {
+) -> Result<(), BuiltinError> {
     if config.children().filter(|value| !value.is_null()).count() != 1 {
-        return Err("Exactly one of inline, script and scripts must be set.".into());
+        return Err(BuiltinError::InvalidArgument(
+            "Exactly one of inline, script and scripts must be set.",
+        ));
     }
     let files =
         config.get("scripts").children().chain([config.get("script")]).filter_map(Value::as_str);
     let mut scripts = files
-        .map(|path| fs::read(path).map_err(|error| format!("Cannot read {path}: {error}")))
+        .map(|path| {
+            fs::read(path)
+                .map_err(|cause| BuiltinError::Unreadable { path: path.to_string(), cause })
+        })
         .collect::<Result<Vec<_>, _>>()?;
     scripts.extend(config.get("inline").items().map(|lines| {
         lines
@@ -120,7 +128,11 @@ pub(crate) fn remote_exec(
     Ok(())
 }
 
-pub(crate) fn file(config: &Value, settings: &Value, output: Output<'_>) -> Result<(), Failure> {
+pub(crate) fn file(
+    config: &Value,
+    settings: &Value,
+    output: Output<'_>,
+) -> Result<(), BuiltinError> {
     let destination = config.get("destination").as_str().unwrap_or_default();
     match (config.get("source").as_str(), config.get("content").as_str()) {
         (None, Some(content)) => {
@@ -134,6 +146,6 @@ pub(crate) fn file(config: &Value, settings: &Value, output: Output<'_>) -> Resu
                 name.map_or(destination.into(), |name| format!("{destination}/{}", name.display()));
             Ok(connect(settings, output)?.upload(path, &destination)?)
         }
-        _ => Err("Exactly one of source and content must be set.".into()),
+        _ => Err(BuiltinError::InvalidArgument("Exactly one of source and content must be set.")),
     }
 }

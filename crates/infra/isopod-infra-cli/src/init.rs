@@ -69,7 +69,7 @@ fn copy_module(session: &Session, source: &str) -> Outcome<()> {
     let copied = ModuleInstaller::new(&settings, &session.data_directory, true, &say)
         .copy_module(source, Path::new("."));
     Ok(copied.map_err(|why| {
-        Diagnostic::error("Failed to copy the module", format!("{}.", isopod_base::chain(&*why)))
+        Diagnostic::error("Failed to copy the module", format!("{}.", isopod_base::chain(&why)))
     })?)
 }
 

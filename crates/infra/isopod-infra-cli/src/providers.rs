@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use isopod_infra_backend::Encryption;
 use isopod_infra_builtin::{IsopodProvider, TerraformProvider};
@@ -71,13 +71,13 @@ fn launch(origin: &Origin, sibling: Option<&Plugin>) -> Result<Arc<Plugin>> {
         Origin::Executable(path) => Plugin::start(path, sibling)?,
         Origin::Running(handshake) => Plugin::attach(handshake)?,
     });
-    STARTED.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&plugin));
+    isopod_base::lock(&STARTED).push(Arc::downgrade(&plugin));
     Ok(plugin)
 }
 
 /// Asks every running plugin to cancel its operations.
 pub(crate) fn stop_all() {
-    let started = STARTED.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let started = isopod_base::lock(&STARTED).clone();
     started.iter().filter_map(Weak::upgrade).for_each(|plugin| plugin.stop());
 }
 
@@ -135,13 +135,7 @@ impl Installed {
     }
 
     fn shared(&self, source: &ProviderSource) -> Result<Shared> {
-        let cell = self
-            .plugins
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(source.clone())
-            .or_default()
-            .clone();
+        let cell = isopod_base::lock(&self.plugins).entry(source.clone()).or_default().clone();
         cell.get_or_init(|| {
             let locked = self.lock.entry(source);
             if let Some((locked, wanted)) =

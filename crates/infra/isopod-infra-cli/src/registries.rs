@@ -5,7 +5,7 @@ use std::path::Path;
 
 use isopod_infra_config::Constraints;
 use isopod_infra_install::{
-    CliConfig, Failure, LOCK_FILE, LockFile, ProviderInstaller, copy_to_mirror, obtain_token,
+    CliConfig, InstallError, LOCK_FILE, LockFile, ProviderInstaller, copy_to_mirror, obtain_token,
     platform,
 };
 use isopod_infra_language::Diagnostic;
@@ -25,11 +25,11 @@ fn host(session: &Session) -> Outcome<String> {
     Ok(host)
 }
 
-fn credentials_error(host: &str) -> impl Fn(Failure) -> Diagnostic {
+fn credentials_error(host: &str) -> impl Fn(InstallError) -> Diagnostic {
     move |why| {
         Diagnostic::error(
             format!("Cannot change the credentials for {host}"),
-            format!("{}.", isopod_base::chain(&*why)),
+            format!("{}.", isopod_base::chain(&why)),
         )
     }
 }

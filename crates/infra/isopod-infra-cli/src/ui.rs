@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use isopod_command::Parsed;
@@ -261,7 +261,7 @@ impl Ui {
         if self.quiet {
             return;
         }
-        let running = || self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let running = || isopod_base::lock(&self.running);
         let (kind, text, mut hook) = match event {
             Event::Started(operation, value) => {
                 running().insert(id.clone(), (operation, Instant::now()));
@@ -323,7 +323,7 @@ impl Ui {
         let (working, finished) = mpsc::channel::<()>();
         std::thread::scope(|scope| {
             scope.spawn(move || while finished.recv_timeout(HEARTBEAT) == Err(mpsc::RecvTimeoutError::Timeout) {
-                let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let running = isopod_base::lock(&self.running).clone();
                 for (id, (operation, started)) in running.iter().filter(|(_, (operation, started))| *operation != Operation::Import && started.elapsed() >= HEARTBEAT / 2) {
                     let elapsed = started.elapsed().as_secs();
                     self.message("apply_progress", &format!("{id}: Still {}... [{} elapsed]", words(*operation)[0].to_lowercase(), seconds(elapsed)), json!({"hook": {"resource": resource_json(&id.address), "elapsed_seconds": elapsed}}));

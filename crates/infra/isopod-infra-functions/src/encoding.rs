@@ -4,7 +4,7 @@ use std::io::Read;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
-use isopod_base::{hex, id::random_bytes, uuid};
+use isopod_base::{hex, id::random_bytes, percent, uuid};
 use isopod_infra_values::{Type, Value, json, quote};
 use md5::Md5;
 use rsa::{Pkcs1v15Encrypt, RsaPrivateKey, pkcs1::DecodeRsaPrivateKey, pkcs8::DecodePrivateKey};
@@ -46,19 +46,7 @@ pub(crate) const TABLE: &[Entry] = &[
     ("jsondecode(str string) any", Strict, |c| Ok(json::decode_untyped(c.text(0))?)),
     ("yamlencode(value any?) string", Strict, |c| Ok(yaml::encode(&c.args[0]).into())),
     ("yamldecode(src string) any", Strict, |c| yaml::decode(c.text(0))),
-    ("urlencode(str string) string", Strict, |c| {
-        Ok(c.text(0)
-            .bytes()
-            .map(|byte| match byte {
-                b' ' => "+".into(),
-                _ if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => {
-                    char::from(byte).to_string()
-                }
-                _ => format!("%{byte:02X}"),
-            })
-            .collect::<String>()
-            .into())
-    }),
+    ("urlencode(str string) string", Strict, |c| Ok(percent::encode_query(c.text(0)).into())),
     ("urldecode(str string) string", Strict, url_decode),
     ("md5(str string) string", Strict, |c| Ok(hex::encode(Md5::digest(c.text(0))).into())),
     ("sha1(str string) string", Strict, |c| Ok(hex::encode(Sha1::digest(c.text(0))).into())),
@@ -91,15 +79,6 @@ pub(crate) const TABLE: &[Entry] = &[
 /// Runs a function whose result differs between calls, unless this is a plan.
 pub(crate) fn impure(call: &Call<'_>, run: impl FnOnce() -> Outcome<String>) -> Outcome {
     Ok(if call.functions.planning { Value::unknown_not_null(Type::String) } else { run()?.into() })
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len())
-        .step_by(2)
-        .map(|at| {
-            u8::from_str_radix(text.get(at..at + 2).filter(|pair| !pair.starts_with('+'))?, 16).ok()
-        })
-        .collect()
 }
 
 fn unbase64(text: &str) -> Outcome<Vec<u8>> {
@@ -163,7 +142,7 @@ fn url_decode(call: &Call<'_>) -> Outcome {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        bytes.extend(part.get(..2).and_then(unhex).ok_or("invalid URL escape")?);
+        bytes.extend(part.get(..2).and_then(hex::decode).ok_or("invalid URL escape")?);
         bytes.extend(&part.as_bytes()[2..]);
     }
     utf8(bytes)
@@ -177,12 +156,11 @@ fn uuid_v5(call: &Call<'_>) -> Outcome {
         Some((_, digit)) => format!("6ba7b81{digit}9dad11d180b400c04fd430c8"),
         None => call.text(0).trim_start_matches("urn:uuid:").replace(['-', '{', '}'], ""),
     };
-    let namespace = unhex(&namespace)
+    let namespace = hex::decode(&namespace)
         .filter(|bytes| bytes.len() == 16)
         .ok_or_else(|| bad(0, "must be dns, url, oid, x500 or a UUID"))?;
-    let mut digest = Sha1::new().chain_update(namespace).chain_update(call.text(1)).finalize();
-    (digest[6], digest[8]) = (digest[6] & 0x0f | 0x50, digest[8] & 0x3f | 0x80);
-    Ok(uuid::format(&std::array::from_fn(|index| digest[index])).into())
+    let digest = Sha1::new().chain_update(namespace).chain_update(call.text(1)).finalize();
+    Ok(uuid::format(&uuid::with_version(std::array::from_fn(|index| digest[index]), 5)).into())
 }
 
 fn csv(call: &Call<'_>) -> Outcome {

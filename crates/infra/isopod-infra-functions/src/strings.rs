@@ -1,7 +1,7 @@
 //! String functions and regular expressions.
 
 use std::collections::HashMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex};
 
 use isopod_infra_values::{Type, Value};
 use regex::{Captures, Regex, RegexBuilder};
@@ -204,7 +204,7 @@ fn captured(pattern: &Regex, found: Option<&Captures<'_>>) -> Value {
 
 pub(crate) fn compile(pattern: &str) -> Outcome<Regex> {
     static CACHE: LazyLock<Mutex<HashMap<String, Regex>>> = LazyLock::new(Mutex::default);
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = isopod_base::lock(&CACHE);
     if let Some(compiled) = cache.get(pattern) {
         return Ok(compiled.clone());
     }

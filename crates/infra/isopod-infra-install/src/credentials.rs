@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value as Json, json};
 
 use crate::settings::{config_directory, home, variable};
-use crate::{CliConfig, Failure, platform};
+use crate::{CliConfig, InstallError, platform};
 
 /// The file in the configuration directory in which `login` stores tokens.
 pub(crate) const STORE_FILE: &str = "credentials.tfrc.json";
@@ -28,7 +28,7 @@ pub(crate) struct Helper {
 
 impl Credentials {
     /// Returns the token from `TF_TOKEN_host`, a configuration file or the helper, in this order.
-    pub(crate) fn token(&self, host: &str) -> Result<Option<String>, Failure> {
+    pub(crate) fn token(&self, host: &str) -> Result<Option<String>, InstallError> {
         let host = host.to_lowercase();
         let from_environment = std::env::vars_os().find_map(|(name, value)| {
             let named =
@@ -38,7 +38,7 @@ impl Credentials {
         match (from_environment.or_else(|| self.tokens.get(&host).cloned()), &self.helper) {
             (None, Some(helper)) => {
                 let answer: Json = serde_json::from_slice(&helper.run("get", &host, "")?)
-                    .map_err(|_| format!("the output of {} is not JSON", helper.program_name))?;
+                    .map_err(|_| InstallError::HelperOutput(helper.program_name.to_string()))?;
                 Ok(answer["token"].as_str().map(Into::into))
             }
             (token, _) => Ok(token),
@@ -49,7 +49,7 @@ impl Credentials {
 impl CliConfig {
     /// Stores or removes the token of a host, and returns the name of the helper or file that has it.
     #[doc(hidden)]
-    pub fn store_token(&self, host: &str, token: Option<&str>) -> Result<String, Failure> {
+    pub fn store_token(&self, host: &str, token: Option<&str>) -> Result<String, InstallError> {
         let path = config_directory().join(STORE_FILE);
         let mut document = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => json!({}),
@@ -58,14 +58,13 @@ impl CliConfig {
         let hosts = document
             .as_object_mut()
             .and_then(|document| document.entry("credentials").or_insert(json!({})).as_object_mut())
-            .ok_or_else(|| format!("{} does not hold credentials", path.display()))?;
+            .ok_or_else(|| InstallError::NoCredentials(path.clone()))?;
 
         let was_stored = hosts.remove(host).is_some();
         if !was_stored && self.credentials.tokens.contains_key(host) {
-            return Err(
-                "the CLI configuration has a credentials block for this host; edit that instead"
-                    .into(),
-            );
+            return Err(InstallError::Settings(
+                "the CLI configuration has a credentials block for this host; edit that instead",
+            ));
         }
         let entry = token.map(|token| json!({"token": token}));
         if let Some(helper) = self.credentials.helper.as_ref().filter(|_| !was_stored) {
@@ -104,11 +103,9 @@ impl Helper {
         matching.map(|file| file.path()).max()
     }
 
-    fn run(&self, action: &str, host: &str, input: &str) -> Result<Vec<u8>, Failure> {
+    fn run(&self, action: &str, host: &str, input: &str) -> Result<Vec<u8>, InstallError> {
         let name = &self.program_name;
-        let program = self.program().ok_or_else(|| {
-            format!("the credentials helper {name} is not in ~/.terraform.d/plugins")
-        })?;
+        let program = self.program().ok_or_else(|| InstallError::NoHelper(name.to_string()))?;
         let mut child = Command::new(program)
             .args(&self.arguments)
             .args([action, host])
@@ -116,7 +113,7 @@ impl Helper {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .map_err(|error| format!("cannot run {name}: {error}"))?;
+            .map_err(|cause| InstallError::CannotRun { program: name.to_string(), cause })?;
         if let Some(mut stdin) = child.stdin.take() {
             // A helper that does not read its input reports its reason through its status.
             stdin.write_all(input.as_bytes()).ok();
@@ -124,11 +121,7 @@ impl Helper {
 
         let output = child.wait_with_output()?;
         if !output.status.success() {
-            return Err(format!(
-                "{name} failed: {}",
-                String::from_utf8_lossy(&output.stderr).trim()
-            )
-            .into());
+            return Err(InstallError::program_failed(name, &output.stderr));
         }
         Ok(output.stdout)
     }

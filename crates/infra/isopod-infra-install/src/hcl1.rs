@@ -3,7 +3,7 @@
 //! It has no expressions: `${HOME}` is plain text, keys may be quoted, and `a "b" { … }` means the
 //! same as `a = { b = { … } }`.
 
-use crate::Failure;
+use crate::InstallError;
 
 const MAX_DEPTH: usize = 64;
 
@@ -56,24 +56,26 @@ impl Node {
     }
 }
 
-pub(crate) fn parse(text: &str) -> Result<Node, Failure> {
+pub(crate) fn parse(text: &str) -> Result<Node, InstallError> {
     let mut parser = Parser { rest: text.trim_start_matches('\u{feff}') };
-    parser.file().map_err(|expected| {
+    parser.file().map_err(|Expected(expected)| {
         let line = text[..text.len() - parser.rest.len()].matches('\n').count() + 1;
-        format!("line {line}: expected {expected}").into()
+        InstallError::Syntax { line, expected }
     })
 }
 
-/// An error says what was expected at `rest`.
+/// The text that should have come where the parser stopped.
+struct Expected(&'static str);
+
 struct Parser<'a> {
     rest: &'a str,
 }
 
 impl Parser<'_> {
-    fn file(&mut self) -> Result<Node, &'static str> {
+    fn file(&mut self) -> Result<Node, Expected> {
         let is_json = self.peek() == Some('{');
         let node = if is_json { self.value(0)? } else { self.object(0)? };
-        if self.peek().is_some() { Err("the end of the file") } else { Ok(node) }
+        if self.peek().is_some() { Err(Expected("the end of the file")) } else { Ok(node) }
     }
 
     /// Skips white space and comments, and returns the next character.
@@ -100,7 +102,7 @@ impl Parser<'_> {
         found
     }
 
-    fn object(&mut self, depth: usize) -> Result<Node, &'static str> {
+    fn object(&mut self, depth: usize) -> Result<Node, Expected> {
         let mut entries = Vec::new();
         while self.peek().is_some_and(|next| next != '}') {
             entries.push(self.entry(depth)?);
@@ -109,24 +111,24 @@ impl Parser<'_> {
         Ok(Node::Object(entries))
     }
 
-    fn entry(&mut self, depth: usize) -> Result<(String, Node), &'static str> {
+    fn entry(&mut self, depth: usize) -> Result<(String, Node), Expected> {
         let key = self.scalar()?;
         let has_value = self.eat('=') || self.eat(':') || self.peek() == Some('{');
         let node = match has_value {
             true => self.value(depth + 1)?,
             false if depth < MAX_DEPTH => Node::Object(vec![self.entry(depth + 1)?]),
-            false => return Err("= or {"),
+            false => return Err(Expected("= or {")),
         };
         Ok((key, node))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Node, &'static str> {
+    fn value(&mut self, depth: usize) -> Result<Node, Expected> {
         if depth > MAX_DEPTH {
-            return Err("less nesting");
+            return Err(Expected("less nesting"));
         }
         if self.eat('{') {
             let object = self.object(depth)?;
-            return if self.eat('}') { Ok(object) } else { Err("}") };
+            return if self.eat('}') { Ok(object) } else { Err(Expected("}")) };
         }
         if !self.eat('[') {
             return self.scalar().map(Node::Scalar);
@@ -136,16 +138,16 @@ impl Parser<'_> {
         while !self.eat(']') {
             items.push(self.value(depth + 1)?);
             if !self.eat(',') && self.peek() != Some(']') {
-                return Err("a comma or ]");
+                return Err(Expected("a comma or ]"));
             }
         }
         Ok(Node::List(items))
     }
 
-    fn scalar(&mut self) -> Result<String, &'static str> {
+    fn scalar(&mut self) -> Result<String, Expected> {
         if self.peek() == Some('"') {
             let mut strings = serde_json::Deserializer::from_str(self.rest).into_iter::<String>();
-            let text = strings.next().and_then(Result::ok).ok_or("a complete string")?;
+            let text = strings.next().and_then(Result::ok).ok_or(Expected("a complete string"))?;
             self.rest = &self.rest[strings.byte_offset()..];
             return Ok(text);
         }
@@ -155,13 +157,14 @@ impl Parser<'_> {
             let marker = marker.trim_start_matches('-').trim();
             let lines = body.split_inclusive('\n').take_while(|line| line.trim() != marker);
             let (text, rest) = body.split_at(lines.map(str::len).sum());
-            self.rest = rest.trim_start().strip_prefix(marker).ok_or("the end of the heredoc")?;
+            self.rest =
+                rest.trim_start().strip_prefix(marker).ok_or(Expected("the end of the heredoc"))?;
             return Ok(text.into());
         }
 
         let end = self.rest.find(|c: char| !c.is_alphanumeric() && !"_-.".contains(c));
         let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         self.rest = rest;
-        if word.is_empty() { Err("a name or a value") } else { Ok(word.into()) }
+        if word.is_empty() { Err(Expected("a name or a value")) } else { Ok(word.into()) }
     }
 }

@@ -8,7 +8,9 @@
 //! # Ok::<(), isopod_infra_language::Diagnostic>(())
 //! ```
 
+mod compat;
 mod credentials;
+mod error;
 mod hcl1;
 mod hosts;
 mod lock_file;
@@ -20,13 +22,13 @@ mod registry;
 mod settings;
 mod signature;
 
+#[allow(deprecated, reason = "a released name")]
+pub use compat::{Failure, verify_signature};
+pub use error::InstallError;
 pub use hosts::{counterpart, current_source};
 pub use lock_file::{LOCK_FILE, LockFile, Locked};
 pub use login::obtain_token;
 pub use modules::{InstalledModules, ModuleInstaller};
 pub use providers::{ProviderInstaller, copy_to_mirror, find_executable, platform};
 pub use settings::CliConfig;
-pub use signature::verify_signature;
-
-/// The reason for which a download or a check failed.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub use signature::check_signature;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use url::{Url, form_urlencoded};
 
 use crate::registry::Network;
-use crate::{CliConfig, Failure};
+use crate::{CliConfig, InstallError};
 
 const MAX_REQUEST_BYTES: u64 = 16 << 10;
 const MAX_ANSWER_BYTES: usize = 1 << 20;
@@ -40,19 +40,18 @@ pub fn obtain_token(
     config: &CliConfig,
     host: &str,
     show: &dyn Fn(&str),
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, InstallError> {
     let network = Network::new(config);
     let (service, base) = network.discover(host, "login.v1")?;
     if service.is_null() {
         return Ok(None);
     }
-    let service = Service::deserialize(service)
-        .map_err(|error| format!("the host does not offer an authorization code grant: {error}"))?;
+    let service = Service::deserialize(service).map_err(InstallError::NoCodeGrant)?;
 
     let [first, last] = service.ports.unwrap_or_default();
     let listener = (first..=last)
         .find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
-        .ok_or_else(|| format!("no port from {first} to {last} is free"))?;
+        .ok_or(InstallError::NoFreePort { first, last })?;
     let redirect = format!("http://localhost:{}/login", listener.local_addr()?.port());
     let state = isopod_base::id::full();
     let verifier = isopod_base::id::full();
@@ -86,7 +85,7 @@ pub fn obtain_token(
 }
 
 /// Waits for the browser's redirection. Requests without the right `state` are not from this login.
-fn receive_code(listener: &TcpListener, state: &str) -> Result<String, Failure> {
+fn receive_code(listener: &TcpListener, state: &str) -> Result<String, InstallError> {
     loop {
         let (mut stream, _) = listener.accept()?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
@@ -108,8 +107,7 @@ fn receive_code(listener: &TcpListener, state: &str) -> Result<String, Failure> 
                 b"HTTP/1.0 200 OK\r\n\r\nYou can close this page and return to the terminal.\n",
             )
             .ok();
-        return field("code").ok_or_else(|| {
-            format!("the host refused: {}", field("error").unwrap_or_default()).into()
-        });
+        return field("code")
+            .ok_or_else(|| InstallError::LoginRefused(field("error").unwrap_or_default()));
     }
 }

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_archive::{Entry, Extractor, FromReader, Kind, Policy, Resolve, Root};
 use ring::digest::{Context, SHA256, digest};
 
-use crate::Failure;
+use crate::InstallError;
 
 const MAX_DIRECTORY_DEPTH: usize = 32;
 
@@ -50,14 +50,13 @@ pub(crate) fn directory_hash(directory: &Path) -> io::Result<String> {
 }
 
 /// Unpacks a zip or gzipped tar archive, told apart by their first bytes. No entry can leave `target`.
-pub(crate) fn unpack(archive: &Path, target: &Path) -> Result<(), Failure> {
+pub(crate) fn unpack(archive: &Path, target: &Path) -> Result<(), InstallError> {
     fs::create_dir_all(target)?;
     let mut extractor =
         Extractor::new(Root::new(File::open(target)?.into(), Resolve::InRoot), Policy::default());
     let clean = |name: &[u8]| {
-        isopod_archive::path::clean(name).ok_or_else(|| {
-            format!("the archive's entry {:?} leads out of it", String::from_utf8_lossy(name))
-        })
+        isopod_archive::path::clean(name)
+            .ok_or_else(|| InstallError::EntryEscapes(String::from_utf8_lossy(name).into_owned()))
     };
     let mut magic = [0; 2];
     File::open(archive)?.read_exact(&mut magic)?;
@@ -92,7 +91,7 @@ pub(crate) fn unpack(archive: &Path, target: &Path) -> Result<(), Failure> {
                 }
             }
         }
-        _ => return Err("only zip and tar.gz archives are supported".into()),
+        _ => return Err(InstallError::Package("only zip and tar.gz archives are supported")),
     }
     extractor.finish().pop().map_or(Ok(()), |error| Err(error.into()))
 }

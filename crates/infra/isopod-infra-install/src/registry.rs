@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 use url::Url;
 
 use crate::credentials::netrc_login;
-use crate::{CliConfig, Failure};
+use crate::{CliConfig, InstallError};
 
 const MAX_DOCUMENT_BYTES: usize = 64 << 20;
 const MIN_WAIT: Duration = Duration::from_secs(1);
@@ -38,11 +38,12 @@ pub(crate) struct Network<'a> {
 }
 
 /// Tells whether a request that failed in this way may succeed later.
-fn is_retryable(failure: &Failure) -> bool {
-    failure.downcast_ref::<isopod_http::Error>().is_some_and(|error| match error.status() {
+fn is_retryable(failure: &InstallError) -> bool {
+    let InstallError::Http(error) = failure else { return false };
+    match error.status() {
         Some(status) => status == 429 || (status.is_server_error() && status != 501),
         None => error.is_transient(),
-    })
+    }
 }
 
 impl<'a> Network<'a> {
@@ -55,7 +56,7 @@ impl<'a> Network<'a> {
         }
     }
 
-    pub(crate) fn client(&self) -> Result<&Client, Failure> {
+    pub(crate) fn client(&self) -> Result<&Client, InstallError> {
         if let Some(client) = self.client.get() {
             return Ok(client);
         }
@@ -66,7 +67,7 @@ impl<'a> Network<'a> {
         Ok(self.client.get_or_init(|| client))
     }
 
-    fn token(&self, host: &str) -> Result<Option<String>, Failure> {
+    fn token(&self, host: &str) -> Result<Option<String>, InstallError> {
         if let Some(token) = self.tokens.borrow().get(host) {
             return Ok(token.clone());
         }
@@ -75,7 +76,7 @@ impl<'a> Network<'a> {
         Ok(token)
     }
 
-    fn request(&self, url: &Url, auth: Auth) -> Result<Request, Failure> {
+    fn request(&self, url: &Url, auth: Auth) -> Result<Request, InstallError> {
         let (plain, login) = isopod_http::Url::parse_with_login(url.as_str())?;
         let request = Request::to(isopod_http::Method::GET, plain);
         let login = match auth {
@@ -100,8 +101,8 @@ impl<'a> Network<'a> {
         url: &Url,
         auth: Auth,
         retries: u32,
-        read: impl Fn(Response) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        read: impl Fn(Response) -> Result<T, InstallError>,
+    ) -> Result<T, InstallError> {
         let request = self.request(url, auth)?;
         let client = self.client()?;
         let attempt = || read(client.send(request.clone())?);
@@ -121,30 +122,30 @@ impl<'a> Network<'a> {
         &self,
         url: &Url,
         auth: Auth,
-        read: impl Fn(Response) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        read: impl Fn(Response) -> Result<T, InstallError>,
+    ) -> Result<T, InstallError> {
         self.get_with_retries(url, auth, self.config.registry_retries(), read)
     }
 
     /// Fetches a JSON document; it is null if the server does not have it.
-    pub(crate) fn json(&self, url: &Url) -> Result<Json, Failure> {
+    pub(crate) fn json(&self, url: &Url) -> Result<Json, InstallError> {
         self.get(url, Auth::Token, |response| {
             if response.status() == 404 {
                 return Ok(Json::Null);
             }
             let bytes = response.error_for_status()?.bytes(MAX_DOCUMENT_BYTES)?;
             serde_json::from_slice(&bytes)
-                .map_err(|error| format!("{url} is not valid JSON: {error}").into())
+                .map_err(|cause| InstallError::InvalidJson { url: url.to_string(), cause })
         })
     }
 
-    pub(crate) fn bytes(&self, url: &Url) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn bytes(&self, url: &Url) -> Result<Vec<u8>, InstallError> {
         self.get(url, Auth::None, |response| {
             Ok(response.error_for_status()?.bytes(MAX_DOCUMENT_BYTES)?)
         })
     }
 
-    pub(crate) fn download(&self, url: &Url, auth: Auth) -> Result<NamedTempFile, Failure> {
+    pub(crate) fn download(&self, url: &Url, auth: Auth) -> Result<NamedTempFile, InstallError> {
         self.get_with_retries(url, auth, self.config.download_retries(), |response| {
             let mut response = response.error_for_status()?;
             let mut file = NamedTempFile::new()?;
@@ -156,7 +157,7 @@ impl<'a> Network<'a> {
     }
 
     /// Returns a host's description of a service, or null, and the URL that it is relative to.
-    pub(crate) fn discover(&self, host: &str, name: &str) -> Result<(Json, Url), Failure> {
+    pub(crate) fn discover(&self, host: &str, name: &str) -> Result<(Json, Url), InstallError> {
         let discovery = Url::parse(&format!("https://{host}/.well-known/terraform.json"))?;
         if let Some(services) = self.config.hosts.get(&host.to_lowercase()) {
             return Ok((serde_json::json!(services.get(name)), discovery));
@@ -169,11 +170,12 @@ impl<'a> Network<'a> {
     }
 
     /// Returns the URL of `path` within a host's service, such as `providers.v1`.
-    pub(crate) fn service(&self, host: &str, name: &str, path: &str) -> Result<Url, Failure> {
+    pub(crate) fn service(&self, host: &str, name: &str, path: &str) -> Result<Url, InstallError> {
         let (location, base) = self.discover(host, name)?;
-        let location = location
-            .as_str()
-            .ok_or_else(|| format!("the host {host} does not offer the service {name}"))?;
+        let location = location.as_str().ok_or_else(|| InstallError::NoService {
+            host: host.to_string(),
+            name: name.to_string(),
+        })?;
         let url = base.join(&format!("{}/{path}", location.trim_end_matches('/')))?;
 
         // A host's token goes to its services, wherever it says that they are.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_model::ProviderSource;
 
-use crate::Failure;
+use crate::InstallError;
 use crate::credentials::{Credentials, Helper};
 use crate::hcl1::{self, Node};
 
@@ -126,9 +126,9 @@ fn expand_variables(text: &str) -> String {
     expanded
 }
 
-fn count(block: &Node, key: &str) -> Result<Option<u32>, Failure> {
+fn count(block: &Node, key: &str) -> Result<Option<u32>, InstallError> {
     let parsed = block.text(key).map(str::parse).transpose();
-    parsed.map_err(|_| format!("{key} must be a whole number").into())
+    parsed.map_err(|_| InstallError::NotNumber(key.to_string()))
 }
 
 impl CliConfig {
@@ -205,7 +205,7 @@ impl CliConfig {
     }
 
     /// Adds the settings of a file to those of the stronger files before it.
-    fn read_file(&mut self, path: &Path) -> Result<(), Failure> {
+    fn read_file(&mut self, path: &Path) -> Result<(), InstallError> {
         let file = hcl1::parse(&std::fs::read_to_string(path)?)?;
         if let Some(directory) = file.text("plugin_cache_dir").filter(|path| !path.is_empty()) {
             self.plugin_cache.get_or_insert_with(|| expand_variables(directory).into());
@@ -254,17 +254,13 @@ impl CliConfig {
         }
     }
 
-    fn read_installation(&mut self, installation: &Node) -> Result<(), Failure> {
+    fn read_installation(&mut self, installation: &Node) -> Result<(), InstallError> {
         for (kind, node) in installation.entries() {
             if kind == "dev_overrides" {
                 for (address, directory) in node.entries() {
                     let (source, directory) = ProviderSource::parse(address)
                         .zip(directory.as_text())
-                        .ok_or_else(|| {
-                            format!(
-                                "the development override \"{address}\" needs a provider and a path"
-                            )
-                        })?;
+                        .ok_or_else(|| InstallError::InvalidOverride(address.to_string()))?;
                     self.dev_overrides.insert(source, expand_variables(directory).into());
                 }
                 continue;
@@ -280,11 +276,7 @@ impl CliConfig {
                         Origin::NetworkMirror(url.trim_end_matches('/').into())
                     }
                     _ => {
-                        return Err(format!(
-                            "unsupported provider installation method {kind}; isopod supports direct, \
-                             filesystem_mirror with a path, network_mirror with a url, and dev_overrides"
-                        )
-                        .into());
+                        return Err(InstallError::UnsupportedMethod(kind.to_string()));
                     }
                 };
                 self.download_retries =

@@ -5,7 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::digest::{self, SHA256, SHA384, SHA512};
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
 
-use crate::Failure;
+use crate::InstallError;
 
 const SIGNATURE: u8 = 2;
 const PUBLIC_KEY: u8 = 6;
@@ -14,7 +14,11 @@ const RSA: u8 = 1;
 const EDDSA: u8 = 22;
 
 /// Checks `signature` over `message` against the keys and subkeys in `keyring`, which may be armored.
-pub fn verify_signature(message: &[u8], signature: &[u8], keyring: &[u8]) -> Result<(), Failure> {
+pub fn check_signature(
+    message: &[u8],
+    signature: &[u8],
+    keyring: &[u8],
+) -> Result<(), InstallError> {
     let signature = dearmor(signature);
     let keyring = dearmor(keyring);
     let keys: Vec<&[u8]> = packets(&keyring)
@@ -27,9 +31,10 @@ pub fn verify_signature(message: &[u8], signature: &[u8], keyring: &[u8]) -> Res
     if valid {
         Ok(())
     } else {
-        Err("the signature of the checksums is not valid for any of the provider's keys (RSA and \
-             Ed25519 with SHA-2 are supported)"
-            .into())
+        Err(InstallError::Verification(
+            "the signature of the checksums is not valid for any of the provider's keys (RSA and \
+             Ed25519 with SHA-2 are supported)",
+        ))
     }
 }
 

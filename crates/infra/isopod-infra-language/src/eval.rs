@@ -1,7 +1,7 @@
 //! Evaluates expressions.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use isopod_infra_values::{
     Attributes, Marks, Name, Refinement, Type, Value, convert, quote, unify,
@@ -42,7 +42,7 @@ impl Cache {
     fn get_or(&self, expr: &Expr, compute: impl FnOnce() -> Result<Value>) -> Result<Value> {
         // The entry keeps the expression alive, so that no other can take its address.
         let key = Arc::as_ptr(&expr.kind).addr();
-        let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = || isopod_base::lock(&self.0);
         if let Some((_, value)) = entries().get(&key) {
             return Ok(value.clone());
         }

@@ -11,6 +11,7 @@
 //! # Ok::<(), isopod_infra_language::Diagnostic>(())
 //! ```
 
+mod error;
 mod log;
 mod messages;
 mod process;

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
@@ -15,6 +15,7 @@ use h2::client::SendRequest;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
+use crate::error::PluginError;
 use crate::log::Log;
 
 const MAGIC_COOKIE: &str = "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca9872b2";
@@ -23,8 +24,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 const WINDOW_BYTES: u32 = 16 << 20;
 const KEPT_LINES: usize = 40;
-
-pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
@@ -53,16 +52,17 @@ impl Drop for Running {
 }
 
 impl Running {
-    fn explain(&self, failure: &Failure) -> Failure {
+    fn explain(&self, cause: PluginError) -> PluginError {
         // The last words of a crash arrive just after the connection breaks.
         std::thread::sleep(Duration::from_millis(100));
-        let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
-        lines.iter().fold(failure.to_string(), |text, line| format!("{text}\n  {line}")).into()
+        let lines = isopod_base::lock(&self.output);
+        let output = lines.iter().flat_map(|line| ["\n  ", line]).collect();
+        PluginError::WithOutput { cause: cause.into(), output }
     }
 }
 
 impl Process {
-    pub(crate) fn start(executable: &Path) -> Result<Self, Failure> {
+    pub(crate) fn start(executable: &Path) -> Result<Self, PluginError> {
         let directory = tempfile::Builder::new()
             .prefix("isopod-plugin-")
             .permissions(PermissionsExt::from_mode(0o700))
@@ -73,7 +73,7 @@ impl Process {
             .env("PLUGIN_PROTOCOL_VERSIONS", "5,6")
             .env("PLUGIN_UNIX_SOCKET_DIR", directory.path())
             .env_remove("PLUGIN_CLIENT_CERT");
-        let log = Log::from_environment().map_err(|error| format!("TF_LOG_PATH: {error}"))?;
+        let log = Log::from_environment().map_err(PluginError::LogPath)?;
         if log.is_none() {
             // Without these, the SDKs format a trace of every call, which nobody reads.
             let names = [
@@ -92,7 +92,7 @@ impl Process {
             .process_group(0)
             .spawn()?;
         let (stdout, stderr) =
-            process.stdout.take().zip(process.stderr.take()).ok_or("the plugin has no output")?;
+            process.stdout.take().zip(process.stderr.take()).ok_or(PluginError::NoOutput)?;
         let (child, (send, first_line)) =
             (Running { process, output: Arc::default() }, mpsc::channel());
         let output = child.output.clone();
@@ -104,33 +104,31 @@ impl Process {
             send.send(line).ok();
             std::io::copy(&mut stdout, &mut std::io::sink()).ok();
         });
-        let line = first_line
-            .recv_timeout(START_TIMEOUT)
-            .map_err(|_| "it did not answer within a minute")?;
-        let mut process = Self::attach(line.trim()).map_err(|failure| child.explain(&failure))?;
+        let line = first_line.recv_timeout(START_TIMEOUT).map_err(|_| PluginError::Silent)?;
+        let mut process = Self::attach(line.trim()).map_err(|failure| child.explain(failure))?;
         process.child = Some(child);
         process._directory = Some(directory);
         Ok(process)
     }
 
     /// Connects to a running plugin, given the line that it prints when it starts.
-    pub(crate) fn attach(handshake: &str) -> Result<Self, Failure> {
+    pub(crate) fn attach(handshake: &str) -> Result<Self, PluginError> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let (protocol, sender) = runtime.block_on(connect(handshake))?;
         Ok(Self { protocol, sender, runtime, child: None, _directory: None })
     }
 
-    pub(crate) fn call(&self, method: &str, request: &[u8]) -> Result<Bytes, Failure> {
+    pub(crate) fn call(&self, method: &str, request: &[u8]) -> Result<Bytes, PluginError> {
         self.runtime
             .block_on(self.unary(&format!("tfplugin{}.Provider/{method}", self.protocol), request))
             .map_err(|failure| match &self.child {
-                Some(child) => child.explain(&failure),
+                Some(child) => child.explain(failure),
                 None => failure,
             })
     }
 
-    async fn unary(&self, path: &str, message: &[u8]) -> Result<Bytes, Failure> {
+    async fn unary(&self, path: &str, message: &[u8]) -> Result<Bytes, PluginError> {
         let request = http::Request::post(format!("http://localhost/{path}"))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
@@ -147,16 +145,17 @@ impl Process {
             body.flow_control().release_capacity(chunk.len())?;
             received.extend_from_slice(&chunk);
             if received.len() > MAX_MESSAGE_BYTES {
-                return Err("the answer is larger than 256 MiB".into());
+                return Err(PluginError::TooLarge);
             }
         }
         let trailers = body.trailers().await?.unwrap_or(head.headers);
         let field =
             |name| trailers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         if field("grpc-status") != "0" || received.len() < 5 {
-            return Err(
-                format!("gRPC status {}: {}", field("grpc-status"), field("grpc-message")).into()
-            );
+            return Err(PluginError::Status {
+                code: field("grpc-status").into(),
+                message: field("grpc-message").into(),
+            });
         }
         Ok(Bytes::from(received).slice(5..))
     }
@@ -176,13 +175,10 @@ impl Drop for Process {
 }
 
 /// Connects as the line `1|PROTOCOL|NETWORK|ADDRESS|grpc|CERTIFICATE` says.
-async fn connect(line: &str) -> Result<(u8, SendRequest<Bytes>), Failure> {
+async fn connect(line: &str) -> Result<(u8, SendRequest<Bytes>), PluginError> {
     let fields: Vec<&str> = line.split('|').collect();
     let ["1", protocol @ ("5" | "6"), network, address, "grpc", rest @ ..] = &fields[..] else {
-        return Err(format!(
-            "it does not speak plugin protocol 5 or 6; its first line was {line:?}"
-        )
-        .into());
+        return Err(PluginError::Handshake(line.to_string()));
     };
     let mut stream: Box<dyn Stream> = match *network {
         "unix" => Box::new(UnixStream::connect(address).await?),
@@ -212,7 +208,7 @@ fn keep_last_lines(stream: impl Read, lines: &Mutex<VecDeque<String>>, mut log: 
         .inspect(|line| log.iter_mut().for_each(|log| log.write(line)))
         .filter(|line| !line.starts_with(b"{") && !line.starts_with(b"20"))
     {
-        let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = isopod_base::lock(lines);
         // Go prints the cause of a crash first, so the start of its report is what counts.
         if !crashed && (line.starts_with(b"panic: ") || line.starts_with(b"fatal error: ")) {
             crashed = true;

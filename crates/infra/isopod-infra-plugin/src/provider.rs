@@ -12,8 +12,9 @@ use isopod_infra_model::{
 use isopod_infra_values::{Step, Type, Value, json, msgpack};
 use prost::Message;
 
+use crate::error::PluginError;
 use crate::messages as wire;
-use crate::process::{Failure, Process};
+use crate::process::Process;
 use crate::schema::Description;
 
 const CAPABILITIES: Option<wire::ClientCapabilities> =
@@ -40,11 +41,11 @@ impl Plugin {
     }
 
     fn load(
-        process: Result<Process, Failure>,
+        process: Result<Process, PluginError>,
         name: &dyn std::fmt::Display,
         sibling: Option<&Plugin>,
     ) -> Result<Self> {
-        let started = || -> Result<Self, Failure> {
+        let started = || -> Result<Self, PluginError> {
             let process = Arc::new(process?);
             if let Some(sibling) = sibling.filter(|sibling| sibling.description.schema_optional) {
                 return Ok(Self {
@@ -60,12 +61,15 @@ impl Plugin {
             if let Some(error) =
                 response.diagnostics.iter().find(|diagnostic| diagnostic.severity != 2)
             {
-                return Err(format!("{}: {}", error.summary, error.detail).into());
+                return Err(PluginError::Refused {
+                    summary: error.summary.clone(),
+                    detail: error.detail.clone(),
+                });
             }
             Ok(Self {
                 description: Arc::new(
                     Description::new(response, process.protocol)
-                        .ok_or("its schema is not valid")?,
+                        .ok_or(PluginError::InvalidSchema)?,
                 ),
                 process,
                 meta: Value::NULL,

@@ -14,7 +14,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
 use super::Identity;
-use crate::Failure;
+use crate::BackendError;
 use crate::settings::{Settings, variable};
 
 const API_VERSION: &str = "2023-11-03";
@@ -56,31 +56,36 @@ struct AccountKey {
     value: String,
 }
 
-fn shared_key(text: &str) -> Result<Authorization, Failure> {
-    let bytes = BASE64.decode(text).map_err(|_| "the access key is not in base64")?;
+fn shared_key(text: &str) -> Result<Authorization, BackendError> {
+    let bytes = BASE64
+        .decode(text)
+        .map_err(|_| BackendError::InvalidSetting("the access key is not in base64"))?;
     Ok(Authorization::SharedKey(hmac::Key::new(hmac::HMAC_SHA256, &bytes)))
 }
 
 impl Container {
-    pub(super) fn new(settings: &mut Settings) -> Result<Self, Failure> {
+    pub(super) fn new(settings: &mut Settings) -> Result<Self, BackendError> {
         // Both names become parts of the URL to which credentials go.
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
         let account = settings.required("storage_account_name", &[])?;
         if !(3..=24).contains(&account.len()) || !account.chars().all(is_plain) {
-            return Err("storage_account_name must be 3 to 24 lower-case letters and digits".into());
+            return Err(BackendError::InvalidSetting(
+                "storage_account_name must be 3 to 24 lower-case letters and digits",
+            ));
         }
         let name = settings.required("container_name", &[])?;
         let is_word = |word: &str| !word.is_empty() && word.chars().all(is_plain);
         if !(3..=63).contains(&name.len()) || !name.split('-').all(is_word) {
-            return Err("container_name must be 3 to 63 lower-case letters, digits and single \
-                        inner hyphens"
-                .into());
+            return Err(BackendError::InvalidSetting(
+                "container_name must be 3 to 63 lower-case letters, digits and single \
+                        inner hyphens",
+            ));
         }
 
         // OpenTofu 1.12 encrypts the blob with these, and spells one of them so.
         for name in ["ARM_CUSTOMER_PROVIDED_KEY", "ARM_ENCRYPTION_SCOPE", "ARM_ENCYRPTION_SCOPE"] {
             if variable(name).is_some() {
-                return Err(format!("isopod does not support {name}").into());
+                return Err(BackendError::UnsupportedVariable(name.into()));
             }
         }
 
@@ -108,7 +113,7 @@ impl Container {
     }
 
     /// Names the container without asking any server.
-    pub(super) fn location(&self) -> Result<String, Failure> {
+    pub(super) fn location(&self) -> Result<String, BackendError> {
         let cloud = match &self.identity.metadata_host {
             Some(host) => host,
             None => &self.identity.cloud(&self.http)?.storage_suffix,
@@ -124,7 +129,7 @@ impl Container {
         query: &[(&str, &str)],
         mut headers: Headers,
         body: &[u8],
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, BackendError> {
         let mut path = format!("/{}", self.name);
         if !blob.is_empty() {
             path.extend(blob.split('/').map(|segment| format!("/{}", encode(segment))));
@@ -159,26 +164,27 @@ impl Container {
 
         // A mistyped container answers 404 too, and must not pass for an empty state.
         if answer.header("x-ms-error-code") == Some("ContainerNotFound") {
-            return Err(
-                format!("the account {} has no container {}", self.account, self.name).into()
-            );
+            return Err(BackendError::NoContainer {
+                account: self.account.clone(),
+                name: self.name.clone(),
+            });
         }
         Ok(answer)
     }
 
-    fn authorization(&self) -> Result<Authorization, Failure> {
+    fn authorization(&self) -> Result<Authorization, BackendError> {
         let mut authorization = lock(&self.authorization);
         if let Authorization::KeyFromGroup(group) = &*authorization {
-            let group = group.as_deref().ok_or(
+            let group = group.as_deref().ok_or(BackendError::Credentials(
                 "set access_key, sas_token or use_azuread_auth, or resource_group_name so that the \
                  access key can be looked up",
-            )?;
+            ))?;
             *authorization = shared_key(&self.fetch_key(group)?)?;
         }
         Ok(authorization.clone())
     }
 
-    fn fetch_key(&self, group: &str) -> Result<String, Failure> {
+    fn fetch_key(&self, group: &str) -> Result<String, BackendError> {
         let cloud = self.identity.cloud(&self.http)?;
         let token = self.identity.token(&self.http, &cloud.resource_manager_audience)?;
         let url = format!(
@@ -196,8 +202,14 @@ impl Container {
 
         let listing =
             self.http.send("POST", &url, &headers, &[]).and_then(Answer::json::<AccountKeys>);
-        let listing = listing.map_err(|why| format!("cannot list the account's keys: {why}"))?;
-        Ok(listing.keys.into_iter().next().ok_or("the account has no access key")?.value)
+        let listing =
+            listing.map_err(|why| BackendError::context("cannot list the account's keys", why))?;
+        Ok(listing
+            .keys
+            .into_iter()
+            .next()
+            .ok_or(BackendError::Credentials("the account has no access key"))?
+            .value)
     }
 
     /// Follows "Authorize with Shared Key" of the Azure Storage REST API.

@@ -11,7 +11,7 @@ use isopod_http::encode;
 use serde::Deserialize;
 
 use crate::settings::{Settings, read_text, variable};
-use crate::{Failure, oauth};
+use crate::{BackendError, oauth};
 
 const IMDS_URL: &str = "http://169.254.169.254/metadata/identity/oauth2/token";
 const PUBLIC_AUDIENCE: &str = "api://AzureADTokenExchange";
@@ -84,19 +84,23 @@ struct Subscription {
 }
 
 impl Cloud {
-    fn named(environment: &str) -> Result<Self, Failure> {
+    fn named(environment: &str) -> Result<Self, BackendError> {
         let (login, manager, storage) = match environment {
             "public" | "global" | "canary" => ("microsoftonline.com", "azure.com", "windows.net"),
             "usgovernment" | "usgovernmentl4" | "usgovernmentl5" | "dod" => {
                 ("microsoftonline.us", "usgovcloudapi.net", "usgovcloudapi.net")
             }
             "china" => ("chinacloudapi.cn", "chinacloudapi.cn", "chinacloudapi.cn"),
-            _ => return Err("the environment must be public, usgovernment or china".into()),
+            _ => {
+                return Err(BackendError::InvalidSetting(
+                    "the environment must be public, usgovernment or china",
+                ));
+            }
         };
         let login_url =
             variable("AZURE_AUTHORITY_HOST").unwrap_or(format!("https://login.{login}"));
         if !login_url.starts_with("https://") {
-            return Err("AZURE_AUTHORITY_HOST must be an https URL".into());
+            return Err(BackendError::InvalidSetting("AZURE_AUTHORITY_HOST must be an https URL"));
         }
         Ok(Self {
             login_url,
@@ -111,7 +115,7 @@ impl Cloud {
         })
     }
 
-    fn described_by(http: &Http, host: &str) -> Result<Self, Failure> {
+    fn described_by(http: &Http, host: &str) -> Result<Self, BackendError> {
         let url = format!("https://{host}/metadata/endpoints?api-version=2023-11-01");
         let CloudMetadata { authentication, resource_manager, suffixes } =
             http.send("GET", &url, &[], &[])?.json()?;
@@ -120,7 +124,8 @@ impl Cloud {
             login_url: authentication.login_endpoint,
             assertion_audience: PUBLIC_AUDIENCE,
             resource_manager_url: resource_manager.trim_end_matches('/').into(),
-            resource_manager_audience: audience.ok_or("it names no token audience")?,
+            resource_manager_audience: audience
+                .ok_or(BackendError::UnexpectedAnswer("it names no token audience"))?,
             storage_suffix: suffixes.storage,
         })
     }
@@ -131,18 +136,18 @@ fn value_or_file(
     name: &str,
     value: Option<String>,
     path: Option<&str>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, BackendError> {
     let stored = path.map(read_text).transpose()?.map(|text| text.trim().to_owned());
     match (value, stored) {
         (Some(value), Some(stored)) if value != stored => {
-            Err(format!("{name} and the file in {name}_file_path differ").into())
+            Err(BackendError::FileDiffers(name.into()))
         }
         (value, stored) => Ok(value.or(stored)),
     }
 }
 
 impl Identity {
-    pub(crate) fn new(settings: &mut Settings) -> Result<Self, Failure> {
+    pub(crate) fn new(settings: &mut Settings) -> Result<Self, BackendError> {
         let mut flag =
             |name: &str| settings.optional_flag(name, &[&format!("ARM_{}", name.to_uppercase())]);
         let uses_oidc = flag("use_oidc") == Some(true);
@@ -202,27 +207,28 @@ impl Identity {
         Ok(Self { metadata_host, cloud, tenant, client, subscription, method, tokens })
     }
 
-    pub(crate) fn cloud(&self, http: &Http) -> Result<&Cloud, Failure> {
+    pub(crate) fn cloud(&self, http: &Http) -> Result<&Cloud, BackendError> {
         if let Some(cloud) = self.cloud.get() {
             return Ok(cloud);
         }
         let host = self.metadata_host.as_deref().unwrap_or_default();
-        let cloud = Cloud::described_by(http, host)
-            .map_err(|why| format!("cannot use the metadata_host {host}: {why}"))?;
+        let cloud = Cloud::described_by(http, host).map_err(|why| {
+            BackendError::context(format!("cannot use the metadata_host {host}"), why)
+        })?;
         Ok(self.cloud.get_or_init(|| cloud))
     }
 
     /// Returns the configured subscription, or else the current one of the Azure CLI.
-    pub(crate) fn subscription(&self) -> Result<String, Failure> {
+    pub(crate) fn subscription(&self) -> Result<String, BackendError> {
         match (&self.subscription, &self.method) {
             (Some(id), _) => Ok(id.clone()),
             (None, Method::Cli) => Ok(serde_json::from_slice::<Subscription>(&az(&["show"])?)?.id),
-            (None, _) => Err("the argument \"subscription_id\" is required".into()),
+            (None, _) => Err(BackendError::MissingArgument("subscription_id")),
         }
     }
 
     /// Returns a token for a resource, such as `https://storage.azure.com`.
-    pub(crate) fn token(&self, http: &Http, resource: &str) -> Result<String, Failure> {
+    pub(crate) fn token(&self, http: &Http, resource: &str) -> Result<String, BackendError> {
         let mut tokens = lock(&self.tokens);
         let earlier = tokens.get(resource).cloned();
         if let Some((token, _)) = earlier.clone().filter(|(_, at)| at.elapsed() < RENEWAL_INTERVAL)
@@ -236,13 +242,13 @@ impl Identity {
             }
             // The earlier token is likely still valid, and may be all that can save the state.
             (Err(_), Some((token, _))) => Ok(token),
-            (Err(why), None) => Err(format!("cannot get Azure credentials: {why}").into()),
+            (Err(why), None) => Err(BackendError::context("cannot get Azure credentials", why)),
         }
     }
 
-    fn fetch(&self, http: &Http, resource: &str) -> Result<String, Failure> {
+    fn fetch(&self, http: &Http, resource: &str) -> Result<String, BackendError> {
         let assertion = match &self.method {
-            Method::Unavailable(why) => return Err((*why).into()),
+            Method::Unavailable(why) => return Err(BackendError::Credentials(why)),
             Method::Cli => return self.token_of_cli(resource),
             Method::Managed(endpoint) => return self.managed_token(endpoint.as_deref(), resource),
             Method::Secret(secret) => {
@@ -250,7 +256,7 @@ impl Identity {
             }
             Method::Assertion(token, path) => {
                 value_or_file("oidc_token", token.clone(), path.as_deref())?
-                    .ok_or("AZURE_FEDERATED_TOKEN_FILE is not set")?
+                    .ok_or(BackendError::Credentials("AZURE_FEDERATED_TOKEN_FILE is not set"))?
             }
             Method::AssertionRequest(url, bearer) => {
                 let mut url = url::Url::parse(url)?;
@@ -275,9 +281,9 @@ impl Identity {
         http: &Http,
         resource: &str,
         proof: &[(&str, &str)],
-    ) -> Result<String, Failure> {
-        let tenant = self.tenant.as_deref().ok_or("the argument \"tenant_id\" is required")?;
-        let client = self.client.as_deref().ok_or("the argument \"client_id\" is required")?;
+    ) -> Result<String, BackendError> {
+        let tenant = self.tenant.as_deref().ok_or(BackendError::MissingArgument("tenant_id"))?;
+        let client = self.client.as_deref().ok_or(BackendError::MissingArgument("client_id"))?;
         let login = self.cloud(http)?.login_url.trim_end_matches('/');
 
         let url = format!("{login}/{}/oauth2/v2.0/token", encode(tenant));
@@ -286,7 +292,11 @@ impl Identity {
         oauth::exchange(http, &url, &[&form[..], proof].concat())
     }
 
-    fn managed_token(&self, endpoint: Option<&str>, resource: &str) -> Result<String, Failure> {
+    fn managed_token(
+        &self,
+        endpoint: Option<&str>,
+        resource: &str,
+    ) -> Result<String, BackendError> {
         let mut query = format!("resource={}", encode(resource));
         query.extend(self.client.iter().map(|id| format!("&client_id={}", encode(id))));
         let mut headers = vec![("metadata".to_owned(), "true".to_owned())];
@@ -313,7 +323,7 @@ impl Identity {
         Ok(answer?.json::<oauth::Token>()?.access_token)
     }
 
-    fn token_of_cli(&self, resource: &str) -> Result<String, Failure> {
+    fn token_of_cli(&self, resource: &str) -> Result<String, BackendError> {
         let mut arguments = vec!["get-access-token", "--resource", resource];
         // The CLI refuses both together, and a subscription implies its tenant.
         match (&self.subscription, &self.tenant) {
@@ -326,14 +336,12 @@ impl Identity {
 }
 
 /// Runs a subcommand of `az account`, and returns its JSON.
-fn az(arguments: &[&str]) -> Result<Vec<u8>, Failure> {
+fn az(arguments: &[&str]) -> Result<Vec<u8>, BackendError> {
     let mut command = Command::new("az");
     command.arg("account").args(arguments).args(["--output", "json"]).stdin(Stdio::null());
-    let output = command
-        .output()
-        .map_err(|why| format!("none are configured, and the Azure CLI does not start ({why})"))?;
+    let output = command.output().map_err(BackendError::NoAzureCli)?;
     if !output.status.success() {
-        return Err(format!("az failed: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
+        return Err(BackendError::AzureCli(String::from_utf8_lossy(&output.stderr).trim().into()));
     }
     Ok(output.stdout)
 }

@@ -16,7 +16,7 @@ use md5::{Digest, Md5};
 use self::container::{Container, Headers};
 pub(crate) use self::identity::Identity;
 use crate::settings::Settings;
-use crate::{Backend, DEFAULT_WORKSPACE, Failure, LockInfo};
+use crate::{BackendError, DEFAULT_WORKSPACE, LockInfo, Storage};
 
 const WORKSPACE_INFIX: &str = "env:";
 const LOCK_METADATA: &str = "x-ms-meta-terraformlockid";
@@ -30,7 +30,7 @@ struct Azure {
     lease: Mutex<Option<String>>,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let azure = Azure {
         container: Container::new(settings)?,
         key: settings.required("key", &[])?,
@@ -65,7 +65,7 @@ impl Azure {
     }
 
     /// Returns the metadata of a blob, if it exists. Every write replaces all of it.
-    fn metadata(&self, blob: &str) -> Result<Option<Headers>, Failure> {
+    fn metadata(&self, blob: &str) -> Result<Option<Headers>, BackendError> {
         let answer = self.container.send("HEAD", blob, &[], Headers::new(), &[])?;
         let own = answer.headers.iter().filter(|(name, _)| name.as_str().starts_with("x-ms-meta-"));
         let metadata = own
@@ -74,15 +74,23 @@ impl Azure {
         Ok(answer.optional()?.and(Some(metadata)))
     }
 
-    fn set_metadata(&self, blob: &str, mut metadata: Headers, lease: &str) -> Result<(), Failure> {
+    fn set_metadata(
+        &self,
+        blob: &str,
+        mut metadata: Headers,
+        lease: &str,
+    ) -> Result<(), BackendError> {
         metadata.insert(LEASE_ID.into(), lease.into());
-        self.container
-            .send("PUT", blob, &[("comp", "metadata")], metadata, &[])?
-            .success()
-            .map(drop)
+        self.container.send("PUT", blob, &[("comp", "metadata")], metadata, &[])?.success()?;
+        Ok(())
     }
 
-    fn upload(&self, blob: &str, mut conditions: Headers, bytes: &[u8]) -> Result<Answer, Failure> {
+    fn upload(
+        &self,
+        blob: &str,
+        mut conditions: Headers,
+        bytes: &[u8],
+    ) -> Result<Answer, BackendError> {
         conditions.extend(headers([
             ("x-ms-blob-type", "BlockBlob"),
             ("content-type", "application/json"),
@@ -91,17 +99,18 @@ impl Azure {
         self.container.send("PUT", blob, &[], conditions, bytes)
     }
 
-    fn change_lease(&self, blob: &str, request: Headers) -> Result<Answer, Failure> {
+    fn change_lease(&self, blob: &str, request: Headers) -> Result<Answer, BackendError> {
         self.container.send("PUT", blob, &[("comp", "lease")], request, &[])
     }
 
-    fn release(&self, blob: &str, lease: &str) -> Result<(), Failure> {
+    fn release(&self, blob: &str, lease: &str) -> Result<(), BackendError> {
         let request = headers([("x-ms-lease-action", "release"), (LEASE_ID, lease)]);
-        self.change_lease(blob, request)?.success().map(drop)
+        self.change_lease(blob, request)?.success()?;
+        Ok(())
     }
 
     /// Notes the holder in the metadata of a blob that it has leased.
-    fn record_holder(&self, blob: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn record_holder(&self, blob: &str, info: &LockInfo) -> Result<(), BackendError> {
         let record = LockInfo { path: blob.into(), ..info.clone() }.to_json();
         let mut metadata = self.metadata(blob)?.unwrap_or_default();
         metadata.insert(LOCK_METADATA.into(), BASE64.encode(record));
@@ -109,13 +118,13 @@ impl Azure {
     }
 }
 
-impl Backend for Azure {
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+impl Storage for Azure {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let answer = self.container.send("GET", &self.blob(workspace), &[], Headers::new(), &[])?;
         Ok(answer.optional()?.filter(|bytes| !bytes.is_empty()))
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         let blob = self.blob(workspace);
         let metadata = self.metadata(&blob)?;
         if self.takes_snapshots && metadata.is_some() {
@@ -125,15 +134,17 @@ impl Backend for Azure {
 
         let mut conditions = self.lease_condition();
         conditions.extend(metadata.unwrap_or_default());
-        self.upload(&blob, conditions, bytes)?.success().map(drop)
+        self.upload(&blob, conditions, bytes)?.success()?;
+        Ok(())
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         let blob = self.blob(workspace);
-        self.container.send("DELETE", &blob, &[], self.lease_condition(), &[])?.optional().map(drop)
+        self.container.send("DELETE", &blob, &[], self.lease_condition(), &[])?.optional()?;
+        Ok(())
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let prefix = format!("{}{WORKSPACE_INFIX}", self.key);
         let mut names = Vec::new();
         let mut marker = String::new();
@@ -159,7 +170,7 @@ impl Backend for Azure {
         }
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let blob = self.blob(workspace);
         // Only a blob that exists can be leased. Another run may create it at the same moment.
         if self.metadata(&blob)?.is_none() {
@@ -191,7 +202,7 @@ impl Backend for Azure {
         Ok(None)
     }
 
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         let blob = self.blob(workspace);
         lock(&self.lease).take();
         let mut metadata = self.metadata(&blob)?.unwrap_or_default();

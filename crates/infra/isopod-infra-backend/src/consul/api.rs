@@ -1,13 +1,14 @@
 //! The calls of Consul's HTTP API that the backend needs: keys, transactions and sessions.
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
-use isopod_aws::http::{Answer, Http};
-use isopod_http::encode;
+use isopod_aws::http::{Answer, Http, Tls};
+use isopod_http::{Options, encode};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use crate::Failure;
-use crate::settings::{Settings, read_text, variable};
+use crate::BackendError;
+use crate::settings::{Settings, parse_boolean, read_text, variable};
+use crate::tls::{self, Authorities};
 
 const RETRIES: u32 = 5;
 
@@ -50,20 +51,15 @@ struct Created {
 }
 
 impl Entry {
-    pub(super) fn bytes(&self) -> Result<Vec<u8>, Failure> {
+    pub(super) fn bytes(&self) -> Result<Vec<u8>, BackendError> {
         Ok(BASE64.decode(self.value.as_deref().unwrap_or_default())?)
     }
 }
 
 impl Api {
     /// Takes the address and the credentials, or else the variables of Consul's own client.
-    pub(super) fn new(settings: &mut Settings) -> Result<Self, Failure> {
-        let flag = |name: &str| match variable(name).map(|value| value.to_lowercase()).as_deref() {
-            None => Ok(None),
-            Some("true" | "t" | "1") => Ok(Some(true)),
-            Some("false" | "f" | "0") => Ok(Some(false)),
-            Some(_) => Err(format!("{name} must be true or false")),
-        };
+    pub(super) fn new(settings: &mut Settings) -> Result<Self, BackendError> {
+        let flag = |name: &str| variable(name).map(|text| parse_boolean(name, &text)).transpose();
         let default_scheme = if flag("CONSUL_HTTP_SSL")? == Some(true) { "https" } else { "http" };
         let scheme = settings.text("scheme", &[]).unwrap_or_else(|| default_scheme.into());
         let address = settings.text("address", &["CONSUL_HTTP_ADDR"]);
@@ -73,13 +69,12 @@ impl Api {
             None => format!("{scheme}://{address}"),
             Some(("http", rest)) => format!("{scheme}://{rest}"),
             Some(("https", _)) => address,
-            Some(_) => return Err("isopod reaches Consul only over http or https".into()),
-        };
-        for name in ["CONSUL_CAPATH", "CONSUL_TLS_SERVER_NAME"] {
-            if server.starts_with("https") && variable(name).is_some() {
-                return Err(format!("isopod does not support {name}").into());
+            Some(_) => {
+                return Err(BackendError::InvalidSetting(
+                    "isopod reaches Consul only over http or https",
+                ));
             }
-        }
+        };
 
         let token = match (settings.text("access_token", &[]), variable("CONSUL_HTTP_TOKEN_FILE")) {
             (Some(token), _) => Some(token),
@@ -102,53 +97,67 @@ impl Api {
             .into_iter()
             .filter_map(|(name, value)| Some(format!("{name}={}", encode(&value?))));
 
+        let authorities = Authorities {
+            file: settings.text("ca_file", &["CONSUL_CACERT"]),
+            pem: None,
+            directory: variable("CONSUL_CAPATH"),
+        };
         let mut file = |name, variable| {
             settings.text(name, &[variable]).map(|path| read_text(&path)).transpose()
         };
-        let authority = file("ca_file", "CONSUL_CACERT")?;
-        let certificate = file("cert_file", "CONSUL_CLIENT_CERT")?;
-        let key = file("key_file", "CONSUL_CLIENT_KEY")?;
-        if certificate.is_some() != key.is_some() {
-            return Err("cert_file and key_file must be set together".into());
-        }
-        let insecure = flag("CONSUL_HTTP_SSL_VERIFY")? == Some(false);
-        let mut http = Http::new(authority, certificate.zip(key), insecure)?;
+        let tls = Tls {
+            authority: authorities.read()?,
+            identity: tls::identity(
+                ("cert_file", file("cert_file", "CONSUL_CLIENT_CERT")?),
+                ("key_file", file("key_file", "CONSUL_CLIENT_KEY")?),
+            )?,
+            insecure: flag("CONSUL_HTTP_SSL_VERIFY")? == Some(false),
+            server_name: variable("CONSUL_TLS_SERVER_NAME").map(|name| without_port(&name).into()),
+        };
+        let mut http = Http::with_tls(Options::from_environment(), tls)?;
         http.retries = RETRIES;
 
         let server = server.trim_end_matches('/').into();
         Ok(Self { http, server, scope: scope.collect(), headers })
     }
 
-    fn send(&self, method: &str, path: &str, query: &str, body: &[u8]) -> Result<Answer, Failure> {
+    fn send(
+        &self,
+        method: &str,
+        path: &str,
+        query: &str,
+        body: &[u8],
+    ) -> Result<Answer, BackendError> {
         let path: Vec<String> = path.split('/').map(encode).collect();
         let scope: String = self.scope.iter().flat_map(|parameter| ["&", parameter]).collect();
         let url = format!("{}/v1/{}?{query}{scope}", self.server, path.join("/"));
-        self.http.send(method, &url, &self.headers, body)
+        Ok(self.http.send(method, &url, &self.headers, body)?)
     }
 
-    pub(super) fn get(&self, key: &str) -> Result<Option<Entry>, Failure> {
+    pub(super) fn get(&self, key: &str) -> Result<Option<Entry>, BackendError> {
         let answer = self.send("GET", &format!("kv/{key}"), "consistent", &[])?;
         let Some(body) = answer.optional()? else { return Ok(None) };
         Ok(serde_json::from_slice::<Vec<Entry>>(&body)?.pop())
     }
 
     /// Lists the keys that start with a prefix, each up to the next slash.
-    pub(super) fn keys(&self, prefix: &str) -> Result<Vec<String>, Failure> {
+    pub(super) fn keys(&self, prefix: &str) -> Result<Vec<String>, BackendError> {
         let answer = self.send("GET", &format!("kv/{prefix}"), "keys&separator=/", &[])?;
         answer.optional()?.map_or(Ok(Vec::new()), |body| Ok(serde_json::from_slice(&body)?))
     }
 
     /// Writes a key, and tells whether the condition in `query`, if any, held.
-    pub(super) fn put(&self, key: &str, query: &str, value: &[u8]) -> Result<bool, Failure> {
-        self.send("PUT", &format!("kv/{key}"), query, value)?.json()
+    pub(super) fn put(&self, key: &str, query: &str, value: &[u8]) -> Result<bool, BackendError> {
+        Ok(self.send("PUT", &format!("kv/{key}"), query, value)?.json()?)
     }
 
-    pub(super) fn delete(&self, key: &str, query: &str) -> Result<(), Failure> {
-        self.send("DELETE", &format!("kv/{key}"), query, &[])?.success().map(drop)
+    pub(super) fn delete(&self, key: &str, query: &str) -> Result<(), BackendError> {
+        self.send("DELETE", &format!("kv/{key}"), query, &[])?.success()?;
+        Ok(())
     }
 
     /// Runs operations on keys, all or none. Returns `None` if a condition failed.
-    pub(super) fn transact(&self, operations: &[Json]) -> Result<Option<Vec<Entry>>, Failure> {
+    pub(super) fn transact(&self, operations: &[Json]) -> Result<Option<Vec<Entry>>, BackendError> {
         let body = Json::from_iter(operations.iter().map(|operation| json!({"KV": operation})));
         let answer = self.send("PUT", "txn", "", body.to_string().as_bytes())?;
         // A missing right has the same status as a failed condition.
@@ -160,18 +169,28 @@ impl Api {
     }
 
     /// Creates a session with the lifetime and the lock delay that OpenTofu uses.
-    pub(super) fn create_session(&self) -> Result<String, Failure> {
+    pub(super) fn create_session(&self) -> Result<String, BackendError> {
         let session = json!({"Name": "Consul API Lock", "TTL": "15s", "LockDelay": "5s"});
         let answer = self.send("PUT", "session/create", "", session.to_string().as_bytes())?;
         Ok(answer.json::<Created>()?.id)
     }
 
     /// Extends a session, and tells whether it still existed.
-    pub(super) fn renew_session(&self, id: &str) -> Result<bool, Failure> {
+    pub(super) fn renew_session(&self, id: &str) -> Result<bool, BackendError> {
         Ok(self.send("PUT", &format!("session/renew/{id}"), "", &[])?.optional()?.is_some())
     }
 
-    pub(super) fn destroy_session(&self, id: &str) -> Result<(), Failure> {
-        self.send("PUT", &format!("session/destroy/{id}"), "", &[])?.success().map(drop)
+    pub(super) fn destroy_session(&self, id: &str) -> Result<(), BackendError> {
+        self.send("PUT", &format!("session/destroy/{id}"), "", &[])?.success()?;
+        Ok(())
     }
+}
+
+/// Consul's client takes a server's name in the form of an address too.
+fn without_port(address: &str) -> &str {
+    let host = match address.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => host,
+        _ => address,
+    };
+    host.trim_matches(['[', ']'])
 }

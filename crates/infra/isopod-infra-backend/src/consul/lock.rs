@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::api::Api;
-use crate::{Failure, LockInfo};
+use crate::{BackendError, LockInfo};
 
 /// Consul's Go client refuses a lock whose key lacks these flags.
 const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
@@ -41,12 +41,12 @@ impl Lock {
     }
 
     /// Returns the session that holds the lock.
-    pub(super) fn session(&self) -> Result<Option<String>, Failure> {
+    pub(super) fn session(&self) -> Result<Option<String>, BackendError> {
         Ok(self.api.get(&self.key())?.and_then(|entry| entry.session))
     }
 
     /// Takes the lock, or returns its holder.
-    pub(super) fn take(&self, info: &LockInfo) -> Result<Result<Held, LockInfo>, Failure> {
+    pub(super) fn take(&self, info: &LockInfo) -> Result<Result<Held, LockInfo>, BackendError> {
         let Some(mut session) = self.acquire(info)? else { return self.holder().map(Err) };
 
         let (stop, stopped) = mpsc::channel();
@@ -67,7 +67,7 @@ impl Lock {
     }
 
     /// Returns the new session that holds the lock. Its ID is the lock's ID, as in OpenTofu.
-    fn acquire(&self, info: &LockInfo) -> Result<Option<String>, Failure> {
+    fn acquire(&self, info: &LockInfo) -> Result<Option<String>, BackendError> {
         if self.session()?.is_some() {
             return Ok(None);
         }
@@ -87,14 +87,14 @@ impl Lock {
     }
 
     /// For five seconds after a session has ended, its lock has no holder but cannot be taken.
-    fn holder(&self) -> Result<LockInfo, Failure> {
+    fn holder(&self) -> Result<LockInfo, BackendError> {
         let recorded = self.api.get(&self.info_key())?.unwrap_or_default();
         let info = LockInfo::parse(&recorded.bytes()?);
         Ok(LockInfo { id: self.session()?.unwrap_or(info.id), ..info })
     }
 
     /// Releases the lock if `session` holds it, and ends the session.
-    pub(super) fn release(&self, session: &str) -> Result<(), Failure> {
+    pub(super) fn release(&self, session: &str) -> Result<(), BackendError> {
         // The keys go first: ending a session that holds a lock delays the next run.
         self.api.transact(&[
             json!({"Verb": "check-session", "Key": self.key(), "Session": session}),

@@ -13,6 +13,7 @@ use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use isopod_base::hex;
 use isopod_base::lock;
 use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ use serde_json::json;
 use self::api::Api;
 use self::lock::{Held, Lock};
 use crate::settings::Settings;
-use crate::{Backend, DEFAULT_WORKSPACE, Failure, LockInfo, MAX_STATE_BYTES, hex};
+use crate::{BackendError, DEFAULT_WORKSPACE, LockInfo, MAX_STATE_BYTES, Storage};
 
 const WORKSPACE_INFIX: &str = "-env:";
 /// Consul's default limit for a value, and for a transaction.
@@ -50,10 +51,10 @@ struct Chunks {
     keys: Vec<String>,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let path = settings.required("path", &[])?;
     if path.starts_with('/') {
-        return Err("the path must not begin with a slash".into());
+        return Err(BackendError::InvalidSetting("the path must not begin with a slash"));
     }
     let consul = Consul {
         api: Api::new(settings)?.into(),
@@ -79,13 +80,13 @@ impl Consul {
         }
     }
 
-    fn stored_chunks(&self, key: &str) -> Result<Option<Chunks>, Failure> {
+    fn stored_chunks(&self, key: &str) -> Result<Option<Chunks>, BackendError> {
         let value = self.api.get(key)?.unwrap_or_default().bytes()?;
         Ok(serde_json::from_slice(&value).ok())
     }
 
     /// Stores the chunks of a state, and returns the value that lists them.
-    fn put_chunks(&self, key: &str, hash: &str, payload: &[u8]) -> Result<Vec<u8>, Failure> {
+    fn put_chunks(&self, key: &str, hash: &str, payload: &[u8]) -> Result<Vec<u8>, BackendError> {
         let mut keys = Vec::new();
         for (index, chunk) in payload.chunks(CHUNK_BYTES).enumerate() {
             let chunk_key = format!("{}{index}", chunk_prefix(key, hash));
@@ -96,7 +97,7 @@ impl Consul {
     }
 
     /// Writes a key unless another run has written it since this one read it.
-    fn compare_and_set(&self, key: &str, value: &[u8]) -> Result<(), Failure> {
+    fn compare_and_set(&self, key: &str, value: &[u8]) -> Result<(), BackendError> {
         let mut indexes = lock(&self.indexes);
         let encoded = BASE64.encode(value);
         let operation = match indexes.get(key) {
@@ -109,15 +110,14 @@ impl Consul {
             // A retried request finds the write of its first attempt.
             None => self.api.get(key)?.filter(|entry| entry.bytes().is_ok_and(|it| it == value)),
         };
-        let written = written
-            .ok_or_else(|| format!("another run has changed the key {key} since it was read"))?;
+        let written = written.ok_or_else(|| BackendError::KeyChanged(key.to_string()))?;
         indexes.insert(key.into(), written.modify_index);
         Ok(())
     }
 }
 
-impl Backend for Consul {
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+impl Storage for Consul {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let key = self.key(workspace);
         let entry = self.api.get(&key)?.unwrap_or_default();
         lock(&self.indexes).insert(key.clone(), entry.modify_index);
@@ -128,8 +128,9 @@ impl Backend for Consul {
             state.clear();
             for chunk in keys {
                 let entry = self.api.get(chunk)?;
-                state
-                    .extend(entry.ok_or_else(|| format!("the chunk {chunk} is missing"))?.bytes()?);
+                state.extend(
+                    entry.ok_or_else(|| BackendError::MissingChunk(chunk.to_string()))?.bytes()?,
+                );
             }
         }
         if state.first() == Some(&GZIP_MAGIC) {
@@ -137,16 +138,16 @@ impl Backend for Consul {
             GzDecoder::new(&compressed[..]).take(MAX_STATE_BYTES as u64).read_to_end(&mut state)?;
         }
 
-        if chunks.is_some_and(|chunks| chunks.hash != hex(Md5::digest(&state))) {
-            return Err(format!("the chunks of {key} do not have the hash that it records").into());
+        if chunks.is_some_and(|chunks| chunks.hash != hex::encode(Md5::digest(&state))) {
+            return Err(BackendError::DamagedChunks(key.to_string()));
         }
         Ok(Some(state).filter(|state| !state.is_empty()))
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         let key = self.key(workspace);
         let old_chunks = self.stored_chunks(&key)?;
-        let hash = hex(Md5::digest(bytes));
+        let hash = hex::encode(Md5::digest(bytes));
 
         let mut value = bytes.to_vec();
         if self.compresses {
@@ -166,7 +167,7 @@ impl Backend for Consul {
         Ok(())
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         let key = self.key(workspace);
         let chunks = self.stored_chunks(&key)?;
         self.api.delete(&key, "")?;
@@ -175,14 +176,14 @@ impl Backend for Consul {
             .map_or(Ok(()), |chunks| self.api.delete(&chunk_prefix(&key, &chunks.hash), "recurse"))
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let prefix = format!("{}{WORKSPACE_INFIX}", self.path);
         let keys = self.api.keys(&prefix)?;
         let names = keys.iter().filter_map(|key| key.strip_prefix(&prefix));
         Ok(names.filter(|name| !name.contains('/')).map(Into::into).collect())
     }
 
-    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         if !self.locks {
             return Ok(None);
         }
@@ -190,7 +191,7 @@ impl Backend for Consul {
         Ok(outcome.map(|held| *lock(&self.held) = Some(held)).err())
     }
 
-    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         if !self.locks {
             return Ok(());
         }

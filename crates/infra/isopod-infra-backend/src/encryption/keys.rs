@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use isopod_base::id::random_bytes;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::services::{self, KeyService};
-use crate::Failure;
+use crate::BackendError;
 use crate::settings::Settings;
 
 const MIN_ITERATIONS: u32 = 200_000;
@@ -50,7 +50,7 @@ impl KeyProvider {
         name: &str,
         arguments: &Value,
         chain: Option<Self>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, BackendError> {
         let mut settings = Settings::new(arguments);
         let alias = settings.text("encrypted_metadata_alias", &[]);
         let metadata_name = alias.unwrap_or_else(|| format!("key_provider.{kind}.{name}"));
@@ -60,17 +60,17 @@ impl KeyProvider {
             ("pbkdf2", None) => {
                 let passphrase = settings.text("passphrase", &[]).unwrap_or_default();
                 if passphrase.len() < MIN_PASSPHRASE_BYTES {
-                    return Err("the passphrase needs at least 16 characters".into());
+                    return Err(BackendError::InvalidSetting(
+                        "the passphrase needs at least 16 characters",
+                    ));
                 }
                 Kind::Passphrase(passphrase, Pbkdf2::new(&mut settings)?)
             }
-            (_, Some(_)) => return Err("only pbkdf2 takes a chain".into()),
-            (_, None) => Kind::Service(services::open(kind, &mut settings)?.ok_or_else(|| {
-                format!(
-                    "isopod does not support the key_provider \"{kind}\"; it supports pbkdf2, \
-                     aws_kms, azure_vault, gcp_kms and openbao"
-                )
-            })?),
+            (_, Some(_)) => return Err(BackendError::InvalidSetting("only pbkdf2 takes a chain")),
+            (_, None) => Kind::Service(
+                services::open(kind, &mut settings)?
+                    .ok_or_else(|| BackendError::UnsupportedKeyProvider(kind.to_string()))?,
+            ),
         };
         settings.done();
         settings.finish()?;
@@ -78,8 +78,8 @@ impl KeyProvider {
     }
 
     /// Returns the key for writing, which is the same for the whole run.
-    pub(super) fn encryption_key(&self) -> Result<Key, Failure> {
-        let mut generated = self.generated.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn encryption_key(&self) -> Result<Key, BackendError> {
+        let mut generated = isopod_base::lock(&self.generated);
         if let Some(key) = &*generated {
             return Ok(key.clone());
         }
@@ -101,15 +101,15 @@ impl KeyProvider {
     }
 
     /// Returns the key that a file with this metadata was written with.
-    pub(super) fn decryption_key(&self, metadata: &Metadata) -> Result<Vec<u8>, Failure> {
-        let mut recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn decryption_key(&self, metadata: &Metadata) -> Result<Vec<u8>, BackendError> {
+        let mut recovered = isopod_base::lock(&self.recovered);
         if let Some(key) = recovered.get(metadata) {
             return Ok(key.clone());
         }
 
         let name = &self.metadata_name;
         let own =
-            metadata.get(name).ok_or_else(|| format!("the file was not written with {name}"))?;
+            metadata.get(name).ok_or_else(|| BackendError::OtherKeyProvider(name.to_string()))?;
         let own: Json = serde_json::from_slice(&BASE64.decode(own)?)?;
         let key = match &self.kind {
             Kind::Passphrase(passphrase, _) => {
@@ -135,17 +135,22 @@ struct Pbkdf2 {
 }
 
 impl Pbkdf2 {
-    fn new(settings: &mut Settings) -> Result<Self, Failure> {
+    fn new(settings: &mut Settings) -> Result<Self, BackendError> {
         let iterations = settings.number("iterations", &[])?.unwrap_or(600_000);
         if !(MIN_ITERATIONS..=MAX_ITERATIONS).contains(&iterations) {
-            return Err(format!(
-                "iterations must be between {MIN_ITERATIONS} and {MAX_ITERATIONS}"
-            )
-            .into());
+            return Err(BackendError::OutOfRange {
+                name: "iterations",
+                min: MIN_ITERATIONS as usize,
+                max: MAX_ITERATIONS as usize,
+            });
         }
         let salt_length = settings.number("salt_length", &[])?.unwrap_or(32) as usize;
         if !(1..=MAX_SALT_BYTES).contains(&salt_length) {
-            return Err(format!("salt_length must be between 1 and {MAX_SALT_BYTES}").into());
+            return Err(BackendError::OutOfRange {
+                name: "salt_length",
+                min: 1,
+                max: MAX_SALT_BYTES,
+            });
         }
 
         Ok(Self {
@@ -156,16 +161,22 @@ impl Pbkdf2 {
         })
     }
 
-    fn derive(&self, secret: &[u8]) -> Result<Vec<u8>, Failure> {
+    fn derive(&self, secret: &[u8]) -> Result<Vec<u8>, BackendError> {
         let hash = match self.hash_function.as_str() {
             "sha256" => pbkdf2::PBKDF2_HMAC_SHA256,
             "sha512" => pbkdf2::PBKDF2_HMAC_SHA512,
-            _ => return Err("the hash_function must be sha256 or sha512".into()),
+            _ => {
+                return Err(BackendError::InvalidSetting(
+                    "the hash_function must be sha256 or sha512",
+                ));
+            }
         };
         // The parameters may come from a file, which must not be able to stall the run.
         let iterations = NonZeroU32::new(self.iterations)
             .filter(|count| count.get() <= MAX_ITERATIONS && self.key_length <= MAX_KEY_BYTES)
-            .ok_or("the iterations or the key_length are out of range")?;
+            .ok_or(BackendError::InvalidSetting(
+                "the iterations or the key_length are out of range",
+            ))?;
 
         let mut key = vec![0; self.key_length];
         pbkdf2::derive(hash, iterations, &BASE64.decode(&self.salt)?, secret, &mut key);

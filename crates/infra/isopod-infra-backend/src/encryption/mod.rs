@@ -2,6 +2,7 @@
 
 mod config;
 mod keys;
+mod openbao;
 mod services;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use self::keys::{KeyProvider, Metadata};
-use crate::Failure;
+use crate::BackendError;
 
 /// The encryption of one kind of file. The default is none.
 #[derive(Clone, Default)]
@@ -127,7 +128,7 @@ impl Encryption {
 
 impl AesGcm {
     /// Returns the nonce followed by the ciphertext, and the metadata of the key.
-    fn seal(&self, mut data: Vec<u8>) -> Result<(Vec<u8>, Metadata), Failure> {
+    fn seal(&self, mut data: Vec<u8>) -> Result<(Vec<u8>, Metadata), BackendError> {
         let key = self.keys.encryption_key()?;
         let nonce = random_bytes::<NONCE_LEN>();
         cipher(&key.bytes)?
@@ -136,23 +137,25 @@ impl AesGcm {
                 Aad::from(&self.aad),
                 &mut data,
             )
-            .map_err(|_| "the data is too large")?;
+            .map_err(|_| BackendError::Key("the data is too large"))?;
         Ok(([&nonce[..], &data].concat(), key.metadata))
     }
 
-    fn open(&self, envelope: &Envelope) -> Result<Vec<u8>, Failure> {
+    fn open(&self, envelope: &Envelope) -> Result<Vec<u8>, BackendError> {
         let key = self.keys.decryption_key(&envelope.meta)?;
         let mut data = BASE64.decode(&envelope.encrypted_data)?;
-        let (nonce, sealed) = data.split_first_chunk_mut().ok_or("the data is cut short")?;
+        let (nonce, sealed) =
+            data.split_first_chunk_mut().ok_or(BackendError::Key("the data is cut short"))?;
         let plain = cipher(&key)?
             .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), sealed)
-            .map_err(|_| "the key is wrong, or the data is damaged")?;
+            .map_err(|_| BackendError::Key("the key is wrong, or the data is damaged"))?;
         Ok(plain.to_vec())
     }
 }
 
-fn cipher(key: &[u8]) -> Result<LessSafeKey, Failure> {
+fn cipher(key: &[u8]) -> Result<LessSafeKey, BackendError> {
     let algorithm = if key.len() == 16 { &AES_128_GCM } else { &AES_256_GCM };
-    let key = UnboundKey::new(algorithm, key).map_err(|_| "the key must be 16 or 32 bytes long")?;
+    let key = UnboundKey::new(algorithm, key)
+        .map_err(|_| BackendError::Key("the key must be 16 or 32 bytes long"))?;
     Ok(LessSafeKey::new(key))
 }

@@ -8,22 +8,23 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::keys::MAX_KEY_BYTES;
+use super::openbao::OpenBao;
 use crate::google::Google;
-use crate::settings::{Settings, read_text, variable};
-use crate::{Failure, azure};
+use crate::settings::Settings;
+use crate::{BackendError, azure};
 
 pub(super) trait KeyService: Send + Sync {
     /// Returns a new key with its metadata.
-    fn generate(&self) -> Result<(Vec<u8>, Json), Failure>;
+    fn generate(&self) -> Result<(Vec<u8>, Json), BackendError>;
 
-    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, Failure>;
+    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, BackendError>;
 }
 
 /// Returns the service behind a type of key provider, or `None` if there is none.
 pub(super) fn open(
     kind: &str,
     settings: &mut Settings,
-) -> Result<Option<Box<dyn KeyService>>, Failure> {
+) -> Result<Option<Box<dyn KeyService>>, BackendError> {
     Ok(Some(match kind {
         "aws_kms" => Box::new(AwsKms::new(settings)?),
         "azure_vault" => Box::new(AzureVault::new(settings)?),
@@ -33,15 +34,18 @@ pub(super) fn open(
     }))
 }
 
-fn required_key_length(settings: &mut Settings) -> Result<usize, Failure> {
+fn required_key_length(settings: &mut Settings) -> Result<usize, BackendError> {
     let length = settings.number("key_length", &[])?.map(|length| length as usize);
     let length = length.filter(|length| (1..=MAX_KEY_BYTES).contains(length));
-    Ok(length
-        .ok_or_else(|| format!("key_length must be set, and between 1 and {MAX_KEY_BYTES}"))?)
+    length.ok_or(BackendError::KeyLength { max: MAX_KEY_BYTES })
 }
 
-fn decode(field: &Json) -> Result<Vec<u8>, Failure> {
-    Ok(BASE64.decode(field.as_str().ok_or("a key or its ciphertext is missing")?)?)
+pub(super) fn decode(field: &Json) -> Result<Vec<u8>, BackendError> {
+    Ok(BASE64.decode(
+        field
+            .as_str()
+            .ok_or(BackendError::UnexpectedAnswer("a key or its ciphertext is missing"))?,
+    )?)
 }
 
 fn random_key(length: usize) -> Vec<u8> {
@@ -53,12 +57,12 @@ fn post_json<T: serde::de::DeserializeOwned>(
     url: &str,
     token: &str,
     request: &Json,
-) -> Result<T, Failure> {
+) -> Result<T, BackendError> {
     let headers = [
         ("authorization".into(), format!("Bearer {token}")),
         ("content-type".into(), "application/json".into()),
     ];
-    http.send("POST", url, &headers, request.to_string().as_bytes())?.json()
+    Ok(http.send("POST", url, &headers, request.to_string().as_bytes())?.json()?)
 }
 
 /// Google's Cloud KMS, through its REST API.
@@ -70,7 +74,7 @@ struct GcpKms {
 }
 
 impl GcpKms {
-    fn new(settings: &mut Settings) -> Result<Self, Failure> {
+    fn new(settings: &mut Settings) -> Result<Self, BackendError> {
         let name = settings.required("kms_encryption_key", &[])?;
         let name: Vec<String> = name.split('/').map(isopod_http::encode).collect();
         Ok(Self {
@@ -81,20 +85,20 @@ impl GcpKms {
         })
     }
 
-    fn call(&self, action: &str, request: &Json) -> Result<Json, Failure> {
+    fn call(&self, action: &str, request: &Json) -> Result<Json, BackendError> {
         let url = format!("{}:{action}", self.key_url);
         post_json(&self.http, &url, &self.google.token(&self.http)?, request)
     }
 }
 
 impl KeyService for GcpKms {
-    fn generate(&self) -> Result<(Vec<u8>, Json), Failure> {
+    fn generate(&self) -> Result<(Vec<u8>, Json), BackendError> {
         let key = random_key(self.key_length);
         let wrapped = self.call("encrypt", &json!({"plaintext": BASE64.encode(&key)}))?;
         Ok((key, json!({"ciphertext": BASE64.encode(decode(&wrapped["ciphertext"])?)})))
     }
 
-    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, Failure> {
+    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, BackendError> {
         decode(&self.call("decrypt", &json!({"ciphertext": metadata["ciphertext"]}))?["plaintext"])
     }
 }
@@ -133,19 +137,26 @@ struct VaultMetadata {
 }
 
 impl AzureVault {
-    fn new(settings: &mut Settings) -> Result<Self, Failure> {
+    fn new(settings: &mut Settings) -> Result<Self, BackendError> {
         let vault = settings.required("vault_uri", &[])?;
         let name = isopod_http::encode(&settings.required("vault_key_name", &[])?);
-        let url = url::Url::parse(&vault).map_err(|why| format!("vault_uri is invalid: {why}"))?;
+        let url = url::Url::parse(&vault)
+            .map_err(|why| BackendError::context("vault_uri is invalid", why))?;
         let host = url.host_str().filter(|_| url.scheme() == "https");
         let domain = host.and_then(|host| host.split_once('.'));
-        let (_, domain) = domain.ok_or("vault_uri must be like https://NAME.vault.azure.net")?;
+        let (_, domain) = domain.ok_or(BackendError::InvalidSetting(
+            "vault_uri must be like https://NAME.vault.azure.net",
+        ))?;
 
         let size = settings.number("symmetric_key_size", &[])?;
         let algorithm = match (settings.flag("symmetric", &[]), size) {
             (false, _) => "RSA-OAEP-256".into(),
             (true, Some(bits @ (128 | 192 | 256))) => format!("A{bits}GCM"),
-            (true, _) => return Err("symmetric_key_size must be 128, 192 or 256".into()),
+            (true, _) => {
+                return Err(BackendError::InvalidSetting(
+                    "symmetric_key_size must be 128, 192 or 256",
+                ));
+            }
         };
         Ok(Self {
             http: Http::new(None, None, false)?,
@@ -157,14 +168,14 @@ impl AzureVault {
         })
     }
 
-    fn call(&self, action: &str, request: &Json) -> Result<VaultResult, Failure> {
+    fn call(&self, action: &str, request: &Json) -> Result<VaultResult, BackendError> {
         let url = format!("{}/{action}?api-version=7.5", self.key_url);
         post_json(&self.http, &url, &self.identity.token(&self.http, &self.resource)?, request)
     }
 }
 
 impl KeyService for AzureVault {
-    fn generate(&self) -> Result<(Vec<u8>, Json), Failure> {
+    fn generate(&self) -> Result<(Vec<u8>, Json), BackendError> {
         let key = random_key(self.key_length);
         let request = json!({"alg": self.algorithm, "value": BASE64_URL.encode(&key)});
         let VaultResult { kid, value, iv, tag, aad } = self.call("encrypt", &request)?;
@@ -183,7 +194,7 @@ impl KeyService for AzureVault {
         Ok((key, json!(metadata)))
     }
 
-    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, Failure> {
+    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, BackendError> {
         let metadata = VaultMetadata::deserialize(metadata)?;
         let mut request = json!({"alg": metadata.algo});
         for (name, text) in [
@@ -209,7 +220,7 @@ struct AwsKms {
 }
 
 impl AwsKms {
-    fn new(settings: &mut Settings) -> Result<Self, Failure> {
+    fn new(settings: &mut Settings) -> Result<Self, BackendError> {
         Ok(Self {
             key_id: settings.required("kms_key_id", &[])?,
             key_spec: settings.required("key_spec", &[])?,
@@ -217,13 +228,13 @@ impl AwsKms {
         })
     }
 
-    fn call(&self, action: &str, request: &Json) -> Result<Json, Failure> {
-        self.aws.call_json("kms", "1.1", &format!("TrentService.{action}"), request)?.json()
+    fn call(&self, action: &str, request: &Json) -> Result<Json, BackendError> {
+        Ok(self.aws.call_json("kms", "1.1", &format!("TrentService.{action}"), request)?.json()?)
     }
 }
 
 impl KeyService for AwsKms {
-    fn generate(&self) -> Result<(Vec<u8>, Json), Failure> {
+    fn generate(&self) -> Result<(Vec<u8>, Json), BackendError> {
         let key =
             self.call("GenerateDataKey", &json!({"KeyId": self.key_id, "KeySpec": self.key_spec}))?;
         // Without its ciphertext the key, and so the state, could never be recovered.
@@ -231,70 +242,8 @@ impl KeyService for AwsKms {
         Ok((decode(&key["Plaintext"])?, json!({"ciphertext_blob": blob})))
     }
 
-    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, Failure> {
+    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, BackendError> {
         let request = json!({"KeyId": self.key_id, "CiphertextBlob": metadata["ciphertext_blob"]});
         decode(&self.call("Decrypt", &request)?["Plaintext"])
-    }
-}
-
-/// The transit engine of OpenBao or Vault.
-struct OpenBao {
-    http: Http,
-    engine_url: String,
-    headers: Vec<(String, String)>,
-    key_name: String,
-    key_length: u32,
-}
-
-impl OpenBao {
-    fn new(settings: &mut Settings) -> Result<Self, Failure> {
-        let either = |name: &str| {
-            variable(&format!("BAO_{name}")).or_else(|| variable(&format!("VAULT_{name}")))
-        };
-        let address = settings.text("address", &[]).or_else(|| either("ADDR"));
-        let address = address.unwrap_or_else(|| "https://127.0.0.1:8200".into());
-        let engine = settings.text("transit_engine_path", &[]).unwrap_or_else(|| "transit".into());
-
-        let token = settings.text("token", &[]).or_else(|| either("TOKEN"));
-        let mut headers = vec![("content-type".into(), "application/json".into())];
-        headers.extend(token.map(|token| ("x-vault-token".into(), token)));
-        headers
-            .extend(either("NAMESPACE").map(|namespace| ("x-vault-namespace".into(), namespace)));
-
-        let authority = either("CACERT").map(|path| read_text(&path)).transpose()?;
-        let certificate = either("CLIENT_CERT").map(|path| read_text(&path)).transpose()?;
-        let key = either("CLIENT_KEY").map(|path| read_text(&path)).transpose()?;
-        let insecure = either("SKIP_VERIFY").is_some_and(|it| matches!(&*it, "1" | "true"));
-        Ok(Self {
-            http: Http::new(authority, certificate.zip(key), insecure)?,
-            engine_url: format!(
-                "{}/v1/{}",
-                address.trim_end_matches('/'),
-                engine.trim_matches('/')
-            ),
-            headers,
-            key_name: isopod_http::encode(&settings.required("key_name", &[])?),
-            key_length: settings.number("key_length", &[])?.unwrap_or(32),
-        })
-    }
-
-    fn call(&self, action: &str, request: &Json) -> Result<Json, Failure> {
-        let url = format!("{}/{action}/{}", self.engine_url, self.key_name);
-        self.http.send("PUT", &url, &self.headers, request.to_string().as_bytes())?.json()
-    }
-}
-
-impl KeyService for OpenBao {
-    fn generate(&self) -> Result<(Vec<u8>, Json), Failure> {
-        let key =
-            self.call("datakey/plaintext", &json!({"bits": u64::from(self.key_length) * 8}))?;
-        let ciphertext =
-            key["data"]["ciphertext"].as_str().ok_or("the answer has no ciphertext")?;
-        Ok((decode(&key["data"]["plaintext"])?, json!({"ciphertext": BASE64.encode(ciphertext)})))
-    }
-
-    fn recover(&self, metadata: &Json) -> Result<Vec<u8>, Failure> {
-        let ciphertext = String::from_utf8(decode(&metadata["ciphertext"])?)?;
-        decode(&self.call("decrypt", &json!({"ciphertext": ciphertext}))?["data"]["plaintext"])
     }
 }

@@ -13,9 +13,10 @@ use std::time::Duration;
 use isopod_base::{Digest, lock};
 
 use self::options::ConnectOptions;
-use self::wire::{Connection, QueryError, Row};
+pub(crate) use self::wire::QueryError;
+use self::wire::{Connection, Row};
 use crate::settings::Settings;
-use crate::{Backend, Failure, LockInfo};
+use crate::{BackendError, LockInfo, Storage};
 
 /// Advisory locks are shared by the whole database, so the rows of all tables take their IDs here.
 const SEQUENCE: &str = "public.global_states_id_seq";
@@ -51,7 +52,15 @@ struct Held {
     own_states: Vec<Option<Digest>>,
 }
 
-pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Backend>, Failure> {
+/// Reads any bytes as a connection string, and as the messages of a server. For the fuzzer.
+pub fn parse_untrusted(bytes: &[u8]) {
+    options::parse_given(&String::from_utf8_lossy(bytes)).ok();
+
+    authentication::log_in(&mut Connection::receiving(bytes), "user", "password").ok();
+    Connection::receiving(bytes).query("SELECT $1", &["1"]).ok();
+}
+
+pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let mut name = |argument: &str, default: &str| {
         let variable = format!("PG_{}", argument.to_uppercase());
         settings.text(argument, &[&variable]).unwrap_or_else(|| default.into())
@@ -129,7 +138,7 @@ impl Postgres {
         &self,
         session: &mut Session,
         step: impl Fn(&mut Connection) -> Result<T, QueryError>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, BackendError> {
         if let Some(connection) = &mut session.connection {
             match step(connection) {
                 Err(QueryError::Connection(_)) => session.connection = None,
@@ -159,16 +168,15 @@ impl Postgres {
     }
 
     /// Takes a lost lock again, unless another run has used the state in between.
-    fn lock_again(&self, connection: &mut Connection, held: &mut Held) -> Result<(), Failure> {
-        const LOST: &str = "the connection to PostgreSQL broke, which released the lock";
+    fn lock_again(&self, connection: &mut Connection, held: &mut Held) -> Result<(), BackendError> {
         let Ok(key) = self.acquire(connection, &held.workspace)? else {
-            return Err(format!("{LOST}, and another session holds it now").into());
+            return Err(BackendError::LockLost("another session holds it now"));
         };
         held.key = key;
 
         let state = digest(self.read(connection, &held.workspace)?.as_deref());
         if !held.own_states.is_empty() && !held.own_states.contains(&state) {
-            return Err(format!("{LOST}, and another run has changed the state since").into());
+            return Err(BackendError::LockLost("another run has changed the state since"));
         }
         Ok(())
     }
@@ -203,7 +211,7 @@ impl Postgres {
         Ok(first_value(connection.query(&statement, &[name])?))
     }
 
-    fn query(&self, statement: &str, parameters: &[&str]) -> Result<Vec<Row>, Failure> {
+    fn query(&self, statement: &str, parameters: &[&str]) -> Result<Vec<Row>, BackendError> {
         self.run(&mut lock(&self.session), |connection| connection.query(statement, parameters))
     }
 }
@@ -215,8 +223,8 @@ impl Session {
     }
 }
 
-impl Backend for Postgres {
-    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, Failure> {
+impl Storage for Postgres {
+    fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let mut session = lock(&self.session);
         let state = self.run(&mut session, |connection| self.read(connection, workspace))?;
         if let Some(own) = session.own_states(workspace) {
@@ -225,7 +233,7 @@ impl Backend for Postgres {
         Ok(state.filter(|text| !text.is_empty()).map(String::into_bytes))
     }
 
-    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
         let text = std::str::from_utf8(bytes)?;
         let statement = format!(
             "INSERT INTO {} (name, data) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET data = $2",
@@ -244,16 +252,16 @@ impl Backend for Postgres {
         Ok(())
     }
 
-    fn delete(&self, workspace: &str) -> Result<(), Failure> {
+    fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         self.query(&format!("DELETE FROM {} WHERE name = $1", self.table), &[workspace]).map(drop)
     }
 
-    fn workspaces(&self) -> Result<Vec<String>, Failure> {
+    fn workspaces(&self) -> Result<Vec<String>, BackendError> {
         let rows = self.query(&format!("SELECT name FROM {}", self.table), &[])?;
         Ok(rows.into_iter().flatten().flatten().collect())
     }
 
-    fn lock(&self, workspace: &str, _: &LockInfo) -> Result<Option<LockInfo>, Failure> {
+    fn lock(&self, workspace: &str, _: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
         let mut session = lock(&self.session);
         match self.run(&mut session, |connection| self.acquire(connection, workspace))? {
             Ok(key) => {
@@ -264,12 +272,12 @@ impl Backend for Postgres {
         }
     }
 
-    fn unlock(&self, _: &str, _: &LockInfo) -> Result<(), Failure> {
+    fn unlock(&self, _: &str, _: &LockInfo) -> Result<(), BackendError> {
         let mut session = lock(&self.session);
-        let held = session.held.take().ok_or(
+        let held = session.held.take().ok_or(BackendError::Lock(
             "a lock of the pg backend ends with the session that holds it, whose process ID is the \
              lock's ID. If its run has died, end that session with SELECT pg_terminate_backend(ID)",
-        )?;
+        ))?;
         // Closing the connection releases the lock too, but only some time later.
         if let Some(connection) = &mut session.connection
             && release(connection, held.key).is_err()

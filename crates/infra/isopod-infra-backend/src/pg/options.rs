@@ -8,7 +8,7 @@ use std::time::Duration;
 use url::Url;
 
 use super::tls::Tls;
-use crate::Failure;
+use crate::BackendError;
 use crate::settings::{read_text, variable};
 
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,27 +54,31 @@ pub(super) struct ConnectOptions {
 }
 
 impl ConnectOptions {
-    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+    pub(super) fn parse(text: &str) -> Result<Self, BackendError> {
         let from_variable = |(name, keyword): (&str, &str)| Some((keyword.into(), variable(name)?));
         let mut keywords: Keywords = VARIABLES.into_iter().filter_map(from_variable).collect();
-        let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
-        keywords.extend(if is_url { parse_url(text)? } else { parse_keywords(text)? });
+        keywords.extend(parse_given(text)?);
         keywords.retain(|_, value| !value.is_empty());
         if let Some(name) = UNSUPPORTED.iter().find(|name| keywords.contains_key(**name)) {
-            return Err(format!("isopod does not support the connection setting {name}").into());
+            return Err(BackendError::UnsupportedConnectionSetting(name));
         }
 
         let host = keywords.remove("host").unwrap_or_else(|| "localhost".into());
         let port = keywords.remove("port").map_or(Ok(5432), |port| port.parse());
-        let port = port.map_err(|_| "the port must be a number up to 65535")?;
+        let port = port
+            .map_err(|_| BackendError::InvalidSetting("the port must be a number up to 65535"))?;
         let user = keywords.remove("user").or_else(login_name);
-        let user = user.ok_or("conn_str names no user, and neither PGUSER nor USER is set")?;
+        let user = user.ok_or(BackendError::InvalidSetting(
+            "conn_str names no user, and neither PGUSER nor USER is set",
+        ))?;
         let database = keywords.remove("dbname").unwrap_or_else(|| user.clone());
         let password = keywords.remove("password");
         let password = password.or_else(|| stored_password(&host, port, &database, &user));
 
         let seconds = keywords.remove("connect_timeout").map_or(Ok(0), |seconds| seconds.parse());
-        let connect_timeout = match seconds.map_err(|_| "connect_timeout must be a whole number")? {
+        let connect_timeout = match seconds
+            .map_err(|_| BackendError::InvalidSetting("connect_timeout must be a whole number"))?
+        {
             0 => DEFAULT_CONNECT_TIMEOUT,
             seconds => Duration::from_secs(seconds),
         };
@@ -100,6 +104,12 @@ impl ConnectOptions {
     }
 }
 
+/// Returns the keywords that a connection string gives itself.
+pub(super) fn parse_given(text: &str) -> Result<Keywords, BackendError> {
+    let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
+    if is_url { parse_url(text) } else { parse_keywords(text) }
+}
+
 fn login_name() -> Option<String> {
     let uid = rustix::process::getuid().as_raw().to_string();
     let accounts = read_text("/etc/passwd").unwrap_or_default();
@@ -107,7 +117,7 @@ fn login_name() -> Option<String> {
     own.and_then(|line| line.split(':').next()).map(Into::into).or_else(|| variable("USER"))
 }
 
-fn parse_url(text: &str) -> Result<Keywords, Failure> {
+fn parse_url(text: &str) -> Result<Keywords, BackendError> {
     // A URL for a Unix socket has a login or a port but no host, which the parser would refuse.
     let start = text.find("://").unwrap_or(0) + 3;
     let end = text[start..].find(['/', '?', '#']).map_or(text.len(), |at| start + at);
@@ -116,7 +126,7 @@ fn parse_url(text: &str) -> Result<Keywords, Failure> {
     let placeholder = if has_host { "" } else { "none" };
 
     let url = Url::parse(&format!("{}{placeholder}{}", &text[..host_at], &text[host_at..]))
-        .map_err(|why| format!("conn_str is not a valid URL: {why}"))?;
+        .map_err(|why| BackendError::context("conn_str is not a valid URL", why))?;
     let host = url.host_str().filter(|_| has_host).unwrap_or_default().trim_matches(['[', ']']);
     let parts = [
         ("user", percent_decode(url.username())),
@@ -139,7 +149,7 @@ fn percent_decode(text: &str) -> String {
 }
 
 /// Parses `NAME=VALUE` pairs. A value may be in single quotes, and a backslash escapes.
-fn parse_keywords(text: &str) -> Result<Keywords, Failure> {
+fn parse_keywords(text: &str) -> Result<Keywords, BackendError> {
     let mut keywords = Keywords::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
@@ -148,7 +158,9 @@ fn parse_keywords(text: &str) -> Result<Keywords, Failure> {
             .filter(|(name, _)| {
                 name.trim_end().chars().all(|c| c.is_alphanumeric() || "_.".contains(c))
             })
-            .ok_or("conn_str is neither a postgres:// URL nor a list of NAME=VALUE")?;
+            .ok_or(BackendError::InvalidSetting(
+                "conn_str is neither a postgres:// URL nor a list of NAME=VALUE",
+            ))?;
         let after = after.trim_start();
         let is_quoted = after.starts_with('\'');
         let mut characters = after[usize::from(is_quoted)..].chars();
@@ -159,7 +171,9 @@ fn parse_keywords(text: &str) -> Result<Keywords, Failure> {
                 Some('\\') => value.extend(characters.next()),
                 Some('\'') if is_quoted => break,
                 Some(c) if is_quoted || !c.is_whitespace() => value.push(c),
-                None if is_quoted => return Err("a quote in conn_str is not closed".into()),
+                None if is_quoted => {
+                    return Err(BackendError::InvalidSetting("a quote in conn_str is not closed"));
+                }
                 _ => break,
             }
         }

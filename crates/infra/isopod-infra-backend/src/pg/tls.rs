@@ -9,7 +9,7 @@ use rustls::{
 };
 
 use super::options::Keywords;
-use crate::Failure;
+use crate::BackendError;
 use crate::settings::expand_home;
 
 pub(super) struct Tls {
@@ -30,7 +30,7 @@ enum Verification {
 
 impl Tls {
     /// Takes the TLS settings. As in `lib/pq`, TLS is required unless it is turned off.
-    pub(super) fn new(keywords: &mut Keywords) -> Result<Option<Self>, Failure> {
+    pub(super) fn new(keywords: &mut Keywords) -> Result<Option<Self>, BackendError> {
         let authorities = keywords.remove("sslrootcert");
         let certificate = keywords.remove("sslcert");
         let key = keywords.remove("sslkey");
@@ -43,12 +43,16 @@ impl Tls {
             "verify-ca" if authorities.is_none() => Verification::ChainAndName,
             "require" | "verify-ca" => Verification::Chain,
             "verify-full" => Verification::ChainAndName,
-            _ => return Err("sslmode must be disable, require, verify-ca or verify-full".into()),
+            _ => {
+                return Err(BackendError::InvalidSetting(
+                    "sslmode must be disable, require, verify-ca or verify-full",
+                ));
+            }
         };
         Ok(Some(Self { verification, authorities, certificate, key, sends_name }))
     }
 
-    pub(super) fn client_config(&self) -> Result<ClientConfig, Failure> {
+    pub(super) fn client_config(&self) -> Result<ClientConfig, BackendError> {
         let certificate =
             expand_home(self.certificate.as_deref().unwrap_or("~/.postgresql/postgresql.crt"));
         let key = expand_home(self.key.as_deref().unwrap_or("~/.postgresql/postgresql.key"));
@@ -70,7 +74,7 @@ impl Tls {
         Ok(config)
     }
 
-    fn roots(&self) -> Result<RootCertStore, Failure> {
+    fn roots(&self) -> Result<RootCertStore, BackendError> {
         let Some(path) = &self.authorities else { return Ok(isopod_tls::system_roots()) };
         let mut roots = RootCertStore::empty();
         isopod_tls::add_authorities(&mut roots, &expand_home(path))?;

@@ -11,7 +11,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use super::authentication;
 use super::options::ConnectOptions;
-use crate::{Failure, MAX_STATE_BYTES};
+use crate::{BackendError, MAX_STATE_BYTES};
 
 const PROTOCOL_VERSION: u32 = 3 << 16;
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
@@ -23,7 +23,7 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 pub(super) type Row = Vec<Option<String>>;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum QueryError {
+pub(crate) enum QueryError {
     #[error("the connection to PostgreSQL failed: {0}")]
     Connection(io::Error),
     #[error("PostgreSQL answered: {0}")]
@@ -40,18 +40,41 @@ trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
 
+struct Replay(io::Cursor<Vec<u8>>);
+
+impl Read for Replay {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl Write for Replay {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 pub(super) struct Connection(BufReader<Box<dyn Stream>>);
 
 impl Connection {
-    pub(super) fn open(options: &ConnectOptions) -> Result<Self, Failure> {
+    pub(super) fn open(options: &ConnectOptions) -> Result<Self, BackendError> {
         let ConnectOptions { host, port, .. } = options;
-        Self::start(options).map_err(|why| {
-            let why = isopod_base::chain(&*why);
-            format!("cannot connect to PostgreSQL at {host}:{port}: {why}").into()
+        Self::start(options).map_err(|why| BackendError::Connect {
+            address: format!("{host}:{port}"),
+            cause: why.into(),
         })
     }
 
-    fn start(options: &ConnectOptions) -> Result<Self, Failure> {
+    /// Returns a connection on which these bytes arrive, and whose own messages go nowhere.
+    pub(super) fn receiving(bytes: &[u8]) -> Self {
+        Self(BufReader::new(Box::new(Replay(io::Cursor::new(bytes.to_vec())))))
+    }
+
+    fn start(options: &ConnectOptions) -> Result<Self, BackendError> {
         let (stream, socket) = dial(options)?;
         let mut connection = Self(BufReader::new(stream));
 
@@ -60,7 +83,9 @@ impl Connection {
         let login = [("user", &options.user), ("database", &options.database)];
         for (name, value) in login.into_iter().chain(parameters) {
             if name.contains('\0') || value.contains('\0') {
-                return Err("a connection setting contains a NUL character".into());
+                return Err(BackendError::InvalidSetting(
+                    "a connection setting contains a NUL character",
+                ));
             }
             startup.extend(format!("{name}\0{value}\0").bytes());
         }
@@ -144,7 +169,7 @@ fn set_timeouts(socket: &OwnedFd, limit: Duration) -> io::Result<()> {
 }
 
 /// Returns the stream, and its socket, whose timeouts are those of connecting.
-fn dial(options: &ConnectOptions) -> Result<(Box<dyn Stream>, OwnedFd), Failure> {
+fn dial(options: &ConnectOptions) -> Result<(Box<dyn Stream>, OwnedFd), BackendError> {
     let ConnectOptions { host, port, .. } = options;
     if host.starts_with('/') {
         let socket = UnixStream::connect(format!("{host}/.s.PGSQL.{port}"))?;
@@ -171,13 +196,15 @@ fn dial(options: &ConnectOptions) -> Result<(Box<dyn Stream>, OwnedFd), Failure>
     socket.write_all(&SSL_REQUEST)?;
     socket.read_exact(&mut answer)?;
     if answer != *b"S" {
-        return Err("the server offers no TLS; to do without it, set sslmode=disable".into());
+        return Err(BackendError::UnexpectedAnswer(
+            "the server offers no TLS; to do without it, set sslmode=disable",
+        ));
     }
     let session = ClientConnection::new(tls.client_config()?.into(), host.clone().try_into()?)?;
     Ok((Box::new(StreamOwned::new(session, socket)), handle))
 }
 
-fn length(bytes: usize) -> io::Result<[u8; 4]> {
+pub(super) fn length(bytes: usize) -> io::Result<[u8; 4]> {
     i32::try_from(bytes).map(i32::to_be_bytes).map_err(|_| ErrorKind::FileTooLarge.into())
 }
 

@@ -7,7 +7,7 @@ use isopod_infra_config::join_path;
 use url::Url;
 
 use super::{ModuleInstaller, normalized, split_directory};
-use crate::Failure;
+use crate::InstallError;
 use crate::package::{sha256, unpack};
 use crate::registry::Auth;
 
@@ -15,23 +15,24 @@ const MAX_REDIRECTIONS: usize = 10;
 
 impl ModuleInstaller<'_> {
     /// Asks a server where a module really is.
-    pub(super) fn redirection(&self, url: &Url, auth: Auth) -> Result<String, Failure> {
+    pub(super) fn redirection(&self, url: &Url, auth: Auth) -> Result<String, InstallError> {
         let (header, body) = self.network.get(url, auth, |response| {
             let response = response.error_for_status()?;
             Ok((response.header("x-terraform-get").map(str::to_owned), response.bytes(1 << 20)?))
         })?;
         let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-        let location = body["location"].as_str().map(str::to_owned).or(header).ok_or(
-            "the address is not a zip or tar.gz archive, and the server named no other in \
+        let location =
+            body["location"].as_str().map(str::to_owned).or(header).ok_or(InstallError::Source(
+                "the address is not a zip or tar.gz archive, and the server named no other in \
              X-Terraform-Get",
-        )?;
+            ))?;
         let location = if ["/", "./", "../"].iter().any(|prefix| location.starts_with(prefix)) {
             url.join(&location)?.into()
         } else {
             location
         };
         if location.starts_with("file:") {
-            Err("a server cannot redirect to a local directory".into())
+            Err(InstallError::Source("a server cannot redirect to a local directory"))
         } else {
             Ok(location)
         }
@@ -43,18 +44,14 @@ impl ModuleInstaller<'_> {
         source: &str,
         target: &Path,
         depth: usize,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, InstallError> {
         let (package, directory) = split_directory(&normalized(source));
         let (method, address) = package
             .split_once("::")
             .filter(|(method, _)| !method.contains('/'))
             .unwrap_or(("", &package));
-        let mut url = Url::parse(address).map_err(|_| {
-            format!(
-                "\"{source}\" is not a valid source address; a relative path must start with ./ \
-                 or ../"
-            )
-        })?;
+        let mut url =
+            Url::parse(address).map_err(|_| InstallError::InvalidSource(source.to_string()))?;
         let mut option = |name: &str| {
             let (taken, kept): (Vec<_>, Vec<_>) =
                 url.query_pairs().into_owned().partition(|(key, _)| key == name);
@@ -73,7 +70,7 @@ impl ModuleInstaller<'_> {
         let is_archive = format.is_some()
             || [".zip", ".tar.gz", ".tgz"].iter().any(|suffix| url.path().ends_with(suffix));
         if checksum.is_some() && (method == "git" || !is_archive) {
-            return Err("a checksum applies only to archives".into());
+            return Err(InstallError::Source("a checksum applies only to archives"));
         }
 
         match (method, url.scheme()) {
@@ -82,7 +79,7 @@ impl ModuleInstaller<'_> {
                 unpack_checked(Path::new(url.path()), checksum.as_deref(), target)?
             }
             ("" | "file", "file") => std::os::unix::fs::symlink(
-                url.to_file_path().map_err(|()| "invalid path")?,
+                url.to_file_path().map_err(|()| InstallError::Source("invalid path"))?,
                 target,
             )?,
             ("" | "http" | "https", "http" | "https") if is_archive => {
@@ -97,23 +94,26 @@ impl ModuleInstaller<'_> {
                 ));
             }
             (method, scheme) => {
-                return Err(format!(
-                    "isopod does not support module sources of the kind \"{}\"; it supports \
-                     paths, git, HTTP archives and registries",
-                    if method.is_empty() { scheme } else { method }
-                )
-                .into());
+                return Err(InstallError::UnsupportedSource(
+                    if method.is_empty() { scheme } else { method }.to_string(),
+                ));
             }
         }
         Ok(directory)
     }
 }
 
-fn unpack_checked(archive: &Path, checksum: Option<&str>, target: &Path) -> Result<(), Failure> {
+fn unpack_checked(
+    archive: &Path,
+    checksum: Option<&str>,
+    target: &Path,
+) -> Result<(), InstallError> {
     if let Some(wanted) = checksum
         && wanted.trim_start_matches("sha256:").to_lowercase() != sha256(archive)?
     {
-        return Err("the archive does not match its checksum, which must be sha256".into());
+        return Err(InstallError::Verification(
+            "the archive does not match its checksum, which must be sha256",
+        ));
     }
     unpack(archive, target)
 }
@@ -123,20 +123,20 @@ fn clone(
     reference: Option<&str>,
     depth: Option<&str>,
     target: &Path,
-) -> Result<(), Failure> {
+) -> Result<(), InstallError> {
     if reference.is_some_and(|reference| reference.starts_with('-')) || url.query().is_some() {
-        return Err("a git source takes only the options ref and depth".into());
+        return Err(InstallError::Source("a git source takes only the options ref and depth"));
     }
-    let git = |arguments: &[&str]| -> Result<(), Failure> {
+    let git = |arguments: &[&str]| -> Result<(), InstallError> {
         let output = Command::new("git")
             .args(["-c", "protocol.ext.allow=never"])
             .args(arguments)
             .output()
-            .map_err(|error| format!("cannot run git: {error}"))?;
+            .map_err(|cause| InstallError::CannotRun { program: "git".into(), cause })?;
         if output.status.success() {
             Ok(())
         } else {
-            Err(format!("git failed: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
+            Err(InstallError::program_failed("git", &output.stderr))
         }
     };
     let target = &*target.to_string_lossy();

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::providers::remove;
 use crate::registry::{Auth, Network};
-use crate::{CliConfig, Failure};
+use crate::{CliConfig, InstallError};
 
 const MANIFEST: &str = "modules.json";
 
@@ -41,7 +41,7 @@ impl Manifest {
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
-    fn write(&self, directory: &Path) -> Result<(), Failure> {
+    fn write(&self, directory: &Path) -> Result<(), InstallError> {
         fs::create_dir_all(directory)?;
         Ok(isopod_base::files::replace(
             &directory.join(MANIFEST),
@@ -179,7 +179,7 @@ impl Loader for ModuleInstaller<'_> {
                     format!(
                         "Could not download module \"{}\": {}.",
                         request.key,
-                        isopod_base::chain(&*why)
+                        isopod_base::chain(&why)
                     ),
                 )
             })?,
@@ -221,14 +221,14 @@ impl<'a> ModuleInstaller<'a> {
         manifest.write(&self.directory).map_err(|why| {
             Diagnostic::error(
                 "Failed to write the module manifest",
-                isopod_base::chain(&*why).to_string(),
+                isopod_base::chain(&why).to_string(),
             )
         })
     }
 
     /// Copies the files of a module into `target`, for `init -from-module`.
     #[doc(hidden)]
-    pub fn copy_module(&self, source: &str, target: &Path) -> Result<(), Failure> {
+    pub fn copy_module(&self, source: &str, target: &Path) -> Result<(), InstallError> {
         let staging = tempfile::tempdir()?;
         let package = staging.path().join("package");
         let directory = if source.starts_with("./") || source.starts_with("../") {
@@ -247,7 +247,7 @@ impl<'a> ModuleInstaller<'a> {
     }
 
     /// Installs a module. At no moment does the manifest name a directory that holds anything else.
-    fn install(&self, request: &ModuleRequest<'_>) -> Result<Record, Failure> {
+    fn install(&self, request: &ModuleRequest<'_>) -> Result<Record, InstallError> {
         fs::create_dir_all(&self.directory)?;
         let staging = tempfile::Builder::new().prefix(".new-").tempdir_in(&self.directory)?;
         let package = staging.path().join("package");
@@ -272,7 +272,7 @@ impl<'a> ModuleInstaller<'a> {
         constraints: Option<&Constraints>,
         name: &str,
         target: &Path,
-    ) -> Result<(String, String), Failure> {
+    ) -> Result<(String, String), InstallError> {
         let source = normalized(source);
         let ((mut package, directory), mut version) = (split_directory(&source), String::new());
         if let Some((host, path)) = registry_address(&package) {
@@ -283,13 +283,13 @@ impl<'a> ModuleInstaller<'a> {
             )?)?;
             let versions = listing["modules"][0]["versions"]
                 .as_array()
-                .ok_or("the registry does not have this module")?
+                .ok_or(InstallError::Source("the registry does not have this module"))?
                 .iter()
                 .filter_map(|entry| Version::parse(entry["version"].as_str()?));
             version = versions
                 .filter(|version| constraints.cloned().unwrap_or_default().allow(version))
                 .max()
-                .ok_or("no version matches the constraint")?
+                .ok_or(InstallError::Source("no version matches the constraint"))?
                 .to_string();
             package = self.redirection(
                 &self.network.service(
@@ -300,7 +300,7 @@ impl<'a> ModuleInstaller<'a> {
                 Auth::Token,
             )?;
         } else if constraints.is_some() {
-            return Err("a version applies only to modules from a registry".into());
+            return Err(InstallError::Source("a version applies only to modules from a registry"));
         }
         (self.say)(
             &format!("Downloading {} {version} for {name}...", redacted(&source))
@@ -308,13 +308,13 @@ impl<'a> ModuleInstaller<'a> {
         );
         let inner = join_path(&self.fetch(&package, target, 0)?, &directory);
         if inner.starts_with("..") {
-            return Err("the subdirectory leads out of the package".into());
+            return Err(InstallError::Source("the subdirectory leads out of the package"));
         }
         let inner = expand_star(target, &inner);
         if target.join(&inner).is_dir() {
             Ok((version, inner))
         } else {
-            Err(format!("the package has no directory {inner}").into())
+            Err(InstallError::NoDirectory(inner.to_string()))
         }
     }
 }

@@ -14,9 +14,7 @@ use isopod_infra_model::ProviderSource;
 use crate::package::{directory_hash, file_names, sha256, unpack};
 use crate::registry::Network;
 use crate::settings::Origin;
-use crate::{CliConfig, Failure, Locked};
-
-const MISMATCH: &str = "the package does not match any of the checksums previously recorded in the dependency lock file";
+use crate::{CliConfig, InstallError, Locked};
 
 /// Returns this machine's platform as registries name it.
 pub fn platform() -> String {
@@ -166,11 +164,13 @@ struct Download {
 
 impl Download {
     /// Unpacks the archive and checks it. Returns the checksums of its contents and of itself.
-    fn unpack(&self, directory: &Path) -> Result<[String; 2], Failure> {
+    fn unpack(&self, directory: &Path) -> Result<[String; 2], InstallError> {
         unpack(self.archive.path(), directory)?;
         let own = [directory_hash(directory)?, format!("zh:{}", sha256(self.archive.path())?)];
         if !self.hashes.is_empty() && !own.iter().any(|hash| self.hashes.contains(hash)) {
-            return Err("the package does not match the checksum that its origin gave".into());
+            return Err(InstallError::Verification(
+                "the package does not match the checksum that its origin gave",
+            ));
         }
         Ok(own)
     }
@@ -227,7 +227,7 @@ impl<'a> ProviderInstaller<'a> {
                 format!(
                     "Error while installing {name} v{}: {}",
                     offer.version,
-                    isopod_base::chain(&*why)
+                    isopod_base::chain(&why)
                 ),
             )
         })?;
@@ -241,7 +241,7 @@ impl<'a> ProviderInstaller<'a> {
         source: &ProviderSource,
         offer: &Offer<'_>,
         entry: &mut Locked,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, InstallError> {
         let target = package_directory(&self.target, &entry.host, source, &offer.version);
         let cached = self
             .config
@@ -262,22 +262,23 @@ impl<'a> ProviderInstaller<'a> {
         {
             let hash = directory_hash(&unpacked)?;
             if !entry.hashes.is_empty() && !entry.hashes.contains(&hash) {
-                return Err(MISMATCH.into());
+                return Err(InstallError::NotInLockFile);
             }
             entry.hashes.insert(hash);
             return link(&unpacked, &target).map(|()| "unauthenticated".into());
         }
         let download = self.download(source, offer, &platform())?;
         let home = cached.as_ref().unwrap_or(&target);
-        let parent = home.parent().ok_or("the directory has no parent")?;
+        let parent = home.parent().ok_or(InstallError::Package("the directory has no parent"))?;
         fs::create_dir_all(parent)?;
         let staged = tempfile::Builder::new().prefix(".new-").tempdir_in(parent)?;
         let own = download.unpack(staged.path())?;
         if !entry.hashes.is_empty() && !own.iter().any(|hash| entry.hashes.contains(hash)) {
-            return Err(MISMATCH.into());
+            return Err(InstallError::NotInLockFile);
         }
         fs::set_permissions(
-            executable_in(staged.path(), source).ok_or("the package has no executable")?,
+            executable_in(staged.path(), source)
+                .ok_or(InstallError::Package("the package has no executable"))?,
             std::os::unix::fs::PermissionsExt::from_mode(0o755),
         )?;
         remove(home);
@@ -291,7 +292,7 @@ pub(crate) fn remove(path: &Path) {
     fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).ok();
 }
 
-fn link(original: &Path, target: &Path) -> Result<(), Failure> {
+fn link(original: &Path, target: &Path) -> Result<(), InstallError> {
     let original = original.canonicalize()?;
     if target.canonicalize().is_ok_and(|target| target == original) {
         return Ok(());

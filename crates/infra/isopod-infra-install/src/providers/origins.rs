@@ -13,7 +13,7 @@ use super::{Download, Offer, ProviderInstaller, hosts};
 use crate::package::sha256;
 use crate::registry::Auth;
 use crate::settings::Origin;
-use crate::{Failure, Locked, verify_signature};
+use crate::{InstallError, Locked, check_signature};
 
 impl ProviderInstaller<'_> {
     /// Selects the newest allowed version, or with `keep_locked` the locked one.
@@ -53,7 +53,7 @@ impl ProviderInstaller<'_> {
         let preferred = preferred.or(is_vouched_for.then_some(ProviderSource::DEFAULT_HOST));
         let offers = self
             .offers(source, preferred, platform)
-            .map_err(|why| unavailable(isopod_base::chain(&*why).to_string()))?;
+            .map_err(|why| unavailable(isopod_base::chain(&why).to_string()))?;
         if offers.is_empty() {
             return Err(unavailable("it was not found in any of the search locations".into()));
         }
@@ -74,7 +74,7 @@ impl ProviderInstaller<'_> {
         source: &'s ProviderSource,
         preferred: Option<&'s str>,
         platform: &str,
-    ) -> Result<Vec<Offer<'s>>, Failure> {
+    ) -> Result<Vec<Offer<'s>>, InstallError> {
         let ([_, namespace, name], mut offers) = (source.parts(), Vec::new());
         for method in self.config.methods.iter().filter(|method| method.serves(source)) {
             // A provider that is on this machine or in a mirror is not looked up in its registry.
@@ -142,9 +142,9 @@ impl ProviderInstaller<'_> {
         source: &ProviderSource,
         Offer { version, origin, host }: &Offer<'_>,
         platform: &str,
-    ) -> Result<Download, Failure> {
+    ) -> Result<Download, InstallError> {
         let [_, namespace, name] = source.parts();
-        let unavailable = || format!("there is no package for {platform}");
+        let unavailable = || InstallError::NoPackage(platform.to_string());
         match origin {
             Origin::Directory(root) => {
                 let archive = tempfile::NamedTempFile::new()?;
@@ -188,7 +188,9 @@ impl ProviderInstaller<'_> {
                 )?;
                 let package = self.network.json(&url)?;
                 let field = |name: &str| {
-                    Ok::<_, Failure>(url.join(package[name].as_str().ok_or_else(unavailable)?)?)
+                    Ok::<_, InstallError>(
+                        url.join(package[name].as_str().ok_or_else(unavailable)?)?,
+                    )
                 };
                 let sums = self.network.bytes(&field("shasums_url")?)?;
                 let trust = self.check_signature(host, &package, &sums, &|| {
@@ -205,7 +207,9 @@ impl ProviderInstaller<'_> {
                     &sha256(archive.path())?,
                     package["filename"].as_str().unwrap_or_default(),
                 )) {
-                    return Err("the package does not match its signed checksum".into());
+                    return Err(InstallError::Verification(
+                        "the package does not match its signed checksum",
+                    ));
                 }
                 Ok(Download {
                     archive,
@@ -221,8 +225,8 @@ impl ProviderInstaller<'_> {
         host: &str,
         package: &Json,
         sums: &[u8],
-        fetch: &dyn Fn() -> Result<Vec<u8>, Failure>,
-    ) -> Result<String, Failure> {
+        fetch: &dyn Fn() -> Result<Vec<u8>, InstallError>,
+    ) -> Result<String, InstallError> {
         let keys =
             package["signing_keys"]["gpg_public_keys"].as_array().map_or(&[][..], Vec::as_slice);
         // OpenTofu's registry lists providers whose authors have not sent it a key.
@@ -233,9 +237,9 @@ impl ProviderInstaller<'_> {
             return Ok("unsigned: the registry has no key for this provider".into());
         }
         let signature = fetch()?;
-        let mut failure = Failure::from("the registry gave no signing key");
+        let mut failure = InstallError::Verification("the registry gave no signing key");
         for key in keys {
-            match verify_signature(
+            match check_signature(
                 sums,
                 &signature,
                 key["ascii_armor"].as_str().unwrap_or_default().as_bytes(),

@@ -9,14 +9,14 @@ use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_model::ProviderSource;
 use serde_json::{Value as Json, json};
 
-use super::{Download, MISMATCH, Offer, ProviderInstaller, platform_directory};
+use super::{Download, Offer, ProviderInstaller, platform_directory};
 use crate::package::directory_hash;
 use crate::settings::Origin;
-use crate::{Failure, Locked};
+use crate::{InstallError, Locked};
 
-fn failed(source: &ProviderSource, platform: &str, why: &Failure) -> Diagnostic {
+fn failed(source: &ProviderSource, platform: &str, why: &InstallError) -> Diagnostic {
     let detail =
-        format!("Cannot fetch {} for {platform}: {}.", source.short(), isopod_base::chain(&**why));
+        format!("Cannot fetch {} for {platform}: {}.", source.short(), isopod_base::chain(why));
     Diagnostic::error("Could not retrieve provider package", detail)
 }
 
@@ -49,7 +49,7 @@ impl ProviderInstaller<'_> {
         source: &ProviderSource,
         offer: &Offer<'_>,
         platform: &str,
-    ) -> Result<BTreeSet<String>, Failure> {
+    ) -> Result<BTreeSet<String>, InstallError> {
         if let Origin::Directory(root) = offer.origin
             && let unpacked = platform_directory(root, offer.host, source, &offer.version, platform)
             && unpacked.is_dir()
@@ -87,14 +87,14 @@ fn add_to_mirror(
     download: &Download,
     locked: Option<&Locked>,
     mirror: &Path,
-) -> Result<(), Failure> {
+) -> Result<(), InstallError> {
     let own = download.unpack(tempfile::tempdir()?.path())?;
     // Checksums of archives are recorded for all platforms at once, those of contents one by one.
     let known = locked
         .map(|locked| &locked.hashes)
         .filter(|hashes| hashes.iter().any(|hash| hash.starts_with("zh:")));
     if known.is_some_and(|known| !own.iter().any(|hash| known.contains(hash))) {
-        return Err(MISMATCH.into());
+        return Err(InstallError::NotInLockFile);
     }
 
     let directory = mirror.join(source.to_string());
@@ -111,7 +111,7 @@ fn add_to_mirror(
     add_to_index(&directory.join("index.json"), "versions", &version.to_string(), json!({}))
 }
 
-fn add_to_index(path: &Path, section: &str, key: &str, entry: Json) -> Result<(), Failure> {
+fn add_to_index(path: &Path, section: &str, key: &str, entry: Json) -> Result<(), InstallError> {
     let old: Json = fs::read(path)
         .ok()
         .and_then(|bytes| serde_json::from_slice(&bytes).ok())
