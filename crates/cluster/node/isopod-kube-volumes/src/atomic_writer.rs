@@ -124,7 +124,8 @@ fn link_and_prune(volume: &Path, visible: &BTreeSet<&OsStr>) -> io::Result<()> {
     let current = fs::read_link(volume.join(DATA))?;
     for entry in fs::read_dir(volume)? {
         let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
+        let kind = entry.file_type()?;
         // Other entries are mount points for nested volumes.
         if kind.is_symlink() && name != DATA && !visible.contains(&*name) {
             fs::remove_file(entry.path())?;

@@ -128,7 +128,9 @@ impl Plugin {
     {
         let mut grpc = tonic::client::Grpc::new(self.0.clone());
         grpc.ready().await.map_err(unavailable)?;
-        let (path, codec) = (PathAndQuery::from_static(method), tonic_prost::ProstCodec::default());
+
+        let path = PathAndQuery::from_static(method);
+        let codec = tonic_prost::ProstCodec::default();
         let response = grpc.unary(Request::new(request), path, codec).await;
         Ok(response.map_err(|status| Error::Csi(status.into()))?.into_inner())
     }

@@ -95,7 +95,8 @@ pub fn create_volume(path: &Path, medium: Medium, fs_group: Option<u32>) -> Resu
     }
     match medium {
         Medium::Memory { size_bytes } if !mounts::is_mount_point(path) => {
-            let (mode, gid) = (mode | 0o1000, fs_group.unwrap_or(0));
+            let mode = mode | 0o1000;
+            let gid = fs_group.unwrap_or(0);
             mounts::mount_tmpfs(path, &format!("size={size_bytes},mode={mode:o},gid={gid}"))
         }
         _ => Ok(()),

@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn a_subpath_stays_in_its_volume() {
         let top = tempfile::tempdir().unwrap();
-        let (volume, outside) = (top.path().join("volume"), top.path().join("outside"));
+        let volume = top.path().join("volume");
+        let outside = top.path().join("outside");
         fs::create_dir_all(volume.join("real")).unwrap();
         fs::create_dir(&outside).unwrap();
         symlink("real", volume.join("inside")).unwrap();

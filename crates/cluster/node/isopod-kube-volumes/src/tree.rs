@@ -23,7 +23,8 @@ pub struct Usage {
 
 /// Measures a tree, as far as it can be read.
 pub fn disk_usage(path: &Path) -> Usage {
-    let (mut usage, mut linked) = (Usage::default(), HashSet::new());
+    let mut usage = Usage::default();
+    let mut linked = HashSet::new();
     let mut count = |_: &OwnedFd, status: &Stat| {
         if status.st_nlink == 1 || linked.insert(status.st_ino) {
             usage.bytes += u64::try_from(status.st_blocks).unwrap_or(0) * 512;
