@@ -30,8 +30,10 @@ through_restart() {
 case $1 in
 toil)
     on a sh -c 'echo 192.0.2.1 a >>/etc/hosts'
+    # Without chaining each job is a task, so the new master gives the last one to the old executor.
     through_restart env TOIL_CHECK_ENV=True "$PWD/venv/bin/python" "$here/toil_workflow.py" "$PWD/work/store" \
-        --batchSystem mesos --mesosEndpoint 127.0.0.1:5050 --retryCount 0
+        --batchSystem mesos --mesosEndpoint 127.0.0.1:5050 --retryCount 0 --disableChaining True
+    [ "$(on a isopod offers tasks --all | grep -c TASK_FINISHED)" -ge 2 ]
     ;;
 airflow) through_restart "$PWD/venv/bin/python" "$here/airflow_task.py" ;;
 pymesos)
