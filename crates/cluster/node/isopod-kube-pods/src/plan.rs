@@ -87,6 +87,10 @@ pub enum StopCause {
 /// succeeded, and a sidecar until it has started. Ephemeral containers never wait, because they
 /// serve to debug a pod that is stuck.
 pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
+    // A spec that could not be read has no containers, which must not look as if all had ended.
+    if pod.spec().containers.is_empty() && !pod.unreadable().is_empty() {
+        return Vec::new();
+    }
     if outcome(pod, observed).is_some() {
         return vec![Step::Finish];
     }

@@ -23,6 +23,8 @@ pub(crate) fn tests() -> Vec<Test> {
 fn cases_of(topics: &[&str]) -> Result<Vec<Case>> {
     let mut cases = isopod_cluster_suite::cases()?;
     cases.retain(|case| topics.contains(&case.topic()));
+    // These cases share a cluster, and this one's CSIDriver has the name of another case's.
+    cases.retain(|case| case.test_name() != "storage::csi-attachment-and-expansion");
     Ok(cases)
 }
 

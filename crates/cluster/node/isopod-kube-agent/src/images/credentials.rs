@@ -37,8 +37,8 @@ pub(super) async fn for_image(worker: &Worker, pod: &Pod, repository: &str) -> V
             missing.push(name);
             continue;
         };
-        for (pattern, entry) in entries {
-            logins.extend(matches(&pattern, repository).then(|| (pattern.len(), login(entry))));
+        for (pattern, entry) in entries.into_iter().filter(|(it, _)| matches(it, repository)) {
+            logins.extend(logins_of(entry).into_iter().map(|login| (pattern.len(), login)));
         }
     }
 
@@ -63,23 +63,24 @@ fn entries(data: &Data) -> Option<Map<Entry>> {
     }
 }
 
-fn login(entry: Entry) -> v1::AuthConfig {
+/// Returns the logins to try for an entry, in order.
+fn logins_of(entry: Entry) -> Vec<v1::AuthConfig> {
     let Entry { auth, username, password, identity_token, registry_token } = entry;
     let pair =
         String::from_utf8(BASE64_STANDARD.decode(auth).unwrap_or_default()).unwrap_or_default();
     let (username, password) = pair.split_once(':').unwrap_or((&username, &password));
 
-    let mut login = v1::AuthConfig {
+    let plain = v1::AuthConfig {
         username: username.to_owned(),
         password: password.to_owned(),
         ..Default::default()
     };
-    // The kubelet knows no tokens, so a stale one must not spoil a password that works there.
-    if password.is_empty() {
-        login.identity_token = identity_token;
-        login.registry_token = registry_token;
+    // The kubelet knows no tokens, so a stale one must not spoil a pull that works there. An image
+    // that an earlier release pulled is also recorded under the login without them.
+    if !password.is_empty() || (identity_token.is_empty() && registry_token.is_empty()) {
+        return vec![plain];
     }
-    login
+    vec![v1::AuthConfig { identity_token, registry_token, ..plain.clone() }, plain]
 }
 
 /// Returns whether a key of a Docker configuration covers a repository. A `*` matches within one
@@ -115,16 +116,18 @@ mod tests {
         for (key, text, expected) in [
             (".dockerconfigjson", r#"{"auths": {"r": {"auth": "dTpw"}}}"#, Some("u:p::")),
             (".dockercfg", r#"{"odd": 7, "r": {"username": "u", "password": "p"}}"#, Some("u:p::")),
-            (".dockercfg", r#"{"r": {"auth": "dTo=", "identitytoken": "i"}}"#, Some("u::i:")),
+            (".dockercfg", r#"{"r": {"auth": "dTo=", "identitytoken": "i"}}"#, Some("u::i: u:::")),
             (".dockercfg", r#"{"r": {"auth": "dTpw", "identitytoken": "i"}}"#, Some("u:p::")),
-            (".dockercfg", r#"{"r": {"registrytoken": "t"}}"#, Some(":::t")),
+            (".dockercfg", r#"{"r": {"registrytoken": "t"}}"#, Some(":::t :::")),
             (".dockerconfigjson", "{", None),
             ("password", "p", None),
         ] {
             let entries = entries(&[(key.to_owned(), text.into())].into());
-            let found = entries.map(|mut it| login(it.remove("r").unwrap())).map(|it| {
+            let show = |it: v1::AuthConfig| {
                 [it.username, it.password, it.identity_token, it.registry_token].join(":")
-            });
+            };
+            let found = entries.map(|mut it| logins_of(it.remove("r").unwrap()));
+            let found = found.map(|it| Vec::from_iter(it.into_iter().map(show)).join(" "));
             assert_eq!(found.as_deref(), expected, "{text}");
         }
     }

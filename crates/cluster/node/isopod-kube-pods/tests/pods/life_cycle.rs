@@ -229,7 +229,8 @@ fn a_status_is_stored_even_if_an_older_server_dropped_fields() {
 
 #[test]
 fn a_value_that_does_not_fit_its_type_stops_no_container() {
-    let limits = json!({"example.org/huge": "1e40"});
-    let pod = super::pod(json!({"containers": [{"name": "a", "resources": {"limits": limits}}]}));
-    assert_eq!(plan(&pod, &observe("a:running"), at(1001)), []);
+    for odd_values in [1, 200] {
+        let pod = super::pod(json!({"containers": [{"name": "a", "args": vec![7; odd_values]}]}));
+        assert_eq!(plan(&pod, &observe("a:running"), at(1001)), [], "{odd_values}");
+    }
 }
