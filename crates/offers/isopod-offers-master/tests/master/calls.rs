@@ -1,11 +1,11 @@
 //! Single calls, and the rules that depend on time.
 
 use isopod_kube_schema::{Key, Object};
-use isopod_offers_master::{Master, Peer, RecordError, Refusal, Reply, Settings};
+use isopod_offers_master::{Effect, Master, Peer, RecordError, Refusal, Reply, Request, Settings};
 use isopod_offers_wire::Message;
 use serde_json::{Value, json};
 
-use crate::api::through_wire;
+use crate::api::{Api, through_wire};
 use crate::fixture::{Fixture, merged, scalar, task};
 
 #[test]
@@ -302,6 +302,41 @@ fn the_operators_settings_survive_a_restart_and_every_answer_is_a_valid_message(
     );
     fixture.master = fixture.api.start_master(fixture.now);
     assert_eq!(settings(&mut fixture), before);
+}
+
+#[test]
+fn the_master_writes_a_cordon_and_its_mark_together_and_lifts_only_its_own() {
+    const MARK: &str = "offers.isopod.io/cordoned";
+    let patch = |mark: Value, unschedulable: Value| json!({"metadata": {"annotations": {MARK: mark}}, "spec": {"unschedulable": unschedulable}});
+    let cordon = Some(patch(json!("true"), json!(true)));
+    let lift = Some(patch(Value::Null, Value::Null));
+
+    for (kind, is_marked, is_cordoned, expected) in [
+        ("DRAIN_AGENT", false, false, &cordon),
+        ("DRAIN_AGENT", true, false, &cordon),
+        ("DRAIN_AGENT", false, true, &None),
+        ("REACTIVATE_AGENT", true, true, &lift),
+        ("REACTIVATE_AGENT", true, false, &lift),
+        ("REACTIVATE_AGENT", false, true, &None),
+    ] {
+        let api = Api::new(1);
+        let mut master = api.start_master(0);
+        let call = json!({"type": kind, kind.to_lowercase(): {"agent_id": {"value": "n0"}}});
+        master.operator_call(&call).unwrap();
+
+        let mut node = api.nodes[0].clone();
+        node["spec"]["unschedulable"] = is_cordoned.into();
+        if is_marked {
+            node["metadata"]["annotations"][MARK] = "true".into();
+        }
+        master.observe("Node", node.key(), node);
+
+        let patch = master.poll().effects.into_iter().find_map(|effect| match effect {
+            Effect::Request(Request::PatchNode(_, patch)) => Some(patch),
+            _ => None,
+        });
+        assert_eq!(&patch, expected, "{kind} {is_marked} {is_cordoned}");
+    }
 }
 
 #[test]
