@@ -1,10 +1,39 @@
-//! kubectl's JSONPath: expressions such as `.items[*].metadata.name`, and templates of them.
+//! Kubernetes' JSONPath: expressions such as `.items[*].metadata.name`, and templates of them.
+//!
+//! kubectl's output formats and the printer columns of custom resources use it. The dialect is
+//! client-go's, which differs from RFC 9535 in its escapes, its templates and its filters.
 
-use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 /// The deepest nesting of ranges and filters.
 const DEPTH_MAX: usize = 16;
+
+/// An expression or template that does not parse.
+#[derive(Debug, thiserror::Error)]
+#[error("error parsing jsonpath {text}")]
+pub struct ParseError {
+    text: String,
+    source: Syntax,
+}
+
+/// The faults, in client-go's words.
+#[derive(Debug, thiserror::Error)]
+enum Syntax {
+    #[error("it is nested too deeply")]
+    TooDeep,
+    #[error("unterminated array")]
+    UnterminatedArray,
+    #[error("unterminated filter")]
+    UnterminatedFilter,
+    #[error("unrecognized filter operator in {0}")]
+    Operator(String),
+    #[error("invalid array index {0}")]
+    Index(String),
+    #[error("unclosed action")]
+    UnclosedAction,
+    #[error("not in range, nothing to end")]
+    StrayEnd,
+}
 
 #[derive(Debug)]
 enum Step {
@@ -21,21 +50,25 @@ enum Step {
 
 /// One expression.
 #[derive(Debug)]
-pub(crate) struct Path(Vec<Step>);
+pub struct Path(Vec<Step>);
 
 impl Path {
     /// Parses an expression, with or without its braces and its first dot.
-    pub(crate) fn parse(text: &str) -> Result<Self> {
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
         let inner = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
-        Self::parse_at(inner, 0).with_context(|| format!("error parsing jsonpath {text}"))
+        Self::parse_at(inner, 0).map_err(|source| ParseError { text: text.into(), source })
     }
 
-    fn parse_at(text: &str, depth: usize) -> Result<Self> {
-        ensure!(depth < DEPTH_MAX, "it is nested too deeply");
-        let (mut steps, mut rest) = (Vec::new(), text.trim().trim_start_matches(['$', '@']));
+    fn parse_at(text: &str, depth: usize) -> Result<Self, Syntax> {
+        if depth >= DEPTH_MAX {
+            return Err(Syntax::TooDeep);
+        }
+
+        let mut steps = Vec::new();
+        let mut rest = text.trim().trim_start_matches(['$', '@']);
         while !rest.is_empty() {
             if let Some(inner) = rest.strip_prefix('[') {
-                let end = find_unquoted(inner, ']').context("unterminated array")?;
+                let end = find_unquoted(inner, ']').ok_or(Syntax::UnterminatedArray)?;
                 steps.push(subscript(inner[..end].trim(), depth)?);
                 rest = &inner[end + 1..];
                 continue;
@@ -55,7 +88,7 @@ impl Path {
     }
 
     /// Returns the values that the path selects. A missing field selects nothing.
-    pub(crate) fn select<'a>(&self, root: &'a Value) -> Vec<&'a Value> {
+    pub fn select<'a>(&self, root: &'a Value) -> Vec<&'a Value> {
         self.0.iter().fold(vec![root], |values, step| {
             values.into_iter().flat_map(|value| step.apply(value)).collect()
         })
@@ -64,7 +97,9 @@ impl Path {
 
 /// Finds a character outside quotes and nested brackets.
 fn find_unquoted(text: &str, wanted: char) -> Option<usize> {
-    let (mut quote, mut depth, mut is_escaped) = (None, 0_usize, false);
+    let mut quote = None;
+    let mut depth = 0_usize;
+    let mut is_escaped = false;
     for (at, character) in text.char_indices() {
         match (quote, character) {
             _ if std::mem::take(&mut is_escaped) => {}
@@ -84,9 +119,9 @@ fn unquote(text: &str) -> Option<&str> {
     ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
 }
 
-fn subscript(text: &str, depth: usize) -> Result<Step> {
+fn subscript(text: &str, depth: usize) -> Result<Step, Syntax> {
     if let Some(filter) = text.strip_prefix("?(") {
-        let filter = filter.strip_suffix(')').context("unterminated filter")?;
+        let filter = filter.strip_suffix(')').ok_or(Syntax::UnterminatedFilter)?;
         let start =
             ['=', '!', '<', '>'].into_iter().filter_map(|it| find_unquoted(filter, it)).min();
         let (path, rest) = filter.split_at(start.unwrap_or(filter.len()));
@@ -94,15 +129,19 @@ fn subscript(text: &str, depth: usize) -> Result<Step> {
             let literal = rest.strip_prefix(operator)?.trim();
             Some((operator, unquote(literal).unwrap_or(literal).to_owned()))
         });
-        ensure!(rest.is_empty() || comparison.is_some(), "unrecognized filter operator in {rest}");
+        if !rest.is_empty() && comparison.is_none() {
+            return Err(Syntax::Operator(rest.into()));
+        }
         return Ok(Step::Filter(Path::parse_at(path, depth + 1)?, comparison));
     }
     if find_unquoted(text, ',').is_some() {
-        ensure!(depth < DEPTH_MAX, "it is nested too deeply");
+        if depth >= DEPTH_MAX {
+            return Err(Syntax::TooDeep);
+        }
         return text
             .split(',')
             .map(|it| subscript(it.trim(), depth + 1))
-            .collect::<Result<_>>()
+            .collect::<Result<_, _>>()
             .map(Step::Union);
     }
     if let Some(name) = unquote(text) {
@@ -112,10 +151,11 @@ fn subscript(text: &str, depth: usize) -> Result<Step> {
     let parts = text.split(':').map(number).collect::<Result<Vec<_>, _>>();
     Ok(match parts.as_deref() {
         _ if text == "*" => Step::Wildcard,
-        Ok(&[Some(index)]) => Step::Index(index),
+        // `[]` is the first item.
+        Ok(&[index]) => Step::Index(index.unwrap_or(0)),
         Ok(&[start, end] | &[start, end, None]) => Step::Slice(start, end, 1),
         Ok(&[start, end, Some(stride @ 1..)]) => Step::Slice(start, end, stride.unsigned_abs()),
-        _ => bail!("invalid array index {text}"),
+        _ => return Err(Syntax::Index(text.into())),
     })
 }
 
@@ -178,7 +218,7 @@ fn compare(value: &Value, operator: &str, literal: &str) -> bool {
 }
 
 /// Returns a string as it is, and other values as JSON.
-pub(crate) fn display(value: &Value) -> String {
+pub fn display(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
@@ -191,23 +231,23 @@ enum Piece {
 
 /// Text with expressions in braces, and `{range PATH}...{end}`.
 #[derive(Debug)]
-pub(crate) struct Template(Vec<Piece>);
+pub struct Template(Vec<Piece>);
 
 impl Template {
-    pub(crate) fn parse(text: &str) -> Result<Self> {
-        Self::parse_at(&mut &*text, 0).with_context(|| format!("error parsing jsonpath {text}"))
+    /// Parses a template.
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
+        Self::parse_at(&mut &*text, 0).map_err(|source| ParseError { text: text.into(), source })
     }
 
-    fn parse_at(rest: &mut &str, depth: usize) -> Result<Self> {
+    fn parse_at(rest: &mut &str, depth: usize) -> Result<Self, Syntax> {
         let mut pieces = Vec::new();
         while let Some((text, after)) = rest.split_once('{') {
-            let end = find_unquoted(after, '}').context("unclosed action")?;
+            let end = find_unquoted(after, '}').ok_or(Syntax::UnclosedAction)?;
             let action = after[..end].trim();
             *rest = &after[end + 1..];
             pieces.push(Piece::Text(text.to_owned()));
             if action == "end" {
-                ensure!(depth > 0, "not in range, nothing to end");
-                return Ok(Self(pieces));
+                return if depth > 0 { Ok(Self(pieces)) } else { Err(Syntax::StrayEnd) };
             }
             pieces.push(match (action.strip_prefix("range "), unquote(action)) {
                 (Some(path), _) => {
@@ -224,7 +264,8 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    pub(crate) fn render(&self, value: &Value) -> String {
+    /// Returns the text, with the selected values separated by spaces.
+    pub fn render(&self, value: &Value) -> String {
         let piece = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),
             Piece::Values(path) => {
@@ -250,6 +291,7 @@ mod tests {
             {"name": "x", "size": 9, "tags": {"k": "]"}}, {"name": "y", "size": 10}, {"name": "z", "size": 11}]});
         for (template, expected) in [
             ("{.items[*].name}", "x y z"),
+            ("{.items[].name}", "x"),
             ("<{.items[-1].name}{.missing}>", "<z>"),
             ("{.items[1:].size} {.items[::2].name} {.items[0,2].size}", "10 11 x z 9 11"),
             (r"{.a\.b/c} {['a\.b/c']}", "dotted dotted"),
@@ -267,7 +309,7 @@ mod tests {
         ] {
             let found = Template::parse(template).map(|it| it.render(&value));
             assert_eq!(
-                found.unwrap_or_else(|error| error.root_cause().to_string()),
+                found.unwrap_or_else(|error| error.source.to_string()),
                 expected,
                 "{template}"
             );
