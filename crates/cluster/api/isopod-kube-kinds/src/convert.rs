@@ -17,7 +17,7 @@ const EVENT_FIELDS: [(&str, &str); 7] = [
 
 /// The parts of an `autoscaling/v2` object that `v1` has no field for. They travel in
 /// annotations, so that a `v1` client's update loses nothing. Kubernetes uses other annotations,
-/// whose content is in older forms of these types.
+/// whose content is in older forms of these types. Those are read, but not written.
 const V2_ONLY: [(&str, &str); 4] = [
     ("spec", "metrics"),
     ("spec", "behavior"),
@@ -82,6 +82,14 @@ fn annotation(field: &str) -> String {
     format!("autoscaling.isopod.io/{field}")
 }
 
+/// Gives a `v1` autoscaler without any metric the default CPU target.
+pub(crate) fn default_cpu_target(object: &mut Value) {
+    let has_own = !object["metadata"]["annotations"][annotation("metrics")].is_null();
+    if !has_own && !crate::autoscaler_annotations::has_metrics(object) {
+        crate::defaults::fill(&mut object["spec"], "targetCPUUtilizationPercentage", 80);
+    }
+}
+
 fn is_cpu_utilization(metric: &Value, side: &str) -> bool {
     metric["resource"]["name"] == "cpu" && !metric["resource"][side]["averageUtilization"].is_null()
 }
@@ -112,10 +120,12 @@ fn autoscaler_to_v1(object: &mut Value) {
 fn autoscaler_to_v2(object: &mut Value) {
     let message =
         Resource::of_kind("autoscaling/v2", "HorizontalPodAutoscaler").map(Resource::message);
+    let mut exported = crate::autoscaler_annotations::take(object);
     for (half, field) in V2_ONLY {
         let text = remove(&mut object["metadata"]["annotations"], &annotation(field));
-        let value: Value =
-            text.as_str().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let value = text.as_str().and_then(|text| serde_json::from_str(text).ok());
+        // Kubernetes' annotation can only have been sent by the client, so it is the newer one.
+        let value = Some(remove(&mut exported, field)).filter(|it| !it.is_null()).or(value);
         // A client may have edited the annotation, so it is taken only if it fits the schema.
         let mut part = json!({half: {field: value}});
         if message.is_some_and(|message| isopod_kube_schema::normalize(message, &mut part).is_ok())

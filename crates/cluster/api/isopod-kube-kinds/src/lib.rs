@@ -11,12 +11,15 @@
 //! assert_eq!(deployments.subresource("scale").map(|scale| scale.kind), Some("Scale"));
 //! ```
 
+mod autoscaler_annotations;
 mod columns;
 mod convert;
 mod defaults;
 mod disabled_fields;
 mod equality;
 mod fields;
+#[doc(hidden)]
+pub mod json_path;
 mod metadata;
 mod pod_strategy;
 mod resource;

@@ -69,6 +69,8 @@ impl Resource {
     pub fn prepare_ownership(&self, object: &mut Value) {
         if self.kind == "DaemonSet" {
             fill(&mut object["metadata"]["annotations"], TEMPLATE_GENERATION, "0");
+        } else if self.kind == "HorizontalPodAutoscaler" && self.api_version == "autoscaling/v1" {
+            crate::convert::default_cpu_target(object);
         }
     }
 

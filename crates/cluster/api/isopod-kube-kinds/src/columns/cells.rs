@@ -65,7 +65,7 @@ pub(super) fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
 }
 
 pub(super) fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+    isopod_kube_schema::Object::items(value)
 }
 
 pub(super) fn text(value: &Value) -> String {

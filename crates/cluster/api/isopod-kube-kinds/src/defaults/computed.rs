@@ -6,6 +6,7 @@ use isopod_kube_schema::{Message, Quantity};
 use serde_json::{Map, Value, json};
 
 use super::fill;
+use super::pull_policy::pull_policy;
 
 pub(super) fn apply(message: &Message, object: &mut Value) {
     match (message.package, message.name) {
@@ -173,19 +174,6 @@ fn total_request(spec: &Value, name: &str) -> Option<Quantity> {
         }
     }
     peak
-}
-
-fn pull_policy(image: &str) -> &'static str {
-    let (name, has_digest) = image.split_once('@').map_or((image, false), |(name, _)| (name, true));
-    let last = name.rsplit('/').next().unwrap_or_default();
-    // A name that is no valid reference has no tag at all.
-    let is_valid = (1..=255).contains(&last.len())
-        && last.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '.' | '_' | '-' | ':'));
-    match last.split_once(':') {
-        Some((_, "latest")) if is_valid => "Always",
-        None if is_valid && !has_digest => "Always",
-        _ => "IfNotPresent",
-    }
 }
 
 /// `stringData` is write-only: it overrides `data` and is not stored.

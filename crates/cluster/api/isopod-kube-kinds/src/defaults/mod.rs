@@ -1,6 +1,7 @@
 //! Defaulting. Defaults belong to types, so a container gets the same ones in every kind.
 
 mod computed;
+mod pull_policy;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::cursor::Cursor;
 
 /// Parses an address. Kubernetes accepts leading zeros in the parts of an IPv4 address.
-pub(super) fn parse(text: &str) -> Option<IpAddr> {
+pub(crate) fn parse(text: &str) -> Option<IpAddr> {
     text.parse().ok().or_else(|| {
         let part = |part: &str| part.parse().ok().filter(|_| !part.starts_with('+'));
         let parts: Vec<u8> = text.split('.').map(part).collect::<Option<_>>()?;

@@ -2,7 +2,7 @@
 
 use super::cursor::Cursor;
 
-pub(super) fn validate(spec: &Cursor<'_>, is_new: bool) {
+pub(super) fn validate(spec: &Cursor<'_>) {
     let least = spec.get("minReplicas");
     let most = spec.get("maxReplicas");
     least.within(1.., "must be greater than or equal to 1");
@@ -10,8 +10,7 @@ pub(super) fn validate(spec: &Cursor<'_>, is_new: bool) {
     most.within(least.int().., "must be greater than or equal to `minReplicas`");
     spec.get("scaleTargetRef").require_all(&["kind", "name"]);
     let version = spec.get("scaleTargetRef.apiVersion");
-    if is_new
-        && !version.text().contains('/')
+    if !version.text().contains('/')
         && spec.get("scaleTargetRef.kind").text() != "ReplicationController"
     {
         version.invalid("apiVersion must specify API group");

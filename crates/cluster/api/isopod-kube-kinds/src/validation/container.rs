@@ -32,6 +32,7 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
         }
     }
     mounts(container, volumes);
+    devices(container, pod, volumes);
     container.get("imagePullPolicy").one_of("Always IfNotPresent Never");
     resources(&container.get("resources"));
     claims(container, pod);
@@ -44,6 +45,12 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
         if pod.get("restartPolicy").text() == "Never" && restart.text() != "NotRequired" {
             restart.invalid("must be 'NotRequired' when `restartPolicy` is 'Never'");
         }
+    }
+    if let Some(mount) = container.find("securityContext.procMount")
+        && mount.text() == "Unmasked"
+        && pod.value["hostUsers"] != false
+    {
+        mount.invalid("`hostUsers` must be false to use `Unmasked`");
     }
     security::context(&container.get("securityContext"));
 }
@@ -158,12 +165,23 @@ fn environment(variable: &Cursor<'_>) {
     }
 }
 
-fn mounts(container: &Cursor<'_>, volumes: &HashSet<&Value>) {
+fn devices(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashSet<&Value>) {
     for device in container.get("volumeDevices").items() {
         let name = device.get("name");
         device.require_all(&["name", "devicePath"]);
         name.report((!volumes.contains(name.value)).then(|| name.path.not_found(name.text())));
+
+        let volume = pod.get("volumes").items().find(|own| own.value["name"] == *name.value);
+        let is_claim = |own: &Cursor<'_>| {
+            own.find("persistentVolumeClaim").or(own.find("ephemeral")).is_some()
+        };
+        if volume.is_some_and(|volume| !is_claim(&volume)) {
+            name.invalid("can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode");
+        }
     }
+}
+
+fn mounts(container: &Cursor<'_>, volumes: &HashSet<&Value>) {
     let mut paths = HashSet::new();
     for mount in container.get("volumeMounts").items() {
         let name = mount.get("name");

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::ops::RangeBounds;
 
 use base64::Engine;
-use isopod_kube_schema::{FieldError, FieldPath, Quantity};
+use isopod_kube_schema::{FieldError, FieldPath, Quantity, Reason};
 use serde_json::Value;
 
 use crate::{NameCheck, validate_annotations, validate_labels};
@@ -143,6 +143,12 @@ impl<'a> Cursor<'a> {
     /// Reports the field as invalid, and shows `value`.
     pub(super) fn invalid_as(&self, value: impl Into<Value>, detail: &str) {
         self.report([self.path.invalid(value, detail)]);
+    }
+
+    /// Reports the field as invalid, and shows a struct of the table's type `type_name`.
+    pub(super) fn invalid_struct(&self, type_name: &str, value: &Value, detail: &str) {
+        let detail = format!("{}: {detail}", super::go_value::render(type_name, value));
+        self.report([self.path.error(Reason::Invalid, detail)]);
     }
 
     /// Reports an unset value with a detail, and returns whether it is set.

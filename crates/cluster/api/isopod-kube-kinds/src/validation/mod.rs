@@ -14,11 +14,13 @@ mod cursor;
 mod devices;
 mod event;
 mod flow_control;
+mod go_value;
 mod indexed_job;
 mod job;
 mod network;
 mod pod;
 mod pod_annotations;
+mod pod_os;
 mod quota;
 mod rbac;
 mod scheduling;
@@ -37,6 +39,7 @@ use serde_json::Value;
 
 use crate::equality::respelled;
 use crate::{NameCheck, Resource, names, validate_metadata};
+pub(crate) use addresses::parse as parse_address;
 use cursor::Cursor;
 
 impl Resource {
@@ -97,8 +100,11 @@ impl Resource {
             "PodDisruptionBudget" => workloads::disruption_budget(spec),
             "Job" => job::job(object, old),
             "CronJob" => job::cron_job(object, old),
-            "HorizontalPodAutoscaler" => autoscaler::validate(spec, old.is_none()),
-            "Service" => service::service(spec, old),
+            "HorizontalPodAutoscaler" => autoscaler::validate(spec),
+            "Service" => {
+                service::service(spec, old);
+                service::annotated_source_ranges(object);
+            }
             "Endpoints" => service::endpoints(object),
             "EndpointSlice" => service::endpoint_slice(object, old),
             "Ingress" => network::ingress(object, old),

@@ -18,13 +18,19 @@ const RESIZABLE: [&str; 5] = [
     "resizePolicy",
 ];
 
+/// Returns the containers of all three lists, in the order in which they start.
+pub(super) fn containers<'a>(spec: &Cursor<'a>) -> impl Iterator<Item = Cursor<'a>> + use<'a> {
+    let lists = ["initContainers", "containers", "ephemeralContainers"];
+    lists.map(|list| spec.get(list).items()).into_iter().flatten()
+}
+
 pub(super) fn template(template: &Cursor<'_>) {
     // Kubernetes leaves `metadata` out of these paths.
     let mut metadata = template.get("metadata");
     metadata.path = template.path.clone();
     metadata.get("labels").labels();
     metadata.get("annotations").annotations();
-    super::pod_annotations::app_armor(&metadata.get("annotations"), &template.get("spec"));
+    super::pod_annotations::profiles(&metadata.get("annotations"), &template.get("spec"));
     spec(&template.get("spec"));
     if let Some(containers) = template.find("spec.ephemeralContainers") {
         containers.forbidden("ephemeral containers not allowed in pod template");
@@ -202,8 +208,7 @@ fn spec(spec: &Cursor<'_>) {
     for gate in spec.get("readinessGates").items() {
         gate.get("conditionType").check(names::qualified_name);
     }
-    spec.get("os.name").moved(spec.path.child("os")).one_of("linux windows");
-    spec.find("os").inspect(|os| os.require_all(&["name"]));
+    super::pod_os::validate(spec);
     spec.get("overhead").entries().for_each(|(name, amount)| {
         container::resource(name, &amount.moved(spec.path.child("overhead.limits").at(name)))
     });

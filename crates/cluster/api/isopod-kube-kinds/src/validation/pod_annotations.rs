@@ -3,25 +3,69 @@
 
 use serde_json::Value;
 
+use super::container::descending_path;
 use super::cursor::Cursor;
+use super::pod::containers;
 use crate::pod_strategy::{APP_ARMOR_PREFIX, app_armor_profile};
 
 const MIRROR: &str = "kubernetes.io/config.mirror";
+const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
+const SECCOMP_PREFIX: &str = "container.seccomp.security.alpha.kubernetes.io/";
 
 pub(super) fn validate(pod: &Cursor<'_>, old: Option<&Value>) {
     match old {
         Some(old) => update(&pod.get("metadata.annotations"), &old["metadata"]["annotations"]),
-        None => app_armor(&pod.get("metadata.annotations"), &pod.get("spec")),
+        None => profiles(&pod.get("metadata.annotations"), &pod.get("spec")),
     }
 }
 
-pub(super) fn app_armor(annotations: &Cursor<'_>, spec: &Cursor<'_>) {
+/// Checks the deprecated annotations for seccomp and AppArmor, which may not contradict the fields.
+pub(super) fn profiles(annotations: &Cursor<'_>, spec: &Cursor<'_>) {
+    seccomp(annotations, SECCOMP_POD);
+    for (key, _) in annotations.entries().filter(|(key, _)| key.starts_with(SECCOMP_PREFIX)) {
+        seccomp(annotations, key);
+    }
+    app_armor(annotations, spec);
+
+    let annotated = |key: &str| annotations.value[key].as_str();
+    let seccomp_of = |key: &str| app_armor_profile(&annotated(key)?.replace("docker/", "runtime/"));
+    agree(spec.find("securityContext.seccompProfile"), seccomp_of(SECCOMP_POD), "seccomp");
+    for container in containers(spec) {
+        let name = container.get("name").text();
+        let profile = seccomp_of(&format!("{SECCOMP_PREFIX}{name}"));
+        agree(container.find("securityContext.seccompProfile"), profile, "seccomp");
+
+        let profile = annotated(&format!("{APP_ARMOR_PREFIX}{name}")).and_then(app_armor_profile);
+        agree(container.find("securityContext.appArmorProfile"), profile, "apparmor");
+    }
+}
+
+/// Compares a profile with that of an annotation. Both kinds have the same form.
+fn agree(field: Option<Cursor<'_>>, annotated: Option<Value>, kind: &str) {
+    let Some((field, annotated)) = field.zip(annotated) else { return };
+    let parts = [("type", "type"), ("localhostProfile", "profile")];
+    if let Some((name, noun)) = parts.iter().find(|(name, _)| field.value[name] != annotated[name])
+    {
+        field.get(name).forbidden(&format!("{kind} {noun} in annotation and field must match"));
+    }
+}
+
+fn seccomp(annotations: &Cursor<'_>, key: &str) {
+    let profile = annotations.entry(key).moved(annotations.path.child(key));
+    match profile.value.as_str() {
+        None | Some("unconfined" | "runtime/default" | "docker/default") => {}
+        Some(text) => match text.strip_prefix("localhost/") {
+            Some(path) => descending_path(&profile.with_value(&path.into())),
+            None => profile.invalid("must be a valid seccomp profile"),
+        },
+    }
+}
+
+fn app_armor(annotations: &Cursor<'_>, spec: &Cursor<'_>) {
     for (key, profile) in annotations.entries() {
         let Some(name) = key.strip_prefix(APP_ARMOR_PREFIX) else { continue };
 
-        let lists = ["containers", "initContainers", "ephemeralContainers"];
-        let mut containers = lists.into_iter().flat_map(|list| spec.get(list).items());
-        if !containers.any(|container| container.value["name"] == name) {
+        if !containers(spec).any(|container| container.value["name"] == name) {
             profile.invalid_as(name, "container not found");
         }
         if profile.is_set() && app_armor_profile(profile.text()).is_none() {

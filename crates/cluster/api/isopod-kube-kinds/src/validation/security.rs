@@ -14,34 +14,38 @@ pub(super) fn pod(spec: &Cursor<'_>) {
     own.get("fsGroupChangePolicy").one_of("Always OnRootMismatch");
     own.get("supplementalGroupsPolicy").one_of("Merge Strict");
     own.get("seLinuxChangePolicy").one_of("Recursive");
-    let contexts = spec.get("containers").items().map(|container| container.get("securityContext"));
-    if contexts
-        .chain([own.clone()])
-        .any(|context| context.value["windowsOptions"]["hostProcess"] == true)
-        && spec.value["hostNetwork"] != true
-    {
-        spec.get("hostNetwork").invalid_as(
-            false,
-            "hostNetwork must be true if pod contains any hostProcess containers",
-        );
-    }
     let mut seen = HashSet::new();
     for name in own.get("sysctls").items().filter_map(|sysctl| sysctl.get("name").required()) {
         if name.text().len() > 253 || !name.text().split(['.', '/']).all(is_sysctl_segment) {
             name.invalid(r"must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$");
         }
         name.unique(&mut seen);
+        if let Some(shared) = host_namespace(name.text()).filter(|flag| spec.value[flag] == true) {
+            name.invalid(&format!("may not be specified when '{shared}' is true"));
+        }
     }
     if spec.value["hostPID"] == true && spec.value["shareProcessNamespace"] == true {
         own.get("shareProcessNamespace")
             .invalid_as(true, "ShareProcessNamespace and HostPID cannot both be enabled");
     }
+    super::pod_os::host_processes(spec);
     for (name, reported) in
         [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")]
     {
         if spec.value["hostUsers"] == false && spec.value[name] == true {
             spec.get(reported).forbidden("when `hostUsers` is false");
         }
+    }
+}
+
+/// Returns the field by which a pod shares the namespace of a sysctl with the host.
+fn host_namespace(sysctl: &str) -> Option<&'static str> {
+    let name = sysctl.replace('/', ".");
+    let is_ipc = ["kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|it| name.starts_with(it));
+    if is_ipc || name == "kernel.sem" {
+        Some("hostIPC")
+    } else {
+        name.starts_with("net.").then_some("hostNetwork")
     }
 }
 
@@ -70,8 +74,13 @@ pub(super) fn context(context: &Cursor<'_>) {
             (false, false)
                 if noun == "AppArmor"
                     && !["RuntimeDefault", "Unconfined"].contains(&kind.text()) => {}
+            (false, false) if noun == "seccomp" => file.invalid_struct(
+                "core.v1.SeccompProfile",
+                profile.value,
+                "can only be set when seccomp type is Localhost",
+            ),
             (false, false) => file.invalid_as(
-                profile.value.clone(),
+                file.value.clone(),
                 &format!("can only be set when {noun} type is Localhost"),
             ),
             _ => {}
@@ -80,12 +89,14 @@ pub(super) fn context(context: &Cursor<'_>) {
     if context.value["allowPrivilegeEscalation"] != false {
         return;
     }
-    if context.get("capabilities.add").items().any(|name| name.text() == "CAP_SYS_ADMIN") {
-        context.invalid(
-            "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN",
-        );
-    }
+    let refuse = |other: &str| {
+        let detail = format!("cannot set `allowPrivilegeEscalation` to false and {other}");
+        context.invalid_struct("core.v1.SecurityContext", context.value, &detail);
+    };
     if context.value["privileged"] == true {
-        context.invalid("cannot set `allowPrivilegeEscalation` to false and `privileged` to true");
+        refuse("`privileged` to true");
+    }
+    if context.get("capabilities.add").items().any(|name| name.text() == "CAP_SYS_ADMIN") {
+        refuse("`capabilities.Add` CAP_SYS_ADMIN");
     }
 }

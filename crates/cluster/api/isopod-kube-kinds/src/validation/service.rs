@@ -91,6 +91,24 @@ fn traffic_policies(spec: &Cursor<'_>) {
     spec.get("trafficDistribution").one_of("PreferClose PreferSameZone PreferSameNode");
 }
 
+/// Checks the annotation that stands in for an empty `loadBalancerSourceRanges`.
+pub(super) fn annotated_source_ranges(service: &Cursor<'_>) {
+    let annotations = service.get("metadata.annotations");
+    let ranges = annotations.entry("service.beta.kubernetes.io/load-balancer-source-ranges");
+    if ranges.value.is_null() || service.get("spec.loadBalancerSourceRanges").is_set() {
+        return;
+    }
+
+    if service.get("spec.type").text() != "LoadBalancer" {
+        ranges.forbidden("may only be used when `type` is 'LoadBalancer'");
+    }
+    if !ranges.text().trim().is_empty() {
+        for range in ranges.text().split(',').map(str::trim) {
+            addresses::cidr(range).iter().for_each(|message| ranges.invalid_as(range, message));
+        }
+    }
+}
+
 fn load_balancer(spec: &Cursor<'_>, old: Option<&Value>) {
     let ranges =
         spec.get("loadBalancerSourceRanges").moved(spec.path.child("LoadBalancerSourceRanges"));

@@ -8,8 +8,10 @@ use crate::{LabelSelector, names};
 
 /// Checks the fields that all controllers of long-running pods have.
 fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
-    for name in ["replicas", "minReadySeconds", "revisionHistoryLimit"] {
-        spec.get(name).non_negative();
+    spec.get("replicas").non_negative();
+    spec.get("minReadySeconds").non_negative();
+    if kind != "StatefulSet" {
+        spec.get("revisionHistoryLimit").non_negative();
     }
     let selector = spec.get("selector");
     if kind != "DaemonSet" {

@@ -1,0 +1,323 @@
+//! Warnings about valid objects: deprecated fields, and settings that probably do not do what
+//! their author meant.
+
+mod addresses;
+mod pod;
+
+use base64::Engine;
+use isopod_kube_schema::{Object, Quantity};
+use serde_json::Value;
+
+use crate::{Resource, names};
+
+/// Deprecated node labels, with the version and the replacement. Either may be empty.
+const NODE_LABELS: [(&str, &str, &str); 7] = [
+    ("beta.kubernetes.io/arch", "1.14", "kubernetes.io/arch"),
+    ("beta.kubernetes.io/os", "1.14", "kubernetes.io/os"),
+    ("failure-domain.beta.kubernetes.io/region", "1.17", "topology.kubernetes.io/region"),
+    ("failure-domain.beta.kubernetes.io/zone", "1.17", "topology.kubernetes.io/zone"),
+    ("beta.kubernetes.io/instance-type", "1.17", "node.kubernetes.io/instance-type"),
+    ("app.kubernetes.io/created-by", "1.9", ""),
+    ("node-role.kubernetes.io/master", "", "node-role.kubernetes.io/control-plane"),
+];
+/// Removed volume drivers: the field, its name in the warning, and its history.
+const DRIVERS: [(&str, &str, &str); 9] = [
+    ("photonPersistentDisk", "photonPersistentDisk", "v1.11, non-functional in v1.16+"),
+    ("gitRepo", "gitRepo", "v1.11, and disabled by default in v1.33+"),
+    ("scaleIO", "scaleIO", "v1.16, non-functional in v1.22+"),
+    ("flocker", "flocker", "v1.22, non-functional in v1.25+"),
+    ("storageos", "storageOS", "v1.22, non-functional in v1.25+"),
+    ("quobyte", "quobyte", "v1.22, non-functional in v1.25+"),
+    ("glusterfs", "glusterfs", "v1.25, non-functional in v1.26+"),
+    ("cephfs", "cephfs", "v1.28, non-functional in v1.31+"),
+    ("rbd", "rbd", "v1.28, non-functional in v1.31+"),
+];
+const STORAGE_CLASS: (&str, &str) = (
+    "volume.beta.kubernetes.io/storage-class",
+    "deprecated since v1.8; use \"storageClassName\" attribute instead",
+);
+
+/// A value with its path.
+#[derive(Clone)]
+struct Place<'a>(String, &'a Value);
+
+impl<'a> Place<'a> {
+    /// Moves through dotted fields. `*` stands for each element of a list.
+    fn all(&self, path: &str) -> Vec<Self> {
+        path.split('.').fold(vec![self.clone()], |places, step| {
+            places.iter().flat_map(|place| place.step(step)).collect()
+        })
+    }
+
+    /// Returns the advice about an annotation, if the object has it.
+    fn annotation(&self, key: &str, advice: &str) -> Option<String> {
+        self.1.annotation(key)?;
+        let Self(path, _) = self.all("metadata.annotations").pop()?;
+        Some(format!("{path}[{key}]: {advice}"))
+    }
+
+    fn step(&self, name: &str) -> Vec<Self> {
+        let Self(path, value) = self;
+        match (name, value) {
+            ("*", Value::Array(items)) => items
+                .iter()
+                .enumerate()
+                .map(|(index, item)| Self(format!("{path}[{index}]"), item))
+                .collect(),
+            _ => value
+                .get(name)
+                .map(|member| {
+                    Self(
+                        if path.is_empty() { name.into() } else { format!("{path}.{name}") },
+                        member,
+                    )
+                })
+                .into_iter()
+                .collect(),
+        }
+    }
+}
+
+impl Resource {
+    /// Returns the warnings for a new object that is not prepared yet. An invalid one gets them too.
+    #[doc(hidden)]
+    pub fn early_warnings(&self, new: &Value) -> Vec<String> {
+        if self.kind == "Pod" { pod::app_armor(&Place(String::new(), new)) } else { Vec::new() }
+    }
+
+    /// Returns the warnings for a valid object. `old` is the stored one, for an update.
+    pub fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        let root = Place(String::new(), new);
+        let spec = &new["spec"];
+        let mut out = Vec::new();
+        if old.is_some_and(|old| self.kind == "Pod" || (old["spec"] == *spec && !spec.is_null())) {
+            return out;
+        }
+        let templates = match self.kind {
+            "Pod" => vec![root.clone()],
+            "PodTemplate" => root.all("template"),
+            "CronJob" => root.all("spec.jobTemplate.spec.template"),
+            _ => root.all("spec.template"),
+        };
+        let problems = names::dns_label(new["metadata"]["name"].as_str().unwrap_or_default());
+        if old.is_none()
+            && !templates.is_empty()
+            && !problems.is_empty()
+            && self.kind != "PodTemplate"
+            && self.kind != "DaemonSet"
+        {
+            let place =
+                if self.kind == "Pod" { "the Pod's hostname" } else { "Pod names and hostnames" };
+            out.push(format!(
+                "metadata.name: this is used in {place}, which can result in surprising behavior; a DNS label is recommended: [{}]",
+                problems.join(" ")
+            ));
+        }
+        templates.iter().for_each(|template| pod::warn(template, &mut out));
+        match self.kind {
+            "Service" => service(&root, &mut out),
+            "Secret" if new["type"] == "kubernetes.io/tls" => out.extend(key_pair(&new["data"])),
+            "ServiceAccount" => out.extend(root.annotation(
+                "kubernetes.io/enforce-mountable-secrets",
+                "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets",
+            )),
+            "StatefulSet" => {
+                for Place(path, template) in root.all("spec.volumeClaimTemplates.*") {
+                    claim(&Place(path, &template["spec"]), &mut out);
+                }
+                if spec["revisionHistoryLimit"].int() < 0 {
+                    out.push("spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended".into());
+                }
+            }
+            "NetworkPolicy" => {
+                let blocks = ["spec.ingress.*.from.*.ipBlock", "spec.egress.*.to.*.ipBlock"];
+                for block in blocks.iter().flat_map(|path| root.all(path)) {
+                    let ranges = [block.all("cidr"), block.all("except.*")].concat();
+                    out.extend(ranges.iter().filter_map(addresses::cidr));
+                }
+            }
+            "StorageClass" => {
+                for Place(path, key) in root.all("allowedTopologies.*.matchLabelExpressions.*.key") {
+                    out.extend(deprecated_label(key.text()).map(|it| format!("{path}: {it}")));
+                }
+            }
+            "RuntimeClass" => {
+                let labels = new["scheduling"]["nodeSelector"].as_object().into_iter().flatten();
+                let advice = labels.filter_map(|(label, _)| deprecated_label(label));
+                out.extend(advice.map(|advice| format!("scheduling.nodeSelector: {advice}")));
+            }
+            "PersistentVolumeClaim" => {
+                out.extend(root.annotation(STORAGE_CLASS.0, STORAGE_CLASS.1));
+                claim(&Place("spec".into(), spec), &mut out);
+            }
+            "PersistentVolume" => {
+                out.extend(root.annotation(STORAGE_CLASS.0, STORAGE_CLASS.1));
+                if spec["persistentVolumeReclaimPolicy"] == "Recycle" {
+                    out.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".into());
+                }
+                let terms = root.all("spec.nodeAffinity.required.nodeSelectorTerms.*");
+                terms.iter().for_each(|term| node_selector_term(term, &mut out));
+                root.all("spec").iter().for_each(|spec| drivers(spec, &mut out));
+            }
+            "Node" if !spec["externalID"].is_null() => out.push(
+                "spec.externalID: this field is deprecated, and is unused by Kubernetes".into(),
+            ),
+            "Ingress"
+                if old.is_none()
+                    && spec["ingressClassName"].is_null()
+                    && !new["metadata"]["annotations"]["kubernetes.io/ingress.class"].is_null() =>
+            {
+                out.push("annotation \"kubernetes.io/ingress.class\" is deprecated, please use 'spec.ingressClassName' instead".into());
+            }
+            _ => {}
+        }
+        out
+    }
+}
+
+fn service(service: &Place<'_>, out: &mut Vec<String>) {
+    if service.1.annotation("service.kubernetes.io/topology-aware-hints").is_some() {
+        out.push("annotation service.kubernetes.io/topology-aware-hints is deprecated, please use service.kubernetes.io/topology-mode instead".into());
+    }
+    for path in ["spec.externalIPs.*", "spec.loadBalancerIP"] {
+        out.extend(service.all(path).iter().filter_map(addresses::ip));
+    }
+    out.extend(service.all("spec.loadBalancerSourceRanges.*").iter().filter_map(addresses::cidr));
+
+    let spec = &service.1["spec"];
+    let is_headless = spec["clusterIP"] == "None";
+    let is_alias = spec["type"] == "ExternalName";
+    let has = |field: &str| !spec[field].is_null();
+    let checks = [
+        (
+            is_headless && has("loadBalancerIP"),
+            "spec.loadBalancerIP is ignored for headless services",
+        ),
+        (is_headless && has("externalIPs"), "spec.externalIPs is ignored for headless services"),
+        (
+            is_headless && spec["sessionAffinity"] == "ClientIP",
+            "spec.SessionAffinity is ignored for headless services",
+        ),
+        (
+            is_alias && has("externalIPs"),
+            "spec.externalIPs is ignored when spec.type is \"ExternalName\"",
+        ),
+        (
+            !is_alias && has("externalName"),
+            "spec.externalName is ignored when spec.type is not \"ExternalName\"",
+        ),
+    ];
+    out.extend(checks.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()));
+}
+
+fn deprecated_label(label: &str) -> Option<String> {
+    Some(match NODE_LABELS.iter().find(|(own, ..)| *own == label)? {
+        (_, "", successor) => format!("use {successor:?} instead"),
+        (_, version, "") => format!("deprecated since v{version}"),
+        (_, version, successor) => {
+            format!("deprecated since v{version}; use {successor:?} instead")
+        }
+    })
+}
+
+fn deprecated_key(Place(path, key): &Place<'_>) -> Option<String> {
+    Some(format!("{path}: {} is {}", key.text(), deprecated_label(key.text())?))
+}
+
+fn node_selector_term(term: &Place<'_>, out: &mut Vec<String>) {
+    for expression in term.all("matchExpressions.*") {
+        out.extend(expression.all("key").iter().filter_map(deprecated_key));
+        for Place(path, value) in expression.all("values.*") {
+            let value = value.text();
+            let problems = names::label_value(value);
+            out.extend(problems.iter().map(|it| format!("{path}: {value} is invalid, {it}")));
+        }
+    }
+}
+
+fn claim(spec: &Place<'_>, out: &mut Vec<String>) {
+    for side in ["resources.requests", "resources.limits"] {
+        out.extend(spec.all(side).iter().filter_map(|list| fraction(list, "storage")));
+    }
+}
+
+/// Warns of an amount such as `100m`, where `100M` was meant.
+fn fraction(Place(path, list): &Place<'_>, name: &str) -> Option<String> {
+    let amount = &list[name];
+    let is_fraction = amount.text().parse::<Quantity>().ok()?.millis() % 1000 != 0;
+    is_fraction.then(|| {
+        format!("{path}[{name}]: fractional byte value {amount} is invalid, must be an integer")
+    })
+}
+
+/// Warns of a TLS Secret that holds a placeholder. The PEM blocks themselves are not parsed.
+fn key_pair(data: &Value) -> Option<String> {
+    let lacks_pem = |key: &str| {
+        let bytes = base64::engine::general_purpose::STANDARD.decode(data[key].text());
+        !String::from_utf8_lossy(&bytes.unwrap_or_default()).contains("-----BEGIN ")
+    };
+    let inputs = [("tls.crt", "certificate"), ("tls.key", "key")];
+    let (_, input) = inputs.into_iter().find(|(key, _)| lacks_pem(key))?;
+    Some(format!("tls: failed to find any PEM data in {input} input"))
+}
+
+fn drivers(volume: &Place<'_>, out: &mut Vec<String>) {
+    let used = DRIVERS.iter().filter(|(field, ..)| !volume.1[field].is_null());
+    out.extend(
+        used.map(|(_, name, history)| format!("{}.{name}: deprecated in {history}", volume.0)),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected texts are the starts of kube-apiserver 1.34's.
+    #[test]
+    fn warnings_come_in_upstreams_order() {
+        for (api_version, kind, yaml, expected) in [
+            (
+                "v1",
+                "Pod",
+                "{spec: {initContainers: [{name: i, ports: [{containerPort: 1, name: a}]}],
+                  containers: [{name: c, ports: [{containerPort: 1, hostPort: 1, name: a}]}],
+                  hostAliases: [{ip: 010.0.0.1}], nodeSelector: {node-role.kubernetes.io/master: a}}}",
+                &[
+                    "spec.nodeSelector[node-role.kubernetes.io/master]: use ",
+                    "spec.containers[0].ports[0]: overlapping port definition with spec.initC",
+                    "spec.containers[0].ports[0]: duplicate port name \"a\"",
+                    "spec.hostAliases[0].ip: non-standard IP address \"010.0.0.1\"",
+                ][..],
+            ),
+            (
+                "v1",
+                "Pod",
+                "{metadata: {name: a, annotations: {container.apparmor.security.beta.kubernetes.io/c: unconfined}},
+                  spec: {containers: [{name: c}]}}",
+                &["metadata.annotations[container.apparmor.security.beta.kubernetes.io/c]: deprecated"],
+            ),
+            (
+                "networking.k8s.io/v1",
+                "NetworkPolicy",
+                "{spec: {egress: [{to: [{ipBlock: {cidr: 0.0.0.0/0, except: [10.0.0.1/8, 10.0.0.1/32]}}]}]}}",
+                &["spec.egress[0].to[0].ipBlock.except[0]: CIDR value \"10.0.0.1/8\" is ambiguous"],
+            ),
+            (
+                "v1",
+                "PersistentVolumeClaim",
+                "{spec: {resources: {requests: {storage: 100m}}}}",
+                &["spec.resources.requests[storage]: fractional byte value \"100m\""],
+            ),
+            ("v1", "Secret", "{type: kubernetes.io/tls}", &["tls: failed to find any PEM data in cert"]),
+        ] {
+            let resource = Resource::of_kind(api_version, kind).expect("built in");
+            let mut object: Value = isopod_yaml::from_str(yaml).expect("valid YAML");
+            object["metadata"]["name"] = "a".into();
+            let found = [resource.early_warnings(&object), resource.warnings(&object, None)].concat();
+            assert_eq!(found.len(), expected.len(), "{found:?}");
+            for (warning, start) in found.iter().zip(expected) {
+                assert!(warning.starts_with(start), "{warning}");
+            }
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Warnings about a pod or a pod template, in the order in which Kubernetes sends them.
+
+use std::collections::{HashMap, HashSet};
+
+use isopod_kube_schema::Object;
+use serde_json::Value;
+
+use super::{Place, addresses, claim, deprecated_label, drivers, fraction, node_selector_term};
+use crate::pod_strategy::{APP_ARMOR_PREFIX, app_armor_profile};
+
+const ANNOTATIONS: [(&str, &str); 3] = [
+    ("scheduler.alpha.kubernetes.io/critical-pod", "v1.16+; use the \"priorityClassName\""),
+    ("security.alpha.kubernetes.io/sysctls", "v1.11+; use the \"sysctls\""),
+    ("security.alpha.kubernetes.io/unsafe-sysctls", "v1.11+; use the \"sysctls\""),
+];
+const SECCOMP: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
+const APP_ARMOR: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
+/// Keeps the comparisons of all pairs linear in a very large pod.
+const COMPARED_MAX: usize = 100;
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+
+pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
+    scheduling(template, out);
+    for (key, advice) in ANNOTATIONS {
+        out.extend(template.annotation(key, &format!("non-functional in {advice} field instead")));
+    }
+
+    let volumes = template.all("spec.volumes.*");
+    for volume in &volumes {
+        drivers(volume, out);
+        volume.all("ephemeral.volumeClaimTemplate.spec").iter().for_each(|spec| claim(spec, out));
+    }
+    volumes.iter().for_each(|volume| overlapping_paths(volume.1, out));
+    duplicates(template, out);
+
+    let context = &template.1["spec"]["securityContext"];
+    if context["seccompProfile"].is_null() {
+        out.extend(template.annotation("seccomp.security.alpha.kubernetes.io/pod", SECCOMP));
+    }
+    let containers = containers(template);
+    containers.iter().for_each(|own| container(own, template, out));
+    ports(&Vec::from_iter(containers.iter().flat_map(|own| own.all("ports.*"))), out);
+
+    for Place(path, seconds) in template.all("spec.terminationGracePeriodSeconds") {
+        if seconds.int() < 0 {
+            out.push(format!(
+                "{path}: must be >= 0; negative values are invalid and will be treated as 1"
+            ));
+        }
+    }
+    for kind in ["podAffinity", "podAntiAffinity"] {
+        let required = template.all(&format!("spec.affinity.{kind}.{REQUIRED}.*"));
+        let preferred =
+            template.all(&format!("spec.affinity.{kind}.{PREFERRED}.*.podAffinityTerm"));
+        out.extend(required.iter().chain(&preferred).filter_map(null_selector));
+    }
+    for path in ["spec.dnsConfig.nameservers.*", "spec.hostAliases.*.ip"] {
+        out.extend(template.all(path).iter().filter_map(addresses::ip));
+    }
+}
+
+/// Warns of each AppArmor annotation of a new pod that its fields do not already express.
+pub(super) fn app_armor(pod: &Place<'_>) -> Vec<String> {
+    let inherited = &pod.1["spec"]["securityContext"]["appArmorProfile"];
+    let warning = |Place(_, container): &Place<'_>| {
+        let key = format!("{APP_ARMOR_PREFIX}{}", container["name"].text());
+        let profile = app_armor_profile(pod.1.annotation(&key)?);
+        let is_expressed = !container["securityContext"]["appArmorProfile"].is_null()
+            || profile.as_ref() == Some(inherited);
+        pod.annotation(&key, APP_ARMOR).filter(|_| !is_expressed)
+    };
+    containers(pod).iter().filter_map(warning).collect()
+}
+
+fn containers<'a>(template: &Place<'a>) -> Vec<Place<'a>> {
+    let lists = ["spec.initContainers.*", "spec.containers.*", "spec.ephemeralContainers.*"];
+    lists.map(|list| template.all(list)).concat()
+}
+
+fn scheduling(template: &Place<'_>, out: &mut Vec<String>) {
+    for Place(path, selector) in template.all("spec.nodeSelector") {
+        for label in selector.as_object().into_iter().flat_map(|labels| labels.keys()) {
+            out.extend(deprecated_label(label).map(|advice| format!("{path}[{label}]: {advice}")));
+        }
+    }
+    for terms in [format!("{REQUIRED}.nodeSelectorTerms.*"), format!("{PREFERRED}.*.preference")] {
+        let terms = template.all(&format!("spec.affinity.nodeAffinity.{terms}"));
+        terms.iter().for_each(|term| node_selector_term(term, out));
+    }
+    for constraint in template.all("spec.topologySpreadConstraints.*") {
+        out.extend(constraint.all("topologyKey").iter().filter_map(super::deprecated_key));
+        out.extend(null_selector(&constraint));
+    }
+}
+
+fn null_selector(Place(path, term): &Place<'_>) -> Option<String> {
+    let is_null = term["labelSelector"].is_null();
+    is_null
+        .then(|| format!("{path}.labelSelector: a null labelSelector results in matching no pod"))
+}
+
+/// Warns of files of one volume that replace each other.
+fn overlapping_paths(volume: &Value, out: &mut Vec<String>) {
+    let sources = [
+        (&volume["configMap"], format!("ConfigMap {}", volume["configMap"]["name"])),
+        (&volume["secret"], format!("Secret {}", volume["secret"]["secretName"])),
+        (&volume["downwardAPI"], "DownwardAPI".to_owned()),
+    ];
+    let is_within = |path: &str, directory: &str| {
+        path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    for (source, description) in sources {
+        let items = source["items"].items().iter().take(COMPARED_MAX);
+        let paths = Vec::from_iter(items.map(|item| item["path"].text().trim_end_matches('/')));
+        for (index, path) in paths.iter().enumerate() {
+            let earlier = paths[..index].iter();
+            for other in earlier.filter(|it| is_within(path, it) || is_within(it, path)) {
+                let name = &volume["name"];
+                out.push(format!(
+                    "volume {name} ({description}): overlapping paths: {path:?} with {other:?}"
+                ));
+            }
+        }
+    }
+}
+
+fn duplicates(template: &Place<'_>, out: &mut Vec<String>) {
+    for (list, field) in [("spec.hostAliases.*", "ip"), ("spec.imagePullSecrets.*", "name")] {
+        let mut seen = HashSet::new();
+        for Place(path, item) in template.all(list) {
+            let value = item[field].text();
+            if !seen.insert(value) {
+                out.push(format!("{path}.{field}: duplicate {field} {value:?}"));
+            }
+        }
+    }
+    for Place(path, secret) in template.all("spec.imagePullSecrets.*") {
+        if secret["name"].text().is_empty() {
+            out.push(format!("{path}.name: invalid empty name \"\""));
+        }
+    }
+}
+
+fn container(container: &Place<'_>, template: &Place<'_>, out: &mut Vec<String>) {
+    let name = container.1["name"].text();
+    let context = &container.1["securityContext"];
+    if context["seccompProfile"].is_null() {
+        let key = format!("container.seccomp.security.alpha.kubernetes.io/{name}");
+        out.extend(template.annotation(&key, SECCOMP));
+    }
+    // A pod, whose path is empty, has had this warning before its validation.
+    let inherited = &template.1["spec"]["securityContext"]["appArmorProfile"];
+    if !template.0.is_empty() && context["appArmorProfile"].is_null() && inherited.is_null() {
+        out.extend(template.annotation(&format!("{APP_ARMOR_PREFIX}{name}"), APP_ARMOR));
+    }
+
+    for resource in ["memory", "ephemeral-storage"] {
+        for side in ["resources.limits", "resources.requests"] {
+            out.extend(container.all(side).iter().filter_map(|list| fraction(list, resource)));
+        }
+    }
+
+    let mut seen = HashSet::new();
+    for Place(path, variable) in container.all("env.*") {
+        let name = variable["name"].text();
+        let value = variable["value"].text();
+        let reference = format!("$({name})");
+        let extends_itself = value.contains(&reference) && value != reference;
+        if !seen.insert(name) && !extends_itself {
+            out.push(format!("{path}: hides previous definition of {name:?}, which may be dropped when using apply"));
+        }
+    }
+}
+
+fn ports(ports: &[Place<'_>], out: &mut Vec<String>) {
+    let mut by_number: HashMap<_, Vec<&Place<'_>>> = HashMap::new();
+    for place @ Place(path, port) in ports {
+        let number = port["containerPort"].int();
+        let protocol = port["protocol"].text();
+        let ip = port["hostIP"].text();
+        if !ip.is_empty() && port["hostPort"].is_null() {
+            let name = port["name"].text();
+            out.push(format!("{path}: hostIP set without hostPort: {{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{ip}}}"));
+        }
+
+        let earlier = by_number.entry((number, protocol)).or_default();
+        for Place(other_path, other) in earlier.iter().take(COMPARED_MAX) {
+            let fault = conflict(port, other);
+            out.extend(
+                fault.map(|fault| format!("{path}: {fault} port definition with {other_path}")),
+            );
+        }
+        earlier.push(place);
+    }
+
+    let mut by_name = HashMap::new();
+    for Place(path, port) in ports {
+        let Some(name) = port["name"].as_str() else { continue };
+        let first = *by_name.entry(name).or_insert(path);
+        if first != path {
+            out.push(format!("{path}: duplicate port name {name:?} with {first}, services and probes that select ports by name will use {first}"));
+        }
+    }
+}
+
+/// Describes two ports with one number and protocol, unless they go to different places on the host.
+fn conflict(port: &Value, other: &Value) -> Option<&'static str> {
+    let is_same_host_port = port["hostPort"] == other["hostPort"];
+    if is_same_host_port && port["hostIP"] == other["hostIP"] {
+        Some("duplicate")
+    } else if port["hostPort"].is_null() || other["hostPort"].is_null() {
+        Some("overlapping")
+    } else if is_same_host_port && port["hostIP"].is_null() != other["hostIP"].is_null() {
+        Some("dangerously ambiguous")
+    } else {
+        None
+    }
+}
