@@ -26,6 +26,7 @@ mod quota;
 mod scheduling;
 mod service_account;
 
+use isopod_yaml::lenient::{items, members, text};
 use std::ops::Deref;
 
 use isopod_kube_schema::{FieldError, Quantity};
@@ -146,20 +147,8 @@ fn forbid(cause: impl Into<String>) -> Verdict {
     Err(Refusal::Forbidden(cause.into()))
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 fn name(object: &Value) -> &str {
     text(&object["metadata"]["name"])
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    value.as_object().into_iter().flatten()
 }
 
 fn quantity(value: &Value) -> Option<Quantity> {

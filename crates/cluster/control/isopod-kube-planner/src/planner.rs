@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::rc::Rc;
+use std::time::Duration;
 
+use isopod_base::Backoff;
 use isopod_kube_types::core::{Namespace, Node, PersistentVolume, PersistentVolumeClaim};
 use isopod_kube_types::policy::PodDisruptionBudget;
 use isopod_kube_types::storage::StorageClass;
@@ -16,8 +18,8 @@ use crate::pod::{Pod, State};
 use crate::shares::Queue;
 use crate::volumes::{Progress, VolumeWrite, Volumes};
 
-const BACKOFF_MIN_MS: i64 = 100;
-const BACKOFF_MAX_MS: i64 = 10_000;
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// A scheduler without IO. Times are milliseconds on any monotonic clock.
 #[derive(Debug, Default)]
@@ -154,7 +156,8 @@ impl Planner {
     /// Returns the earliest time of the pod's next attempt.
     pub(crate) fn count_attempt(&mut self, key: &Key, now: i64) -> i64 {
         let pod = self.pods.get_mut(key).expect("the caller has the pod");
-        pod.retry_at = now + (BACKOFF_MIN_MS << pod.attempts.min(10)).min(BACKOFF_MAX_MS);
+        let wait = Backoff::doubled(BACKOFF_MIN, BACKOFF_MAX, pod.attempts);
+        pod.retry_at = now + wait.as_millis() as i64;
         pod.attempts += 1;
         pod.retry_at
     }

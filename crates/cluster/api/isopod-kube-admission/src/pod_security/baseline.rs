@@ -1,26 +1,12 @@
 //! The checks of the baseline level, which prevents the known ways out of a container.
 
+use isopod_oci::defaults::SAFE_SYSCTLS;
 use serde_json::Value;
 
 use super::pod::{Offenders, Pod, Violation, plural, setting, violation};
 use crate::{items, members, text};
 
 const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
-/// The safe sysctls, and the minor version from which each is allowed.
-const SYSCTLS: [(&str, u32); 12] = [
-    ("kernel.shm_rmid_forced", 0),
-    ("net.ipv4.ip_local_port_range", 0),
-    ("net.ipv4.tcp_syncookies", 0),
-    ("net.ipv4.ping_group_range", 0),
-    ("net.ipv4.ip_unprivileged_port_start", 0),
-    ("net.ipv4.ip_local_reserved_ports", 27),
-    ("net.ipv4.tcp_keepalive_time", 29),
-    ("net.ipv4.tcp_fin_timeout", 29),
-    ("net.ipv4.tcp_keepalive_intvl", 29),
-    ("net.ipv4.tcp_keepalive_probes", 29),
-    ("net.ipv4.tcp_rmem", 32),
-    ("net.ipv4.tcp_wmem", 32),
-];
 
 /// Runs the checks. At the restricted level, three of them give way to stricter ones.
 pub(super) fn check(pod: &Pod<'_>, is_restricted: bool) -> Vec<Violation> {
@@ -179,8 +165,9 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
 
 fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
     let names = items(setting(pod.spec, "/sysctls")).iter().map(|sysctl| text(&sysctl["name"]));
-    let unsafe_names = names
-        .filter(|name| !SYSCTLS.iter().any(|(safe, since)| safe == name && pod.minor >= *since));
+    let unsafe_names = names.filter(|name| {
+        !SAFE_SYSCTLS.iter().any(|(safe, since)| safe == name && pod.minor >= *since)
+    });
     let unsafe_names: Vec<_> = unsafe_names.collect();
     violation("forbidden sysctls", unsafe_names.join(", ")).filter(|_| !unsafe_names.is_empty())
 }

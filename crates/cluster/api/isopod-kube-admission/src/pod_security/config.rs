@@ -62,13 +62,23 @@ impl Default for PodSecurityConfig {
     }
 }
 
-impl TryFrom<Document> for PodSecurityConfig {
-    type Error = String;
+#[derive(Debug, thiserror::Error)]
+enum InvalidConfig {
+    #[error("kind is {0:?}; expected PodSecurityConfiguration")]
+    Kind(String),
+    #[error("defaults.{0} must be privileged, baseline or restricted")]
+    Level(&'static str),
+    #[error("defaults.{0}-version must be latest or v1.x")]
+    Version(&'static str),
+}
 
-    fn try_from(document: Document) -> Result<Self, String> {
+impl TryFrom<Document> for PodSecurityConfig {
+    type Error = InvalidConfig;
+
+    fn try_from(document: Document) -> Result<Self, InvalidConfig> {
         let Document { kind, defaults, exemptions, .. } = document;
         if kind != "PodSecurityConfiguration" {
-            return Err(format!("kind is {kind:?}; expected PodSecurityConfiguration"));
+            return Err(InvalidConfig::Kind(kind));
         }
         Ok(Self {
             enforce: standard("enforce", &defaults.enforce, &defaults.enforce_version)?,
@@ -79,12 +89,11 @@ impl TryFrom<Document> for PodSecurityConfig {
     }
 }
 
-fn standard(mode: &str, level: &str, version: &str) -> Result<Standard, String> {
+fn standard(mode: &'static str, level: &str, version: &str) -> Result<Standard, InvalidConfig> {
     let level = if level.is_empty() { Some(Level::Privileged) } else { parse_level(level) };
     let minor = if version.is_empty() { Some(LATEST) } else { parse_version(version) };
     Ok(Standard {
-        level: level
-            .ok_or(format!("defaults.{mode} must be privileged, baseline or restricted"))?,
-        minor: minor.ok_or(format!("defaults.{mode}-version must be latest or v1.x"))?,
+        level: level.ok_or(InvalidConfig::Level(mode))?,
+        minor: minor.ok_or(InvalidConfig::Version(mode))?,
     })
 }

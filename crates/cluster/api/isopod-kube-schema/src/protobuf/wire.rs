@@ -1,5 +1,7 @@
 //! The protobuf wire format: keys, varints and length-delimited values.
 
+use isopod_base::varint::{self, InvalidVarint};
+
 use crate::DecodeError;
 
 const VARINT: u64 = 0;
@@ -66,41 +68,28 @@ fn take<'a>(bytes: &mut &'a [u8], length: u64) -> Result<&'a [u8], DecodeError> 
 }
 
 pub(super) fn take_varint(bytes: &mut &[u8]) -> Result<u64, DecodeError> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = take(bytes, 1)?[0];
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(DecodeError::Protobuf("integer overflow"))
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+    varint::take(bytes).map_err(|error| match error {
+        InvalidVarint::Truncated => DecodeError::Protobuf("unexpected EOF"),
+        _ => DecodeError::Protobuf("integer overflow"),
+    })
 }
 
 /// Appends an integer or boolean field.
 pub fn put_varint_field(out: &mut Vec<u8>, number: u32, value: i64) {
-    put_varint(out, u64::from(number) << 3 | VARINT);
-    put_varint(out, value.cast_unsigned());
+    varint::put(out, u64::from(number) << 3 | VARINT);
+    varint::put(out, value.cast_unsigned());
 }
 
 /// Appends a string, bytes or message field. Lists and watch events are built with it from
 /// objects that are already encoded.
 pub fn put_bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
-    put_varint(out, u64::from(number) << 3 | DELIMITED);
-    put_varint(out, bytes.len() as u64);
+    varint::put(out, u64::from(number) << 3 | DELIMITED);
+    varint::put(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 pub(super) fn put_double(out: &mut Vec<u8>, number: u32, value: f64) {
-    put_varint(out, u64::from(number) << 3 | FIXED64);
+    varint::put(out, u64::from(number) << 3 | FIXED64);
     out.extend_from_slice(&value.to_le_bytes());
 }
 
@@ -109,7 +98,7 @@ pub(super) fn put_nested(out: &mut Vec<u8>, number: u32, fill: impl FnOnce(&mut 
     let start = out.len();
     fill(out);
     let length = out.len() - start;
-    put_varint(out, u64::from(number) << 3 | DELIMITED);
-    put_varint(out, length as u64);
+    varint::put(out, u64::from(number) << 3 | DELIMITED);
+    varint::put(out, length as u64);
     out[start..].rotate_left(length);
 }
