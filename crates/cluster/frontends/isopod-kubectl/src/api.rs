@@ -1,7 +1,7 @@
 //! The requests of one command: with impersonation, a time limit, a log and the server's warnings.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -212,7 +212,7 @@ impl Api {
         self.log(&method, path);
         let response = Box::pin(self.client.request(method, path, headers, body)).await?;
 
-        let mut printed = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut printed = isopod_base::lock(&self.warnings);
         for header in response.headers().get_all(WARNING) {
             for text in warning_texts(&String::from_utf8_lossy(header.as_bytes())) {
                 if printed.insert(text.clone()) {

@@ -306,6 +306,12 @@ fn set(flags: &Parsed, kind: &str, name: &str, members: &[Flag]) -> Result<bool>
         };
         settings.insert(member.to_owned(), value);
     }
+    // kubectl writes these even if they are empty.
+    for member in ["server", "cluster", "user"] {
+        if members.iter().any(|flag| flag.long == member) {
+            settings.entry(member).or_insert("".into());
+        }
+    }
     let mut settings = Value::from(settings);
     embed_files(&mut settings, |member| flags.on("embed-certs") && flags.given(member))?;
 

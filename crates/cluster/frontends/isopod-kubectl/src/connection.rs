@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
+use isopod_kube_client::kubeconfig::Overrides;
 use isopod_kube_client::{Client, Config};
 
 use crate::api::Api;
-use crate::kubeconfig::{Kubeconfig, find};
 
 pub(crate) const CONNECTION: &[Flag] = &[
     text("as", ' ', "User to impersonate"),
@@ -30,11 +30,9 @@ pub(crate) const CONNECTION_WITHOUT_USER: &[Flag] = CONNECTION.split_at(CONNECTI
 
 /// Returns the client and the namespace. `user` names an entry of the kubeconfig.
 pub(crate) fn connect(flags: &Parsed, user: Option<&str>) -> Result<(Api, String)> {
-    let mut config = if user.is_some() || flags.given("cluster") {
-        load_with_overrides(flags, user)?
-    } else {
-        Config::load(flags.get("kubeconfig").map(Path::new), flags.get("context"))?
-    };
+    let overrides =
+        Overrides { context: flags.get("context"), cluster: flags.get("cluster"), user };
+    let mut config = Config::load_with(flags.get("kubeconfig").map(Path::new), &overrides)?;
 
     if let Some(server) = flags.get("server") {
         server.trim_end_matches('/').clone_into(&mut config.server);
@@ -52,30 +50,4 @@ pub(crate) fn connect(flags: &Parsed, user: Option<&str>) -> Result<(Api, String
 
     let client = Api::new(Client::new(&config, "kubectl")?, flags)?;
     Ok((client, flags.get("namespace").unwrap_or(&config.namespace).to_owned()))
-}
-
-/// Loads a private copy of the kubeconfig, whose context has another user or cluster.
-fn load_with_overrides(flags: &Parsed, user: Option<&str>) -> Result<Config> {
-    let mut document = Kubeconfig::read(flags)?.merged(true);
-    let mut context = match flags.get("context") {
-        Some(name) => find(&document, "context", name)
-            .with_context(|| format!("context {name:?} does not exist"))?
-            .clone(),
-        None => (document["current-context"].as_str())
-            .and_then(|name| find(&document, "context", name).cloned())
-            .unwrap_or_default(),
-    };
-    for (kind, name) in [("user", user), ("cluster", flags.get("cluster"))] {
-        if let Some(name) = name {
-            find(&document, kind, name)
-                .with_context(|| format!("{kind} {name:?} does not exist"))?;
-            context[kind] = name.into();
-        }
-    }
-    document["contexts"] = serde_json::json!([{"name": "flags", "context": context}]);
-
-    let copy = tempfile::NamedTempFile::new()?;
-    std::fs::write(copy.path(), document.to_string())?;
-    let config = Config::load(Some(copy.path()), Some("flags"))?;
-    Ok(Config { source: None, ..config })
 }

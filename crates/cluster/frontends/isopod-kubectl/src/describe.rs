@@ -11,9 +11,9 @@ use isopod_kube_schema::Quantity;
 use serde_json::Value;
 
 use crate::apply::LAST_APPLIED;
-use crate::json_path::{Path, display};
 use crate::session::{CONNECTION, SELECTION, Session};
 use crate::{Action, get, manifests, say};
+use isopod_kube_kinds::json_path::{Path, display};
 
 pub(crate) static DESCRIBE: Action = Action {
     names: &["describe"],

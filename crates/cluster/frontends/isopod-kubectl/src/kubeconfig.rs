@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use isopod_command::Parsed;
+use isopod_kube_client::kubeconfig::{named_paths, read_document};
 use isopod_kube_client::{Object, default_data_directory};
 use serde_json::{Value, json};
 
-use crate::{get, manifests};
+use crate::get;
 
 /// The kinds of named entries. Each has a list with the plural as its name.
 pub(crate) const KINDS: [&str; 3] = ["cluster", "context", "user"];
@@ -102,11 +103,7 @@ fn empty_document() -> Value {
 
 /// Returns the files that `Config::load` reads, or the one that a first setting creates.
 fn paths(flags: &Parsed) -> Result<Vec<PathBuf>> {
-    if let Some(path) = flags.get("kubeconfig") {
-        return Ok(vec![path.into()]);
-    }
-    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let listed = Vec::from_iter(std::env::split_paths(&listed).filter(|it| it != Path::new("")));
+    let listed = named_paths(flags.get("kubeconfig").map(Path::new));
     if !listed.is_empty() {
         return Ok(listed);
     }
@@ -119,26 +116,10 @@ fn paths(flags: &Parsed) -> Result<Vec<PathBuf>> {
 
 impl File {
     fn read(path: PathBuf) -> Result<Self> {
-        let place = || format!("cannot use the kubeconfig {}", path.display());
-        let text = match std::fs::read_to_string(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-            text => text.with_context(place)?,
-        };
-        let document = match manifests::parse_one(&text).with_context(place)? {
+        let document = match read_document(&path)? {
             Value::Null => empty_document(),
             document => document,
         };
-
-        let is_map = |value: &Value| value.is_object() || value.is_null();
-        let is_list_of = |kind: &&str| match &document[format!("{kind}s")] {
-            Value::Array(entries) => entries.iter().all(|it| it.is_object() && is_map(&it[kind])),
-            other => other.is_null(),
-        };
-        ensure!(
-            document.is_object() && KINDS.iter().all(is_list_of),
-            "{}: clusters, contexts and users must be lists of named entries",
-            place()
-        );
         Ok(Self { path, document })
     }
 

@@ -23,7 +23,6 @@ mod explain;
 mod generators;
 mod get;
 mod inspect;
-mod json_path;
 mod kubeconfig;
 mod kustomize;
 mod logs;
@@ -166,7 +165,7 @@ pub fn report_main(arguments: Vec<OsString>) -> i32 {
 /// # Errors
 /// The template has a syntax error.
 pub fn render_json_path(template: &str, object: &serde_json::Value) -> Result<String> {
-    Ok(json_path::Template::parse(template)?.render(object))
+    Ok(isopod_kube_kinds::json_path::Template::parse(template)?.render(object))
 }
 
 fn program(name: &str, commands: &[&Action]) -> Program {

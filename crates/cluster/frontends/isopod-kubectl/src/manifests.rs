@@ -101,8 +101,7 @@ fn download(url: &str) -> Result<String> {
 /// Returns the objects of a text's documents, with lists flattened.
 fn parse(text: &str) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
-    for node in isopod_yaml::parse_with(text, &isopod_yaml::Options::kubernetes())? {
-        let document = node.to_json()?;
+    for document in documents(text)? {
         if document["kind"].text().ends_with("List") && document["items"].is_array() {
             objects.extend_from_slice(document["items"].items());
         } else {
@@ -120,4 +119,31 @@ fn parse(text: &str) -> Result<Vec<Value>> {
         bail!("an object needs apiVersion and kind, and its metadata must be a map");
     }
     Ok(objects)
+}
+
+/// Returns YAML documents, or JSON values that follow each other as `jq` prints them.
+fn documents(text: &str) -> Result<Vec<Value>> {
+    let values = serde_json::Deserializer::from_str(text).into_iter();
+    match values.collect::<Result<Vec<Value>, _>>() {
+        Ok(values) if values.len() > 1 => Ok(values),
+        _ => {
+            let nodes = isopod_yaml::parse_with(text, &isopod_yaml::Options::kubernetes())?;
+            nodes.iter().map(|node| Ok(node.to_json()?)).collect()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn objects_follow_each_other_with_or_without_a_separator() -> Result<()> {
+        let object = r#"{"apiVersion": "v1", "kind": "Pod"}"#;
+        for separator in ["", "\n", "\n---\n"] {
+            assert_eq!(parse(&[object; 3].join(separator))?.len(), 3, "{separator:?}");
+        }
+        assert!(parse(&format!("{object} {object} {{")).is_err());
+        Ok(())
+    }
 }

@@ -10,9 +10,9 @@ use isopod_template::Mode;
 use serde_json::{Value, json};
 
 use crate::get::{encode, table};
-use crate::json_path::{Path, Template, display};
 use crate::say;
 use crate::session::Target;
+use isopod_kube_kinds::json_path::{Path, Template, display};
 
 pub(crate) enum Printer {
     Name,
@@ -30,7 +30,8 @@ impl Printer {
         let template = flags.get("template");
         let format = flags.get("output").or(template.map(|_| "go-template")).unwrap_or_default();
         let (name, text) = format.split_once('=').unwrap_or((format, template.unwrap_or_default()));
-        let (name, text) = match name.strip_suffix("-file").filter(|it| *it != "custom-columns") {
+        let is_file = name.ends_with("-file");
+        let (name, text) = match name.strip_suffix("-file") {
             Some(name) => (
                 name,
                 std::fs::read_to_string(text).with_context(|| format!("cannot read {text:?}"))?,
@@ -51,6 +52,9 @@ impl Printer {
             ("go-template" | "template", text) => {
                 Self::GoTemplate(isopod_template::Template::parse(text)?)
             }
+            ("custom-columns", text) if is_file => {
+                Self::Columns(columns_of_file(text)?, !flags.on("no-headers"))
+            }
             ("custom-columns", text) => {
                 let column = |spec: &str| {
                     let (title, path) = spec.split_once(':').with_context(|| {
@@ -65,7 +69,8 @@ impl Printer {
             }
             _ => bail!(
                 "unable to match a printer suitable for the output format {format:?}, allowed formats are: \
-                 custom-columns,go-template,json,jsonpath,name,wide,yaml"
+                 custom-columns,custom-columns-file,go-template,go-template-file,json,jsonpath,\
+                 jsonpath-file,name,wide,yaml"
             ),
         }))
     }
@@ -104,6 +109,23 @@ impl Printer {
         };
         Ok(write!(stdout(), "{}", text.unwrap_or_default())?)
     }
+}
+
+/// Parses a line of titles and a line of paths.
+fn columns_of_file(text: &str) -> Result<Vec<(String, Path)>> {
+    let mut lines = text.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+    let (titles, paths) = lines.next().zip(lines.next()).context(
+        "invalid template, missing spec line. Expected format is one line of space separated headers, one line of space separated column specs.",
+    )?;
+    if titles.len() != paths.len() {
+        bail!(
+            "number of headers ({}) and field specifications ({}) don't match",
+            titles.len(),
+            paths.len()
+        );
+    }
+    let column = |(title, path): (&str, &str)| Ok((title.to_owned(), Path::parse(path)?));
+    titles.into_iter().zip(paths).map(column).collect()
 }
 
 fn render_columns(

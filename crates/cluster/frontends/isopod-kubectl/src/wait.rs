@@ -7,9 +7,9 @@ use isopod_command::{Operands, boolean, text};
 use isopod_kube_client::Object;
 use serde_json::Value;
 
-use crate::json_path::{Path, display};
 use crate::session::{CONNECTION, SELECTION, Session};
 use crate::{Action, manifests, say};
+use isopod_kube_kinds::json_path::{Path, display};
 
 /// A timeout of zero means one look, which takes a moment.
 const SHORTEST_WAIT: Duration = Duration::from_secs(1);
