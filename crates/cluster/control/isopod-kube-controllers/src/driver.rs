@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::Instrument;
 
+use crate::Metrics;
 use crate::requests::Executor;
 
 /// The most tasks of one controller whose requests are under way.
@@ -112,7 +113,12 @@ impl Watches {
 }
 
 /// Runs the controllers until the future is dropped, which also ends its requests.
-pub(crate) async fn drive(manager: Manager, executor: &Arc<Executor>, recorder: &Recorder) {
+pub(crate) async fn drive(
+    manager: Manager,
+    executor: &Arc<Executor>,
+    recorder: &Recorder,
+    metrics: Option<&Metrics>,
+) {
     let mut manager = manager.with_workers(WORKERS);
     let (sender, mut updates) = mpsc::unbounded_channel();
     let client = executor.client.clone();
@@ -145,22 +151,30 @@ pub(crate) async fn drive(manager: Manager, executor: &Arc<Executor>, recorder: 
             };
         }
 
+        if let Some(metrics) = metrics {
+            metrics.record(manager.queue_log().take());
+        }
+
         let pause = manager
             .next_deadline()
             .filter(|_| can_run)
             .map(|time| (time - now()).clamp(1, SLEEP_MAX_MS));
         tokio::select! {
             Some((collection, update)) = updates.recv() => {
+                manager.queue_log().now = now();
                 watches.deliver(&mut manager, &collection, update);
                 // One run then covers all the changes that have arrived.
                 while let Ok((collection, update)) = updates.try_recv() {
                     watches.deliver(&mut manager, &collection, update);
                 }
             }
-            Some(finished) = running.join_next() => match finished.expect("a request does not panic") {
-                (task, Outcome::Answers(answers)) => manager.answer(task, answers),
-                (task, Outcome::Results(results)) => record(recorder, &task, manager.finish(task.clone(), results, now())),
-            },
+            Some(finished) = running.join_next() => {
+                manager.queue_log().now = now();
+                match finished.expect("a request does not panic") {
+                    (task, Outcome::Answers(answers)) => manager.answer(task, answers),
+                    (task, Outcome::Results(results)) => record(recorder, &task, manager.finish(task.clone(), results, now())),
+                }
+            }
             () = tokio::time::sleep(Duration::from_millis(pause.unwrap_or_default() as u64)), if pause.is_some() => {}
         }
     }

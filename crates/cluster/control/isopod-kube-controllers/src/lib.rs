@@ -3,6 +3,7 @@
 //! This crate decides nothing. It feeds watches to the manager and executes its requests.
 
 mod driver;
+mod metrics;
 mod requests;
 mod signer;
 
@@ -11,7 +12,9 @@ use std::sync::Arc;
 
 use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder};
 use isopod_kube_reconcile::Manager;
-pub use isopod_kube_reconcile::{Limits, Settings, next_time};
+pub use isopod_kube_reconcile::{HelmOptions, Limits, Settings, next_time};
+#[doc(hidden)]
+pub use metrics::Metrics;
 
 /// The settings of the controllers.
 #[derive(Debug, Clone)]
@@ -24,6 +27,21 @@ pub struct Options {
     pub root_ca: String,
     /// The CA certificate and key that sign CSRs.
     pub signing_ca: Option<(PathBuf, PathBuf)>,
+}
+
+/// The settings that came after [`Options`].
+#[doc(hidden)]
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// The periods of the controllers.
+    pub periods: Settings,
+    /// Their limits.
+    pub limits: Limits,
+    /// Turns the Helm controller on.
+    pub helm: Option<HelmOptions>,
+    /// Receives the metrics of the queues.
+    pub metrics: Option<Arc<Metrics>>,
 }
 
 /// Runs the controllers whenever this process holds their Lease. Returns only a fatal error.
@@ -50,6 +68,17 @@ pub async fn run_with_limits(
     periods: Settings,
     limits: Limits,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    run_extended(client, options, Extensions { periods, limits, ..Extensions::default() }).await
+}
+
+/// The same as [`run`], with all settings.
+#[doc(hidden)]
+pub async fn run_extended(
+    client: Client,
+    options: Options,
+    extensions: Extensions,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let Extensions { periods, limits, helm, metrics } = extensions;
     let signer = options
         .signing_ca
         .map(|(certificate, key)| signer::Signer::load(&certificate, &key))
@@ -69,14 +98,17 @@ pub async fn run_with_limits(
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());
-        let manager = Manager::new(settings.clone()).with_limits(limits.clone());
+        let manager =
+            Manager::new(settings.clone()).with_limits(limits.clone()).with_helm(helm.clone());
+        metrics.iter().for_each(|metrics| metrics.set_leading(true));
         tokio::select! {
             biased;
             next = holding.join_next() => {
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the controllers lost their lease and wait for it");
             }
-            () = driver::drive(manager, &executor, &recorder) => {}
+            () = driver::drive(manager, &executor, &recorder, metrics.as_deref()) => {}
         }
+        metrics.iter().for_each(|metrics| metrics.set_leading(false));
     }
 }

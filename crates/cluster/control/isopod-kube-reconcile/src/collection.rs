@@ -87,9 +87,5 @@ impl Collection {
 
 /// Percent-encodes a path segment or a query value.
 pub(crate) fn escape(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => char::from(byte).into(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    isopod_base::percent::encode(text, &[])
 }

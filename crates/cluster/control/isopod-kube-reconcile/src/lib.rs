@@ -23,11 +23,13 @@ mod cluster;
 mod collection;
 mod compat;
 mod controller;
+mod helm;
 mod manager;
 mod network;
 mod object;
 mod plan;
 mod pods;
+mod queue_log;
 mod selector;
 mod storage;
 mod workloads;
@@ -36,9 +38,12 @@ pub use action::{Answer, Event, Failure, Query, Verb, Write};
 pub use cache::Cache;
 pub use collection::{Collection, Key};
 pub use compat::trim;
+pub use helm::HelmOptions;
 pub use manager::{Manager, Task, Work};
 #[doc(hidden)]
 pub use object::Observed;
+#[doc(hidden)]
+pub use queue_log::{QueueEvent, QueueLog};
 pub use workloads::schedule::next_time;
 
 /// Milliseconds since the Unix epoch.
@@ -129,4 +134,6 @@ static CONTROLLERS: &[&dyn controller::AnyController] = &[
     &cluster::certificates::CERTIFICATES,
     &cluster::policy_status::POLICY_STATUS,
     &cluster::service_cidr::SERVICE_CIDR,
+    &helm::DEFINITIONS,
+    &helm::CHARTS,
 ];

@@ -4,7 +4,9 @@
 //! acts twice on the same observation, however far the cache lags.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::time::Duration;
 
+use isopod_base::Backoff;
 use isopod_kube_schema::Object as _;
 use isopod_kube_types::Json;
 use isopod_kube_types::meta::DeleteOptions;
@@ -14,10 +16,11 @@ use crate::action::{Answer, Event, Failure, Query, Verb, Write};
 use crate::change::Change;
 use crate::object::{Data, Observed};
 use crate::plan::Plan;
-use crate::{CONTROLLERS, Cache, Key, Limits, Millis, SECOND, Settings};
+use crate::queue_log::QueueLog;
+use crate::{CONTROLLERS, Cache, HelmOptions, Key, Limits, Millis, SECOND, Settings};
 
-const BACKOFF_MIN: Millis = 20;
-const BACKOFF_MAX: Millis = 60 * SECOND;
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// The time that a write without an answer gets to appear in the cache.
 const UNANSWERED_DELAY: Millis = 2 * SECOND;
 /// A barrier ends after this time, in case the store went back to an older revision.
@@ -63,6 +66,7 @@ enum Barrier {
 #[derive(Debug, Default)]
 struct State {
     is_queued: bool,
+    queued_at: Millis,
     is_running: bool,
     /// Whether something changed that the last run has not seen.
     is_dirty: bool,
@@ -98,6 +102,7 @@ struct Workers {
 pub struct Manager {
     settings: Settings,
     limits: Limits,
+    helm: Option<HelmOptions>,
     cache: Cache,
     revisions: HashMap<String, u64>,
     tasks: HashMap<Task, State>,
@@ -107,6 +112,7 @@ pub struct Manager {
     workers_max: usize,
     timers: BTreeSet<(Millis, Task)>,
     blocked: BTreeSet<Task>,
+    queue_log: QueueLog,
 }
 
 impl Manager {
@@ -115,6 +121,7 @@ impl Manager {
         Self {
             settings,
             limits: Limits::default(),
+            helm: None,
             cache: Cache::default(),
             revisions: HashMap::new(),
             tasks: HashMap::new(),
@@ -123,6 +130,7 @@ impl Manager {
             workers_max: usize::MAX,
             timers: BTreeSet::new(),
             blocked: BTreeSet::new(),
+            queue_log: QueueLog::default(),
         }
     }
 
@@ -137,6 +145,18 @@ impl Manager {
     #[must_use]
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+
+    /// Turns the Helm controller on or off. By default it is off.
+    #[must_use]
+    pub fn with_helm(self, helm: Option<HelmOptions>) -> Self {
+        Self { helm, ..self }
+    }
+
+    /// Returns the log of the queue, for metrics.
+    #[doc(hidden)]
+    pub fn queue_log(&mut self) -> &mut QueueLog {
+        &mut self.queue_log
     }
 
     /// Returns the cache.
@@ -176,6 +196,7 @@ impl Manager {
 
     /// Runs reconcilers until one has work for the driver, or none is due.
     pub fn poll(&mut self, now: Millis) -> Option<(Task, Work)> {
+        self.queue_log.now = now;
         while let Some((_, task)) = self.timers.first().filter(|(time, _)| *time <= now).cloned() {
             self.set_timer(&task, None);
             self.enqueue(task);
@@ -184,6 +205,7 @@ impl Manager {
         while let Some(task) = self.next_task(now) {
             let state = self.tasks.get_mut(&task).expect("a queued task has a state");
             state.is_queued = false;
+            self.queue_log.record(&task, Some(state.queued_at));
             if state.not_before > now {
                 let time = state.not_before;
                 self.set_timer(&task, Some(time));
@@ -249,7 +271,8 @@ impl Manager {
 
         let mut events = Vec::new();
         let mut delay = None;
-        let backoff = (BACKOFF_MIN << state.failures.min(16)).min(BACKOFF_MAX);
+        let backoff =
+            Backoff::doubled(BACKOFF_MIN, BACKOFF_MAX, state.failures).as_millis() as Millis;
         for (write, answer) in results {
             let fill = |event: Option<Event>, text: &str| {
                 event.map(|event| Event { message: event.message.replace("{}", text), ..event })
@@ -315,6 +338,8 @@ impl Manager {
         state.is_dirty = true;
         if !state.is_queued && !state.is_running {
             state.is_queued = true;
+            state.queued_at = self.queue_log.now;
+            self.queue_log.record(&task, None);
             self.queue.push_back(task);
         }
     }
@@ -367,6 +392,7 @@ impl Manager {
             cache: &self.cache,
             settings: &self.settings,
             limits: &self.limits,
+            helm: self.helm.as_ref(),
             now,
             subject,
             last_failure: state.last_failure.as_ref(),

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::Key;
 use crate::cluster::accounts::{ROOT_CA_NAME, TOKEN_TYPE};
+use crate::helm::{HelmChart, HelmChartConfig};
 
 /// The member in which [`crate::trim`] leaves the digest of the data that it removes.
 pub(crate) const DIGEST_MEMBER: &str = "contentDigest";
@@ -187,6 +188,8 @@ fn decode_typed(key: &Key, json: &Value) -> Result<Option<Arc<dyn Object>>, Deco
         core::Secret::KIND if member(json, "type") == TOKEN_TYPE => {
             Arc::new(core::Secret::from_json(json)?)
         }
+        HelmChart::KIND_NAME => Arc::new(HelmChart::from_json(json)?),
+        HelmChartConfig::KIND_NAME => Arc::new(HelmChartConfig::from_json(json)?),
         _ => return Ok(None),
     }))
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::action::{Answer, Event, Failure, Query, Verb, Write};
 use crate::object::{Object, Typed};
-use crate::{Cache, Key, Limits, Millis, SECOND, Settings};
+use crate::{Cache, HelmOptions, Key, Limits, Millis, SECOND, Settings};
 
 /// The pause after a read that failed.
 const READ_RETRY: Millis = 5 * SECOND;
@@ -17,6 +17,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) cache: &'a Cache,
     pub(crate) settings: &'a Settings,
     pub(crate) limits: &'a Limits,
+    /// The settings of the Helm controller, unless it is disabled.
+    pub(crate) helm: Option<&'a HelmOptions>,
     pub(crate) now: Millis,
     /// The object that is reconciled.
     pub(crate) subject: &'a dyn Object,

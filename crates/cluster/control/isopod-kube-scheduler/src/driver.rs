@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
+use crate::Metrics;
 use crate::requests::{Executor, Failed};
 
 /// The most decisions whose requests are under way.
@@ -37,7 +38,7 @@ impl Extend<Value> for List {
 }
 
 /// Schedules until the future is dropped, which also ends its requests.
-pub(crate) async fn drive(executor: &Executor) {
+pub(crate) async fn drive(executor: &Executor, metrics: &Metrics) {
     let mut planner = Planner::new(crate::NAME);
     let (sender, mut updates) = mpsc::unbounded_channel();
     let mut watches = JoinSet::new();
@@ -57,11 +58,13 @@ pub(crate) async fn drive(executor: &Executor) {
     let now = || start.elapsed().as_millis() as i64;
     loop {
         let can_run = |running: &JoinSet<_>| unlisted.is_empty() && running.len() < RUNNING_MAX;
-        while can_run(&running)
-            && let Some(decision) = planner.poll(now())
-        {
+        while can_run(&running) {
+            let started = Instant::now();
+            let Some(decision) = planner.poll(now()) else { break };
+            let attempt = metrics.begin(&decision, started);
             let span = tracing::warn_span!("schedule", pod = %decision.pod);
-            running.spawn(executor.clone().carry_out(decision).instrument(span));
+            let requests = executor.clone().carry_out(decision).instrument(span);
+            running.spawn(async move { (attempt, requests.await) });
         }
 
         let deadline = planner.next_deadline().filter(|_| can_run(&running));
@@ -69,7 +72,9 @@ pub(crate) async fn drive(executor: &Executor) {
         tokio::select! {
             _ = updates.recv_many(&mut arrived, 1024) => {}
             Some(finished) = running.join_next() => {
-                if let Err(Failed { decision, unwritten }) = finished.expect("a request does not panic") {
+                let (attempt, outcome) = finished.expect("a request does not panic");
+                metrics.end(&attempt, outcome.is_ok());
+                if let Err(Failed { decision, unwritten }) = outcome {
                     planner.fail(&decision.pod, &decision.uid, &unwritten, now());
                 }
             }
@@ -82,6 +87,9 @@ pub(crate) async fn drive(executor: &Executor) {
             };
             match update {
                 Update::Listed(List(mut objects), _) => {
+                    if kind == Resource::PODS.kind {
+                        metrics.forget(None);
+                    }
                     objects.sort_by_key(Observed::pod_created);
                     planner.replace(&kind, objects.into_iter().inspect(watch_groups_of));
                     unlisted.retain(|other| *other != kind);
@@ -91,7 +99,12 @@ pub(crate) async fn drive(executor: &Executor) {
                     watch_groups_of(&object);
                     planner.apply(object);
                 }
-                Update::Watched(Event::Deleted(object)) => planner.forget(&kind, object.key()),
+                Update::Watched(Event::Deleted(object)) => {
+                    if kind == Resource::PODS.kind {
+                        metrics.forget(Some(&object.key()));
+                    }
+                    planner.forget(&kind, object.key());
+                }
                 Update::Watched(Event::Bookmark(_)) => {}
             }
         }

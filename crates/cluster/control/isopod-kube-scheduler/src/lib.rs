@@ -3,9 +3,14 @@
 //! This crate decides nothing. It feeds watches to the planner and carries out its decisions.
 
 mod driver;
+mod metrics;
 mod requests;
 
+use std::sync::Arc;
+
 use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder};
+#[doc(hidden)]
+pub use metrics::Metrics;
 
 /// The `schedulerName` of the pods that it places.
 const NAME: &str = "default-scheduler";
@@ -22,6 +27,16 @@ pub async fn run(
     client: Client,
     options: Options,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    match run_with_metrics(client, options, Arc::default()).await {}
+}
+
+/// The same as [`run`], and records its work in `metrics`.
+#[doc(hidden)]
+pub async fn run_with_metrics(
+    client: Client,
+    options: Options,
+    metrics: Arc<Metrics>,
+) -> std::convert::Infallible {
     let executor =
         requests::Executor { client: client.clone(), recorder: Recorder::start(&client, NAME, "") };
     let lease = Key::new("kube-system", "kube-scheduler");
@@ -31,13 +46,15 @@ pub async fn run(
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());
+        metrics.set_leading(true);
         tokio::select! {
             biased;
             next = holding.join_next() => {
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the scheduler lost its lease and waits for it");
             }
-            () = driver::drive(&executor) => {}
+            () = driver::drive(&executor, &metrics) => {}
         }
+        metrics.set_leading(false);
     }
 }

@@ -1,19 +1,41 @@
 //! `isopod kube-control`: the controllers and the scheduler, in one process.
 
+mod endpoint;
+
+use std::sync::Arc;
+
 use anyhow::Result;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_kube_client::{Client, Config};
-use isopod_kube_controllers::{Limits, Settings};
+use isopod_kube_controllers::{Extensions, HelmOptions};
 
+use self::endpoint::PortOptions;
 use crate::component::{self, Outcome, path};
 use crate::{Action, host, k3s, process};
+
+const CONTROLLERS_PORT: u16 = 10257;
+const SCHEDULER_PORT: u16 = 10259;
 
 /// The flags that `isopod server` passes on.
 pub(crate) const FLAGS: &[Flag] = &[
     boolean("disable-controller-manager", ' ', "Do not run the controllers"),
+    boolean("disable-helm-controller", ' ', "Do not install the charts of HelmChart objects"),
     boolean("disable-scheduler", ' ', "Do not run the scheduler"),
+    text(
+        "helm-job-image",
+        ' ',
+        "Image of the Jobs that install charts (default: k3s's klipper-helm)",
+    ),
     list("kube-controller-manager-arg", ' ', "A kube-controller-manager flag, as NAME=VALUE")
-        .check(|argument| apply(&mut Settings::default(), &mut Limits::default(), argument)),
+        .check(|argument| {
+            apply(&mut Extensions::default(), &mut PortOptions::default(), argument)
+                .map_err(|error| error.to_string())
+        }),
+    list("kube-scheduler-arg", ' ', "A kube-scheduler flag, as NAME=VALUE; a few are accepted")
+        .check(|argument| {
+            apply_to_scheduler(&mut PortOptions::default(), argument)
+                .map_err(|error| error.to_string())
+        }),
 ];
 
 pub(crate) const CLUSTER_CIDR: &[Flag] =
@@ -54,49 +76,145 @@ fn start(
         signing_ca: path(flags, "cluster-signing-cert-file")
             .zip(path(flags, "cluster-signing-key-file")),
     };
-    let (mut periods, mut limits) = (Settings::default(), Limits::default());
-    for argument in flags.list("kube-controller-manager-arg") {
-        apply(&mut periods, &mut limits, argument).map_err(anyhow::Error::msg)?;
-    }
     let scheduler = isopod_kube_scheduler::Options { identity };
-    let (has_controllers, has_scheduler) =
-        (!flags.on("disable-controller-manager"), !flags.on("disable-scheduler"));
+    let has_controllers = !flags.on("disable-controller-manager");
+    let has_scheduler = !flags.on("disable-scheduler");
+    let scheduler = run_scheduler(client.with_agent("kube-scheduler"), scheduler, flags)?;
+    let controllers = run_controllers(client, controllers, flags)?;
     Ok(async move {
-        let scheduler = isopod_kube_scheduler::run(client.with_agent("kube-scheduler"), scheduler);
         tokio::select! {
-            outcome = isopod_kube_controllers::run_with_limits(client, controllers, periods, limits), if has_controllers => outcome,
+            outcome = controllers, if has_controllers => outcome,
             outcome = scheduler, if has_scheduler => outcome,
             else => Err("both the controllers and the scheduler are disabled".into()),
         }
     })
 }
 
+fn run_controllers(
+    client: Client,
+    options: isopod_kube_controllers::Options,
+    flags: &Parsed,
+) -> Result<impl Future<Output = Outcome> + use<>> {
+    let mut extensions = Extensions::default();
+    let mut port = PortOptions::default();
+    for argument in flags.list("kube-controller-manager-arg") {
+        apply(&mut extensions, &mut port, argument)?;
+    }
+    if !flags.on("disable-helm-controller") {
+        extensions.helm = Some(helm_options(flags, client.server())?);
+    }
+
+    let endpoint = port.endpoint(CONTROLLERS_PORT)?;
+    Ok(async move {
+        let Some(endpoint) = endpoint else {
+            return isopod_kube_controllers::run_extended(client, options, extensions).await;
+        };
+        let metrics = Arc::clone(extensions.metrics.get_or_insert_default());
+        let observed = endpoint.observe(&client);
+        tokio::select! {
+            outcome = isopod_kube_controllers::run_extended(observed, options, extensions) => outcome,
+            never = endpoint.serve(client, move |text| metrics.write(text)) => match never {},
+        }
+    })
+}
+
+fn run_scheduler(
+    client: Client,
+    options: isopod_kube_scheduler::Options,
+    flags: &Parsed,
+) -> Result<impl Future<Output = Outcome> + use<>> {
+    let mut port = PortOptions::default();
+    for argument in flags.list("kube-scheduler-arg") {
+        apply_to_scheduler(&mut port, argument)?;
+    }
+
+    let endpoint = port.endpoint(SCHEDULER_PORT)?;
+    Ok(async move {
+        let Some(endpoint) = endpoint else {
+            return isopod_kube_scheduler::run(client, options).await;
+        };
+        let metrics = Arc::new(isopod_kube_scheduler::Metrics::default());
+        let observed = endpoint.observe(&client);
+        let scheduler = isopod_kube_scheduler::run_with_metrics(observed, options, metrics.clone());
+        tokio::select! {
+            never = scheduler => match never {},
+            never = endpoint.serve(client, move |text| metrics.write(text)) => match never {},
+        }
+    })
+}
+
+fn helm_options(flags: &Parsed, server: &str) -> Result<HelmOptions> {
+    let mut options = HelmOptions::default();
+    if let Some(image) = flags.get("helm-job-image").filter(|image| !image.is_empty()) {
+        options.job_image = image.into();
+    }
+
+    let server: http::Uri = server.parse()?;
+    options.server_host = server.host().unwrap_or_default().trim_matches(['[', ']']).into();
+    options.server_port = server.port_u16().unwrap_or(443);
+
+    for name in ["all_proxy", "http_proxy", "https_proxy", "no_proxy"] {
+        for name in [name.to_owned(), name.to_uppercase()] {
+            let value = std::env::var(&name).ok();
+            options.proxy_variables.extend(value.map(|value| (name, value)));
+        }
+    }
+    Ok(options)
+}
+
+/// A flag of kube-controller-manager or kube-scheduler that cannot be honoured.
+#[derive(Debug, thiserror::Error)]
+enum InvalidArgument {
+    #[error("{0} must be {1}")]
+    Value(String, &'static str),
+    #[error("{0} must be a duration between {1}s and 24h")]
+    Period(String, u64),
+    #[error(
+        "only {0}bind-address, secure-port, tls-cipher-suites and tls-min-version are supported"
+    )]
+    Unsupported(&'static str),
+}
+
 /// Applies one of kube-controller-manager's flags.
-fn apply(settings: &mut Settings, limits: &mut Limits, argument: &str) -> Result<(), String> {
+fn apply(
+    extensions: &mut Extensions,
+    port: &mut PortOptions,
+    argument: &str,
+) -> Result<(), InvalidArgument> {
     let (name, value) = k3s::split_argument(argument);
-    if k3s::Rule::find(k3s::CONTROLLER_MANAGER, name).is_some() {
+    if k3s::Rule::find(k3s::CONTROLLER_MANAGER, name).is_some() || port.apply(name, value)? {
         return Ok(());
     }
+
+    let periods = &mut extensions.periods;
     let (period_ms, least_s) = match name {
         "terminated-pod-gc-threshold" => {
-            let count: i64 = value.parse().map_err(|_| format!("{name} must be a whole number"))?;
+            let invalid = |_| InvalidArgument::Value(name.into(), "a whole number");
+            let count: i64 = value.parse().map_err(invalid)?;
             // As in Kubernetes, zero or less keeps all pods.
-            limits.terminated_pods_max = usize::try_from(count).unwrap_or(0);
+            extensions.limits.terminated_pods_max = usize::try_from(count).unwrap_or(0);
             return Ok(());
         }
         // Nodes send a heartbeat every 10 seconds.
-        "node-monitor-grace-period" => (&mut settings.node_grace_period_ms, 15),
-        "horizontal-pod-autoscaler-sync-period" => (&mut settings.autoscaler_period_ms, 1),
+        "node-monitor-grace-period" => (&mut periods.node_grace_period_ms, 15),
+        "horizontal-pod-autoscaler-sync-period" => (&mut periods.autoscaler_period_ms, 1),
         _ => {
-            return Err("only node-monitor-grace-period, horizontal-pod-autoscaler-sync-period \
-                and terminated-pod-gc-threshold are supported"
-                .into());
+            return Err(InvalidArgument::Unsupported(
+                "node-monitor-grace-period, horizontal-pod-autoscaler-sync-period, \
+                 terminated-pod-gc-threshold, ",
+            ));
         }
     };
-    let period = isopod_base::units::parse_duration(value).map_err(|error| error.to_string())?;
-    if !(least_s..=86_400).contains(&period.as_secs()) {
-        return Err(format!("{name} must be between {least_s}s and 24h"));
-    }
-    *period_ms = period.as_millis() as i64;
+    let period = isopod_base::units::parse_duration(value).ok();
+    let period = period.filter(|period| (least_s..=86_400).contains(&period.as_secs()));
+    *period_ms =
+        period.ok_or_else(|| InvalidArgument::Period(name.into(), least_s))?.as_millis() as i64;
     Ok(())
+}
+
+fn apply_to_scheduler(port: &mut PortOptions, argument: &str) -> Result<(), InvalidArgument> {
+    let (name, value) = k3s::split_argument(argument);
+    let is_known =
+        k3s::Rule::find(k3s::CONTROLLER_MANAGER, name).is_some() || port.apply(name, value)?;
+    if is_known { Ok(()) } else { Err(InvalidArgument::Unsupported("")) }
 }

@@ -111,7 +111,7 @@ mod tests {
             TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256";
         for (line, expected) in [
             ("--pause-image pause:3", "noted"),
-            ("--disable-helm-controller", "noted"),
+            ("--disable-cloud-controller", "noted"),
             ("-v 2", "noted"),
             ("--selinux", "refused"),
             ("--selinux=false", "noted"),
@@ -131,9 +131,9 @@ mod tests {
             ("--kube-apiserver-arg authorization-mode=Node,RBAC", "noted"),
             ("--kube-apiserver-arg authorization-mode=Node,Webhook", "refused"),
             ("--kube-apiserver-arg anonymous-auth=false", "honoured"),
-            ("--kube-controller-manager-arg bind-address=0.0.0.0", "noted"),
+            ("--kube-controller-manager-arg bind-address=0.0.0.0", "honoured"),
             ("--kube-scheduler-arg profiling=false", "noted"),
-            ("--kube-scheduler-arg config=/etc/scheduler.yaml", "refused"),
+            ("--kube-scheduler-arg config=/etc/scheduler.yaml", "unknown"),
             ("--kube-proxy-arg nodeport-addresses=10.0.0.0/8", "refused"),
         ] {
             assert_eq!(verdict(line), expected, "{line}");

@@ -3,6 +3,7 @@
 
 use super::Accepts::{self, Any, Only, When};
 use super::Rule;
+use super::flags::NO_CLOUD;
 
 /// A flag that passes flags on to a component.
 pub(super) struct Component {
@@ -20,10 +21,10 @@ pub(super) const COMPONENTS: &[Component] = &[
         has_own_flags: true,
     },
     Component { flag: "kubelet-arg", rules: KUBELET, has_own_flags: true },
-    Component { flag: "kube-scheduler-arg", rules: CONTROLLER_MANAGER, has_own_flags: false },
+    Component { flag: "kube-scheduler-arg", rules: CONTROLLER_MANAGER, has_own_flags: true },
     Component {
         flag: "kube-cloud-controller-manager-arg",
-        rules: CONTROLLER_MANAGER,
+        rules: CLOUD_CONTROLLER,
         has_own_flags: false,
     },
     Component { flag: "kube-proxy-arg", rules: PROXY, has_own_flags: false },
@@ -60,12 +61,19 @@ pub(crate) const API_SERVER: &[Rule] = &[
 #[rustfmt::skip]
 pub(crate) const CONTROLLER_MANAGER: &[Rule] = &[
     VERBOSITY, PROFILING,
-    Rule::new("bind-address", Any, "the controllers and the scheduler open no port"),
-    Rule::new("secure-port", Any, "the controllers and the scheduler open no port"),
-    Rule::new("tls-cipher-suites", Any, "the controllers and the scheduler open no port"),
-    Rule::new("tls-min-version", Any, "the controllers and the scheduler open no port"),
     Rule::new("leader-elect", Any, "a leader is always elected"),
     Rule::new("use-service-account-credentials", Only(&["false"]), "all controllers share one certificate"),
+];
+
+#[rustfmt::skip]
+const CLOUD_CONTROLLER: &[Rule] = &[
+    VERBOSITY, PROFILING,
+    Rule::new("bind-address", Any, NO_CLOUD),
+    Rule::new("leader-elect", Any, NO_CLOUD),
+    Rule::new("secure-port", Any, NO_CLOUD),
+    Rule::new("tls-cipher-suites", Any, NO_CLOUD),
+    Rule::new("tls-min-version", Any, NO_CLOUD),
+    Rule::new("use-service-account-credentials", Any, NO_CLOUD),
 ];
 
 #[rustfmt::skip]

@@ -9,8 +9,7 @@ const NO_EFFECT: &str = "Accepted for k3s's sake, without effect";
 const REFUSED: &str = "k3s's flag, which is refused unless it asks for the default";
 
 const LOGS: &str = "the log goes to standard error, and --debug adds detail";
-const NO_CLOUD: &str = "there is no cloud controller";
-const NO_HELM: &str = "there is no Helm controller; install charts with helm";
+pub(super) const NO_CLOUD: &str = "there is no cloud controller";
 const NO_FLANNEL: &str = "the pod network is built in; see --flannel-backend";
 const NO_PROVIDERS: &str =
     "credential providers are not run; use --private-registry or imagePullSecrets";
@@ -78,7 +77,6 @@ const SERVER: &[Entry] = &[
     switch("disable-apiserver", Accepts::None, "every server serves the API; for one that only votes, use --witness"),
     switch("disable-cloud-controller", Any, NO_CLOUD),
     switch("disable-etcd", Accepts::None, "every server has a member of the store, unless --datastore-endpoint is set"),
-    switch("disable-helm-controller", Any, NO_HELM),
     value("egress-selector-mode", Any, "the API server connects to nodes and pods directly"),
     switch("embedded-registry", Any, "nodes share images without a registry"),
     switch("etcd-expose-metrics", Any, "the embedded store has no port for clients or metrics"),
@@ -100,7 +98,6 @@ const SERVER: &[Entry] = &[
     value("etcd-s3-timeout", Any, NO_S3),
     switch("flannel-external-ip", Accepts::None, "pod traffic goes to each node's --node-ip"),
     switch("flannel-ipv6-masq", Any, "traffic that leaves the cluster is always masqueraded"),
-    value("helm-job-image", Any, NO_HELM),
     value("secrets-encryption-provider", Any, "Secrets are always encrypted with AES-256-GCM"),
     value("servicelb-namespace", Any, "the load balancer runs no pods"),
     switch("supervisor-metrics", Any, "the API server's /metrics has the server's metrics"),
@@ -115,16 +112,13 @@ pub(crate) const NODE_FLAGS: &[Flag] = &flags::<{ NODE.len() + 1 }>(
 );
 
 /// The flags of servers alone.
-pub(crate) const SERVER_FLAGS: &[Flag] = &flags::<{ SERVER.len() + 2 }>(
+pub(crate) const SERVER_FLAGS: &[Flag] = &flags::<{ SERVER.len() + 1 }>(
     SERVER,
-    &[
-        list(
-            "kube-cloud-controller-manager-arg",
-            ' ',
-            "A cloud controller's flag, as NAME=VALUE; a few are accepted",
-        ),
-        list("kube-scheduler-arg", ' ', "A kube-scheduler flag, as NAME=VALUE; a few are accepted"),
-    ],
+    &[list(
+        "kube-cloud-controller-manager-arg",
+        ' ',
+        "A cloud controller's flag, as NAME=VALUE; a few are accepted",
+    )],
 );
 
 /// Returns the flags of `entries`, followed by `others`.

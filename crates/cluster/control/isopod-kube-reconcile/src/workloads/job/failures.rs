@@ -1,5 +1,8 @@
 //! A Job's failed pods: the failure policy, and the back-off before the next attempt.
 
+use std::time::Duration;
+
+use isopod_base::Backoff;
 use isopod_kube_types::Meta;
 use isopod_kube_types::batch::{
     ExitCodeOperator, Job, PodFailureAction, PodFailurePolicyRule, PodReplacementPolicy,
@@ -7,10 +10,10 @@ use isopod_kube_types::batch::{
 use isopod_kube_types::core::PodPhase;
 use isopod_kube_types::lean::{ContainerStatus, Pod};
 
-use crate::{Millis, SECOND, pods};
+use crate::{Millis, pods};
 
-const BACKOFF_MIN: Millis = 10 * SECOND;
-const BACKOFF_MAX: Millis = 600 * SECOND;
+const BACKOFF_MIN: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
 /// The rule of the failure policy that applies to a pod.
 pub(super) struct Ruling<'a> {
@@ -75,7 +78,8 @@ pub(super) fn retry_time(owned: &[&Pod]) -> Millis {
 
 /// Returns 10 seconds after one failure, and twice as much after each further one.
 pub(super) fn backoff(failures: i64) -> Millis {
-    (BACKOFF_MIN << (failures - 1).clamp(0, 6)).min(BACKOFF_MAX)
+    let doublings = (failures - 1).clamp(0, u32::MAX.into()) as u32;
+    Backoff::doubled(BACKOFF_MIN, BACKOFF_MAX, doublings).as_millis() as Millis
 }
 
 pub(super) fn container_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
