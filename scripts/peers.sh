@@ -15,10 +15,11 @@ export PATH="$prefix/bin:$PATH"
 
 # Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
 export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"
-if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org" ]; then
+if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org/hashicorp/kubernetes" ]; then
+    rm -rf "$target/providers"
     # shellcheck disable=SC2046
     micromamba create --yes --quiet --no-deps --prefix "$target/providers" --channel conda-forge \
-        $(printf 'terraform-provider-%s ' archive docker external local null random time tls)
+        $(printf 'terraform-provider-%s ' archive docker external kubernetes local null random time tls)
     cp -al "$ISOPOD_PROVIDER_MIRROR/registry.terraform.io" "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org"
 fi
 
@@ -37,3 +38,19 @@ if [ ! -e "$infra_peers/.complete" ]; then
     touch "$infra_peers/.complete"
 fi
 export PATH="$PATH:$infra_peers/bin:$infra_peers/venv/bin"
+
+# kopf, an operator, a CSI driver and external-resizer, for the cluster suite's operators.txt.
+need openssl
+operators=$target/operators
+sources=crates/testkit/isopod-cluster-suite/cases/operators
+if [ ! -x "$operators/venv/bin/kopf" ]; then
+    note "installing: kopf"
+    python3 -m venv "$operators/venv"
+    "$operators/venv/bin/pip" install --quiet kopf==1.45.2
+fi
+# The build completes go.mod, so it works on a copy.
+cp -RT "$sources" "$operators/source"
+CGO_ENABLED=0 go -C "$operators/source" build -mod=mod -gcflags='all=-N -l' -ldflags='-s -w' \
+    -o "$operators/bin/" ./disks ./csi-driver \
+    github.com/kubernetes-csi/external-resizer/v2/cmd/csi-resizer
+export PATH="$PATH:$operators/bin:$operators/venv/bin"
