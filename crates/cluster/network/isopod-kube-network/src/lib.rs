@@ -52,7 +52,8 @@ pub fn protocol_number(protocol: Option<&Protocol>) -> Option<u8> {
         Some(Protocol::Tcp) | None => Some(TCP),
         Some(Protocol::Udp) => Some(UDP),
         Some(Protocol::Sctp) => Some(SCTP),
-        Some(Protocol::Other(_)) => None,
+        // Our API server has stored empty ones in NetworkPolicies, and they have always meant TCP.
+        Some(Protocol::Other(name)) => name.is_empty().then_some(TCP),
     }
 }
 

@@ -50,6 +50,7 @@ fn a_backend_admits_the_controller_as_traefiks_pod() {
         (json!([{"from": [{"namespaceSelector": {}, "podSelector": traefik}]}]), true),
         (json!([{"from": [{"namespaceSelector": system, "podSelector": system}]}]), false),
         (json!([{"ports": [{"port": "http"}]}]), true),
+        (json!([{"ports": [{"port": 8080, "protocol": ""}]}]), true),
         (json!([{"ports": [{"port": 80}, {"port": 8080, "protocol": "UDP"}]}]), false),
         (json!([{"from": [{"ipBlock": {"cidr": "10.42.0.0/16"}}]}]), true),
         (json!([{"from": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"]}}]}]), false),
