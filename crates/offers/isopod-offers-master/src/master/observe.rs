@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use isopod_kube_types::core::{self, Namespace, Node, Service};
-use isopod_kube_types::{DecodeError, Json, Key, Kind, lean};
+use isopod_kube_types::{Json, Key, Kind, decode_lossy, lean};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -19,11 +19,17 @@ impl Master {
 
     /// Takes the current version of an object, or null for one that was deleted.
     ///
-    /// A version that does not fit its type is logged, and the previous one stays. So a running
-    /// pod keeps its room, and a node its tasks.
+    /// A value that does not fit its type is logged and left out. The object still counts, since a
+    /// missing node or pod would end its tasks.
     pub fn observe(&mut self, kind: &str, key: Key, object: Value) {
-        if let Err(error) = self.decode_and_observe(kind, &key, &object) {
-            tracing::error!(kind, object = %key, "the Mesos master ignores this version: {error}");
+        match kind {
+            Node::KIND => self.observe_node(&key.name, decode(&key, &object)),
+            core::Pod::KIND => self.observe_pod(&key, &object),
+            Namespace::KIND => {
+                self.state.namespaces.observe(key.name.clone(), decode(&key, &object))
+            }
+            Service::KIND => self.observe_service(&key, decode(&key, &object)),
+            _ => {}
         }
     }
 
@@ -46,23 +52,6 @@ impl Master {
         for key in unlisted {
             self.observe(kind, key, Value::Null);
         }
-    }
-
-    fn decode_and_observe(
-        &mut self,
-        kind: &str,
-        key: &Key,
-        object: &Value,
-    ) -> Result<(), DecodeError> {
-        let state = &mut self.state;
-        match kind {
-            Node::KIND => self.observe_node(&key.name, Json::from_json(object)?),
-            core::Pod::KIND => self.observe_pod(key, object)?,
-            Namespace::KIND => state.namespaces.observe(key.name.clone(), Json::from_json(object)?),
-            Service::KIND => self.observe_service(key, Json::from_json(object)?),
-            _ => {}
-        }
-        Ok(())
     }
 
     fn observe_service(&mut self, key: &Key, service: Option<Service>) {
@@ -90,14 +79,14 @@ impl Master {
         }
     }
 
-    fn observe_pod(&mut self, key: &Key, object: &Value) -> Result<(), DecodeError> {
+    fn observe_pod(&mut self, key: &Key, object: &Value) {
         let Self { state, holds, context, .. } = self;
         let has_workload = state.workloads.of_pod(key).is_some();
 
         // Most pods are only counted, which needs no more than the lean view.
-        let pod = Option::<lean::Pod>::from_json(object)?;
+        let pod = decode::<lean::Pod>(key, object);
         let is_task = has_workload || pod.as_ref().is_some_and(|pod| TaskPods::is_marked(pod));
-        let whole = if is_task { Json::from_json(object)? } else { None };
+        let whole = if is_task { decode(key, object) } else { None };
 
         let is_waiting = holds.observe(key, pod.as_ref().filter(|_| !has_workload));
         state.usage.observe_pod(key, pod.as_ref(), is_waiting, context);
@@ -105,8 +94,20 @@ impl Master {
         if has_workload {
             context.queue_workload(&key.name);
         }
-        Ok(())
     }
+}
+
+/// Reads an object, or returns `None` for null.
+fn decode<T: Json + Default>(key: &Key, object: &Value) -> Option<T> {
+    if object.is_null() {
+        return None;
+    }
+    let (decoded, errors) = decode_lossy(object);
+    if let Some(error) = errors.first() {
+        let count = errors.len();
+        tracing::warn!(object = %key, count, "the Mesos master leaves out a value: {error}");
+    }
+    Some(decoded)
 }
 
 /// Returns the key of an object, even if its other fields do not fit their types.

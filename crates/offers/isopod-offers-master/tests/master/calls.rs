@@ -5,7 +5,7 @@ use isopod_offers_master::{Effect, Master, Peer, RecordError, Refusal, Reply, Re
 use isopod_offers_wire::Message;
 use serde_json::{Value, json};
 
-use crate::api::{Api, through_wire};
+use crate::api::{Api, set_state, through_wire};
 use crate::fixture::{Fixture, merged, scalar, task};
 
 #[test]
@@ -348,15 +348,29 @@ fn a_node_is_read_through_its_types() {
     // Neither an unknown field nor an unknown value matters, and the API writes 1000 as 1k.
     node["spec"] = json!({"addedLater": 1, "taints": [{"key": "k", "effect": "AddedLater"}]});
     node["status"]["allocatable"]["pods"] = "1k".into();
-    fixture.master.observe("Node", node.key(), node.clone());
+    fixture.master.observe("Node", node.key(), node);
     fixture.pass(10);
     assert!(fixture.take("RESCIND").is_empty());
+}
 
-    // A version that cannot be read leaves the one before it in force.
-    node["status"]["allocatable"] = "much".into();
-    fixture.master.observe_list("Node", vec![node, fixture.api.nodes[1].clone()]);
+#[test]
+fn an_odd_value_in_a_node_or_a_pod_does_not_end_a_task_after_a_restart() {
+    let mut fixture = Fixture::new(&json!({}));
+    fixture.launch(&task(&json!({})));
+    fixture.start_pod();
+    fixture.acknowledge_all();
+
+    let key = fixture.api.pods.keys().next().unwrap().clone();
+    fixture.api.edit(&key, |pod| pod["spec"]["priority"] = "high".into());
+    fixture.api.nodes[0]["status"]["capacity"] = "much".into();
+    fixture.master = fixture.api.start_master(fixture.now);
+    fixture.subscribe("f", &json!({}), &json!({}));
+    fixture.pass(100_000);
+    assert!(fixture.states().is_empty() && !fixture.api.pods[&key].is_terminating());
+
+    fixture.api.edit(&key, |pod| set_state(pod, Some(0)));
     fixture.pass(10);
-    assert!(fixture.take("RESCIND").is_empty() && fixture.take("FAILURE").is_empty());
+    assert_eq!(fixture.acknowledge_all(), ["TASK_FINISHED"]);
 }
 
 #[test]
