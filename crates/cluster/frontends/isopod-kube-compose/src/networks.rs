@@ -7,7 +7,7 @@ use isopod_kube_workload::{Attachment, Mode, Port, Protocol, PublishMode, Worklo
 
 use crate::fields::NO_LABELS;
 use crate::reader::Pairs;
-use crate::spec::{self, Endpoint, Ipam, Network, Networking};
+use crate::spec::{self, Endpoint, Ipam, Network, Networking, ServiceSpec};
 use crate::{Converter, Result};
 
 const ONE_INTERFACE: &str = "a pod has one interface, with a changing address";
@@ -83,7 +83,7 @@ impl Converter<'_> {
 
         let network = self.all.networks.get(key);
         if let Some(network) = network {
-            self.check_network(&format!("networks.{key}"), network)?;
+            self.check_network(key, network)?;
         }
 
         let mut aliases = aliases.clone();
@@ -101,8 +101,9 @@ impl Converter<'_> {
         Ok(Attachment { network: key.to_owned(), aliases, internal })
     }
 
-    /// Reports or refuses the settings of a network. `field` is the service's reference to it.
-    fn check_network(&mut self, field: &str, network: &Network) -> Result<()> {
+    /// Reports or refuses the settings of a network.
+    fn check_network(&mut self, key: &str, network: &Network) -> Result<()> {
+        let field = &format!("networks.{key}");
         let Network {
             attachable: _, // These two concern only the engine's containers.
             name: _,
@@ -123,7 +124,7 @@ impl Converter<'_> {
         if !matches!(driver.as_str(), "" | "bridge" | "overlay") {
             self.omit(field, &format!("pods use the cluster's network, not {driver}"));
         }
-        self.check_driver_options(field, driver_opts)?;
+        self.check_driver_options(key, driver_opts)?;
 
         if config.0.is_some() {
             self.omit(field, &format!("its subnets have no effect: {CLUSTER_RANGE}"));
@@ -139,21 +140,32 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// No option has an effect. Those that protect the service are refused.
-    fn check_driver_options(&mut self, field: &str, options: &Pairs) -> Result<()> {
+    /// No option has an effect. One that would protect the service is refused, and one that asks
+    /// for what the cluster does anyway is accepted.
+    fn check_driver_options(&mut self, key: &str, options: &Pairs) -> Result<()> {
+        let field = &format!("networks.{key}");
         let networking = &self.spec.networking;
         let opens_on_default_address =
             networking.publish_all || networking.ports.iter().any(|port| port.host_ip.is_empty());
+        let is_member =
+            |it: &&ServiceSpec| it.networking.networks.0.iter().any(|(own, _)| own == key);
+        let has_peers =
+            self.has_replicas() || self.all.services.values().filter(is_member).count() > 1;
 
         for (name, value) in options.iter() {
+            let is_false = ["0", "f", "false"].contains(&&*value.to_ascii_lowercase());
+            let is_one_address = value.parse::<IpAddr>().is_ok_and(|it| !it.is_unspecified());
             let danger = match name.trim_start_matches("com.docker.network.bridge.") {
-                "encrypted" if value != "false" => "traffic between nodes is not encrypted",
-                "enable_icc" if ["0", "f", "false"].contains(&&*value.to_ascii_lowercase()) => {
-                    "the pods of a network always reach each other"
+                "encrypted" if !is_false => {
+                    "traffic between nodes is not encrypted; connect them by a VPN, and omit the option"
                 }
-                "host_binding_ipv4" if opens_on_default_address && value != "0.0.0.0" => {
+                "enable_icc" if is_false && has_peers => {
+                    "the pods of a network reach each other; give each service its own network"
+                }
+                "host_binding_ipv4" if is_one_address && opens_on_default_address => {
                     "the ports would open on every address; give each port its own"
                 }
+                "encrypted" | "enable_icc" | "host_binding_ipv4" => continue,
                 _ => {
                     self.omit(field, &format!("its option {name} has no effect on pods"));
                     continue;

@@ -126,9 +126,10 @@ impl Reader {
         Location { ordinal: self.ordinal, path: self.path.clone(), place: node.place.clone() }
     }
 
-    /// Passes a value on, and notes a fault if there is none. Null stands for the default.
+    /// Passes a value on, and notes a fault if there is none. An empty value, as from an unset
+    /// variable, stands for the default.
     fn expect<T>(&mut self, node: &Node, expected: &'static str, value: Option<T>) -> Option<T> {
-        if value.is_none() && node.kind != Kind::Null {
+        if value.is_none() && !is_off(node) && node.as_str() != Some("") {
             self.faults.push((self.locate(node), Fault::Expected(expected)));
         }
         value

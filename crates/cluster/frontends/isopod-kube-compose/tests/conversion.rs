@@ -347,7 +347,10 @@ fn a_field_of_a_service_is_never_dropped_in_silence() {
 
     let harmless = "pull_policy: always, ipc: private, network_mode: bridge, mem_limit: -1, \
         deploy: {endpoint_mode: vip, update_config: {delay: 0, parallelism: '2', x-note: 1}}";
-    assert_eq!(complaints(harmless, ""), [""; 0]);
+    let empty = ["deploy: {placement: []}", "deploy: {placement: {constraints: ''}}"];
+    for fields in empty.into_iter().chain([harmless]) {
+        assert_eq!(complaints(fields, ""), [""; 0], "{fields}");
+    }
 }
 
 #[test]
@@ -357,8 +360,7 @@ fn a_field_of_a_definition_is_never_dropped_in_silence() {
         ("networks", "driver_opts: {encrypted: ''}", "cannot run on a cluster: it has the option"),
         ("networks", &option("enable_icc: 'false'"), "cannot run on a cluster"),
         ("networks", &option("host_binding_ipv4: 127.0.0.1"), "cannot run on a cluster"),
-        ("networks", &option("host_binding_ipv4: 0.0.0.0"), "has no effect on pods"),
-        ("networks", "driver_opts: {encrypted: 'false'}", "has no effect on pods"),
+        ("networks", "driver_opts: {mtu: 1400}", "its option mtu has no effect on pods"),
         ("networks", "enable_ipv6: true", "networks.it.enable_ipv6 does not carry over"),
         ("networks", "enable_ipv4: false", "its enable_ipv4 has no effect"),
         ("networks", "ipam: {driver: other}", "its IPAM driver has no effect"),
@@ -371,9 +373,14 @@ fn a_field_of_a_definition_is_never_dropped_in_silence() {
         ("secrets", "external: true, template_driver: golang", "template_driver does not carry"),
     ] {
         let entry = if section == "volumes" { "'it:/v'" } else { "it" };
-        let fields = format!("ports: [80], {section}: [{entry}]");
+        let fields = format!("ports: [80], scale: 2, {section}: [{entry}]");
         let found = complaints(&fields, &format!("{section}: {{it: {{{definition}}}}}"));
         assert!(found.first().is_some_and(|it| it.contains(expected)), "{definition}: {found:?}");
+    }
+
+    for harmless in ["enable_icc: 'false'", "enable_icc: 'true'", "host_binding_ipv4: '::'"] {
+        let definitions = format!("networks: {{it: {{{}}}}}", option(harmless));
+        assert_eq!(complaints("ports: [80], networks: [it]", &definitions), [""; 0], "{harmless}");
     }
 
     let found = complaints("secrets: [{source: s, mode: 0o4755}]", "secrets: {s: {content: a}}");
