@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use isopod_base::files::{replace, sync_directory};
 use isopod_base::id::random_bytes;
 use isopod_swarm_model::document::UNLOCK_KEY;
-use isopod_swarm_model::json::view;
+use isopod_swarm_model::json::parse;
 use isopod_swarm_model::spec::{SwarmSpec, UnlockRequest};
 use isopod_swarm_model::{Error, Record, Result};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -50,13 +50,14 @@ pub(crate) fn forget_keys(paths: &Paths) {
 }
 
 /// Gives the swarm's record an unlock key or removes it, as its spec says.
-pub(crate) fn update_key(swarm: &mut Record, rotate: bool) {
-    if !view::<SwarmSpec>(swarm.spec()).encryption_config.auto_lock_managers {
+pub(crate) fn update_key(swarm: &mut Record, rotate: bool) -> Result<()> {
+    if !parse::<SwarmSpec>(swarm.spec())?.encryption_config.auto_lock_managers {
         UNLOCK_KEY.set(&mut swarm.document, "");
     } else if rotate || stored_key(swarm).is_empty() {
         let key = STANDARD_NO_PAD.encode(random_bytes::<32>());
         UNLOCK_KEY.set(&mut swarm.document, format!("{KEY_PREFIX}{key}"));
     }
+    Ok(())
 }
 
 /// Returns the swarm's unlock key, or an empty string.

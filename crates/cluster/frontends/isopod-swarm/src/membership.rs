@@ -72,7 +72,7 @@ pub(crate) async fn init(call: &Call) -> Result<Response> {
         it.encryption_config.auto_lock_managers |= auto_lock_managers
     });
     let mut swarm = Record::new(Kind::Cluster, "default", &new_id(), spec, Timestamp::now());
-    autolock::update_key(&mut swarm, false);
+    autolock::update_key(&mut swarm, false)?;
 
     // Only the pod range has an effect. Clients read the others back, with Docker's defaults.
     let document = &mut swarm.document;

@@ -12,8 +12,8 @@ use isopod_kube_workload::network_label;
 use isopod_swarm_model::document::{CONTAINERS, POD_RANGE};
 use isopod_swarm_model::json::{parse, view};
 use isopod_swarm_model::network::spec_of;
-use isopod_swarm_model::spec::{NetworkSpec, PublishMode};
-use isopod_swarm_model::{Error, Kind, Record, Result, Service, labels, network, select};
+use isopod_swarm_model::spec::{NetworkSpec, PublishMode, ServiceSpec};
+use isopod_swarm_model::{Error, Kind, Record, Result, labels, network, select};
 use serde_json::json;
 
 use crate::daemon::State;
@@ -100,16 +100,14 @@ fn members(
     containers.iter().filter_map(member).collect()
 }
 
-/// Returns a service that needs a network.
+/// Returns a service that needs a network. One whose spec cannot be read may need any.
 fn user<'a>(network: &Record, services: &'a [Record]) -> Option<&'a Record> {
     let is_ingress = spec_of(network).ingress;
-    services.iter().find(|service| match is_ingress {
-        true => Service(service)
-            .allocated_ports()
-            .iter()
-            .any(|it| it.publish_mode == PublishMode::Ingress),
-        false => Service(service).spec().attachments().iter().any(|it| it.target == network.id()),
-    })
+    let needs = |spec: ServiceSpec| match is_ingress {
+        true => spec.endpoint_spec.ports.iter().any(|it| it.publish_mode == PublishMode::Ingress),
+        false => spec.attachments().iter().any(|it| it.target == network.id()),
+    };
+    services.iter().find(|service| parse(service.spec()).ok().is_none_or(needs))
 }
 
 async fn has_containers(store: &Store, network: &Record) -> Result<bool> {

@@ -166,6 +166,7 @@ pub(super) async fn update(call: &Call) -> Result<Response> {
         _ => cluster::complete(call.decode("SwarmSpec")?, Some(swarm.spec()))?,
     };
     swarm.revise(spec, Timestamp::now());
+    autolock::update_key(&mut swarm, call.flag("rotateManagerUnlockKey"))?;
 
     for (role, flag) in [(Role::Worker, "rotateWorkerToken"), (Role::Manager, "rotateManagerToken")]
     {
@@ -173,7 +174,7 @@ pub(super) async fn update(call: &Call) -> Result<Response> {
             tokens::rotate(&store, &mut swarm, role).await?;
         }
     }
-    autolock::update_key(&mut swarm, call.flag("rotateManagerUnlockKey"));
+
     autolock::settle(&call.daemon.paths, &store.put(&swarm).await?)?;
     empty(200)
 }
