@@ -151,7 +151,19 @@ async fn probe(flags: &Parsed) -> Result<Option<Connection>> {
     if !std::fs::read_to_string(path).is_ok_and(|text| text.contains(SERVERS_EXTENSION)) {
         return Ok(None);
     }
-    let url = isopod_http::Url::parse(&load_config(flags)?.server)?;
+
+    // A merged kubeconfig may choose another kind of cluster, or none. Neither makes this machine
+    // a node, so neither may fail a `down`.
+    let config = match load_config(flags) {
+        Ok(config) if config.source.is_none() => return Ok(None),
+        Err(error) if !is_local(flags) => {
+            super::compose::warn(format!("the project may also be on the cluster: {error:#}"));
+            return Ok(None);
+        }
+        loaded => loaded?,
+    };
+
+    let url = isopod_http::Url::parse(&config.server)?;
     let address = url.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>();
     if !address.is_ok_and(|address| UdpSocket::bind((address, 0)).is_ok()) {
         return Ok(None);
