@@ -53,6 +53,7 @@ impl Admission {
             let verdict = self.chain.mutate(&scope.request(operation, old), object);
             verdict.map_err(|refusal| report(call, object, refusal))
         };
+
         builtin(object)?;
         if self.chain.runs("MutatingAdmissionWebhook") {
             self.webhooks.mutate(write, object, builtin).await?;
@@ -131,6 +132,7 @@ impl Admission {
             charge_quota(&request, &call.served.collection, object, quota)
                 .map_err(|refusal| report(call, object, refusal))
         };
+
         let mut charged = Vec::new();
         for stored in self.objects.storage.all(&served.collection, &call.namespace) {
             let mut quota = stored.value().clone();
@@ -139,6 +141,7 @@ impl Admission {
                 charged.push(Call::internal(served.clone(), &call.namespace, stored.name()));
             }
         }
+
         for quota in charged {
             match self.store.edit(&quota, charge).await {
                 Err(error) if error.reason != "NotFound" => return Err(error),
@@ -181,6 +184,7 @@ fn connection_options(call: &Call, info: &RequestInfo) -> Value {
             }
         }
     }
+
     if call.subresource == "exec" {
         options["command"] = json!(Some(query.all("command")).filter(|words| !words.is_empty()));
     }

@@ -100,6 +100,7 @@ impl Aggregator {
         {
             return unavailable("service unavailable\n".into());
         }
+
         let answer = self.try_forward(&service["spec"], user, parts, body).await;
         answer.unwrap_or_else(|error| {
             unavailable(format!("error trying to reach service: {error}\n"))

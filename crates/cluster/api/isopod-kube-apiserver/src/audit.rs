@@ -61,6 +61,7 @@ impl Audit {
                 "apiGroup": info.group, "apiVersion": info.version, "subresource": info.subresource}),
             );
         }
+
         let mut trail = Trail { sink: Arc::clone(&self.sink), decision, event };
         trail.write(AuditStage::RequestReceived);
         Some(trail)
@@ -99,6 +100,7 @@ impl Trail {
             });
             return Response::from_parts(head, body.boxed_unsync());
         }
+
         let Ok(bytes) = body.collect().await.map(|collected| collected.to_bytes());
         let is_failure = head.status.as_u16() >= 400;
         if is_failure || self.decision.level == AuditLevel::RequestResponse {

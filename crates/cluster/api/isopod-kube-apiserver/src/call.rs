@@ -118,6 +118,7 @@ impl Call {
             "patch" => "PatchOptions",
             _ => "DeleteOptions",
         };
+
         let refuse = |error| Err(ApiError::invalid_option(options, error));
         let validation = match info.query.get("fieldValidation") {
             "Ignore" => FieldValidation::Ignore,
@@ -128,6 +129,7 @@ impl Call {
                 return refuse(FieldPath::new("fieldValidation").not_supported(other, &supported));
             }
         };
+
         let dry_run = info.query.all("dryRun");
         if dry_run.iter().any(|stage| *stage != "All") {
             return refuse(FieldPath::new("dryRun").not_supported(dry_run, &["All"]));
@@ -143,6 +145,7 @@ impl Call {
             name if name.len() <= MANAGER_LENGTH_MAX => name.to_owned(),
             _ => return refuse(FieldPath::new("fieldManager").too_long(MANAGER_LENGTH_MAX)),
         };
+
         let sent = ["fieldManager", "fieldValidation"]
             .map(|name| (name.to_owned(), Value::from(info.query.get(name))));
         Ok(Self {

@@ -89,6 +89,7 @@ impl Connector {
         body: Bytes,
     ) -> std::result::Result<Response, OutboundError> {
         let mut request = http::Request::builder().method(&parts.method).uri(path);
+
         for (name, value) in
             parts.headers.iter().filter(|(name, _)| !is_private(name, self.front_proxy.as_ref()))
         {

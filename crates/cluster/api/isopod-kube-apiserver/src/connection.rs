@@ -46,6 +46,7 @@ pub(crate) async fn serve<F>(
     let Ok(address) = stream.peer_addr().map(|address| address.ip().to_canonical()) else {
         return;
     };
+
     let stream = match tls.server.accept_tcp(stream).await {
         Ok(stream) => stream,
         Err(error) => return tracing::debug!(%error, %address, "TLS handshake failed"),

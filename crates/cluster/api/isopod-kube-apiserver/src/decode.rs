@@ -232,6 +232,7 @@ impl Call {
         if self.validation == FieldValidation::Ignore {
             return Ok(());
         }
+
         let duplicates = duplicate_fields(&input.bytes)
             .into_iter()
             .map(|path| format!("duplicate field {path:?}"));
@@ -260,6 +261,7 @@ impl Call {
                 self.name
             )));
         }
+
         match metadata_text(object, "namespace") {
             _ if !self.served.namespaced => set_metadata(object, "namespace", Value::Null),
             "" => set_metadata(object, "namespace", self.namespace.as_str()),

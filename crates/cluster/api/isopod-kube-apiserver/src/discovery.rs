@@ -62,6 +62,7 @@ impl Discovery {
         if !is_core {
             add_extensions(&mut groups, &extensions);
         }
+
         let group = |name: &str| {
             groups.iter().find(|group| group.name == name).ok_or_else(ApiError::no_route)
         };
@@ -69,6 +70,7 @@ impl Discovery {
             let found = group(name)?.versions.iter().find(|own| own.name() == version);
             found.map(Version::resource_list).ok_or_else(ApiError::no_route)
         };
+
         let document = match path {
             [_] if wants_aggregated(header(headers, "accept")) => {
                 let list = json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2",
@@ -213,6 +215,7 @@ fn aggregated(group: &Group<'_>) -> Value {
         }
         with_aliases(entry, served)
     };
+
     let versions = group.versions.iter().map(|version| {
         let (is_current, resources): (bool, Value) = match version {
             Version::Local(all) => (true, all.iter().map(resource).collect()),

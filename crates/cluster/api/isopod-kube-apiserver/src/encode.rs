@@ -87,6 +87,7 @@ impl Encoder {
         fn parameter<'a>(offer: &[&'a str], prefix: &str) -> &'a str {
             offer.iter().find_map(|text| text.strip_prefix(prefix)).unwrap_or_default()
         }
+
         let quality = |offer: &[&str]| parameter(offer, "q=").parse::<f32>().unwrap_or(1.0);
         offers.sort_by(|a, b| quality(b).total_cmp(&quality(a)));
         let choice = offers.iter().find_map(|offer| {
@@ -176,6 +177,7 @@ impl Encoder {
                 protobuf::envelope(api_version, list_kind, &list),
             );
         }
+
         let mut list = json!({"kind": list_kind, "apiVersion": api_version, "metadata": metadata});
         match self.view {
             View::Object if self.format == Format::Json && self.is_direct => {
@@ -197,6 +199,7 @@ impl Encoder {
                 list["apiVersion"] = self.meta_version.as_str().into();
             }
         }
+
         let item = |object: &Arc<Object>| {
             let mut item = self.transform(object, false);
             if let Some(members) =
@@ -302,6 +305,7 @@ impl Encoder {
             };
             row
         };
+
         let mut table =
             json!({"kind": "Table", "apiVersion": self.meta_version, "metadata": metadata});
         table["columnDefinitions"] = if with_columns { strategy.columns() } else { Value::Null };

@@ -30,12 +30,14 @@ impl Filter {
             query.get("fieldSelector").parse().map_err(ApiError::bad_request)?;
         let (mut identity, mut fields): (Vec<_>, Vec<_>) =
             terms.into_iter().partition(|term| term.field == NAME || term.field == NAMESPACE);
+
         for term in &mut fields {
             let unsupported =
                 || ApiError::bad_request(format!("field label not supported: {}", term.field));
             term.field =
                 call.served.strategy.selectable_name(&term.field).ok_or_else(unsupported)?;
         }
+
         if !call.name.is_empty() {
             identity.push(FieldTerm {
                 field: NAME.into(),
@@ -43,6 +45,7 @@ impl Filter {
                 negated: false,
             });
         }
+
         Ok(Self {
             served: Arc::clone(&call.served),
             namespace: call.namespace.clone(),

@@ -37,6 +37,7 @@ impl FlowControl {
             ("leases", "", "get" | "update" | "patch") | ("nodes", "status", _)
         );
         let lane = self.lane((user.to_owned(), is_heartbeat));
+
         // Each running or waiting request holds one reference.
         if Arc::strong_count(&lane) <= self.seats * (QUEUE_FACTOR + 1)
             && let Ok(Ok(seat)) = tokio::time::timeout(WAIT_MAX, lane.acquire_owned()).await
@@ -77,6 +78,7 @@ mod tests {
         let code = |user, info| {
             control.seat(user, info).now_or_never().map(|seat| seat.err().map(|error| error.code))
         };
+
         assert_eq!(
             [code("a", &list), code("b", &list), code("a", &renewal)],
             [Some(Some(429)), Some(None), Some(None)]

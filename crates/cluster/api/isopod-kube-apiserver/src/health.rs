@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use isopod_daemon::metrics::{CONTENT_TYPE, Text};
 use isopod_kube_storage::Storage;
 use serde_json::json;
 
@@ -21,6 +22,31 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    /// Returns the name and the result of each check of an endpoint.
+    async fn run(&self, endpoint: &str) -> Vec<(&'static str, bool)> {
+        let store = tokio::time::timeout(STORE_TIMEOUT, self.storage.sync()).await;
+        let mut checks = vec![("ping", true), ("etcd", matches!(store, Ok(Ok(()))))];
+        if endpoint == "readyz" {
+            checks.push(("shutdown", !self.shutdown.has_begun()));
+        }
+
+        checks
+    }
+
+    /// Serves `/metrics/slis`: the checks of `/readyz`, as gauges.
+    pub(crate) async fn indicators(&self) -> Response {
+        let mut text = Text::default();
+        text.family("kubernetes_healthcheck", "gauge", "1 for a health check that passes.");
+        for (name, passed) in self.run("readyz").await {
+            text.labelled(
+                "kubernetes_healthcheck",
+                &[("name", name), ("type", "readyz")],
+                u8::from(passed),
+            );
+        }
+        respond(200, CONTENT_TYPE, text.finish())
+    }
+
     /// Runs all checks of an endpoint, or the one that is named.
     pub(crate) async fn check(
         &self,
@@ -28,17 +54,14 @@ impl Health {
         only: Option<&str>,
         query: &Query,
     ) -> Result<Response> {
-        let store = tokio::time::timeout(STORE_TIMEOUT, self.storage.sync()).await;
-        let mut checks = vec![("ping", true), ("etcd", matches!(store, Ok(Ok(()))))];
-        if endpoint == "readyz" {
-            checks.push(("shutdown", !self.shutdown.has_begun()));
-        }
+        let mut checks = self.run(endpoint).await;
         checks.retain(|(name, _)| {
             only.is_none_or(|only| only == *name) && !query.all("exclude").contains(name)
         });
         if checks.is_empty() && only.is_some() {
             return Err(ApiError::no_route());
         }
+
         let line = |(name, passed): &(&str, bool)| match passed {
             true => format!("[+]{name} ok\n"),
             false => format!("[-]{name} failed: reason withheld\n"),

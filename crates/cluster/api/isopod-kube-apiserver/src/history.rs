@@ -37,6 +37,7 @@ impl HistoryEndpoint {
         if info.verb != "get" || !info.is_resource() || !info.subresource.is_empty() {
             return Err(ApiError::no_route());
         }
+
         self.authorizer.authorize(user, &info)?;
         let served = self
             .objects
@@ -46,6 +47,7 @@ impl HistoryEndpoint {
         if !served.namespaced && !info.namespace.is_empty() && !served.is("Namespace") {
             return Err(ApiError::no_route());
         }
+
         let limit = query.integer("limit")?.unwrap_or(VERSIONS_DEFAULT).clamp(1, VERSIONS_MAX);
         let key = served.key(&info.namespace, &info.name);
         let mut history = self.objects.storage.history(&key, limit as usize).await?;

@@ -142,6 +142,7 @@ impl Metrics {
             "update" => "PUT".into(),
             verb => verb.to_uppercase(),
         };
+
         // Only served resources become labels, so that clients cannot create series at will.
         let served = registry.find(&info.group, &info.version, &info.resource);
         let is_known = served.is_some_and(|served| {
@@ -152,6 +153,7 @@ impl Metrics {
             () if info.namespace.is_empty() => "cluster",
             () => "namespace",
         };
+
         let dry_run = if info.query.get("dryRun").is_empty() { "" } else { "All" };
         let [group, resource, scope, subresource, version] =
             [&info.group, &info.resource, scope, &info.subresource, &info.version]
@@ -175,6 +177,7 @@ impl Metrics {
         if info.verb != "watch" && !crate::connect::handles(subresource) {
             self.observe(&SLI_DURATION, &labels[..labels.len() - 1], duration);
         }
+
         if matches!(code, 429 | 504) {
             self.count(&TERMINATIONS, &labels);
         }
@@ -188,11 +191,13 @@ impl Metrics {
         for (collection, count) in storage.counts() {
             text.labelled("apiserver_storage_objects", &[("resource", &collection)], count);
         }
+
         text.family(
             "aggregator_unavailable_apiservice",
             "gauge",
             "1 for an APIService that is unavailable.",
         );
+
         for extension in extensions.all().iter() {
             let name = format!("{}.{}", extension.version, extension.group);
             text.labelled(
@@ -201,6 +206,7 @@ impl Metrics {
                 u8::from(!extension.is_available),
             );
         }
+
         text.family("kubernetes_build_info", "gauge", "The served Kubernetes version.");
         text.labelled(
             "kubernetes_build_info",

@@ -60,11 +60,13 @@ impl OpenApi {
                 bodies: HashMap::new(),
             };
         }
+
         let cached = cache.bodies.get(&key).cloned();
         drop(cache);
         if let Some(body) = cached {
             return Ok(respond_cached(media_type, body, headers));
         }
+
         let body = Bytes::from(
             generate(path, media_type, &resources, &extensions).ok_or_else(ApiError::no_route)?,
         );

@@ -171,11 +171,13 @@ impl ServiceResolver {
         let mut target = Target::new(&format!("https://{name}.{namespace}.svc:{port}"), tls)?;
         target.url.set_path(path);
         let mut endpoints = self.ready_endpoints(service.value(), port);
+
         // An endpoint on this machine is up when this server is, whatever became of the others.
         let own = self.own_address.to_string();
         if endpoints.iter().any(|(host, _)| *host == own) {
             endpoints.retain(|(host, _)| *host == own);
         }
+
         if endpoints.is_empty() {
             let host = spec["clusterIP"]
                 .as_str()
@@ -198,6 +200,7 @@ impl ServiceResolver {
         let [namespace, name] =
             ["namespace", "name"].map(|field| text(&service["metadata"][field]));
         let mut found = Vec::new();
+
         for slice in self.objects.all("EndpointSlice", namespace) {
             if slice.label("kubernetes.io/service-name") != Some(name) {
                 continue;

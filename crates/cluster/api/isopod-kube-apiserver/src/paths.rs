@@ -35,6 +35,7 @@ impl Paths {
         if !matches!(info.verb, "get" | "head") {
             return Err(ApiError::method_not_allowed());
         }
+
         if let Some(path) = info.path.strip_prefix(HISTORY_PATH) {
             return self.history.changes(user, path, &info.query).await;
         }
@@ -51,6 +52,7 @@ impl Paths {
             [".well-known", "openid-configuration"] => Ok(self.tokens.configuration()),
             ["openid", "v1", "jwks"] => Ok(self.tokens.keys()),
             ["metrics"] => Ok(self.metrics.page(&self.health.storage, &self.discovery.extensions)),
+            ["metrics", "slis"] => Ok(self.health.indicators().await),
             ["openapi", ref rest @ ..] => self.openapi.document(rest, &parts.headers),
             ref path @ ["api" | "apis", ..] => self.discovery.document(path, &parts.headers),
             _ => Err(ApiError::no_route()),

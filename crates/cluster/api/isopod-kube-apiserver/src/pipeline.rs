@@ -114,6 +114,7 @@ impl Pipeline {
                 "Timeout: request did not complete within the allotted timeout",
             )
         };
+
         let result =
             tokio::time::timeout(REQUEST_TIMEOUT, answer).await.unwrap_or_else(|_| Err(timeout()));
         let mut response = result.unwrap_or_else(|error| respond_error(&error));
@@ -121,6 +122,7 @@ impl Pipeline {
         if !discard(body).await && parts.version < http::Version::HTTP_2 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
+
         response
             .headers_mut()
             .entry(CACHE_CONTROL)
@@ -128,6 +130,7 @@ impl Pipeline {
         for warning in warnings.take().iter().filter_map(|text| warning_header(text)) {
             response.headers_mut().append(WARNING, warning);
         }
+
         let code = response.status().as_u16();
         tracing::debug!(method = %parts.method, uri = %parts.uri, code, "request");
         self.metrics.record_request(&self.objects.registry, &info, code, started.elapsed());
@@ -153,6 +156,7 @@ impl Pipeline {
                 .respond(server, Some(routes), &exchange.route_request(user).await?)
                 .await;
         }
+
         let user = user?;
         let seat = self.flow_control.seat(&user.name, &exchange.info).await;
         let _seat = seat.inspect_err(|_| self.metrics.count(&REJECTIONS, &["queue-full"]))?;
@@ -161,6 +165,7 @@ impl Pipeline {
         if verdict.is_err() && self.objects.catch_up().await {
             verdict = self.authorizer.authorize(&user, &exchange.info);
         }
+
         if exchange.trail.is_some() {
             exchange.warnings.annotate(
                 "authorization.k8s.io/decision",
@@ -170,6 +175,7 @@ impl Pipeline {
                 .warnings
                 .annotate("authorization.k8s.io/reason", verdict.as_deref().unwrap_or_default());
         }
+
         verdict?;
         if exchange.info.path.starts_with(ROUTES_PATH) {
             return self
@@ -177,6 +183,7 @@ impl Pipeline {
                 .respond(server, None, &exchange.route_request(user).await?)
                 .await;
         }
+
         if let Some(service) = self.aggregator.extension_for(&exchange.info.path) {
             let body = exchange.input().await?.bytes;
             return Ok(self
@@ -184,6 +191,7 @@ impl Pipeline {
                 .forward(service.value(), &user, &exchange.parts, body)
                 .await);
         }
+
         match exchange.info.is_resource() {
             true => self.route_resource(user, exchange).await,
             false => self.paths.respond(&user, &exchange.info, &exchange.parts).await,
@@ -204,6 +212,7 @@ impl Pipeline {
         {
             caller = self.authenticator.authenticate(certificate, &parts.headers, info).await;
         }
+
         self.metrics.count(&AUTHENTICATIONS, &[if caller.is_ok() { "success" } else { "error" }]);
         if let Some(subject) = certificate.subject() {
             self.metrics.observe(&CERTIFICATE_LIFETIME, &[], subject.remaining_life());
@@ -215,6 +224,7 @@ impl Pipeline {
         if !parts.headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
             return caller;
         }
+
         let user = self.authorizer.impersonate(&caller?, &parts.headers)?;
         if let Some(trail) = trail {
             trail.set_impersonated(&user);
@@ -230,17 +240,20 @@ impl Pipeline {
             self.definitions.refresh();
             served = find();
         }
+
         let served = served.ok_or_else(ApiError::no_route)?;
         let verbs = match info.subresource.as_str() {
             "" => &served.verbs[..],
             name => served.subresource(name).ok_or_else(ApiError::no_route)?.verbs,
         };
+
         let spans_namespaces = served.namespaced && info.namespace.is_empty();
         let reads_collection = matches!(info.verb, "list" | "watch");
         let has_wrong_scope = match served.namespaced {
             true => spans_namespaces && !reads_collection && !info.name.is_empty(),
             false => !info.namespace.is_empty() && !served.is("Namespace"),
         };
+
         if has_wrong_scope || (info.has_suffix && info.subresource != "proxy") {
             return Err(ApiError::no_route());
         }
@@ -249,12 +262,14 @@ impl Pipeline {
             "update" | "patch" => info.name.is_empty(),
             _ => false,
         };
+
         // OPTIONS has no verb, so only a rule for all verbs has authorized it.
         let is_preflight = info.subresource == "proxy" && parts.method == http::Method::OPTIONS;
         let is_served = verbs.contains(&info.verb) || is_preflight;
         if !is_served || is_misaddressed || (spans_namespaces && !reads_collection) {
             return Err(ApiError::method_not_allowed());
         }
+
         if crate::connect::handles(&info.subresource) {
             let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
             let call = Call { warnings: warnings.clone(), ..call };
@@ -262,6 +277,7 @@ impl Pipeline {
             return Box::pin(self.connector.connect(&call, &exchange.info, &exchange.parts, body))
                 .await;
         }
+
         let encoder =
             Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), &info.query)?;
         let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;

@@ -34,6 +34,7 @@ pub(crate) fn pass_on(
             response.headers_mut().remove(name);
         }
     }
+
     Ok(response.map(|body| {
         let frames =
             BodyStream::new(body).scan((), |(), frame| std::future::ready(frame.ok().map(Ok)));

@@ -68,6 +68,7 @@ impl RequestInfo {
             query: Query(query.into_owned().collect()),
             ..Self::default()
         };
+
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
         let (group, version, mut rest) = match &parts[..] {
             ["api", version, rest @ ..] if !rest.is_empty() => ("", *version, rest),
@@ -76,6 +77,7 @@ impl RequestInfo {
             }
             _ => ("", "", &[][..]),
         };
+
         let is_watch_path = rest.len() > 1 && rest[0] == "watch";
         if is_watch_path {
             rest = &rest[1..];
@@ -85,12 +87,14 @@ impl RequestInfo {
             info.verb = non_resource_verb(method);
             return info;
         }
+
         if let ["namespaces", namespace, below @ ..] = rest {
             info.namespace = (*namespace).into();
             if !matches!(below, [] | ["status" | "finalize", ..]) {
                 rest = below;
             }
         }
+
         let part = |index: usize| rest.get(index).copied().unwrap_or_default().to_owned();
         info.group = group.into();
         info.version = version.into();
@@ -110,6 +114,7 @@ impl RequestInfo {
             verb @ ("patch" | "delete") => verb,
             _ => "",
         };
+
         if is_collection && matches!(info.verb, "list" | "watch" | "deletecollection") {
             let selector: FieldSelector =
                 info.query.get("fieldSelector").parse().unwrap_or_default();

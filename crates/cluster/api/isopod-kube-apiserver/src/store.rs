@@ -63,10 +63,12 @@ impl Store {
         collection_unchanged_since: Option<Revision>,
     ) -> Result<Option<Arc<Object>>> {
         let key = call.served.key(&call.namespace, metadata_text(&object, "name"));
+        fill_null_bytes(call, &mut object);
         let expected = old.map_or(0, |(stored, _)| stored.revision);
         let is_last_write = old.is_some_and(|(_, old)| is_released(call, &object, old));
         let is_unchanged = old.is_some_and(|(_, old)| keep_if_equivalent(&mut object, old));
         let object = self.converter.convert_for_storage(&call.served, object).await?;
+
         // A custom object may read the same, and yet be stored in an earlier version. Writing it
         // back unchanged is how Kubernetes migrates it.
         let is_unchanged = is_unchanged
@@ -77,12 +79,18 @@ impl Store {
                 "the object is nested deeper than {STORED_DEPTH_MAX} levels"
             )));
         }
+
         let write =
             Write { collection_unchanged_since, ..Write::new(&key, expected, &call.user.name) };
         let detached = || Arc::new(Object::detached(&key.path, expected, &object));
         let result = match () {
             () if call.dry_run && old.is_none() && self.objects.storage.get(&key).is_some() => {
                 Err(StorageError::Conflict)
+            }
+            // The dry run of a create echoes any `resourceVersion` that it was sent.
+            () if call.dry_run && old.is_none() => {
+                let sent = metadata_text(&object, "resourceVersion").parse().unwrap_or(0);
+                Ok(Arc::new(Object::detached(&key.path, sent, &object)))
             }
             () if call.dry_run => Ok(detached()),
             () if is_last_write => {
@@ -102,6 +110,7 @@ impl Store {
                 result
             }
         };
+
         match result {
             Err(StorageError::Conflict) => Ok(None),
             result => {
@@ -127,6 +136,18 @@ impl Store {
             Err(StorageError::Conflict) => Ok(None),
             result => Ok(Some(result?)),
         }
+    }
+}
+
+/// Makes a null among a Secret's or a ConfigMap's bytes empty, as Kubernetes' stored form does.
+fn fill_null_bytes(call: &Call, object: &mut Value) {
+    let field = match call.served.builtin.map(|resource| resource.kind) {
+        Some("Secret") => "data",
+        Some("ConfigMap") => "binaryData",
+        _ => return,
+    };
+    if let Some(Value::Object(entries)) = object.get_mut(field) {
+        entries.values_mut().filter(|value| value.is_null()).for_each(|value| *value = "".into());
     }
 }
 
@@ -158,6 +179,7 @@ fn keep_if_equivalent(new: &mut Value, old: &Value) -> bool {
         });
         entries
     };
+
     let (Some(entries), Some(old_entries)) = (new.pointer_mut(POINTER), old.pointer(POINTER))
     else {
         return new == old;

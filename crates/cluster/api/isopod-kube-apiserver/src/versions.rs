@@ -46,6 +46,7 @@ impl Converter {
         if from.api_version == to.api_version {
             return Ok(object);
         }
+
         match &from.conversion {
             Some(conversion) => {
                 return conversion.convert_one(&self.resolver, object, &to.api_version).await;

@@ -36,6 +36,7 @@ fn upgrade(parts: &Parts, watch: Response, split: Split) -> Response {
     else {
         return watch;
     };
+
     let mut protocols = header(&parts.headers, "sec-websocket-protocol").split(',').map(str::trim);
     let protocol =
         protocols.find(|protocol| !protocol.starts_with(TOKEN_PROTOCOL)).unwrap_or_default();
@@ -66,6 +67,7 @@ async fn relay(upgrade: OnUpgrade, mut watch: Response, split: Split) -> Option<
         Some(config),
     )
     .await;
+
     loop {
         let frame = tokio::select! {
             frame = watch.body_mut().frame() => frame,

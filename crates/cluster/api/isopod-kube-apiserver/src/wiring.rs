@@ -79,6 +79,7 @@ impl Wiring {
             epochs: epochs.clone(),
             metrics: Arc::clone(&metrics),
         };
+
         let aggregator = Aggregator {
             objects: objects.clone(),
             resolver: resolver.clone(),
@@ -130,6 +131,7 @@ impl Wiring {
             programs: Arc::clone(&self.programs),
             authorizer: Arc::clone(&self.authorizer),
         };
+
         let webhooks = Webhooks {
             objects: self.objects.clone(),
             matcher,
@@ -173,11 +175,13 @@ impl Wiring {
             metrics: Arc::clone(&self.metrics),
             shutdown: self.shutdown.clone(),
         };
+
         let reviewer = Reviewer {
             authenticator: Arc::clone(&authenticator),
             authorizer: Arc::clone(&self.authorizer),
             tokens: Arc::clone(&tokens),
         };
+
         let connector = Connector {
             objects: objects.clone(),
             admission: Arc::clone(admission),

@@ -141,6 +141,7 @@ impl Rule {
                         || self.resources.iter().any(|group| group.matches(action)))
             }
         };
+
         covers_target
             && covers(&self.users, &user.name)
             && covers(&self.verbs, action.verb)

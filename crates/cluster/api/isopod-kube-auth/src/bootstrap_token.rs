@@ -18,6 +18,7 @@ pub fn bootstrap_user(cluster: &dyn Cluster, token: &str, now_s: i64) -> Option<
         let bytes = BASE64_STANDARD.decode(text(&secret["data"][name])).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     };
+
     // Comparing digests reveals nothing about the password through timing.
     let [given, expected] =
         [password, &field("token-secret")].map(|text| digest(&SHA256, text.as_bytes()));

@@ -62,21 +62,25 @@ pub fn reconcile(stored: &mut Value, default: &Value) {
             stored["metadata"]["labels"][label] = value.clone();
         }
     }
+
     if stored["roleRef"] != default["roleRef"] {
         // The subjects of another role must not gain this one.
         stored["roleRef"] = default["roleRef"].clone();
         stored["subjects"] = Value::Null;
     }
+
     for rule in items(&default["rules"]) {
         if !covers(items(&stored["rules"]), rule) {
             push(&mut stored["rules"], rule.clone());
         }
     }
+
     for subject in items(&default["subjects"]) {
         if !items(&stored["subjects"]).contains(subject) {
             push(&mut stored["subjects"], subject.clone());
         }
     }
+
     for selector in items(&default["aggregationRule"]["clusterRoleSelectors"]) {
         let selectors = &mut stored["aggregationRule"]["clusterRoleSelectors"];
         if !items(selectors).contains(selector) {

@@ -52,11 +52,13 @@ impl Rbac<'_> {
         if permissions.saturating_mul(held_entries.max(1)) > COMPARISONS_MAX {
             return Err(Escalation::TooLarge);
         }
+
         let mut missing: BTreeMap<Target<'_>, Vec<&str>> = BTreeMap::new();
         for (target, verb) in rules.iter().flat_map(|rule| not_held(&held, rule)).take(MISSING_MAX)
         {
             missing.entry(target).or_default().push(verb);
         }
+
         if missing.is_empty() {
             return Ok(());
         }

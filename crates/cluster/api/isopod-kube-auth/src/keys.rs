@@ -141,6 +141,7 @@ impl VerifyingKey {
             }
             _ => return None,
         };
+
         let id = BASE64.encode(ring::digest::digest(&ring::digest::SHA256, der));
         let mut jwk = json_web_key(&info.parsed().ok()?)?;
         jwk["use"] = "sig".into();
@@ -199,6 +200,7 @@ mod tests {
         let [header, claims, signature] = token.split('.').collect::<Vec<_>>()[..] else {
             panic!("{token}")
         };
+
         for bad in [
             format!("{header}.{}.{signature}", BASE64.encode(r#"{"sub":"b"}"#)),
             format!("{}.{claims}.", BASE64.encode(r#"{"alg":"none"}"#)),

@@ -151,6 +151,7 @@ impl<'a> NodeAuthorizer<'a> {
                 .get(kind, namespace, name)
                 .is_some_and(|object| object["spec"]["nodeName"] == self.node)
         };
+
         let is_related = match resource {
             "pods" => is_on_node("Pod"),
             "resourceslices" => is_on_node("ResourceSlice"),
@@ -165,6 +166,7 @@ impl<'a> NodeAuthorizer<'a> {
             }
             _ => self.pod_refers_to(resource, namespace, name),
         };
+
         require(
             is_related,
             &format!("no relationship found between node '{}' and this object", self.node),
@@ -221,6 +223,7 @@ pub fn pod_references(pod: &Value) -> Vec<(&'static str, String)> {
     let mut add = |resource, name: &Value| {
         found.extend(name.as_str().map(|name| (resource, name.to_owned())))
     };
+
     add("serviceaccounts", &spec["serviceAccountName"]);
     items(&spec["imagePullSecrets"]).iter().for_each(|secret| add("secrets", &secret["name"]));
     let lists = ["initContainers", "containers", "ephemeralContainers"];
@@ -234,6 +237,7 @@ pub fn pod_references(pod: &Value) -> Vec<(&'static str, String)> {
             add("configmaps", &variable["valueFrom"]["configMapKeyRef"]["name"]);
         }
     }
+
     for volume in items(&spec["volumes"]) {
         for source in [volume].into_iter().chain(items(&volume["projected"]["sources"])) {
             add("secrets", &source["secret"]["name"]);
@@ -250,6 +254,7 @@ pub fn pod_references(pod: &Value) -> Vec<(&'static str, String)> {
             add("persistentvolumeclaims", &claim.into());
         }
     }
+
     for claim in
         items(&spec["resourceClaims"]).iter().chain(items(&pod["status"]["resourceClaimStatuses"]))
     {

@@ -61,6 +61,7 @@ impl OidcProvider {
         if !is_signed {
             return Err(OidcError::Signature);
         }
+
         let check = |claim: &str, holds: bool| {
             if holds { Ok(()) } else { Err(OidcError::Claim(claim.into())) }
         };
@@ -74,6 +75,7 @@ impl OidcProvider {
             "nbf",
             claims["nbf"].as_f64().is_none_or(|start_s| start_s <= now_s as f64 + LEEWAY_S),
         )?;
+
         for (claim, value) in &self.required_claims {
             check(claim, claims[claim] == *value)?;
         }
@@ -86,6 +88,7 @@ impl OidcProvider {
         } else {
             one_or_many(&claims[&self.groups_claim])
         };
+
         check(&self.groups_claim, groups.iter().all(Value::is_string))?;
         let groups = groups.iter().map(|group| format!("{}{}", self.groups_prefix, text(group)));
         Ok(User::authenticated(&format!("{}{name}", self.username_prefix), groups))
@@ -117,6 +120,7 @@ fn verify(key: &Value, algorithm: &str, token: &str) -> Option<()> {
             .verify(parameters, message, &signed)
             .ok()
     };
+
     let ecdsa = |curve: &'static signature::EcdsaVerificationAlgorithm| {
         let point = [vec![4], number("x")?, number("y")?].concat();
         UnparsedPublicKey::new(curve, point).verify(message, &signed).ok()
@@ -153,6 +157,7 @@ mod tests {
             groups_prefix: "team:".into(),
             required_claims: vec![("tenant".into(), "a".into())],
         };
+
         let keys = KeySet::generate().unwrap();
         let other = KeySet::generate().unwrap();
         let claims = json!({"iss": "https://id", "aud": ["x", "kube"], "exp": 2000, "email": "a@b", "teams": "ops", "tenant": "a"});
@@ -160,11 +165,13 @@ mod tests {
             |claims: &Value| provider.authenticate(&keys.sign(claims).unwrap(), &keys.jwks(), 1000);
         assert_eq!(check(&claims), Ok(User::authenticated("id:a@b", ["team:ops".into()])));
         let wrong = json!({"iss": "https://other", "aud": "x", "exp": 999, "nbf": 1400, "tenant": "b", "email": "", "email_verified": false, "teams": [1]});
+
         for (claim, value) in wrong.as_object().unwrap() {
             let mut changed = claims.clone();
             changed[claim] = value.clone();
             assert_eq!(check(&changed), Err(OidcError::Claim(claim.clone())));
         }
+
         let token = keys.sign(&claims).unwrap();
         assert_eq!(provider.authenticate(&token, &other.jwks(), 1000), Err(OidcError::Signature));
         let strict = OidcProvider { algorithms: vec!["RS256".into()], ..provider.clone() };

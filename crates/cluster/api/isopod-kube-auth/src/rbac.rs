@@ -218,6 +218,7 @@ mod tests {
             assert!(!allows(&rule, &Attributes { verb: "delete", ..action }));
             assert!(!allows(&rule, &Attributes { group: "apps", ..action }));
         }
+
         let rule = json!({"verbs": ["get"], "nonResourceURLs": ["/a", "/b/*"]});
         for (path, expected) in [("/a", true), ("/a/b", false), ("/b", false), ("/b/c/d", true)] {
             let action = Attributes { verb: "get", path: Some(path), ..Attributes::default() };

@@ -100,6 +100,7 @@ impl Issuer {
             ),
             _ => return Err(TokenError::Invalid),
         };
+
         let accepted = if audiences.is_empty() { own } else { audiences };
         let common: Vec<_> =
             granted.iter().filter(|audience| accepted.contains(audience)).cloned().collect();
@@ -119,6 +120,7 @@ fn bound_user(
     if claims["exp"].as_i64().ok_or(TokenError::Invalid)? < now_s - LEEWAY_S {
         return Err(TokenError::Expired);
     }
+
     if claims["nbf"].as_i64() > Some(now_s + LEEWAY_S) {
         return Err(TokenError::NotYetValid);
     }
@@ -132,6 +134,7 @@ fn bound_user(
                 && deleted_s.is_none_or(|(deleted_s, _)| deleted_s >= now_s - LEEWAY_S)
         })
     };
+
     // A pod's token names its node only for information.
     let bound = [("Pod", namespace, "pod"), ("Secret", namespace, "secret"), ("Node", "", "node")];
     let bound = bound.into_iter().find(|(.., claim)| !private[claim].is_null());
@@ -141,6 +144,7 @@ fn bound_user(
             bound.is_none_or(|(kind, namespace, claim)| exists(kind, namespace, &private[claim]))
         }
     };
+
     if !is_bound || !exists("ServiceAccount", namespace, account) {
         return Err(TokenError::Invalidated);
     }
@@ -148,6 +152,7 @@ fn bound_user(
         uid: text(&account["uid"]).into(),
         ..User::service_account(namespace, text(&account["name"]))
     };
+
     let mut add = |key: &str, value: String| {
         user.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value])
     };
@@ -220,6 +225,7 @@ mod tests {
             issued_s: 1000,
             expires_s: 2000,
         };
+
         let token = issuer.issue(&grant).unwrap();
         let mut deleted = pod.clone();
         deleted["metadata"]["deletionTimestamp"] = "1970-01-01T00:20:00Z".into();
@@ -241,6 +247,7 @@ mod tests {
                 "{cluster:?} at {now_s}"
             );
         }
+
         let renamed = Issuer { name: "other".into(), ..issuer };
         assert_eq!(
             renamed.authenticate(&vec![account, pod], &token, audiences, 1000),
@@ -259,6 +266,7 @@ mod tests {
                 Grant { id: "id", account: &account, bound, audiences, issued_s: 0, expires_s };
             issuer.issue(&grant).unwrap()
         };
+
         let is_valid = |token: &str, uid: &str, held: &str| {
             let mut secret = object("Secret", uid);
             secret["type"] = "kubernetes.io/service-account-token".into();
@@ -288,6 +296,7 @@ mod tests {
         ] {
             claims[format!("kubernetes.io/serviceaccount/{name}")] = value.into();
         }
+
         let token = issuer.keys.sign(&claims).unwrap();
         let mut cluster = vec![object("ServiceAccount", "1"), object("Secret", "2")];
         assert_eq!(issuer.authenticate(&cluster, &token, &[], 0), Err(TokenError::Invalidated));

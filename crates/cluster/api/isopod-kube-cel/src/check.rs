@@ -37,6 +37,7 @@ impl Program {
                 "the expression is longer than {LENGTH_MAX} bytes"
             )));
         }
+
         let parser = cel::parser::Parser::new()
             .enable_optional_syntax(true)
             .enable_ident_escape_syntax(true);
@@ -62,6 +63,7 @@ impl Program {
             Expr::List(_) => Some("array"),
             _ => schema["type"].as_str(),
         };
+
         let result_type = result_type.map(String::from);
         let used = checker.used;
         Ok(Self { root, used, result_type })
@@ -92,6 +94,7 @@ impl<'a> Checker<'a> {
                 self.error(node, format!("expression recursion limit exceeded: {DEPTH_MAX}"))
             );
         }
+
         let depth = depth + 1;
         match &node.expr {
             Expr::Ident(name) => match self.scope.iter().rfind(|(own, _)| own == name) {

@@ -123,6 +123,7 @@ impl<'a> Evaluator<'a> {
         {
             return if select.test { Ok(Value::Bool(true)) } else { result.clone() };
         }
+
         let parent = self.evaluate(&select.operand)?;
         let key = Value::text(select.field.as_str());
         match parent {
@@ -168,6 +169,7 @@ impl<'a> Evaluator<'a> {
             }
             _ => {}
         }
+
         let (name, target) = library::resolve(call);
         let mut arguments: Vec<_> =
             target.map(|target| self.evaluate(target)).transpose()?.into_iter().collect();
@@ -177,6 +179,7 @@ impl<'a> Evaluator<'a> {
             ("orValue", [Value::Optional(Some(value))]) => return Ok(Value::clone(value)),
             _ => {}
         }
+
         for argument in &call.args {
             arguments.push(self.evaluate(argument)?);
         }

@@ -30,6 +30,7 @@ impl<'a> Evaluator<'a> {
                 Rc::new(map.entries()?.into_iter().map(|(key, _)| key).collect())
             }
         };
+
         let initial = self.evaluate(&each.accu_init);
         let slot = self.scope.len();
         self.scope.extend([(each.accu_var.as_str(), initial), (&each.iter_var, Ok(Value::Null))]);
@@ -40,6 +41,7 @@ impl<'a> Evaluator<'a> {
             }
             self.scope[slot].1 = self.evaluate(&each.loop_step);
         }
+
         let result = self.evaluate(&each.result);
         self.scope.truncate(slot);
         result
@@ -73,6 +75,7 @@ impl<'a> Evaluator<'a> {
             }
             _ => range.entries()?,
         };
+
         let mut results = Vec::new();
         let mut failure = None;
         for (key, value) in entries {

@@ -59,6 +59,7 @@ impl<'a> Evaluator<'a> {
             (List(items, _), Uint(index)) => items.get(*index as usize).cloned(),
             _ => parent.entry(key)?,
         };
+
         if let (Object(..), Some(List(items, _))) = (parent, &found) {
             // The view of a JSON array is built at each access.
             self.charge(items.len() / 4)?;

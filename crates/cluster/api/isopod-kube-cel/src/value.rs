@@ -145,6 +145,7 @@ impl<'a> Value<'a> {
             }
             Key::String(text) => Self::text(text.to_string()),
         };
+
         Ok(match self {
             Self::List(items, _) => (0..).map(Self::Int).zip(items.iter().cloned()).collect(),
             Self::Map(map) => map.iter().map(|(own, value)| (key(own), value.clone())).collect(),
@@ -199,6 +200,7 @@ impl<'a> Value<'a> {
             Self::Uint(value) => Some(i128::from(*value)),
             _ => None,
         };
+
         match (self, other) {
             (Self::Bool(a), Self::Bool(b)) => Some(a.cmp(b)),
             (Self::String(a), Self::String(b)) => Some(a.cmp(b)),

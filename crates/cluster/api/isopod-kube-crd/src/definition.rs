@@ -34,6 +34,7 @@ pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> 
         resource_names(&new["spec"]["names"], &mut errors);
         conversion(new, &mut errors);
     }
+
     if let Some(old) = old.filter(|old| has_condition(old, "Established")) {
         for field in ["spec.scope", "spec.names.kind", "spec.group", "spec.names.plural"] {
             let value = crate::field(new, field);
@@ -58,6 +59,7 @@ fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
                 .invalid(name, r#"must be spec.names.plural+"."+spec.group"#),
         );
     }
+
     // The two resources would share their stored objects.
     if Resource::all().iter().any(|builtin| builtin.group == group && builtin.plural == plural) {
         errors.push(
@@ -65,6 +67,7 @@ fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
                 .invalid(name, "must not be the name of a built-in resource"),
         );
     }
+
     match names::dns_subdomain(group) {
         _ if group.is_empty() => errors.push(at.required("")),
         problems if !problems.is_empty() => errors.push(at.invalid(group, problems.join(","))),
@@ -73,6 +76,7 @@ fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
         }
         _ => {}
     }
+
     if is_protected(group) {
         errors.extend(approval(text(&definition["metadata"]["annotations"][APPROVAL_ANNOTATION])));
     }
@@ -123,11 +127,13 @@ fn resource_names(names: &Value, errors: &mut Vec<FieldError>) {
     {
         label(&names[field], is_kind, &path.child(field), errors);
     }
+
     for field in ["shortNames", "categories"] {
         for (index, name) in items(&names[field]).iter().enumerate() {
             label(name, false, &path.child(field).at(index), errors);
         }
     }
+
     if !text(&names["kind"]).is_empty() && names["kind"] == names["listKind"] {
         errors.push(
             path.child("listKind")
@@ -142,6 +148,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
     let patterns = Patterns::default();
     // Kubernetes reports a schema that all versions share once, under its v1beta1 path.
     let is_shared = versions.iter().all(|version| version["schema"] == versions[0]["schema"]);
+
     for (index, version) in versions.iter().enumerate() {
         let path = list_path.at(index);
         label(&version["name"], false, &path.child("name"), errors);
@@ -164,6 +171,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
         columns(version, &path, errors);
         selectable_fields(version, &path, errors);
     }
+
     let names: Vec<_> = versions.iter().map(|version| text(&version["name"])).collect();
     if names.iter().collect::<HashSet<_>>().len() < names.len() {
         errors.push(list_path.invalid(names.clone(), "must contain unique version names"));
@@ -276,6 +284,7 @@ fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
             ),
         );
     }
+
     for (index, name) in stored.iter().enumerate() {
         if !versions.iter().any(|version| version["name"] == *name) {
             let name = text(name);

@@ -114,6 +114,7 @@ pub(crate) fn set_defaults(schema: &Value, value: &mut Value) {
     {
         *value = default.clone();
     }
+
     match value {
         Value::Object(object) => {
             for (name, property) in members(&schema["properties"]) {

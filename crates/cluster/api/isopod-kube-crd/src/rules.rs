@@ -33,12 +33,14 @@ pub(crate) fn check_rules(
     for (index, rule) in items(&schema[RULES]).iter().enumerate() {
         check_rule(schema, rule, &path.child(RULES).at(index), uncorrelatable, errors);
     }
+
     for (name, property) in members(&schema["properties"]) {
         check_rules(property, &path.child("properties").at(name), uncorrelatable, errors);
     }
     if let Some(values) = schema.get("additionalProperties") {
         check_rules(values, &path.child("additionalProperties"), uncorrelatable, errors);
     }
+
     if let Some(element) = schema.get("items") {
         check_rules(
             element,
@@ -69,6 +71,7 @@ fn check_rule(
         }
         Ok(_) => {}
     }
+
     let at = path.child("messageExpression");
     match rule.get("messageExpression").map(|_| compile(rule, "messageExpression", schema)) {
         Some(Err(error)) => {
@@ -79,11 +82,13 @@ fn check_rule(
         }
         _ => {}
     }
+
     if text(&rule["message"]).trim().contains('\n') {
         errors.push(
             path.child("message").invalid(rule["message"].clone(), "must not contain line breaks"),
         );
     }
+
     if let Some(reason) = rule["reason"].as_str().filter(|reason| !REASONS.contains(reason)) {
         errors.push(path.child("reason").not_supported(reason, &REASONS));
     }
@@ -151,12 +156,14 @@ impl Rules {
         if self.0.is_empty() {
             return;
         }
+
         if errors.iter().any(|error| {
             matches!(error.reason, NotSupported | Required | TooLong | TooMany | TypeInvalid)
         }) {
             let detail = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
             return errors.push(FieldPath::default().invalid(Value::Null, detail));
         }
+
         let mut walk = Walk {
             rules: self,
             evaluator: Evaluator::new(),
@@ -188,6 +195,7 @@ impl<'a> Walk<'a> {
         if value.is_null() || self.has_stopped {
             return;
         }
+
         let is_unchanged = is_unchanged || old == Some(value);
         let old = old.filter(|old| !old.is_null());
         for rule in items(&schema[RULES]) {
@@ -195,6 +203,7 @@ impl<'a> Walk<'a> {
                 self.rule(rule, schema, (value, old), is_unchanged, path);
             }
         }
+
         for (name, member) in members(value) {
             if let Some(child) = member_schema(schema, name) {
                 self.node(
@@ -206,12 +215,14 @@ impl<'a> Walk<'a> {
                 );
             }
         }
+
         let keys = items(&schema[LIST_KEYS]);
         let identity =
             |element: &'a Value| keys.iter().map(|key| &element[text(key)]).collect::<Vec<_>>();
         let old_elements = old.filter(|_| !keys.is_empty()).map_or(&[][..], items);
         let previous: HashMap<_, _> =
             old_elements.iter().map(|element| (identity(element), element)).collect();
+
         for (index, element) in items(value).iter().enumerate() {
             self.node(
                 &schema["items"],
@@ -241,6 +252,7 @@ impl<'a> Walk<'a> {
                     .push(path.invalid(type_name, format!("rule compile error: {error}")));
             }
         };
+
         let old = old.map(|old| Cel::from_json(old, schema));
         match (program.uses("oldSelf"), rule["optionalOldSelf"] == true, old) {
             // Ratcheting: only a transition rule can fail for a value that stays as it is.
@@ -250,6 +262,7 @@ impl<'a> Walk<'a> {
             (true, false, Some(old)) => self.evaluator.bind("oldSelf", old),
             (true, false, None) => return,
         }
+
         self.evaluator.bind("self", Cel::from_json(value, schema));
         let message = rule["message"].as_str().map(str::trim);
         let result = self.evaluator.test(program);

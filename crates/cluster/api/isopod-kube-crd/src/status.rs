@@ -50,6 +50,7 @@ pub fn next_status(definition: &Value, taken: &[&Value], now: &str) -> Value {
             _ => status["acceptedNames"][field] = requested[field].clone(),
         }
     }
+
     status["acceptedNames"]["categories"] = requested["categories"].clone();
     if let Some(names) = status["acceptedNames"].as_object_mut() {
         names.retain(|_, name| !name.is_null());
@@ -57,6 +58,7 @@ pub fn next_status(definition: &Value, taken: &[&Value], now: &str) -> Value {
     let mut set = |name, is_true, reason, message: &str| {
         set_condition(&mut status, (name, is_true), reason, message, now)
     };
+
     match &conflict {
         Some((reason, message)) => set("NamesAccepted", false, reason, message),
         None => set("NamesAccepted", true, "NoConflicts", "no conflicts found"),
@@ -67,6 +69,7 @@ pub fn next_status(definition: &Value, taken: &[&Value], now: &str) -> Value {
         }
         false => set("Established", false, "NotAccepted", "not all names are accepted"),
     }
+
     if is_protected(text(&definition["spec"]["group"])) {
         let name = "KubernetesAPIApprovalPolicyConformant";
         let approval = text(&definition["metadata"]["annotations"][APPROVAL_ANNOTATION]);

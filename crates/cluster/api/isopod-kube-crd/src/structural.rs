@@ -64,6 +64,7 @@ impl Checker<'_> {
                 path.child("type").invalid(schema["type"].clone(), "must be object at the root"),
             );
         }
+
         if schema["nullable"] == true {
             self.errors
                 .push(path.child("nullable").forbidden("nullable cannot be true at the root"));
@@ -72,6 +73,7 @@ impl Checker<'_> {
             self.errors
                 .push(path.child("additionalProperties").forbidden("must not be used at the root"));
         }
+
         let metadata = &schema["properties"]["metadata"];
         if members(metadata)
             .any(|(name, _)| !["type", "default", "properties"].contains(&name.as_str()))
@@ -81,6 +83,7 @@ impl Checker<'_> {
             let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
             self.errors.push(path.child("properties").at("metadata").forbidden(detail));
         }
+
         for (name, property) in members(&schema["properties"]) {
             let has_default = |schema: &Value| schema.get("default").is_some();
             if ["apiVersion", "kind", "metadata"].contains(&name.as_str())
@@ -106,6 +109,7 @@ impl Checker<'_> {
             let detail = "additionalProperties and properties are mutual exclusive";
             self.errors.push(path.child("additionalProperties").forbidden(detail));
         }
+
         for (name, property) in members(&schema["properties"]) {
             self.node(property, &path.child("properties").at(name), "for specified object fields");
         }
@@ -117,6 +121,7 @@ impl Checker<'_> {
                 self.node(&schema[keyword], &path.child(keyword), place);
             }
         }
+
         self.branches(schema, path);
         if let Some(default) = schema.get("default").filter(|_| self.errors.len() == errors_before)
         {
@@ -134,11 +139,13 @@ impl Checker<'_> {
                 "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
             self.errors.push(path.child("uniqueItems").forbidden(detail));
         }
+
         if schema["items"].is_array() {
             self.errors.push(
                 path.child("items").forbidden("items must be a schema object and not an array"),
             );
         }
+
         if schema[PRESERVE] == false {
             self.errors.push(path.child(PRESERVE).invalid(false, "must be true or undefined"));
         }
@@ -186,6 +193,7 @@ impl Checker<'_> {
                 self.errors.push(path.child(keyword).not_supported(value, values));
             }
         }
+
         let keys = items(&schema[LIST_KEYS]);
         let element = &schema["items"];
         match (schema[LIST_TYPE] == "map", keys.is_empty()) {
@@ -197,6 +205,7 @@ impl Checker<'_> {
             ),
             _ => {}
         }
+
         if schema[LIST_TYPE] == "set"
             && element["type"] == "object"
             && element[MAP_TYPE] != "atomic"
@@ -206,6 +215,7 @@ impl Checker<'_> {
                 path.child("items").child(MAP_TYPE).invalid(element[MAP_TYPE].clone(), detail),
             );
         }
+
         for key in keys {
             let property = &element["properties"][text(key)];
             let at = path.child("items.properties").at(text(key));

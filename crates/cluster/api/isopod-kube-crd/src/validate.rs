@@ -43,6 +43,7 @@ impl Validator<'_> {
         {
             return;
         }
+
         let expected =
             if schema[INT_OR_STRING] == true { "integer,string" } else { text(&schema["type"]) };
         let found = type_name(value);
@@ -52,6 +53,7 @@ impl Validator<'_> {
         {
             return self.wrong_type(path, expected, found);
         }
+
         self.combinations(schema, value, path);
         match value {
             Value::String(string) => self.string(schema, string, path),
@@ -60,6 +62,7 @@ impl Validator<'_> {
             Value::Object(_) => self.object(schema, value, old, path),
             _ => {}
         }
+
         let allowed = items(&schema["enum"]);
         let is_same = |other: &Value| {
             other == value || (value.is_number() && other.as_f64() == value.as_f64())
@@ -111,6 +114,7 @@ impl Validator<'_> {
                 self.should(path, value.clone(), &format!("be a multiple of {factor}"));
             }
         }
+
         for (name, exclusive, sign, words) in [
             ("minimum", "exclusiveMinimum", -1.0, "greater"),
             ("maximum", "exclusiveMaximum", 1.0, "less"),
@@ -147,6 +151,7 @@ impl Validator<'_> {
             }
             _ => None,
         };
+
         let old_elements = old.map_or(&[][..], items).iter();
         let previous: HashMap<_, _> =
             old_elements.filter_map(|element| Some((identity(element)?, element))).collect();
@@ -170,6 +175,7 @@ impl Validator<'_> {
             "properties",
             path,
         );
+
         for (name, member) in members(object) {
             if let Some(child) = member_schema(schema, name) {
                 self.value(child, member, old.and_then(|old| old.get(name)), &path.child(name));
@@ -180,6 +186,7 @@ impl Validator<'_> {
                 ));
             }
         }
+
         let missing =
             items(&schema["required"]).iter().map(text).filter(|name| object.get(name).is_none());
         self.errors.extend(missing.map(|name| path.child(name).required("")));
@@ -220,6 +227,7 @@ impl Validator<'_> {
             self.errors.push(fail(&rule));
             self.errors.extend(failed.into_iter().min_by_key(Vec::len).unwrap_or_default());
         }
+
         if schema.get("not").is_some_and(|branch| check(branch).is_empty()) {
             self.errors.push(fail("not validate the schema (not)"));
         }

@@ -212,6 +212,7 @@ impl FieldManager<'_> {
         new: &Value,
     ) -> Result<BTreeMap<String, Changes>, V::Error> {
         let mut changes = BTreeMap::new();
+
         for version in versions::others(entries, self.api_version) {
             let Some(schema) = versions.schema(version).filter(|_| old != new) else { continue };
             let old = versions.convert(old, version).await?;

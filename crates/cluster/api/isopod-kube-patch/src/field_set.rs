@@ -188,6 +188,7 @@ impl Changes {
         let is_leaf = |value: Option<&Value>, has_parts: bool| {
             value.is_some_and(|value| !value.is_null()) && !has_parts
         };
+
         let is_replaced = is_leaf(old, old_parts.is_some()) || is_leaf(new, new_parts.is_some());
         // An empty map and a null differ, but have no parts in which that would show.
         let is_empty = |parts: &Option<Vec<_>>| parts.as_ref().is_none_or(Vec::is_empty);
@@ -203,6 +204,7 @@ impl Changes {
                 sides[side].push(child.value);
             }
         }
+
         for (step, (node, [old, new])) in pairs {
             let inner = Self::between_elements(node, &old, &new);
             for (set, inner) in

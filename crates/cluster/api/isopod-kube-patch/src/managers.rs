@@ -98,6 +98,7 @@ pub(crate) fn write(object: &mut Value, mut entries: Vec<Entry>) {
             &b.subresource,
         ))
     };
+
     entries.retain(|entry| !entry.fields.is_empty());
     entries.sort_by(order);
     if cap_updaters(&mut entries) {

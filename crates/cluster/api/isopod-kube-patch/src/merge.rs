@@ -44,6 +44,7 @@ fn merge_list(list: Node<'_>, live: Vec<Value>, config: &[Value]) -> Vec<Value> 
             shared.entry(step).and_modify(|twin| *twin = Value::Null).or_insert(element.clone());
         }
     }
+
     let shared_order: Vec<_> =
         config_steps.iter().filter(|step| shared.contains_key(step)).collect();
     let mut shared_order = shared_order.into_iter().peekable();

@@ -30,6 +30,7 @@ pub(crate) async fn prune<V: Versions>(
     else {
         return Ok(merged.object);
     };
+
     let own_version = merged.api_version;
     let node = Node::from(schema);
     let mut abandoned = before.fields.with_named_fields(node);
@@ -97,6 +98,7 @@ fn remove(node: Node<'_>, value: &mut Value, fields: &FieldSet) {
         }
         !inner.is_member
     };
+
     let is_emptied = match value {
         Value::Object(entries) => {
             entries.retain(|_, value| keep(value));
@@ -108,6 +110,7 @@ fn remove(node: Node<'_>, value: &mut Value, fields: &FieldSet) {
         }
         _ => false,
     };
+
     if is_emptied {
         *value = Value::Null;
     }

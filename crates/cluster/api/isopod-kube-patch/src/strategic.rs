@@ -33,6 +33,7 @@ fn merge_object(message: Option<&Message>, object: &mut Object, mut patch: Objec
         };
         return Ok(());
     }
+
     if let Some(keys) = patch.remove(RETAIN_KEYS) {
         retain_keys(object, &patch, &keys)?;
     }
@@ -40,6 +41,7 @@ fn merge_object(message: Option<&Message>, object: &mut Object, mut patch: Objec
     let mut deletions = Vec::new();
     let directives: Vec<String> =
         patch.keys().filter(|key| key.starts_with('$')).cloned().collect();
+
     for key in &directives {
         if let Some(name) = key.strip_prefix(SET_ORDER) {
             orders.insert(name, take_list(&mut patch, key)?);
@@ -50,12 +52,14 @@ fn merge_object(message: Option<&Message>, object: &mut Object, mut patch: Objec
             deletions.push((name, take_list(&mut patch, key)?));
         }
     }
+
     for (name, deleted) in deletions {
         if let Some(Value::Array(items)) = object.get_mut(name) {
             let deleted: HashSet<&Value> = deleted.iter().collect();
             items.retain(|item| !deleted.contains(item));
         }
     }
+
     for (name, value) in patch {
         let field = message.and_then(|message| message.field(&name));
         let has = |strategy| field.is_some_and(|field| field.patch_strategies.contains(&strategy));
@@ -70,6 +74,8 @@ fn merge_object(message: Option<&Message>, object: &mut Object, mut patch: Objec
             }
             (Some(Value::Array(_)), Value::Array(patch), _)
                 if patch.is_empty() && orders.contains_key(name.as_str()) => {}
+            // As upstream, a directive in a list that is not merged counts as an unknown field.
+            (Some(Value::Array(items)), Value::Array(patch), _) => *items = patch,
             (_, value, _) => match without_directives(value) {
                 Some(value) => drop(object.insert(name, value)),
                 None => drop(object.remove(&name)),
@@ -117,6 +123,7 @@ fn merge_list(
             PatchError::Failed(format!("map: {item} does not contain declared merge key: {key}"))
         }),
     };
+
     let (directives, mut patch): (Vec<Value>, Vec<Value>) =
         patch.into_iter().partition(|item| item.get(DIRECTIVE).is_some());
     let mut deleted = HashSet::new();
@@ -128,9 +135,10 @@ fn merge_list(
             _ => return Err(unknown_directive(&item[DIRECTIVE])),
         }
     }
+
     // The patch's elements are not merged with each other, even if two share a key, as ports may.
     if replaces {
-        *items = std::mem::take(&mut patch).into_iter().filter_map(without_directives).collect();
+        *items = std::mem::take(&mut patch);
         deleted.clear();
     }
 
@@ -143,6 +151,7 @@ fn merge_list(
             merged.push((key, item));
         }
     }
+
     let live_count = merged.len();
     let order = order.as_ref().unwrap_or(&patch).iter().map(key_of).collect::<Result<Vec<_>>>()?;
     for item in patch {
@@ -154,7 +163,7 @@ fn merge_list(
             (Some(_), _) => {}
             (None, item) => {
                 positions.insert(key.clone(), merged.len());
-                merged.extend(without_directives(item).map(|item| (key, item)));
+                merged.push((key, item));
             }
         }
     }

@@ -71,6 +71,7 @@ impl Authenticator {
         {
             return Ok(user);
         }
+
         if let Some(subject) = certificate.subject().filter(|subject| subject.is_user) {
             let id = (
                 "authentication.kubernetes.io/credential-id".into(),
@@ -86,6 +87,7 @@ impl Authenticator {
             }
             return Ok(user);
         }
+
         match bearer_token(headers) {
             Some(token) => {
                 self.authenticate_token(&token, &[]).await.map(|(user, _)| user).map_err(|error| {
@@ -124,6 +126,7 @@ impl Authenticator {
             Ok(found) => return Ok(found),
             Err(error) => TokenRefusal::from(error),
         };
+
         // The other kinds of token are meant only for the API server.
         if !audiences.is_empty() && !audiences.contains(&issuer.name) {
             return Err(refusal);
@@ -151,6 +154,7 @@ impl Authenticator {
             .find(|name| !name.is_empty())?;
         let groups = proxy.group_headers.iter().flat_map(|name| headers.get_all(name)).map(decode);
         let mut user = User::authenticated(&decode(name), groups);
+
         for prefix in proxy.extra_prefixes.iter().map(|prefix| prefix.to_ascii_lowercase()) {
             for (name, value) in headers {
                 if let Some(key) = name.as_str().strip_prefix(&prefix) {

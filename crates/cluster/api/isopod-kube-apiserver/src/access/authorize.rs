@@ -83,6 +83,7 @@ impl Authorizer {
             name: text(&resource["name"]),
             path: url.map(|url| text(&url["path"])),
         };
+
         if self.epochs.is_deleted_node(user) {
             return json!({"allowed": false, "reason": "the node was deleted"});
         }
@@ -130,6 +131,7 @@ impl Authorizer {
             (None, "") => format!("{resource} at the cluster scope"),
             (None, namespace) => format!("{resource} in the namespace {namespace:?}"),
         };
+
         let separator = if reason.is_empty() { "" } else { ": " };
         let cause =
             format!("User {:?} cannot {} {target}{separator}{reason}", user.name, action.verb);

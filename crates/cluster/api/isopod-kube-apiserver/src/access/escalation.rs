@@ -25,6 +25,7 @@ impl Authorizer {
         {
             return Ok(());
         }
+
         let may = |verb, resource, name| {
             let action = Attributes {
                 verb,
@@ -36,6 +37,7 @@ impl Authorizer {
             };
             self.decide(&call.user, &action).allowed
         };
+
         let refuse = |cause: &str| {
             ApiError::forbidden(RBAC_GROUP, &served.plural, metadata_text(object, "name"), cause)
         };
@@ -44,6 +46,7 @@ impl Authorizer {
                 .check_held(&call.namespace, items(rules))
                 .map_err(|cause| refuse(&cause.to_string()))
         };
+
         if served.kind.ends_with("Binding") {
             let kind = text(&object["roleRef"]["kind"]);
             let name = text(&object["roleRef"]["name"]);
@@ -60,6 +63,7 @@ impl Authorizer {
                 &role.ok_or_else(|| ApiError::not_found(RBAC_GROUP, &served.plural, name))?["rules"],
             );
         }
+
         if may("escalate", &served.plural, &call.name) {
             return Ok(());
         }

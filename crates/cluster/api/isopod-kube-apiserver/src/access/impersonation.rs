@@ -24,12 +24,14 @@ impl Authorizer {
                 "requested impersonation without impersonating a user",
             ));
         }
+
         let action = match named.account() {
             Some((namespace, name)) => {
                 Attributes { resource: "serviceaccounts", namespace, name, ..base }
             }
             None => Attributes { resource: "users", name: &named.name, ..base },
         };
+
         self.require(caller, &action)?;
         for group in headers.get_all("impersonate-group").iter().map(decode) {
             self.require(caller, &Attributes { resource: "groups", name: &group, ..base })?;
@@ -40,6 +42,7 @@ impl Authorizer {
             }
             _ => named,
         };
+
         for (name, value) in headers {
             let Some(key) = name.as_str().strip_prefix("impersonate-extra-") else { continue };
             let key = percent_decode(key).into_owned();
@@ -56,6 +59,7 @@ impl Authorizer {
             )?;
             user.extra.entry(key).or_default().push(value);
         }
+
         user.uid = first("impersonate-uid");
         if !user.uid.is_empty() {
             self.require(

@@ -147,6 +147,7 @@ impl NodeEpochs {
             user.extra.insert(EPOCH_KEY.to_owned(), vec![mark]);
             return Ok(());
         }
+
         let message = format!(
             "Unauthorized: node {node} was deleted, which revoked this certificate; \
              to join again, restart isopod on it with --token"

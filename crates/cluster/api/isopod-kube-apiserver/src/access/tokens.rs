@@ -46,6 +46,7 @@ impl TokenIssuer {
             Some(path) => read_key(path, KeySet::from_pem)?,
             None => KeySet::generate().map_err(ApiError::internal)?,
         };
+
         for path in &config.service_account_keys {
             read_key(path, |pem| keys.trust(pem))?;
         }
@@ -124,6 +125,7 @@ impl TokenIssuer {
             issued_s,
             expires_s,
         };
+
         let token = self
             .issuer
             .issue(&grant)
@@ -145,6 +147,7 @@ impl TokenIssuer {
                 "cannot bind token to object of type {group}{version}, Kind={kind}"
             )));
         }
+
         let get = |kind: &str, name: &str| {
             self.objects.get(kind, &call.namespace, name).map(|object| Value::clone(&object))
         };
@@ -157,6 +160,7 @@ impl TokenIssuer {
                 call.name
             )));
         }
+
         if !uid.is_empty() && uid != metadata_text(&object, "uid") {
             let cause = format!(
                 "the UID in the bound object reference ({uid}) does not match the UID in record. \
@@ -164,6 +168,7 @@ impl TokenIssuer {
             );
             return Err(ApiError::conflict("", kind, name, &cause));
         }
+
         let node = object["spec"]["nodeName"].as_str();
         let node = node.map(|name| {
             get("Node", name).unwrap_or_else(|| json!({"kind": "Node", "metadata": {"name": name}}))

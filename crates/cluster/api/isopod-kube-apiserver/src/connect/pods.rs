@@ -36,6 +36,7 @@ impl Connector {
             }
             name => self.stored("Node", "", name)?,
         };
+
         if !is_log && !parts.headers.contains_key("upgrade") {
             return Err(ApiError::bad_request("Upgrade request required"));
         }
@@ -50,6 +51,7 @@ impl Connector {
                 response
             });
         }
+
         let body = Limited::new(response.into_body(), REFUSAL_BYTES_MAX).collect().await;
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
         let text = String::from_utf8_lossy(&body).trim().to_owned();

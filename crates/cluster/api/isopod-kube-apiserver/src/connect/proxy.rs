@@ -62,6 +62,7 @@ impl Connector {
             [scheme @ ("http" | "https"), name, port] => (scheme, name, port),
             _ => return Err(invalid()),
         };
+
         let number = |default: u64| {
             if port.is_empty() { Ok(default) } else { port.parse().map_err(|_| invalid()) }
         };
@@ -81,6 +82,7 @@ impl Connector {
             let default = first.unwrap_or(if scheme == "https" { 443 } else { 80 });
             (text(&pod["status"]["podIP"]).to_owned(), number(default)?)
         };
+
         if !host.parse().is_ok_and(is_global_unicast) {
             return Err(ApiError::bad_request("address not allowed"));
         }
@@ -107,6 +109,7 @@ impl Connector {
             let message = format!("no endpoints available for service {name:?}");
             return Err(ApiError::new(503, "ServiceUnavailable", message));
         }
+
         let index = usize::from_le_bytes(isopod_base::id::random_bytes()) % endpoints.len();
         let (address, port) = endpoints.swap_remove(index);
         Ok((address, port.into()))

@@ -87,6 +87,7 @@ impl ApiServiceController {
             let spec = json!({"group": served.group, "version": served.version, "groupPriorityMinimum": 1000, "versionPriority": 100});
             wanted.insert(format!("{}.{}", served.version, served.group), spec);
         }
+
         for service in local {
             let name = metadata_text(service, "name");
             if wanted.remove(name).is_none()
@@ -103,6 +104,7 @@ impl ApiServiceController {
                 .await?;
             }
         }
+
         for (name, spec) in wanted {
             self.writer
                 .ensure(json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
@@ -126,6 +128,7 @@ impl ApiServiceController {
             priority: (priority("groupPriorityMinimum"), priority("versionPriority")),
             ..previous.cloned().unwrap_or_default()
         };
+
         let path = format!("apis/{group}/{version}");
         let discovery = match self.check_service(&spec["service"]) {
             Ok(()) => self.aggregator.fetch(spec, &path).await.map_err(|error| {
@@ -136,6 +139,7 @@ impl ApiServiceController {
             }),
             Err(condition) => Err(condition),
         };
+
         let was_available = std::mem::replace(&mut extension.is_available, discovery.is_ok());
         let condition = match discovery {
             Ok(resources) if was_available && resources == extension.resources => None,
@@ -152,6 +156,7 @@ impl ApiServiceController {
             }
             Err(condition) => Some(condition),
         };
+
         let condition = condition.unwrap_or(("Passed", "all checks passed".into()));
         if let Err(error) = self.set_availability(service, condition).await {
             tracing::warn!(%error, "cannot write an APIService's status");
@@ -171,6 +176,7 @@ impl ApiServiceController {
         if spec["type"] != "ClusterIP" {
             return Ok(());
         }
+
         let own = items(&spec["ports"]).iter().find(|own| own["port"] == port);
         let own = own.ok_or_else(|| {
             ("ServicePortError", format!("{subject} is not listening on port {port}"))

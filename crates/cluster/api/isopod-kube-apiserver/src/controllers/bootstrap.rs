@@ -31,6 +31,7 @@ impl SystemObjects {
             json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
                 "value": value, "description": description})
         };
+
         let ranges: Vec<_> = self.config.service_ranges.iter().map(ToString::to_string).collect();
         let objects = [
             priority_class(

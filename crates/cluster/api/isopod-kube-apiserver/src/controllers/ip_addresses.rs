@@ -78,6 +78,7 @@ impl IpAddressController {
                     .map(|ip| (ip, (service.namespace(), service.name()))),
             );
         }
+
         let served = self.objects.registry.builtin("IPAddress");
         for address in self.objects.storage.all(&served.collection, "") {
             let parent = &address.value()["spec"]["parentRef"];
@@ -94,6 +95,7 @@ impl IpAddressController {
                 }
             }
         }
+
         for (ip, (namespace, name)) in owners {
             self.writer.ensure(ip_address(ip, namespace, name)).await?;
         }

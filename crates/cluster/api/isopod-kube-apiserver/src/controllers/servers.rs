@@ -135,6 +135,7 @@ impl ServerList {
         if let Some(stored) = self.objects.storage.get(&call.key()) {
             lease["metadata"]["resourceVersion"] = stored.revision.to_string().into();
         }
+
         call.canonicalize(&mut lease).map_err(ApiError::internal)?;
         match self.writer.update(&call, &Change::Replace(lease)).await {
             Err(error) if error.code != 409 => Err(error),
@@ -185,6 +186,7 @@ impl ServerList {
             Some(_) => live.collect(),
             None => vec![self.address],
         };
+
         for mut object in endpoints(addresses) {
             let call = self.objects.call_for(&object);
             let is_current = call.canonicalize(&mut object).is_ok()

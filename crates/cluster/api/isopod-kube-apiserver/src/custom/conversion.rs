@@ -77,6 +77,7 @@ impl Conversion {
         if result["status"] != "Success" || response["uid"] != review["request"]["uid"] {
             return Err(ConversionError::Refused(result["message"].as_str().map(str::to_owned)));
         }
+
         let converted = items(&response["convertedObjects"]);
         if converted.len() != objects.len() {
             return Err(ConversionError::Count { found: converted.len(), expected: objects.len() });
@@ -101,6 +102,7 @@ fn restore_metadata(
     if !is_same || new["apiVersion"] != version || new["kind"] != original["kind"] {
         return Err(ConversionError::Identity);
     }
+
     let changed = std::mem::replace(&mut new["metadata"], original["metadata"].clone());
     for field in ["labels", "annotations"] {
         if !changed[field].is_null()

@@ -133,6 +133,7 @@ impl Definitions {
             .collect();
         let mut has_changed = !by_name.is_empty();
         let now = format_time(Timestamp::now().seconds()).unwrap_or_default();
+
         for index in 0..entries.len() {
             let own = &entries[index].summary;
             let taken: Vec<_> = (entries.iter().enumerate())
@@ -147,6 +148,7 @@ impl Definitions {
             entry.summary["status"] = status;
             has_changed |= entry.update_versions();
         }
+
         if has_changed {
             let versions = entries.iter().flat_map(|entry| &entry.versions);
             let mut served: Vec<_> = versions

@@ -69,6 +69,7 @@ impl Policies {
         if is_exempt {
             return Ok(());
         }
+
         for binding in self
             .objects
             .storage
@@ -131,6 +132,7 @@ impl Policies {
             error.details["causes"] = json!([{"message": cause}]);
             Err(error)
         };
+
         let parameters = match self
             .parameters(&policy["spec"]["paramKind"], &spec["paramRef"], &call.namespace)
             .await
@@ -141,6 +143,7 @@ impl Policies {
                 return deny(&(format!("failed to configure binding: {cause}"), Value::Null));
             }
         };
+
         let failures: Vec<_> = parameters
             .iter()
             .flat_map(|parameter| self.evaluate_policy(policy, parameter, write, request))
@@ -154,6 +157,7 @@ impl Policies {
                 failures.iter().map(entry).collect::<Value>().to_string(),
             );
         }
+
         for (message, _) in failures.iter().filter(|_| takes("Warn")) {
             call.warnings.add(format!(
                 "Validation failed for {KIND} '{name}' with binding '{}': {message}",
@@ -173,6 +177,7 @@ impl Policies {
         if kind.is_null() || reference.is_null() {
             return Ok(vec![Value::Null]);
         }
+
         let all = self.objects.registry.all();
         let served = all
             .iter()
@@ -183,6 +188,7 @@ impl Policies {
         } else {
             ""
         };
+
         if served.namespaced && namespace.is_empty() {
             return Err(ParameterError::NoNamespace);
         }
@@ -219,11 +225,13 @@ impl Policies {
             "namespaceObject",
             Cel::from_json(namespace.as_ref().map_or(&Value::Null, |own| own), &Value::Null),
         );
+
         for variable in items(&spec["variables"]) {
             if let Ok(program) = expressions.get(&variable["expression"]) {
                 evaluator.define(text(&variable["name"]), program);
             }
         }
+
         let on_error = |cause: ExpressionError| {
             (spec["failurePolicy"] != "Ignore").then(|| (cause.to_string(), Value::Null))
         };
@@ -231,6 +239,7 @@ impl Policies {
             Ok(true) => {}
             outcome => return outcome.err().and_then(on_error).into_iter().collect(),
         }
+
         let mut failures = Vec::new();
         for validation in items(&spec["validations"]) {
             match test(&mut evaluator, &expressions, &validation["expression"]) {
@@ -247,6 +256,7 @@ impl Policies {
                 Err(cause) => failures.extend(on_error(cause)),
             }
         }
+
         for annotation in items(&spec["auditAnnotations"]) {
             if let Some(value) = line(&mut evaluator, &expressions, &annotation["valueExpression"])
             {

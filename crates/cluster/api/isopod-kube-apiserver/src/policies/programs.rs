@@ -56,6 +56,7 @@ impl Programs {
             .enumerate()
             .map(|(index, hook)| (hook, FieldPath::new("webhooks").at(index)));
         let mut errors = Vec::new();
+
         for (parent, path) in hooks.chain([(&object["spec"], FieldPath::new("spec"))]) {
             for (list, field, expected) in PLACES {
                 for (index, item) in items(&parent[list]).iter().enumerate() {

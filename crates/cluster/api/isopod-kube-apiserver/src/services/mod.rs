@@ -111,6 +111,7 @@ fn allocate(
     let name = metadata_text(service, "name").to_owned();
     let mut allocator =
         Allocator { pools, state, name: &name, ips: HashSet::new(), ports: HashSet::new() };
+
     for other in state
         .services
         .iter()
@@ -122,12 +123,20 @@ fn allocate(
         );
         allocator.ports.extend(node_ports(spec));
     }
+
+    // The balancer's addresses end with it, although an update otherwise keeps the status.
+    let is_balanced = |service: &Value| service["spec"]["type"] == "LoadBalancer";
+    if old.is_some_and(is_balanced) && !is_balanced(service) {
+        service["status"]["loadBalancer"] = json!({});
+    }
+
     let spec = &mut service["spec"];
     let old = old.map_or(&Value::Null, |old| &old["spec"]);
     if !old.is_null() {
         carry_over(spec, old);
         drop_unneeded(spec, old);
     }
+
     if spec["type"] != "ExternalName" {
         allocator.cluster_ips(spec, old)?;
     }
@@ -169,12 +178,14 @@ impl Allocator<'_> {
             let detail = "must be empty when `clusterIP` is not specified";
             return Err(self.invalid(FieldPath::new("spec.clusterIPs").invalid(ips, detail)));
         }
+
         let is_headless = ips.first().is_some_and(|ip| ip == "None");
         let is_unbound = is_headless && spec["selector"].is_null();
         if spec["ipFamilyPolicy"].is_null() {
             spec["ipFamilyPolicy"] =
                 if is_unbound { "RequireDualStack" } else { "SingleStack" }.into();
         }
+
         let parsed: Option<Vec<IpAddr>> = ips.iter().map(|ip| ip.as_str()?.parse().ok()).collect();
         let given = parsed.clone().unwrap_or_default();
         let families = self.families(spec, old, &given, is_unbound)?;
@@ -194,6 +205,7 @@ impl Allocator<'_> {
                 }
             }
         }
+
         if spec["clusterIP"].is_null() && !ips.is_empty() {
             spec["clusterIP"] = ips[0].clone();
         }
@@ -230,6 +242,7 @@ impl Allocator<'_> {
         if families.is_empty() {
             families.push(ranges[0].family().into());
         }
+
         let policy_error = |detail| {
             Err(self.invalid(FieldPath::new("spec.ipFamilyPolicy").invalid(policy.clone(), detail)))
         };
@@ -241,18 +254,21 @@ impl Allocator<'_> {
             }
             families.truncate(1);
         }
+
         if policy != "SingleStack" && families.len() == 1 && (is_unbound || ranges.len() > 1) {
             families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" }.into());
         }
         if is_unbound {
             return Ok(families);
         }
+
         if policy == "RequireDualStack" && ranges.len() == 1 {
             return policy_error("this cluster is not configured for dual-stack services");
         }
         let is_missing = |family: &Value| {
             (family == "IPv4" || family == "IPv6") && self.ranges(family).is_empty()
         };
+
         match families.iter().position(is_missing) {
             Some(index) if spec["ipFamilies"].get(index).is_none() => {
                 let detail = format!(
@@ -307,6 +323,7 @@ impl Allocator<'_> {
         let given = items(&spec["ports"]).iter().enumerate().map(|(index, port)| {
             (FieldPath::new("spec.ports").at(index).child("nodePort"), &port["nodePort"])
         });
+
         for (path, port) in given.chain(
             [(FieldPath::new("spec.healthCheckNodePort"), &spec["healthCheckNodePort"])]
                 .into_iter()
@@ -316,6 +333,7 @@ impl Allocator<'_> {
                 self.check_port(&path, port)?;
             }
         }
+
         self.ports.extend(node_ports(spec));
         let allocates =
             spec["type"] == "NodePort" || spec["allocateLoadBalancerNodePorts"] != false;
@@ -335,6 +353,7 @@ impl Allocator<'_> {
                 }
             }
         }
+
         if has_health_check(spec) && spec["healthCheckNodePort"].is_null() {
             spec["healthCheckNodePort"] = self.next_port()?.into();
         }

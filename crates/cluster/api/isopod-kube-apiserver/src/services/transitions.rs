@@ -39,6 +39,7 @@ pub(super) fn carry_over(spec: &mut Value, old: &Value) {
         }
         names.extend(["ipFamilies", "ipFamilyPolicy"]);
     }
+
     names
         .extend((has_health_check(spec) && has_health_check(old)).then_some("healthCheckNodePort"));
     for name in names.into_iter().filter(|name| !old[name].is_null()) {
@@ -46,6 +47,7 @@ pub(super) fn carry_over(spec: &mut Value, old: &Value) {
             spec[name] = old[name].clone();
         }
     }
+
     if has_node_ports(spec) && has_node_ports(old) {
         let taken: HashSet<_> = node_ports(spec).collect();
         for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
@@ -81,6 +83,7 @@ pub(super) fn drop_unneeded(spec: &mut Value, old: &Value) {
             &["externalTrafficPolicy"],
         ),
     ];
+
     for (uses, names) in rules {
         if uses(old) && !uses(spec) {
             for name in names {
@@ -90,6 +93,7 @@ pub(super) fn drop_unneeded(spec: &mut Value, old: &Value) {
             }
         }
     }
+
     let before: HashSet<_> = node_ports(old).collect();
     if has_node_ports(old)
         && !has_node_ports(spec)

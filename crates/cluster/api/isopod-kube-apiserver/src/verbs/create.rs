@@ -40,6 +40,7 @@ impl Writer {
         if call.served.group == "certificates.k8s.io" {
             set_requester(call, &mut object);
         }
+
         for warning in call.served.builtin.iter().flat_map(|own| own.early_warnings(&object)) {
             call.warnings.add(warning);
         }
@@ -52,6 +53,7 @@ impl Writer {
                 "resourceVersion should not be set on objects to be created",
             ));
         }
+
         let generates_name = metadata_text(&object, "name").is_empty()
             && !metadata_text(&object, "generateName").is_empty();
         let mut name = metadata_text(&object, "name").to_owned();
@@ -86,6 +88,7 @@ impl Writer {
             let pause_ms = u64::from(random_bytes::<1>()[0]) % (attempt + 1);
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }
+
         Err(ApiError::conflict(
             &call.served.group,
             &call.served.plural,

@@ -48,6 +48,7 @@ impl DeleteOptions {
             }
             return Self::from_json(call, &options);
         }
+
         let mut options = input.parse()?;
         normalize(Message::of_kind("v1", "DeleteOptions").expect("built in"), &mut options)
             .map_err(ApiError::bad_request)?;
@@ -64,6 +65,7 @@ impl DeleteOptions {
             uid: string(&json["preconditions"]["uid"]),
             resource_version: string(&json["preconditions"]["resourceVersion"]),
         };
+
         let stages = json["dryRun"].as_array().map_or(&[][..], Vec::as_slice);
         let path = FieldPath::new("propagationPolicy");
         call.dry_run |= !stages.is_empty();
@@ -104,6 +106,12 @@ impl DeleteOptions {
         ] {
             let found = metadata_text(object, name);
             if let Some(expected) = expected.as_ref().filter(|expected| *expected != found) {
+                if call.served.is("Namespace") {
+                    return Err(call.conflict(&format!(
+"Precondition failed: {label} in precondition: {expected}, {label} in object meta: {found}"
+)));
+                }
+
                 let cause = format!(
                     "the {label} in the precondition ({expected}) does not match the {label} in record ({found}). \
                      The object might have been {hint}"
@@ -146,6 +154,7 @@ impl Writer {
         needs_admission: bool,
     ) -> Result<(Arc<Object>, bool)> {
         let mut last_marked = None;
+
         loop {
             let Some(mut stored) = self.store.load(call).await? else {
                 // A kubelet that saw the mark may have finished the deletion first.
@@ -205,6 +214,7 @@ impl Writer {
             .collect();
         let deletions: Vec<_> = calls.iter().map(|call| self.delete(call, options)).collect();
         let mut results = stream::iter(deletions).buffer_unordered(PARALLEL_DELETIONS);
+
         while let Some(result) = results.next().await {
             if let Some(error) = result.err().filter(|error| error.code != 404) {
                 return Err(error);
@@ -244,11 +254,13 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
     {
         isopod_kube_crd::mark_terminating(&mut object, &call.now);
     }
+
     let grace_s =
         call.served.builtin.and_then(|resource| resource.grace_period(old, options.grace_period_s));
     if grace_s.is_none() && !has_finalizers(call, &object) {
         return None;
     }
+
     let is_graceful = grace_s.is_some();
     let grace_s = grace_s.unwrap_or(0);
     let deadline_s = match parse_time(metadata_text(old, "deletionTimestamp")) {
@@ -270,6 +282,7 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
             _ => return Some(object),
         },
     };
+
     set_metadata(
         &mut object,
         "deletionTimestamp",
@@ -301,6 +314,7 @@ fn set_policy_finalizer(call: &Call, object: &mut Value, options: &DeleteOptions
         }
         _ => None,
     };
+
     if wanted.is_some_and(|wanted| finalizers.iter().any(|finalizer| finalizer == wanted)) {
         return;
     }

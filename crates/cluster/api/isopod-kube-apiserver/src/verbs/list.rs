@@ -84,6 +84,7 @@ impl Reader {
             (token, _) => decode_token(token)
                 .map(|(revision, after)| ((revision > 0).then_some(revision), after))?,
         };
+
         self.reach(exact.or(version)).await?;
         let range = Range {
             collection: &call.served.collection,
@@ -91,6 +92,7 @@ impl Reader {
             after: &after,
             revision: exact,
         };
+
         let mut page = self.objects.storage.list(range)?;
         if filter.needs_conversion() {
             self.converter.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
@@ -103,6 +105,7 @@ impl Reader {
         if call.served.conversion.is_some() {
             self.converter.convert_stored(&call.served, objects.iter_mut().collect()).await?;
         }
+
         if let Some(last) = objects.last().filter(|_| rest.len() > 0) {
             metadata["continue"] = encode_token(page.revision, last.path()).into();
             if !filter.has_selectors() {

@@ -46,6 +46,7 @@ impl Verbs {
         if let Some(warning) = notices::deprecation(&call.served) {
             call.warnings.add(warning);
         }
+
         Ok(match (info.verb, call.subresource.as_str()) {
             ("list", _) => self.reader.list(&call, query, &encoder).await?,
             ("watch", _) => self.reader.watch(&call, query, encoder).await?,

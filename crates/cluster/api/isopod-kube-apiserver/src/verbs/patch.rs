@@ -54,6 +54,7 @@ impl Change {
                 .map_err(|error| ApiError::bad_request(format!("error decoding patch: {error}")))?;
             return Ok(Self::Patch { input: input.clone(), patch });
         }
+
         if query.get("fieldManager").is_empty() {
             return refuse(FieldPath::new("fieldManager").required("is required for apply patch"));
         }
@@ -67,6 +68,7 @@ impl Change {
                 found("kind")
             )));
         }
+
         if call.validation == FieldValidation::Strict
             && let Some(cause) = input.duplicate_yaml_key()
         {
@@ -164,6 +166,7 @@ fn patched(call: &Call, old: &Value, input: &Input, patch: &Value) -> Result<Val
             strategic_patch(message, &mut new, patch.clone())?;
         }
     }
+
     call.check_kind(&mut new)?;
     let refuse = |cause: String| {
         ApiError::invalid("", "", "", &[FieldPath::new("patch").invalid(patch.to_string(), cause)])

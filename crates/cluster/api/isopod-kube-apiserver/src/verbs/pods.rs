@@ -30,6 +30,7 @@ impl Writer {
                 Some(FieldPath::new("target.kind").not_supported(kind, &["Node", "<empty>"]))
             }
         };
+
         if let Some(error) = error {
             return Err(ApiError::invalid("", "Binding", name, &[error]));
         }
@@ -39,6 +40,7 @@ impl Writer {
             name: name.into(),
             ..call.clone()
         };
+
         self.store
             .edit(&call, |pod| {
                 super::update::check_preconditions(&call, &binding, pod, false)?;
@@ -86,6 +88,7 @@ impl Writer {
         if is_running && metadata_text(&pod, "deletionTimestamp").is_empty() {
             self.charge_budget(&call, &pod).await?;
         }
+
         let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
             "message": "Eviction API: evicting"});
         self.store
@@ -108,6 +111,7 @@ impl Writer {
                 && LabelSelector::from_json(selector)
                     .is_ok_and(|s| s.matches_json(&pod["metadata"]["labels"]))
         };
+
         let mut budgets = self.objects.storage.all(&served.collection, &call.namespace);
         budgets.retain(|budget| selects(budget));
         let budget = match &budgets[..] {
@@ -118,6 +122,7 @@ impl Writer {
                 return Err(ApiError::new(500, "", message));
             }
         };
+
         let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
         let is_ready = conditions
             .any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
@@ -139,11 +144,13 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
     {
         return Ok(());
     }
+
     let refuse = |cause: String, retry_s: i64| {
         let message = "Cannot evict pod as it would violate the pod's disruption budget.";
         let details = json!({"causes": [{"reason": "DisruptionBudget", "message": cause}], "retryAfterSeconds": retry_s});
         Err(ApiError::new(429, "TooManyRequests", message).with_details(details))
     };
+
     let pending = status["disruptedPods"].as_object().map_or(0, |pods| pods.len());
     if Some(number("observedGeneration")) < budget["metadata"]["generation"].as_i64()
         || pending > DISRUPTED_PODS_MAX
@@ -153,6 +160,7 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
             10,
         );
     }
+
     if allowed <= 0 {
         return refuse(
             format!(
@@ -161,6 +169,7 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
             0,
         );
     }
+
     budget["status"]["disruptionsAllowed"] = (allowed - 1).into();
     budget["status"]["disruptedPods"][&pod.name] = pod.now.as_str().into();
     Ok(())

@@ -60,6 +60,7 @@ impl Writer {
             Change::Apply { .. } => true,
             Change::Patch { .. } => false,
         };
+
         if !is_allowed || !call.subresource.is_empty() {
             return Err(call.not_found());
         }
@@ -72,6 +73,7 @@ impl Writer {
             name: call.name.clone(),
             ..RequestInfo::default()
         };
+
         self.authorizer.authorize(&call.user, &creation)?;
         let mut object = self.changed(call, change, &call.empty_object()).await?;
         let uid = metadata_text(&object, "uid");
@@ -81,6 +83,7 @@ impl Writer {
                  and no existing object was found"
             )));
         }
+
         set_metadata(&mut object, "resourceVersion", Value::Null);
         match change {
             Change::Apply { .. } => self.create_owned(call, object).await,
@@ -113,6 +116,7 @@ pub(super) fn check_preconditions(
             "Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
         )));
     }
+
     match metadata_text(new, "resourceVersion") {
         "" | "0" if needs_version => {
             let error = FieldPath::new("metadata.resourceVersion")

@@ -70,6 +70,7 @@ impl Reader {
         if sends_initial || start.is_none() {
             self.reach(version).await?;
         }
+
         let mut initial = Vec::new();
         let mut revision = start.unwrap_or_else(|| self.objects.storage.revision());
         if sends_initial {
@@ -86,6 +87,7 @@ impl Reader {
             initial.retain(|object| filter.matches(object));
             self.converter.convert_stored(&call.served, initial.iter_mut().collect()).await?;
         }
+
         let timeout_s = match query.integer("timeoutSeconds")? {
             Some(seconds @ 1..) => (seconds as u64).min(TIMEOUT_MAX_S),
             _ => {
@@ -93,6 +95,7 @@ impl Reader {
                     + u64::from_le_bytes(isopod_base::id::random_bytes()) % DEFAULT_TIMEOUT_S
             }
         };
+
         let allows_bookmarks = query.boolean("allowWatchBookmarks") == Some(true);
         let mut response = respond(200, encoder.watch_content_type(), "");
         self.metrics.watches.fetch_add(1, Ordering::Relaxed);
@@ -115,6 +118,7 @@ impl Reader {
             is_first: true,
             has_ended: false,
         };
+
         let frames = stream::unfold(Box::new(watcher), |mut watcher| async move {
             Some((Ok(Frame::data(watcher.next_chunk().await?)), watcher))
         });
@@ -242,6 +246,7 @@ impl Watcher {
                 }
             }
         }
+
         let check =
             if self.served.builtin.is_some() { self.deadline } else { now + REGISTRY_INTERVAL };
         self.timer.as_mut().reset(self.deadline.min(self.next_bookmark).min(check));

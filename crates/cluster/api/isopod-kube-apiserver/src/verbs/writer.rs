@@ -70,6 +70,7 @@ impl Writer {
         if served.group == "admissionregistration.k8s.io" && call.subresource.is_empty() {
             errors.extend(self.programs.check(object));
         }
+
         if !errors.is_empty() {
             return Err(ApiError::invalid(
                 &served.group,
@@ -78,6 +79,7 @@ impl Writer {
                 &errors,
             ));
         }
+
         if call.subresource.is_empty() {
             if let Some(warning) = notices::no_effect(served) {
                 call.warnings.add(warning);

@@ -46,11 +46,13 @@ impl Matcher {
         if hook["matchPolicy"] != "Equivalent" {
             equivalents.clear();
         }
+
         let name = if call.name.is_empty() {
             crate::decode::metadata_text(object, "name")
         } else {
             &call.name
         };
+
         let covers = |list: &str, served: &Served| {
             items(&hook[list]).iter().any(|rule| {
                 let names = items(&rule["resourceNames"]);
@@ -58,6 +60,7 @@ impl Matcher {
                     && (names.is_empty() || names.iter().any(|own| own == name))
             })
         };
+
         let mut candidates = [&call.served].into_iter().chain(&equivalents);
         if candidates.clone().any(|served| covers("excludeResourceRules", served)) {
             return None;
@@ -69,6 +72,7 @@ impl Matcher {
                 .ok()
                 .is_none_or(|selector| selector.matches_json(&object["metadata"]["labels"]))
         };
+
         let mut versions =
             [object].into_iter().chain(write.old).filter(|object| !object.is_null()).peekable();
         let is_in_namespace = match self.objects.get("Namespace", "", &call.namespace) {

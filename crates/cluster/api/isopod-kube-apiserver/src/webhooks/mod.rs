@@ -84,6 +84,7 @@ impl Webhooks {
         let configurations = self.configurations(write.call, Phase::Mutating);
         let mut repeats = Vec::new();
         let mut is_changed = false;
+
         for hook in hooks(&configurations) {
             let Some(changed) = self.call_mutating(hook, write, object).await? else { continue };
             is_changed |= changed;
@@ -91,6 +92,7 @@ impl Webhooks {
                 repeats.push((hook, object.clone()));
             }
         }
+
         if is_changed {
             builtin(object)?;
         }
@@ -162,6 +164,7 @@ impl Webhooks {
         let broken = |cause: String| {
             ApiError::internal(format!("admission webhook {name} broke the object: {cause}"))
         };
+
         if object.is_null() {
             return Err(ApiError::internal(format!(
                 "admission webhook {name} attempted to modify the object, which is not supported \
@@ -226,6 +229,7 @@ impl Webhooks {
         for (key, value) in response["auditAnnotations"].as_object().into_iter().flatten() {
             call.warnings.annotate(format!("{}/{key}", text(name)), text(value));
         }
+
         if response["allowed"] == true {
             Ok(patch)
         } else {

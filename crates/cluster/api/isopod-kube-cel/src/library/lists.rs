@@ -22,6 +22,7 @@ pub(super) fn call<'a>(
         (_, [List(items, _), rest @ ..]) => (&items[..], rest),
         _ => return Err(Error::Overload),
     };
+
     Ok(match (name, rest) {
         ("first", []) => Value::optional(items.first().cloned()),
         ("last", []) => Value::optional(items.last().cloned()),
@@ -101,6 +102,7 @@ fn reduce<'a>(evaluator: &mut Evaluator<'a>, name: &str, items: &[Value<'a>]) ->
             fail(format!("{name} called on empty list"))
         };
     };
+
     rest.iter().try_fold(first.clone(), |best, item| match name {
         "sum" => evaluator.operator("_+_", &[best, item.clone()]),
         _ => {

@@ -32,6 +32,7 @@ pub(super) fn call<'a>(
         (_, [Text(text), rest @ ..]) => (text, rest),
         _ => return Err(Error::Overload),
     };
+
     let limit = |rest: &[Value<'_>]| {
         if let [Int(count @ 0..)] = rest { *count as usize } else { usize::MAX }
     };

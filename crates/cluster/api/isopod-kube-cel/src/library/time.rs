@@ -16,6 +16,7 @@ pub(super) fn call<'a>(
     let converted = |value: Option<Value<'a>>| {
         value.map_or_else(|| fail(format!("type conversion error to '{name}'")), Ok)
     };
+
     match (name, arguments) {
         ("duration", [value @ Duration(_)]) | ("timestamp", [value @ Timestamp(_)]) => {
             Ok(value.clone())

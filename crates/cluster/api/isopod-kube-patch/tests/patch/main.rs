@@ -39,6 +39,11 @@ fn strategic_patches_merge_by_key_and_follow_directives() {
         "spec": {"strategy": {"type": "Recreate"}}});
     assert_eq!(deployment, expected);
 
+    let mut pod = json!({"tolerations": [{"key": "a"}]});
+    let patch = json!({"tolerations": [{"key": "b", "$patch": "replace"}]});
+    strategic_patch(message("core.v1.PodSpec"), &mut pod, patch.clone()).expect("fits");
+    assert_eq!(pod, patch);
+
     let keyless = json!({"env": [{"value": "1"}]});
     assert!(
         strategic_patch(message("core.v1.Container"), &mut json!({"env": []}), keyless).is_err()

@@ -111,7 +111,8 @@ fn workloads_are_answered_as_upstream() -> Result<()> {
     workload["spec"]["volumeClaimTemplates"] = claims("1Gi");
     api.ok(&format!("POST {APPS}/statefulsets"), workload.clone())?;
     workload["metadata"] = json!({"name": "copy", "resourceVersion": "1"});
-    api.ok(&format!("POST {APPS}/statefulsets?dryRun=All"), workload)?;
+    let copy = api.ok(&format!("POST {APPS}/statefulsets?dryRun=All"), workload)?;
+    assert_eq!(copy["metadata"]["resourceVersion"], "1");
 
     let respelled = json!({"spec": {"volumeClaimTemplates": claims("1073741824")}});
     api.ok(&format!("PATCH {APPS}/statefulsets/w"), respelled)?;
@@ -152,12 +153,40 @@ fn custom_resources_are_answered_as_upstream() -> Result<()> {
     assert_eq!(api.send(&line, "application/apply-patch+yaml", thing)?.0, 422);
     assert_eq!(api.get(THINGS)?["metadata"]["continue"], "");
 
-    let metrics = String::from_utf8(api.raw("GET /metrics", &[], "")?.bytes(usize::MAX)?)?;
+    let mut metrics = String::new();
+    for line in ["GET /metrics", "GET /metrics/slis"] {
+        metrics += std::str::from_utf8(&api.raw(line, &[], "")?.bytes(usize::MAX)?)?;
+    }
     for series in [
+        r#"kubernetes_healthcheck{name="ping",type="readyz"} 1"#,
         r#"apiserver_request_sli_duration_seconds_bucket{component="apiserver",group="a.example",resource="things",scope="cluster",subresource="",verb="LIST",version="v1",le="30"}"#,
         r#"apiserver_client_certificate_expiration_seconds_bucket{le="604800"} 0"#,
     ] {
         assert!(metrics.contains(series), "{series}");
+    }
+    Ok(())
+}
+
+#[test]
+fn stale_addresses_and_null_bytes_are_not_stored() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    let spec = json!({"type": "LoadBalancer", "ports": [{"port": 80}]});
+    api.ok(
+        &format!("POST {NAMESPACE}/services"),
+        json!({"metadata": {"name": "s"}, "spec": spec}),
+    )?;
+    let status = json!({"loadBalancer": {"ingress": [{"hostname": "a.example"}]}});
+    api.ok(&format!("PATCH {NAMESPACE}/services/s/status"), json!({"status": status}))?;
+    for (kind, expected) in [("LoadBalancer", status), ("NodePort", json!({"loadBalancer": {}}))] {
+        let service =
+            api.ok(&format!("PATCH {NAMESPACE}/services/s"), json!({"spec": {"type": kind}}))?;
+        assert_eq!(service["status"], expected, "{kind}");
+    }
+
+    for (resource, field) in [("secrets", "data"), ("configmaps", "binaryData")] {
+        let object = json!({"metadata": {"name": "n"}, field: {"k": null}});
+        assert_eq!(api.ok(&format!("POST {NAMESPACE}/{resource}"), object)?[field]["k"], "");
     }
     Ok(())
 }

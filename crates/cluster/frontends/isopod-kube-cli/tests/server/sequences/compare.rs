@@ -15,6 +15,7 @@ const PATTERNS: [(&str, &str); 2] =
 pub(super) fn canonicalize(value: &mut Value) {
     match value {
         Value::String(string) if string.starts_with("10.43.") => *string = "IP".into(),
+        Value::String(string) if string.starts_with("X509SHA256=") => *string = "DIGEST".into(),
         Value::String(string) => *string = mask(string),
         Value::Array(elements) => elements.iter_mut().for_each(canonicalize),
         Value::Object(members) => {

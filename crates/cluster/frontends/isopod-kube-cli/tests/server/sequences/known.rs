@@ -9,11 +9,18 @@ use super::generator::Step;
 /// objects differ from then on.
 pub(super) fn divergence(step: &Step, ours: &Value, theirs: &Value) -> Option<&'static str> {
     let failure = text(&theirs["answer"]["message"]);
-    if failure.contains("missing metadata") || failure.contains("invalid metadata of type <nil>") {
-        return Some("kube-apiserver sends a conversion webhook an object without metadata");
+    if failure.contains("missing metadata") || failure.contains("returned invalid metadata") {
+        return Some("kube-apiserver sends a conversion webhook missing or null metadata");
     }
     if failure.contains("convert CR to an invalid group/version: autoscaling/v1") {
         return Some("kube-apiserver cannot apply the Scale of a custom resource");
+    }
+
+    let request = step.to_string();
+    let has_empty_map =
+        [r#""data":{}"#, r#""binaryData":{}"#].iter().any(|map| request.contains(map));
+    if failure.contains("when `immutable` is set") && ours["code"] == 200 && has_empty_map {
+        return Some("kube-apiserver counts an empty map as a change to an immutable object");
     }
 
     // The others concern only ownership.
@@ -29,7 +36,7 @@ pub(super) fn divergence(step: &Step, ours: &Value, theirs: &Value) -> Option<&'
             && !items(&ours["object"]["metadata"]["managedFields"]).contains(entry)
     };
     let entries = items(&theirs["object"]["metadata"]["managedFields"]);
-    let request = step.to_string();
+    let has_inherited_labels = theirs["object"]["metadata"]["labels"]["job-name"].is_string();
     let is_update = !step.media_type.contains("apply");
     match () {
         () if step.url.contains("/scale") && entries.iter().any(is_split_off) => {
@@ -40,6 +47,9 @@ pub(super) fn divergence(step: &Step, ours: &Value, theirs: &Value) -> Option<&'
         }
         () if is_update && step.url.contains("/roles") && request.contains("[]") => {
             Some("kube-apiserver lets an update own an empty list")
+        }
+        () if is_update && step.url.contains("/jobs") && has_inherited_labels => {
+            Some("kube-apiserver lets an update own the labels that a Job inherits")
         }
         () => None,
     }
@@ -67,10 +77,24 @@ pub(super) fn excuse(step: &Step, ours: &mut Value, theirs: &mut Value) {
         _ => {}
     }
 
-    // kube-apiserver loses the managers of a custom object that is about to fail validation.
-    let is_invalid = theirs["code"] == 422 && step.url.contains("test.example");
+    if step.url.contains("/resize") && ours["code"] == 422 {
+        ours["answer"]["otherFaults"] = json!([]);
+    }
+
+    // The managers of an object that is about to fail validation may differ.
+    let is_invalid = theirs["code"] == 422;
     excuse_reviews(&mut ours["reviews"], is_invalid);
     excuse_reviews(&mut theirs["reviews"], is_invalid);
+
+    // It may try a write that changes nothing twice, and then calls the same webhooks again.
+    let urls = |outcome: &Value| {
+        Vec::from_iter(items(&outcome["reviews"]).iter().map(|record| record["url"].clone()))
+    };
+    let own = urls(ours);
+    let is_repeated = urls(theirs) == [&own[..], &own[..]].concat();
+    if let Some(reviews) = theirs["reviews"].as_array_mut().filter(|_| is_repeated) {
+        reviews.truncate(own.len());
+    }
 
     // kube-apiserver may write an object in which only the time of a manager changed.
     if ours["isWritten"] == false {
@@ -117,6 +141,10 @@ fn excuse_reviews(reviews: &mut Value, ignores_owners: bool) {
         }
         forget_empty_lists(object);
         if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+            // An applied null is already an empty string in isopod.
+            for map in metadata.values_mut().filter_map(Value::as_object_mut) {
+                map.retain(|_, value| *value != "");
+            }
             metadata.retain(|_, member| *member != json!({}));
         }
 

@@ -26,7 +26,7 @@ mod peers {
     use super::server::{Server, Session};
 
     const USUAL_SEEDS: Range<u64> = 0..300;
-    const THREADS: usize = 16;
+    const THREADS: usize = 4;
 
     #[test]
     fn random_sequences_have_the_same_effects_as_on_kube_apiserver() -> Result<()> {

@@ -58,7 +58,9 @@ fn answer(log: &Mutex<Log>, Received { path, body: review, .. }: Received) -> Va
     } else {
         // The deletion of a collection has no name of its own.
         let name = request.get("name").unwrap_or(&request["oldObject"]["metadata"]["name"]);
-        let record = json!({"url": path, "review": review});
+        // The `timeout` in the query is what is left of the request's own.
+        let url = path.replace(|c: char| c.is_ascii_digit(), "");
+        let record = json!({"url": url, "review": review});
         lock(log).reviews.entry(text(name).to_owned()).or_default().push(record);
         admit(hook, request)
     };
