@@ -172,6 +172,6 @@ mod tests {
             json!({"verbs": list, "apiGroups": list, "resources": list, "resourceNames": list});
         let result =
             Rbac::new(&default_policy(), &User::authenticated("a", [])).check_held("", &[rule]);
-        assert!(result.unwrap_err().contains("too large"));
+        assert!(matches!(result, Err(Escalation::TooLarge)));
     }
 }

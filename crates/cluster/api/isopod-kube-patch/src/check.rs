@@ -42,6 +42,8 @@ enum Expected {
 struct Checker {
     path: String,
     errors: Vec<String>,
+    /// Whether a schema above preserves unknown fields, which then holds for all below it.
+    is_open: bool,
 }
 
 impl Checker {
@@ -144,6 +146,9 @@ impl Checker {
 
     fn custom(&mut self, schema: &Value, is_resource: bool, value: &Value) {
         let node = Node::OpenApi(schema, is_resource);
+        let was_open = self.is_open;
+        self.is_open |= schema["x-kubernetes-preserve-unknown-fields"] == true;
+
         match schema["type"].as_str() {
             Some("string") => self.expect(Expected::String, value),
             Some("boolean") => self.expect(Expected::Boolean, value),
@@ -154,9 +159,11 @@ impl Checker {
             None if !value.is_object() => {}
             _ => self.members(value, |checker, name, member| match node.member(name) {
                 Some((node, _)) => checker.custom_node(node, member),
+                None if checker.is_open => {}
                 None => checker.report("field not declared in schema"),
             }),
         }
+        self.is_open = was_open;
     }
 
     fn custom_node(&mut self, node: Node<'_>, value: &Value) {

@@ -81,7 +81,8 @@ fn missing(node: Node<'_>, whole: &Value, part: &Value) -> FieldSet {
     fields
 }
 
-/// Removes the members of `fields`. A map or a list that loses its last entry becomes null.
+/// Removes the members of `fields`. A map or a list that loses its last entry becomes null, as
+/// upstream. Where validation would refuse that null, which nobody sent, it stays empty.
 fn remove(node: Node<'_>, value: &mut Value, fields: &FieldSet) {
     if fields.children.is_empty() {
         return;
@@ -111,7 +112,7 @@ fn remove(node: Node<'_>, value: &mut Value, fields: &FieldSet) {
         _ => false,
     };
 
-    if is_emptied {
+    if is_emptied && !node.refuses_null() {
         *value = Value::Null;
     }
 }

@@ -120,6 +120,11 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// Whether a definition makes a null here invalid.
+    pub(crate) fn refuses_null(self) -> bool {
+        matches!(self, Self::OpenApi(schema, _) if schema["nullable"] != true && schema.get("default").is_none())
+    }
+
     /// Whether a definition declares a map or a list here that has one owner as a whole.
     pub(crate) fn is_declared_atomic(self) -> bool {
         let Self::OpenApi(schema, _) = self else { return false };

@@ -158,3 +158,24 @@ fn a_scale_takes_only_the_replica_count_from_its_owner() {
     assert_eq!(entries[0]["fieldsV1"], json!({"f:spec": {"f:replicas": {}}}));
     assert_eq!(entries[1]["fieldsV1"], json!({"f:spec": {"f:minReadySeconds": {}}}));
 }
+
+#[test]
+fn unknown_fields_pass_below_a_schema_that_preserves_them() {
+    let element = json!({"type": "object", "properties": {"a": {}}});
+    let list =
+        json!({"type": "array", "x-kubernetes-preserve-unknown-fields": true, "items": element});
+    let spec = || json!({"type": "object", "properties": {"open": list, "shut": element}});
+
+    assert!(apply_custom(spec(), "a", &json!({}), json!({"open": [{"z": 1}]})).is_ok());
+    assert!(apply_custom(spec(), "a", &json!({}), json!({"open": [], "shut": {"z": 1}})).is_err());
+}
+
+#[test]
+fn an_emptied_map_is_null_only_where_that_is_valid() {
+    for (is_nullable, expected) in [(false, json!({})), (true, Value::Null)] {
+        let map = || json!({"type": "object", "nullable": is_nullable});
+        let live = apply_custom(map(), "a", &json!({}), json!({"k": 1})).expect("creates");
+        let emptied = apply_custom(map(), "a", &live, json!({})).expect("applies");
+        assert_eq!(emptied.get("spec"), Some(&expected));
+    }
+}

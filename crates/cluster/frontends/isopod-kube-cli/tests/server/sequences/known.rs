@@ -16,6 +16,10 @@ pub(super) fn divergence(step: &Step, ours: &Value, theirs: &Value) -> Option<&'
         return Some("kube-apiserver cannot apply the Scale of a custom resource");
     }
 
+    if step.media_type.contains("apply") && failure.contains(r#"Invalid value: "null""#) {
+        return Some("kube-apiserver turns an emptied map or list into a null, and refuses that");
+    }
+
     let request = step.to_string();
     let has_empty_map =
         [r#""data":{}"#, r#""binaryData":{}"#].iter().any(|map| request.contains(map));

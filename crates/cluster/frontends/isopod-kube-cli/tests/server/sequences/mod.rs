@@ -89,10 +89,10 @@ mod peers {
             let mut expected = theirs.run(step)?;
             history += &format!("\n  {} {step}", expected["code"]);
 
+            let reason = known::divergence(step, &found, &expected);
             known::excuse(step, &mut found, &mut expected);
             let differences = differences(&found, &expected);
             if !differences.is_empty() {
-                let reason = known::divergence(step, &found, &expected);
                 ensure!(reason.is_some(), "{history}\n    {}", differences.join("\n    "));
                 return Ok(reason);
             }

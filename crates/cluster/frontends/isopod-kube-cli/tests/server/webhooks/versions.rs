@@ -29,7 +29,11 @@ fn answer(Received { path, body: mut review, .. }: Received) -> Value {
             if version == "a.example/v2" { ["size", "gigabytes"] } else { ["gigabytes", "size"] };
         for object in request["objects"].as_array_mut().into_iter().flatten() {
             object["apiVersion"] = version.clone();
-            object["spec"][to] = object["spec"][from].take();
+            if let Some(Value::Object(spec)) = object.get_mut("spec")
+                && let Some(size) = spec.remove(from)
+            {
+                spec.insert(to.into(), size);
+            }
         }
         json!({"result": {"status": "Success"}, "convertedObjects": request["objects"]})
     } else if path.starts_with("/mutating") {
@@ -180,6 +184,6 @@ fn appliers_selectors_and_history_see_a_renamed_field() -> Result<()> {
 
     assert_eq!(apply(V2, "b", disk("v2", json!({"gigabytes": 50})))?.0, 200);
     assert_eq!(apply(V1, "a", disk("v1", json!({})))?.1["spec"], json!({"size": 50}));
-    assert_eq!(apply(V2, "b", disk("v2", json!({})))?.1["spec"]["gigabytes"], Value::Null);
+    assert_eq!(apply(V2, "b", disk("v2", json!({})))?.1["spec"], json!({}));
     Ok(())
 }
