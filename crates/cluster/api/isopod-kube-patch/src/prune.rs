@@ -12,8 +12,9 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use crate::Schema;
 use crate::field_set::FieldSet;
 use crate::managers::Entry;
 use crate::schema::Node;
@@ -39,7 +40,7 @@ pub(crate) async fn prune<V: Versions>(
         metadata.is_member = false;
     }
 
-    let mut result = merged.convert(versions, &before.api_version).await?;
+    let mut result = merged.clone().convert(versions, &before.api_version).await?;
     let mut pruned = result.clone();
     remove(node, &mut pruned.object, &abandoned);
 
@@ -58,7 +59,39 @@ pub(crate) async fn prune<V: Versions>(
     let pruned = pruned.convert(versions, &before.api_version).await?;
     let removed = missing(node, &result.object, &pruned.object).intersection(&abandoned);
     remove(node, &mut result.object, &removed);
-    Ok(result.convert(versions, own_version).await?.object)
+
+    let mut result = result.convert(versions, own_version).await?.object;
+    if let Some(schema @ Schema::Custom(_)) = versions.schema(own_version) {
+        keep_emptied(schema.into(), &mut result, &merged.object);
+    }
+    Ok(result)
+}
+
+/// Turns the nulls that pruning made back into empty maps and lists, where validation would refuse
+/// them. kube-apiserver does refuse such an apply, although its sender wrote no null.
+fn keep_emptied(node: Node<'_>, pruned: &mut Value, whole: &Value) {
+    let Some(parts) = node.children(whole) else { return };
+    let parts: BTreeMap<_, _> = parts.iter().map(|part| (part.step.as_str(), part)).collect();
+    let descend = |step: String, value: &mut Value| {
+        if let Some(part) = parts.get(step.as_str()) {
+            keep_emptied(part.node, value, part.value);
+        }
+    };
+
+    match pruned {
+        Value::Null if node.refuses_null() && whole.is_array() => {
+            *pruned = Value::Array(Vec::new())
+        }
+        Value::Null if node.refuses_null() => *pruned = Value::Object(Map::new()),
+        Value::Object(entries) => {
+            entries.iter_mut().for_each(|(name, value)| descend(format!("f:{name}"), value));
+        }
+        Value::Array(elements) => {
+            let Some((element, keys)) = node.list() else { return };
+            elements.iter_mut().for_each(|value| descend(element.step_of(&keys, value), value));
+        }
+        _ => {}
+    }
 }
 
 /// Returns the owned fields of each version. `first` leads, since a conversion from it may need a
@@ -81,8 +114,7 @@ fn missing(node: Node<'_>, whole: &Value, part: &Value) -> FieldSet {
     fields
 }
 
-/// Removes the members of `fields`. A map or a list that loses its last entry becomes null, as
-/// upstream. Where validation would refuse that null, which nobody sent, it stays empty.
+/// Removes the members of `fields`. A map or a list that loses its last entry becomes null.
 fn remove(node: Node<'_>, value: &mut Value, fields: &FieldSet) {
     if fields.children.is_empty() {
         return;
@@ -112,7 +144,7 @@ fn remove(node: Node<'_>, value: &mut Value, fields: &FieldSet) {
         _ => false,
     };
 
-    if is_emptied && !node.refuses_null() {
+    if is_emptied {
         *value = Value::Null;
     }
 }
