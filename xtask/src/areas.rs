@@ -60,7 +60,13 @@ const SERVICES: &[(&str, &[&str])] = &[
     ),
     (
         "offers",
-        &["isopod-client", "isopod-kube-client", "isopod-kube-planner", "isopod-kube-schema"],
+        &[
+            "isopod-client",
+            "isopod-kube-client",
+            "isopod-kube-planner",
+            "isopod-kube-schema",
+            "isopod-kube-types",
+        ],
     ),
     ("os", &["isopod-etcd-client", "isopod-images", "isopod-registry", "isopod-runtime"]),
     // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.

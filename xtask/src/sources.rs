@@ -10,11 +10,19 @@ const UNSAFE_CRATE: &str = "crates/foundation/isopod-sys/";
 const LONG_LINES: usize = 800;
 
 /// Sources that read documents through types. Their tests and `compat.rs` may index JSON by name.
-const TYPED_SOURCES: [&str; 4] = [
-    "crates/cluster/control/isopod-kube-controllers/src",
-    "crates/cluster/control/isopod-kube-planner/src",
-    "crates/cluster/control/isopod-kube-reconcile/src",
-    "crates/cluster/control/isopod-kube-scheduler/src",
+const TYPED_SOURCES: [&str; 12] = [
+    "crates/cluster/control/isopod-kube-controllers/",
+    "crates/cluster/control/isopod-kube-planner/",
+    "crates/cluster/control/isopod-kube-reconcile/",
+    "crates/cluster/control/isopod-kube-scheduler/",
+    "crates/cluster/frontends/isopod-kube-compose/",
+    "crates/cluster/frontends/isopod-kube-workload/",
+    "crates/cluster/frontends/isopod-swarm/",
+    "crates/cluster/frontends/isopod-swarm-model/",
+    "crates/cluster/network/",
+    "crates/cluster/node/",
+    "crates/offers/isopod-offers-master/",
+    "crates/offers/isopod-offers-server/",
 ];
 
 /// A Rust file, its path relative to the root.
@@ -97,12 +105,17 @@ impl RustFile {
     /// Returns the number of the first line that indexes JSON by name where types are required.
     fn first_untyped_line(&self) -> Option<usize> {
         let is_typed = TYPED_SOURCES.iter().any(|folder| self.path.starts_with(folder));
-        let is_exempt = ["compat.rs", "tests.rs"].iter().any(|name| self.path.ends_with(name));
+        let is_exempt = !self.path.components().any(|part| part.as_os_str() == "src")
+            || ["compat.rs", "tests.rs"].iter().any(|name| self.path.ends_with(name));
         if !is_typed || is_exempt {
             return None;
         }
-        let mut product = self.text.lines().take_while(|line| *line != "#[cfg(test)]");
-        product.position(indexes_by_name).map(|index| index + 1)
+
+        // A test module with a body ends the file. A mere `mod tests;` may stand anywhere.
+        let lines: Vec<&str> = self.text.lines().collect();
+        let opens_tests = |pair: &[&str]| pair[0] == "#[cfg(test)]" && pair[1].ends_with('{');
+        let end = lines.windows(2).position(opens_tests).unwrap_or(lines.len());
+        lines[..end].iter().position(|line| indexes_by_name(line)).map(|index| index + 1)
     }
 }
 
@@ -145,7 +158,10 @@ mod tests {
         let indexed = "//! Doc.\nlet name = pod[\"name\"];\n";
         assert_eq!(check(typed, indexed).len(), 1);
         assert!(check("crates/a/src/b.rs", indexed).is_empty());
-        assert!(check(typed, &indexed.replace("let", "#[cfg(test)]\nlet")).is_empty());
+        let after = |lines| indexed.replace("let", &format!("#[cfg(test)]\n{lines}\nlet"));
+        assert!(check(typed, &after("mod tests {")).is_empty());
+        assert_eq!(check(typed, &after("mod tests;")).len(), 1);
+        assert!(check(&typed.replace("src", "tests"), indexed).is_empty());
         assert!(check(typed, "//! Doc.\nlet names = vec![\"a\"].join(&[\"b\"]);\n").is_empty());
     }
 
