@@ -67,7 +67,7 @@ pub enum MountSource {
     Tmpfs(Option<u64>),
 }
 
-/// How a command ended.
+/// The exit status of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exit {
     /// Its exit code, 128 + n if a signal ended it.
@@ -83,7 +83,7 @@ pub struct Fetched {
     pub modified: Option<i64>,
 }
 
-/// How to unpack an archive.
+/// Options for unpacking an archive.
 #[derive(Debug, Clone, Copy)]
 pub struct Unpack {
     /// Owner of everything; the archive's own if absent.
@@ -120,6 +120,6 @@ pub trait Sandboxes: Send + Sync {
         cancel: &Cancel,
     ) -> Result<Fetched, BorderError>;
 
-    /// Where to keep files that last as long as a build at most.
+    /// The scratch directory, for files that do not outlive a build.
     fn scratch(&self) -> PathBuf;
 }

@@ -45,11 +45,11 @@ pub struct CacheEntry {
     /// Its layer: blob, and diff id. Absent if it changed no file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layer: Option<(Descriptor, Digest)>,
-    /// When it was done.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last used.
+    /// The time of last use.
     pub used: Timestamp,
-    /// How often it was used after it was made.
+    /// The number of uses since its creation.
     pub uses: u64,
     /// The step's description, for display.
     pub description: String,
@@ -70,11 +70,11 @@ pub struct CacheUsage {
     pub in_use: bool,
     /// Bytes.
     pub size: u64,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last used.
+    /// The time of last use.
     pub used: Timestamp,
-    /// How often.
+    /// The number of uses.
     pub uses: u64,
 }
 
@@ -105,7 +105,7 @@ pub struct Pruned {
 pub struct Cache {
     root: PathBuf,
     journal: Journal,
-    /// When steps were last used and how often, where the journal does not have it yet.
+    /// The last-use times and use counts of steps that are not yet in the journal.
     uses: Mutex<BTreeMap<String, (Timestamp, u64)>>,
     mounts: Mutex<BTreeSet<String>>,
     released: Condvar,
@@ -298,7 +298,7 @@ impl Cache {
         Ok(pruned)
     }
 
-    /// Where a cache mount's directory is, or would be.
+    /// The path of a cache mount's directory, which need not exist.
     pub(crate) fn mount_path(&self, id: &str) -> PathBuf {
         self.root.join("mounts").join(id)
     }

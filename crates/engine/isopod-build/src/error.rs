@@ -31,7 +31,7 @@ pub enum BuildError {
     /// A mount of a `RUN` that cannot be made.
     #[error("mount {target}: {reason}")]
     Mount {
-        /// Where it was to be.
+        /// The mount target.
         target: String,
         /// The fault.
         reason: String,

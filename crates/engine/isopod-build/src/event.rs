@@ -26,7 +26,7 @@ pub enum Event {
     Warning(String),
 }
 
-/// Where a command printed to.
+/// The output stream of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stream {
     /// Standard output.

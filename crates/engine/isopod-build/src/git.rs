@@ -9,10 +9,10 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-/// How often it is looked whether git has ended.
+/// The interval between checks for git's exit.
 const GLANCE: Duration = Duration::from_millis(20);
 
-/// How much of git's last words are told.
+/// The maximum length of git's final output that is reported.
 const WORDS_BYTES: i64 = 4096;
 
 /// Git's environment: no prompts, none of the host's settings, keys or paths, and a timeout for a
@@ -38,7 +38,7 @@ pub struct Repository {
     pub directory: String,
 }
 
-/// How a repository is fetched.
+/// Options for fetching a repository.
 #[derive(Debug, Clone, Copy)]
 pub struct Fetch<'a> {
     /// Whether its history comes along, in `.git`.
@@ -49,7 +49,7 @@ pub struct Fetch<'a> {
     pub cancel: &'a Cancel,
 }
 
-/// Why a repository cannot be had.
+/// An error fetching a repository.
 #[derive(Debug, thiserror::Error)]
 pub enum GitError {
     /// There is no such program.

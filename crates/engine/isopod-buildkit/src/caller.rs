@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 
-/// How often a peer that says nothing is asked whether it is still there.
+/// The keepalive interval for an idle peer.
 const ALIVE: Duration = Duration::from_secs(30);
 
 /// Sends calls over one connection; for the stubs of [`proto`](crate::proto).

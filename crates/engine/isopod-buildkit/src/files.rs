@@ -34,7 +34,7 @@ pub struct Files {
     requests: mpsc::Sender<Packet>,
     /// Files that were not taken yet, with their numbers.
     waiting: VecDeque<(u32, File)>,
-    /// How many of them were asked for, or need not be.
+    /// The number of those files that were requested or need no request.
     asked: usize,
     /// Bytes on their way.
     under_way: u64,

@@ -22,7 +22,7 @@ use tonic_prost::ProstCodec;
 /// The call that takes results in. Its messages depend on what the client does with them.
 const TAKE: &str = "/moby.filesync.v1.FileSend/DiffCopy";
 
-/// Where a client is told which of its outputs something is for.
+/// The metadata key that tells a client which of its outputs a transfer is for.
 const OUTPUT: &str = "buildkit-attachable-exporter-id";
 
 /// Messages that wait to be sent.

@@ -18,10 +18,10 @@ use tonic::{Code, Status};
 /// Calls at once on a connection.
 const CALLS: u32 = 256;
 
-/// How often a client that says nothing is asked whether it is still there.
+/// The keepalive interval for an idle client.
 const ALIVE: Duration = Duration::from_secs(30);
 
-/// Where a call of the gateway says which build it belongs to.
+/// The metadata key that names the build of a gateway call.
 const BUILD: &str = "buildkit-controlapi-buildid";
 
 /// The build that a call of the gateway belongs to.

@@ -20,7 +20,7 @@ use tokio_stream::{Stream, StreamExt};
 use tonic::metadata::{MetadataKey, MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-/// How long a client may take to answer: it may have to ask its user.
+/// The timeout for a client's response, which may involve prompting its user.
 pub(crate) const ANSWER: Duration = Duration::from_secs(120);
 
 /// Requests for files that wait to be sent.
@@ -33,7 +33,7 @@ pub struct Session {
     methods: Arc<HashSet<String>>,
 }
 
-/// Which files of a directory are wanted. Patterns are those of `.dockerignore`.
+/// A selection of a directory's files. Patterns are those of `.dockerignore`.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
     /// The directory, by the name that the client gave it.

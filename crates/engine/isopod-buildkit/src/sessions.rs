@@ -12,7 +12,7 @@ use tokio::sync::watch;
 /// Sessions at once.
 const SESSIONS: usize = 1024;
 
-/// How long a build waits for the session that it names.
+/// The timeout for the arrival of the session that a build names.
 const ARRIVAL: Duration = Duration::from_secs(20);
 
 /// A client's description of its session, sent before it begins.

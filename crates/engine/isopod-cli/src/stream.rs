@@ -11,7 +11,7 @@ use crate::output::{Out, stderr, stdout};
 use crate::terminal::{ChangedMode, DetachKeys, Stdin};
 use isopod_client::{Frames, Hijacked};
 
-/// How a stream ended.
+/// The outcome of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ended {
     /// The container closed it.
@@ -103,7 +103,7 @@ pub(crate) async fn receive(mut reader: impl AsyncRead + Unpin, tty: bool) -> Re
     }
 }
 
-/// Where a container's output goes.
+/// The destination of a container's output.
 pub(crate) struct Sink {
     frames: Option<Frames>,
     stdout: Out,

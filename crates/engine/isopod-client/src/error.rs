@@ -26,13 +26,13 @@ pub enum ClientError {
          be root, or a member of the socket's group"
     )]
     Denied {
-        /// Where it listens.
+        /// The engine's endpoint.
         endpoint: Endpoint,
     },
     /// Nobody answers there.
     #[error("Cannot connect to the engine at {endpoint} ({reason}). Is it running?")]
     Unreachable {
-        /// Where it should listen.
+        /// The engine's expected endpoint.
         endpoint: Endpoint,
         /// The system's words.
         reason: io::Error,
@@ -40,7 +40,7 @@ pub enum ClientError {
     /// The two did not come to terms about TLS.
     #[error("TLS handshake with the engine at {endpoint} failed")]
     Tls {
-        /// Where it listens.
+        /// The engine's endpoint.
         endpoint: Endpoint,
         /// The cause.
         source: io::Error,
@@ -51,7 +51,7 @@ pub enum ClientError {
     /// The connection ended before the answer began.
     #[error("error during connect: the engine at {endpoint} hung up")]
     HungUp {
-        /// Where it listens.
+        /// The engine's endpoint.
         endpoint: Endpoint,
         /// The cause.
         source: hyper::Error,
@@ -74,7 +74,7 @@ pub enum ClientError {
     /// A document of the answer is longer than can be kept.
     #[error("the engine sent a document of more than {limit_bytes} bytes")]
     TooLong {
-        /// How long it may be.
+        /// The maximum length.
         limit_bytes: usize,
     },
     /// The answer is no JSON.
@@ -113,7 +113,7 @@ pub enum StartError {
         action: &'static str,
         /// On which file.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         source: io::Error,
     },
     /// It ended at once.
@@ -134,7 +134,7 @@ pub enum StartError {
     Silent {
         /// Its process.
         pid: u32,
-        /// How long it was waited for.
+        /// The time waited.
         seconds: u64,
         /// Its log.
         log: PathBuf,

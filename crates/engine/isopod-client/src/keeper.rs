@@ -18,7 +18,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::start::{beside, open_lock};
 
-/// How long the engine must have run for the next start not to be put off.
+/// The minimum uptime of the engine for its next start not to be delayed.
 const STEADY: Duration = Duration::from_secs(10);
 
 /// The first and the longest pause before another start of an engine that keeps dying.
@@ -27,7 +27,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_
 /// Starts of an engine that keeps dying.
 const ATTEMPTS: u32 = 20;
 
-/// How long a new engine may take until it answers.
+/// The timeout for a new engine's first response.
 const READY: Duration = Duration::from_secs(30);
 
 /// The open-file limit of the packaged service.

@@ -74,7 +74,7 @@ type Result<T> = std::result::Result<T, ClientError>;
 
 /// A client of one engine.
 pub struct Client {
-    /// Where it listens.
+    /// The engine's endpoint.
     pub endpoint: Endpoint,
     /// Whether to start an engine when none listens.
     pub start: bool,

@@ -16,10 +16,10 @@ use tokio::net::UnixStream;
 
 use crate::error::StartError;
 
-/// How long a new engine may take until it answers.
+/// The timeout for a new engine's first response.
 const START_MAX: Duration = Duration::from_secs(90);
 
-/// How much of the engine's log an error shows.
+/// The length of the engine's log tail that an error shows.
 const LOG_TAIL: u64 = 4096;
 
 /// Whether `error` means that no engine runs (rather than that we may not talk to it).

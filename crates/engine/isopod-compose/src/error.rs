@@ -21,7 +21,7 @@ pub enum ComposeError {
     Field {
         /// The position in the source file.
         place: Place,
-        /// Which: `services.web.ports[0]`.
+        /// The field's path, such as `services.web.ports[0]`.
         field: String,
         /// The fault, and the expected input.
         reason: String,
@@ -62,7 +62,7 @@ pub(crate) type Result<T> = std::result::Result<T, ComposeError>;
 /// Something that a person should know, although the project can be run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// Where, if it is about a place.
+    /// The position, if the warning has one.
     pub place: Option<Place>,
     /// The message.
     pub message: String,

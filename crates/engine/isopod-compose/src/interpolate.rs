@@ -7,7 +7,7 @@ use crate::error::{ComposeError, Result};
 use crate::node::{Kind, Node, Place};
 use crate::yaml::FILE_LIMIT_BYTES;
 
-/// How deep variables may stand in defaults of variables.
+/// The maximum nesting depth of variables in default values.
 const NESTING_MAX: usize = 32;
 
 /// Looks a variable up.

@@ -23,9 +23,9 @@ impl fmt::Display for Place {
 pub struct Node {
     /// The value.
     pub kind: Kind,
-    /// Where it begins.
+    /// The start position.
     pub place: Place,
-    /// How it merges with what was before.
+    /// The tag that decides how it merges with the earlier value.
     pub tag: Tag,
 }
 

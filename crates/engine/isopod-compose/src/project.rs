@@ -46,7 +46,7 @@ pub struct Service {
     pub node: Node,
 }
 
-/// When a service that is waited for counts as there.
+/// The condition that a service must meet when it is waited for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     /// It runs. A wait for this also waits for a health check, if the container has one.
@@ -199,7 +199,7 @@ impl Service {
         entries.iter().map(|(name, value)| (name.clone(), text(value))).collect()
     }
 
-    /// When it is ready: as soon as it runs, unless it has a health check.
+    /// The readiness condition: running, unless the service has a health check.
     #[must_use]
     pub fn readiness(&self) -> Condition {
         let disabled = self.at("healthcheck.disable").and_then(Node::as_bool) == Some(true);
@@ -214,7 +214,7 @@ impl Service {
         self.text("deploy.update_config.order") == Some("start-first")
     }
 
-    /// How many containers.
+    /// The number of containers.
     #[must_use]
     pub fn scale(&self) -> u32 {
         let stated = self.at("scale").or_else(|| self.at("deploy.replicas"));

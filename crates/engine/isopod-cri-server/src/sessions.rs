@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use crate::containers::state_of;
 use crate::service::{Result, Service, status};
 
-/// How long a terminal's first size is awaited, so that the process starts with it.
+/// The timeout for a terminal's initial size, which is awaited so that the process starts with it.
 const FIRST_SIZE_WAIT: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

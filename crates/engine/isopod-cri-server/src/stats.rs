@@ -9,7 +9,7 @@ use isopod_pods::Sandbox;
 use crate::service::{Service, lock, nanos};
 use crate::{containers, sandboxes};
 
-/// How long a measurement of a writable layer is reused: it takes a walk through the files.
+/// The cache lifetime of a writable layer's size: measuring it walks the files.
 const DISK_PERIOD: Duration = Duration::from_secs(30);
 
 /// A container's previous readings.

@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-/// How large a file becomes; one older file is kept beside it, as `NAME.1`.
+/// The maximum size of a file; one older file is kept beside it, as `NAME.1`.
 const LIMIT_BYTES: u64 = 8 << 20;
 
 /// A request, as it is recorded.

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 /// The largest JSON body that is read.
 const JSON_LIMIT_BYTES: usize = 8 << 20;
 
-/// How much of an unwanted body is read, and for how long, before the connection is closed.
+/// The size and time limits for draining an unwanted body before the connection is closed.
 const DISCARD_BYTES: usize = 256 << 20;
 const DISCARD_TIME: Duration = Duration::from_secs(10);
 

@@ -16,7 +16,7 @@ pub(crate) mod volume;
 
 use isopod_base::times::Timestamp;
 
-/// How Go writes a time that never was.
+/// Go's zero time.
 pub(crate) const NEVER: &str = "0001-01-01T00:00:00Z";
 
 /// RFC 3339, or Go's zero time.

@@ -38,7 +38,7 @@ const ARENAS: u8 = 2;
 /// The largest freed piece that a thread keeps: most allocations are smaller.
 const THREAD_CACHE_BYTES: u16 = 128;
 
-/// How long blocking work may go on at the end.
+/// The grace period for blocking work at shutdown.
 const LAST_WORK: Duration = Duration::from_secs(1);
 
 /// `isopod engine …`, also under the name `dockerd`. Returns the exit code.

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long connections may take to end when their socket is removed.
+/// The grace period for connections when their socket is removed.
 const CLOSING: Duration = Duration::from_secs(2);
 
 /// The client's identity.
@@ -103,7 +103,7 @@ pub(crate) async fn close(api: &Api, name: &str) {
     let _ = tokio::time::timeout(CLOSING, gate.shut.closed()).await;
 }
 
-/// Where the requests through a socket are recorded.
+/// The path of a socket's audit log.
 pub(crate) fn audit_path(engine: &Engine, name: &str) -> PathBuf {
     engine.config().data_root.join("audit").join(format!("{name}.log"))
 }

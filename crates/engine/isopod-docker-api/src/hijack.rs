@@ -24,16 +24,16 @@ use tokio::net::{TcpStream, UnixStream};
 /// Bytes read from the client at once.
 const READ_BYTES: usize = 32 << 10;
 
-/// How long a client may take to read the head of the answer before output follows.
+/// The timeout for a client to read the response head before output follows.
 const HEAD_TIME: Duration = Duration::from_secs(10);
 
 /// The interval at which a client that has not read the head is checked without a wake-up.
 const HEAD_POLL: Duration = Duration::from_millis(200);
 
-/// How long a client may take to close a connection whose output has ended.
+/// The timeout for a client to close a connection whose output has ended.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// How bytes travel on the connection.
+/// The framing of bytes on the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Framing {
     /// As they are: a terminal's.

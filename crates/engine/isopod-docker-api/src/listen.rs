@@ -22,7 +22,7 @@ use tokio::net::UnixListener;
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
 
-/// Why a socket could not be had.
+/// An error obtaining a listening socket.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     /// Another process serves it.
@@ -61,7 +61,7 @@ pub enum ListenError {
     /// The service manager passed something else.
     #[error("file descriptor {index} passed by the service manager is no listening Unix socket")]
     BadActivated {
-        /// Which, counted from the first one passed.
+        /// The socket's index, counted from the first one passed.
         index: usize,
         /// The cause.
         source: io::Error,
@@ -90,7 +90,7 @@ enum Socket {
     Tls(listener::Listener),
 }
 
-/// Where a socket lies, and which file it is.
+/// A socket's path and file identity.
 #[derive(Debug)]
 struct Place {
     path: PathBuf,

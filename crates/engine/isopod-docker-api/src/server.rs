@@ -27,10 +27,10 @@ use tokio::task::JoinSet;
 /// Connections at once; more wait in the socket's backlog.
 const CONNECTIONS: usize = 4096;
 
-/// How long a client may take to send the head of a request.
+/// The timeout for a client to send a request's head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long requests may take to finish when the engine is told to stop.
+/// The grace period for requests when the engine is told to stop.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Serves the API on all listeners, and on the limited sockets that there are, until `stop` is

@@ -70,7 +70,7 @@ document! {
         pub shell: Vec<String>,
     }
 
-    /// How to check that a container is healthy. Durations are nanoseconds, 0 inherits.
+    /// A container's health check. Durations are nanoseconds, 0 inherits.
     pub struct Healthcheck {
         /// `[]` inherits; `["NONE"]`; `["CMD", args...]`; `["CMD-SHELL", command]`.
         #[serde(skip_serializing_if = "is_empty")]

@@ -87,7 +87,7 @@ document! {
         pub pid: i64,
         /// Exit code.
         pub exit_code: i64,
-        /// Why it did not start.
+        /// The error that prevented the start.
         pub error: String,
         /// RFC 3339 time; `0001-01-01T00:00:00Z` for never.
         pub started_at: String,
@@ -198,14 +198,14 @@ document! {
 
     /// `POST /containers/{id}/wait`.
     pub struct ContainerWaitResponse {
-        /// Why waiting failed.
+        /// The error, if waiting failed.
         #[serde(skip_serializing_if = "is_empty")]
         pub error: Option<ContainerWaitError>,
         /// Exit code.
         pub status_code: i64,
     }
 
-    /// Why waiting failed.
+    /// An error waiting for a container.
     pub struct ContainerWaitError {
         /// For people.
         pub message: String,
@@ -244,7 +244,7 @@ document! {
         pub mode: u32,
         /// RFC 3339 time.
         pub mtime: String,
-        /// Where a symbolic link leads, within the container.
+        /// The target of a symbolic link, within the container.
         pub link_target: String,
     }
 }

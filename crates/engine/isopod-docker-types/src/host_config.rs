@@ -10,7 +10,7 @@ document! {
         /// `source:target[:options]`, source being a path or a volume's name.
         #[serde(serialize_with = "null_if_empty")]
         pub binds: Vec<String>,
-        /// Where the client wrote the id.
+        /// The file to which the client wrote the ID.
         #[serde(rename = "ContainerIDFile")]
         pub container_id_file: String,
         /// Log driver.
@@ -19,7 +19,7 @@ document! {
         pub network_mode: String,
         /// Published ports.
         pub port_bindings: PortMap,
-        /// When to restart.
+        /// The restart policy.
         pub restart_policy: RestartPolicy,
         /// Whether the container is removed when it exits.
         pub auto_remove: bool,
@@ -196,7 +196,7 @@ document! {
         pub config: BTreeMap<String, String>,
     }
 
-    /// When to restart a container.
+    /// A container's restart policy.
     pub struct RestartPolicy {
         /// Empty, `no`, `always`, `on-failure`, `unless-stopped`.
         pub name: String,
@@ -218,7 +218,7 @@ document! {
     pub struct DeviceRequest {
         /// Driver.
         pub driver: String,
-        /// How many, -1 for all.
+        /// The number of devices, -1 for all.
         pub count: i64,
         /// The devices' ids.
         #[serde(rename = "DeviceIDs", serialize_with = "null_if_empty")]

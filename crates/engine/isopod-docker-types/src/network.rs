@@ -181,7 +181,7 @@ document! {
         pub attachable: bool,
         /// Swarm's ingress network.
         pub ingress: bool,
-        /// Where its configuration comes from.
+        /// The source of its configuration.
         pub config_from: ConfigReference,
         /// Whether it only holds a configuration.
         pub config_only: bool,
@@ -269,7 +269,7 @@ document! {
         pub ingress: bool,
         /// Whether it only holds a configuration.
         pub config_only: bool,
-        /// Where its configuration comes from.
+        /// The source of its configuration.
         pub config_from: Option<ConfigReference>,
         /// Driver options.
         #[serde(serialize_with = "null_if_empty")]

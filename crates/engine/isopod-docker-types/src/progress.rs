@@ -13,7 +13,7 @@ document! {
         /// The status of the object `id`.
         #[serde(skip_serializing_if = "is_empty")]
         pub status: String,
-        /// How far it is.
+        /// The progress so far.
         #[serde(skip_serializing_if = "is_empty")]
         pub progress_detail: Option<JsonProgress>,
         /// The same as a drawn bar, for clients that do not draw one.
@@ -42,7 +42,7 @@ document! {
         pub aux: Option<serde_json::Value>,
     }
 
-    /// How far an operation is.
+    /// The progress of an operation.
     pub struct JsonProgress {
         /// Done.
         #[serde(skip_serializing_if = "is_empty")]

@@ -85,7 +85,7 @@ document! {
         pub digest: String,
         /// Bytes.
         pub size: i64,
-        /// Where else it is.
+        /// Alternative URLs for the content.
         #[serde(skip_serializing_if = "is_empty")]
         pub urls: Vec<String>,
         /// Annotations.

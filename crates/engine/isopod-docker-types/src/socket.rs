@@ -7,7 +7,7 @@ document! {
     pub struct Socket {
         /// Name.
         pub name: String,
-        /// Where it lies.
+        /// The socket's path.
         pub path: String,
         /// Owner of the file, if that is not who runs the engine.
         pub user: Option<u32>,
@@ -17,9 +17,9 @@ document! {
         pub allow: Vec<String>,
         /// Labels of the objects that exist for it.
         pub labels: BTreeMap<String, String>,
-        /// When it was made.
+        /// The creation time.
         pub created: String,
-        /// Where requests through it are recorded.
+        /// The path of its audit log.
         pub audit_log: String,
     }
 
@@ -27,7 +27,7 @@ document! {
     pub struct SocketCreateRequest {
         /// Name.
         pub name: String,
-        /// Where it is to lie; empty for a place of the engine's.
+        /// The socket's path; empty to let the engine choose.
         pub path: String,
         /// Owner of the file, by name or number; empty for who runs the engine.
         pub user: String,

@@ -151,7 +151,7 @@ document! {
         /// The kernel's `memory.stat`.
         #[serde(skip_serializing_if = "is_empty")]
         pub stats: BTreeMap<String, u64>,
-        /// How often the limit was hit.
+        /// The number of times the limit was hit.
         #[serde(skip_serializing_if = "is_empty")]
         pub failcnt: u64,
         /// Limit: the container's or the host's memory.

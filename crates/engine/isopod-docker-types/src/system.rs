@@ -181,7 +181,7 @@ document! {
         pub server_version: String,
         /// OCI runtimes.
         pub runtimes: BTreeMap<String, RuntimeInfo>,
-        /// Which of them is the default.
+        /// The default runtime.
         pub default_runtime: String,
         /// Swarm state.
         pub swarm: SwarmInfo,
@@ -337,7 +337,7 @@ document! {
         pub created_at: String,
         /// RFC 3339 time.
         pub last_used_at: Option<String>,
-        /// How often it was used.
+        /// The number of uses.
         pub usage_count: i64,
     }
 

@@ -6,7 +6,7 @@ use crate::mount::Mount;
 /// One instruction and its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instruction {
-    /// Where it begins.
+    /// The start position.
     pub place: Place,
     /// First and last line.
     pub lines: (usize, usize),
@@ -161,7 +161,7 @@ pub enum Security {
 pub struct Copy {
     /// The sources to copy.
     pub sources: Vec<CopySource>,
-    /// Where to; to expand.
+    /// The destination, not yet expanded.
     pub destination: String,
     /// `--from`: a stage, an image or a named context.
     pub from: Option<String>,

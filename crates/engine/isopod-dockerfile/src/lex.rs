@@ -12,7 +12,7 @@ pub struct LexError {
     pub reason: String,
 }
 
-/// Where variables come from.
+/// A function that looks up variables.
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Deepest nesting of `${a:-${b:-…}}`.

@@ -7,7 +7,7 @@ use isopod_base::units::parse_bytes;
 pub struct Mount {
     /// The mount's type.
     pub kind: MountKind,
-    /// Where. If empty, the working directory, or the default of a secret or an agent.
+    /// The mount target. If empty, the working directory, or the default of a secret or an agent.
     pub target: String,
     /// Stage, image or context that it comes from (`bind`, `cache`).
     pub from: Option<String>,
@@ -17,7 +17,7 @@ pub struct Mount {
     pub read_only: bool,
     /// Name of a cache, secret or agent.
     pub id: Option<String>,
-    /// How a cache is shared.
+    /// The sharing mode of a cache.
     pub sharing: Sharing,
     /// Mode of a cache, secret or socket.
     pub mode: Option<u32>,
@@ -60,7 +60,7 @@ pub enum MountKind {
     Ssh,
 }
 
-/// How builds share a cache.
+/// The mode in which builds share a cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Sharing {
     /// All at once.

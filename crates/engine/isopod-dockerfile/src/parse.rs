@@ -433,7 +433,7 @@ fn nearest(keyword: &str) -> String {
     }
 }
 
-/// How many characters differ, bounded since keywords are short.
+/// The edit distance in characters, bounded since keywords are short.
 fn distance(a: &str, b: &str) -> usize {
     if a.len() > 24 {
         return usize::MAX;

@@ -25,7 +25,7 @@ pub(crate) struct Source<'a> {
 pub(crate) struct Logical {
     /// The joined text, trimmed.
     pub(crate) text: String,
-    /// Where each piece of `text` comes from: offset in bytes, line, column (both from 1).
+    /// The origin of each piece of `text`: offset in bytes, line, column (both from 1).
     pieces: Vec<(usize, usize, usize)>,
     /// First and last line, here-documents included.
     pub(crate) lines: (usize, usize),

@@ -14,13 +14,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
-/// How often budgets are looked at if nothing happens.
+/// The interval between budget checks when idle.
 const PERIOD: Duration = Duration::from_secs(300);
 
-/// How long to wait for more to happen, so that a burst is looked at once.
+/// The debounce delay, so that a burst causes one check.
 const BURST: Duration = Duration::from_secs(1);
 
-/// How long an image stays after its last use: one that was just pulled is about to be used.
+/// The grace period after an image's last use: one that was just pulled is about to be used.
 const GRACE: Duration = Duration::from_secs(20);
 
 /// A file of a log that nothing is written to any more.

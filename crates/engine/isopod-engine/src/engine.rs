@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long another engine may hold the data directory before that is an error.
+/// The timeout for another engine to release the data directory.
 const LOCK_LIMIT: Duration = Duration::from_secs(3);
 
 /// A running engine. Its methods may be called at the same time from any number of tasks.

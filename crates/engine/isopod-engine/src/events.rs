@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{broadcast, mpsc};
 
-/// How many events are remembered, and how many a listener may lag behind.
+/// The number of events retained, which is also a listener's maximum lag.
 const REMEMBERED: usize = 1024;
 
 /// The events of an engine.

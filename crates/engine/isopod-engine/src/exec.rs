@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 use tokio::sync::watch;
 
-/// How many ended sessions of a container are remembered.
+/// The number of ended sessions retained for each container.
 const REMEMBERED: usize = 256;
 
 /// The exec sessions of an engine. They end with their container and are not durable.

@@ -13,7 +13,7 @@ use crate::containers::Container;
 use crate::error::Result;
 use crate::{Engine, Status};
 
-/// How long a killed container may take to exit.
+/// The timeout for a killed container to exit.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 
 impl Engine {

@@ -20,7 +20,7 @@ pub struct LiveConfig {
     pub max_downloads: usize,
     /// Blobs that are uploaded at once, over all pushes.
     pub max_uploads: usize,
-    /// How often a download is tried.
+    /// The maximum number of download attempts.
     pub download_attempts: u32,
     /// Seconds that a container has to stop unless it says otherwise; negative is for ever.
     pub stop_timeout_s: i64,

@@ -31,7 +31,7 @@ pub struct PodMember {
     pub sandbox_id: String,
     /// Its name in the pod.
     pub name: String,
-    /// How many containers of this name came before it.
+    /// The number of earlier containers of this name.
     pub attempt: u32,
     /// The image as the client named it.
     pub image: String,

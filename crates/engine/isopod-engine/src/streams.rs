@@ -13,7 +13,7 @@ use tokio::sync::{oneshot, watch};
 /// Most bytes of a frame that is sent to a supervisor.
 const FRAME_BYTES: usize = 32 << 10;
 
-/// How long the end of a process may be behind the end of its output.
+/// The maximum delay between the end of a process's output and its exit.
 const END_LIMIT: Duration = Duration::from_secs(5);
 
 /// An attached container or exec session.

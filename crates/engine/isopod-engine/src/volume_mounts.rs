@@ -118,7 +118,7 @@ impl Engine {
         .await;
     }
 
-    /// Where devices are mounted, each under its volume's name.
+    /// The directory in which devices are mounted, each under its volume's name.
     pub(crate) fn devices_dir(&self) -> PathBuf {
         self.config.exec_root.join("volumes")
     }

@@ -19,9 +19,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 const PREFIX: &str = "volume/";
-/// Where removed volumes wait for their files to be removed.
+/// The directory in which removed volumes await the deletion of their files.
 const TRASH: &str = ".removed";
-/// Where new volumes are filled.
+/// The staging directory in which new volumes are populated.
 const STAGE: &str = ".new";
 
 /// The volumes of an engine.

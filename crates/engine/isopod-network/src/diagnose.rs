@@ -13,7 +13,7 @@ use std::net::IpAddr;
 /// The kernel allows jumps this deep.
 const MAX_JUMPS: usize = 16;
 
-/// How much a finding matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -31,7 +31,7 @@ pub enum Severity {
 pub struct Finding {
     /// The subject: `firewall`, `dns` or `address pools`.
     pub check: &'static str,
-    /// How much it matters.
+    /// The severity.
     pub severity: Severity,
     /// The observation, in one line.
     pub message: String,

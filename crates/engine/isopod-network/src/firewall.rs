@@ -30,13 +30,13 @@ pub struct Zone {
     pub source_v4: Option<IpAddr>,
     /// Likewise of IPv6.
     pub source_v6: Option<IpAddr>,
-    /// How containers are reached from outside, in IPv4.
+    /// IPv4 gateway mode, which decides how containers are reached from outside.
     pub gateway_v4: GatewayMode,
     /// Likewise in IPv6.
     pub gateway_v6: GatewayMode,
 }
 
-/// How containers are reached from outside of their network.
+/// The mode by which containers are reached from outside their network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GatewayMode {
     /// By published ports of the host only.

@@ -19,7 +19,7 @@ pub struct BridgeOptions {
     pub icc: bool,
     /// Whether the source of what leaves is changed to the host's.
     pub masquerade: bool,
-    /// Where ports are published unless it is said.
+    /// The default host address for published ports.
     pub host_binding: Option<IpAddr>,
     /// Largest packet in bytes; the usual one if it is not given.
     pub mtu: Option<u32>,
@@ -27,7 +27,7 @@ pub struct BridgeOptions {
     pub host_ipv4: Option<Ipv4Addr>,
     /// Likewise in IPv6.
     pub host_ipv6: Option<Ipv6Addr>,
-    /// How containers are reached from outside.
+    /// IPv4 gateway mode, which decides how containers are reached from outside.
     pub gateway_mode_ipv4: GatewayMode,
     /// Likewise in IPv6.
     pub gateway_mode_ipv6: GatewayMode,

@@ -18,7 +18,7 @@ pub(crate) const ADVICE: &str = "Containers reach each other, but not the outsid
 /// The interface that they make in the namespace.
 const INTERFACE: &str = "tap0";
 
-/// How long a program may take to make it.
+/// The timeout for a program to create it.
 const START_LIMIT: Duration = Duration::from_secs(10);
 
 /// The programs, the preferred one first, with their arguments before the namespace's file. What

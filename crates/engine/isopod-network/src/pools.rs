@@ -18,7 +18,8 @@ pub struct Pool {
 /// The host's name servers, and those behind systemd-resolved's stub.
 const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 
-/// How many subnets of a pool are looked at: a wide IPv6 pool has more than there is time for.
+/// The maximum number of a pool's subnets that are tried: a wide IPv6 pool has more than there is
+/// time for.
 const ATTEMPTS: u128 = 1 << 16;
 
 /// Docker's pools: 172.17.0.0/16 and on to 172.31.0.0/16, then parts of 192.168.0.0/16.

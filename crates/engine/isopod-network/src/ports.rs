@@ -129,14 +129,14 @@ impl Publication {
 pub struct PublishRequest {
     /// Addresses on the host, each with the container's. All of them get the same port.
     pub addresses: Vec<(IpAddr, IpAddr)>,
-    /// Which ports of the host to choose from; `None` is any.
+    /// The host ports to choose from; `None` is any.
     pub host_ports: Option<RangeInclusive<u16>>,
     /// The container's.
     pub port: ContainerPort,
 }
 
-/// How long a port that was given back may still be bound: a process that was being started then
-/// has copies of all sockets until it runs its program.
+/// The time for which a released port may still be bound: a process that was being started then has
+/// copies of all sockets until it runs its program.
 const COPIES_LIVE: Duration = Duration::from_millis(100);
 
 type Key = (Protocol, u16, IpAddr);

@@ -33,7 +33,7 @@ struct State {
     pending: BTreeMap<String, Arc<Sandbox>>,
     config: NetworkConfig,
     network: Option<Arc<Network>>,
-    /// Where the search for a free address begins.
+    /// The starting point of the search for a free address.
     cursor: u128,
 }
 

@@ -17,7 +17,7 @@ pub struct SandboxConfig {
     pub namespace: String,
     /// The pod's UID.
     pub uid: String,
-    /// How many sandboxes the pod had before.
+    /// The number of earlier sandboxes of the pod.
     pub attempt: u32,
     /// The host name; empty keeps the node's.
     pub hostname: String,
@@ -39,7 +39,7 @@ pub struct SandboxConfig {
     pub host_network: bool,
     /// Whether it uses the node's IPC namespace.
     pub host_ipc: bool,
-    /// Which processes share a PID namespace.
+    /// The scope of the PID namespace.
     pub pid: PidScope,
     /// Whether it may hold privileged containers.
     pub privileged: bool,

@@ -17,7 +17,7 @@ use crate::layer::{Flat, decompress, unpack_flat};
 use crate::limits::Limits;
 use crate::tar::{Reader, TreeOptions, Writer};
 
-/// How to unpack.
+/// Options for unpacking.
 #[derive(Debug, Clone, Default)]
 pub struct UnpackOptions {
     /// Refuse to put a directory in the place of something else, or something else in the place

@@ -12,7 +12,7 @@ use isopod_base::files::FileError;
 pub struct RecordError {
     /// Its key.
     pub key: String,
-    /// Where it went wrong.
+    /// JSON error, with its position.
     #[source]
     pub source: serde_json::Error,
 }
@@ -47,7 +47,7 @@ pub enum ContentError {
     /// A document is too large to be one.
     #[error("content {digest} of {size} bytes is over the limit of {limit} for a document")]
     TooLarge {
-        /// Which document.
+        /// The document's digest.
         digest: Digest,
         /// Its size.
         size: u64,
@@ -57,7 +57,7 @@ pub enum ContentError {
     /// The lease is unknown or has run out.
     #[error("lease {id:?} does not exist or has expired")]
     NoLease {
-        /// Which lease.
+        /// The lease's ID.
         id: String,
     },
     /// The file system refused.
@@ -103,7 +103,7 @@ pub enum LayerError {
         entry: String,
         /// The operation that failed.
         action: &'static str,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -140,7 +140,7 @@ pub enum LayerError {
     Io {
         /// The operation that failed.
         action: &'static str,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -235,9 +235,9 @@ pub enum SnapshotError {
     Mount {
         /// The name.
         key: String,
-        /// Which step.
+        /// The step that failed.
         what: String,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -256,7 +256,7 @@ pub enum SnapshotError {
         action: &'static str,
         /// The path concerned.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -307,7 +307,7 @@ pub enum ImageError {
     /// Removal is held up by names or containers; the words are docker's.
     #[error("conflict: {reason}")]
     Conflict {
-        /// Why, and what to do.
+        /// The reason and the remedy.
         reason: String,
     },
     /// The index has nothing for the platform.
@@ -357,7 +357,7 @@ pub enum ImageError {
     Stream {
         /// The operation that failed.
         action: &'static str,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },

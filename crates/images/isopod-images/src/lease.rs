@@ -20,9 +20,9 @@ use crate::records;
 pub struct Lease {
     /// The lease's purpose, for display.
     pub purpose: String,
-    /// When it was taken.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it ends; never, if absent.
+    /// The expiry time; never, if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
     /// Blobs held. What they refer to is held too.

@@ -110,8 +110,8 @@ pub fn normalize(mut platform: Platform) -> Platform {
     platform
 }
 
-/// How well something for `offered` runs on `wanted`: 0 is exact, more is worse, nothing is
-/// not at all.
+/// Ranks `offered` for running on `wanted`: 0 is an exact match, more is worse, `None` is
+/// incompatible.
 #[must_use]
 pub fn rank(wanted: &Platform, offered: &Platform) -> Option<usize> {
     let wanted = normalize(wanted.clone());

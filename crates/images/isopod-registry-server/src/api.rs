@@ -189,7 +189,7 @@ fn not_allowed(method: &Method) -> ApiError {
     ApiError::new(Code::Unsupported, format!("{method} is not supported here"))
 }
 
-/// Where the client thinks that it is talking to: scheme and host.
+/// The base URL as the client sees it: scheme and host.
 fn base(headers: &HeaderMap, tls: bool) -> String {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let clean = |host: &&str| {

@@ -19,7 +19,7 @@ use crate::settings::{AuthKind, Settings};
 
 /// The audience of the tokens.
 pub(crate) const SERVICE: &str = "isopod-registry";
-/// How long a token is good.
+/// The lifetime of a token.
 pub(crate) const TOKEN_LIFE: Duration = Duration::from_secs(300);
 const MAX_TOKENS: usize = 16_384;
 const MAX_USERS: usize = 65_536;

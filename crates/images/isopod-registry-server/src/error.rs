@@ -203,7 +203,7 @@ impl From<ContentError> for ApiError {
     }
 }
 
-/// Why the registry does not start, or stopped.
+/// An error starting or running the registry.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// A setting is wrong.

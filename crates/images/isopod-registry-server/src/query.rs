@@ -46,7 +46,7 @@ impl Query {
     }
 }
 
-/// Which bytes of a blob are wanted.
+/// The requested byte range of a blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wanted {
     /// All of them.

@@ -16,15 +16,15 @@ use crate::settings::Settings;
 
 /// Connections at once; more wait in the sockets' backlogs.
 const CONNECTIONS: usize = 2048;
-/// How long a client may take for the head of a request.
+/// The timeout for a client to send a request's head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long requests may take to finish at the end.
+/// The grace period for requests at shutdown.
 const GRACE: Duration = Duration::from_secs(2);
-/// How often uploads and copies are looked through.
+/// The interval between sweeps of uploads and cached copies.
 const TIDY_EVERY: Duration = Duration::from_secs(600);
-/// How long after a removal the space is given back; more removals may follow.
+/// The delay between a removal and garbage collection; more removals may follow.
 const COLLECT_AFTER: Duration = Duration::from_secs(20);
-/// How long a blob may wait for the manifest that needs it.
+/// The grace period for a blob that no manifest references yet.
 const ORPHAN_GRACE: Duration = Duration::from_secs(24 * 3600);
 
 /// A registry with its sockets.
@@ -51,7 +51,7 @@ impl Registry {
         Ok(Self { api, listeners, is_tls: tls.is_some(), images: images.clone() })
     }
 
-    /// Where it listens.
+    /// The listening addresses.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.listeners.iter().map(Listener::address).collect()
     }

@@ -13,9 +13,9 @@ use crate::error::{ApiError, Code};
 
 /// Uploads that are open at once.
 const MAX_OPEN: usize = 512;
-/// How long an open one may rest; its bytes stay for a week.
+/// The idle timeout of an open upload; its bytes stay for a week.
 const REST: Duration = Duration::from_secs(600);
-/// How long a request waits for another one on the same upload to end.
+/// The timeout for another request on the same upload to end.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The uploads of a registry.

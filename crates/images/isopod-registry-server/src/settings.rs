@@ -13,7 +13,7 @@ use crate::error::ServeError;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
-    /// Where to listen.
+    /// The listening addresses.
     pub listen: Vec<SocketAddr>,
     /// Certificate chain, PEM.
     pub tls_certificate: Option<PathBuf>,
@@ -21,7 +21,7 @@ pub struct Settings {
     pub tls_key: Option<PathBuf>,
     /// Users and their bcrypt hashes, as `htpasswd -B` writes them.
     pub htpasswd: Option<PathBuf>,
-    /// How clients prove who they are.
+    /// The authentication method for clients.
     pub auth: AuthKind,
     /// Whether pulling needs no credentials.
     pub anonymous_pull: bool,
@@ -37,13 +37,13 @@ pub struct Settings {
     pub upstream_user: Option<String>,
     /// File with the password there.
     pub upstream_password_file: Option<PathBuf>,
-    /// How long a copy is kept after it was fetched.
+    /// The retention period of a cached copy, from when it was fetched.
     pub cache_age: Duration,
     /// Largest blob that is taken.
     pub max_blob_bytes: u64,
 }
 
-/// How clients prove who they are, where there are users.
+/// The authentication method for clients, if there are users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AuthKind {

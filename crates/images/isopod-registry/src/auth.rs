@@ -269,7 +269,7 @@ pub(crate) async fn authorization(
     }
 }
 
-/// Why no `Authorization` can be given.
+/// The reason that no `Authorization` can be given.
 pub(crate) enum Refusal {
     /// The token server's doing.
     Token(Error),

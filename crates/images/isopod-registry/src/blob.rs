@@ -33,7 +33,7 @@ struct Stream {
     reply: Reply,
     /// Bytes to pass over: the server began before the position.
     skip: u64,
-    /// Where in the blob the answer ends.
+    /// The blob offset at which the response ends.
     end: u64,
 }
 
@@ -42,7 +42,7 @@ struct Stream {
 struct Ahead {
     chunks: VecDeque<Bytes>,
     parts: VecDeque<Part>,
-    /// Where the first range that is not yet begun starts.
+    /// The offset of the first range that is not yet started.
     next: u64,
 }
 
@@ -145,7 +145,7 @@ impl Repository {
 }
 
 impl BlobReader {
-    /// Where in the blob the next chunk begins.
+    /// The blob offset of the next chunk.
     pub fn position(&self) -> u64 {
         self.position
     }

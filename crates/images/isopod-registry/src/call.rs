@@ -19,7 +19,7 @@ use crate::config::RetryPolicy;
 use crate::endpoint::{Endpoint, Server};
 use crate::error::Error;
 
-/// Where a call goes.
+/// The target of a call.
 #[derive(Debug, Clone)]
 pub(crate) enum Target {
     /// A path on the registry's server, with its query.

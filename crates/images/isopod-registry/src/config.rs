@@ -28,13 +28,13 @@ pub struct Config {
     pub authority_files: Vec<PathBuf>,
     /// Proxies to use.
     pub proxies: ProxySettings,
-    /// Where credentials are looked up that the caller does not give.
+    /// The source of credentials that the caller does not give.
     pub docker_config: Option<DockerConfig>,
     /// Limits on waiting.
     pub timeouts: Timeouts,
     /// The policy for transient failures.
     pub retry: RetryPolicy,
-    /// How large blobs are fetched.
+    /// Options for downloading large blobs.
     pub parallel_download: ParallelDownload,
     /// Upload blobs in chunks of this size instead of in one request.
     pub upload_chunk_bytes: Option<u64>,
@@ -114,7 +114,7 @@ pub(crate) fn is_loopback(authority: &str) -> bool {
 pub struct Mirror {
     /// The registry that is mirrored: `docker.io`.
     pub registry: String,
-    /// Where: scheme, host, port, and the path that `/v2/` is below.
+    /// The base URL: scheme, host, port, and the path that `/v2/` is below.
     pub url: Url,
 }
 
@@ -216,7 +216,7 @@ impl Default for RetryPolicy {
     }
 }
 
-/// How large blobs are fetched: as ranges over several connections, delivered in order.
+/// Options for downloading large blobs as ranges over several connections, delivered in order.
 /// Memory is bounded by `connections * part_bytes` for each blob.
 #[derive(Debug, Clone)]
 pub struct ParallelDownload {

@@ -14,7 +14,7 @@ pub struct Download {
     url: Url,
     /// Name that the server suggests.
     pub name: Option<String>,
-    /// When it was last changed, as the server writes it (RFC 9110).
+    /// The last modification time, as the server writes it (RFC 9110).
     pub modified: Option<String>,
 }
 

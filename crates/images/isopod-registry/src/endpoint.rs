@@ -17,9 +17,9 @@ use crate::credentials::Credentials;
 use crate::error::Error;
 use crate::reference::DEFAULT_DOMAIN;
 
-/// How long knowledge of a server is used.
+/// The cache lifetime of what is known about a server.
 const FRESH: Duration = Duration::from_secs(300);
-/// How long a mirror that did not answer is passed over.
+/// The time for which an unresponsive mirror is skipped.
 const DOWN: Duration = Duration::from_secs(30);
 const MAX_SERVERS: usize = 256;
 
@@ -28,7 +28,7 @@ const MAX_SERVERS: usize = 256;
 pub(crate) struct Endpoint {
     /// The registry's name in references; credentials are looked up by it.
     pub(crate) domain: String,
-    /// Where its server is: `host[:port]`.
+    /// The server's address: `host[:port]`.
     pub(crate) authority: String,
     /// The protocol, where it is not to be found out.
     pub(crate) scheme: Option<Scheme>,
@@ -129,7 +129,7 @@ impl Server {
         self.tls.as_ref().map_or(&shared.transport, |tls| &tls.transport)
     }
 
-    /// How the server wants to be authenticated to; empty when it does not.
+    /// The server's authentication challenges; empty when it requires none.
     pub(crate) fn challenges(&self) -> Arc<[Challenge]> {
         lock(&self.challenges).clone()
     }

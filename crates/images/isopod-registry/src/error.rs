@@ -91,7 +91,7 @@ pub enum Error {
     TooLarge {
         /// The kind of document.
         what: &'static str,
-        /// Where it came from.
+        /// The source URL.
         url: String,
         /// The limit.
         limit_bytes: usize,

@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use crate::credentials::Credentials;
 
-/// How long a helper may take; some ask the user.
+/// The timeout for a credential helper; some prompt the user.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 /// The user name that marks a secret as an identity token.

@@ -24,7 +24,7 @@ const OFFICIAL_PREFIX: &str = "library/";
 const MAX_NAME_BYTES: usize = 255;
 const MAX_TAG_BYTES: usize = 128;
 
-/// Why a text is not an image reference. The words are docker's.
+/// An error parsing an image reference. The words are docker's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReferenceError {

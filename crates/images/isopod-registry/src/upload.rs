@@ -21,13 +21,13 @@ const MONOLITHIC_BYTES: u64 = 1 << 20;
 const SMALLEST_CHUNK: u64 = 1 << 20;
 /// Repositories that are asked for a mount before the blob is sent.
 const MAX_MOUNTS: usize = 4;
-/// How often an upload that the server lost is begun anew.
+/// The maximum number of sessions for an upload that the server keeps losing.
 const MAX_SESSIONS: usize = 3;
 
 /// Hears of the position within a blob while it is sent. It goes back when a part is sent again.
 pub type PushProgress = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// How a blob came to be in the registry.
+/// The way a blob reached the registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Pushed {
     /// It was there.
@@ -47,7 +47,7 @@ struct Session {
     min_chunk: u64,
 }
 
-/// How one attempt to bring a session to its end went.
+/// The outcome of one attempt to complete a session.
 enum Outcome {
     Done,
     /// The server does not know the session any more.

@@ -12,7 +12,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// A step of a pull, push, load or import, in Docker's vocabulary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Which layer (short digest) or tag; empty for the whole.
+    /// The layer (short digest) or tag; empty for the whole transfer.
     pub id: String,
     /// `Downloading`, `Pull complete`, `Digest: sha256:…`, ...
     pub status: String,

@@ -24,7 +24,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// Chunks of a layer between the network and the disk.
 const QUEUED_CHUNKS: usize = 16;
-/// How often the progress of unpacking is told, once a layer has arrived.
+/// The interval between progress reports of unpacking, once a layer has arrived.
 const EXTRACT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The outcome of a pull.

@@ -43,11 +43,11 @@ pub struct Config<'a> {
     pub properties: &'a [(String, String)],
 }
 
-/// Where a container's groups are: what is stored to find them again.
+/// The paths of a container's cgroups, stored to find them again.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Paths {
-    /// How the machine mounted its control groups when they were made.
+    /// The machine's cgroup mode when they were created.
     pub mode: Mode,
     /// Directory by controller; `""` is the version 2 tree.
     pub groups: BTreeMap<String, PathBuf>,

@@ -9,7 +9,7 @@ use crate::systemd;
 /// Result of an operation on control groups.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why an operation on a control group failed.
+/// An error from an operation on a control group.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file of `/proc` or of a group could not be read.
@@ -100,7 +100,7 @@ pub enum Error {
     /// A limit was asked for although the groups could not be made for want of permission.
     #[error("rootless needs no limits + no cgrouppath when no permission is granted for cgroups")]
     RootlessLimits {
-        /// Why the groups could not be made.
+        /// The error from creating the groups.
         #[source]
         source: Box<Error>,
     },
@@ -138,7 +138,7 @@ pub enum Error {
     NotEmpty {
         /// The group's directory.
         path: PathBuf,
-        /// How many processes.
+        /// The number of processes.
         count: usize,
     },
     /// The group was there before and is frozen.
@@ -185,7 +185,7 @@ pub enum Error {
     Freeze {
         /// The group's directory.
         path: PathBuf,
-        /// How often it was tried.
+        /// The number of attempts.
         tries: u32,
     },
     /// A process could not be signalled.

@@ -13,7 +13,7 @@ use crate::hierarchy::Mode;
 use crate::manager::Manager;
 use crate::processes;
 
-/// How long a group may take to freeze.
+/// The timeout for freezing a group.
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The least number of attempts to freeze a version 1 group.
 const FREEZE_TRIES: u32 = 1000;

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::error::{Error, Result};
 
-/// Where distributions mount the control groups.
+/// The conventional mount point of the control groups.
 const DEFAULT_ROOT: &str = "/sys/fs/cgroup";
 
 /// `f_type` of a cgroup2 file system, from `linux/magic.h`.
@@ -34,7 +34,7 @@ pub(crate) const V1_CONTROLLERS: [&str; 15] = [
     "name=systemd",
 ];
 
-/// How a machine mounts its control groups.
+/// A machine's cgroup mount layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
@@ -51,9 +51,9 @@ pub enum Mode {
 pub struct V1Mount {
     /// Its controllers, such as `cpu` and `cpuacct`, or `name=systemd`.
     pub controllers: Vec<String>,
-    /// Where it is mounted.
+    /// The mount point.
     pub mountpoint: PathBuf,
-    /// Which group of the hierarchy the mount shows as its root.
+    /// The cgroup that the mount shows as its root.
     pub root: PathBuf,
     /// The group of this process in the hierarchy, as `/proc/self/cgroup` has it.
     pub own: PathBuf,
@@ -62,9 +62,9 @@ pub struct V1Mount {
 /// The mounted version 2 tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct V2Mount {
-    /// Where it is mounted.
+    /// The mount point.
     pub mountpoint: PathBuf,
-    /// Which group of the tree the mount shows as its root.
+    /// The cgroup that the mount shows as its root.
     pub root: PathBuf,
     /// The group of this process in the tree, as `/proc/self/cgroup` has it.
     pub own: PathBuf,
@@ -155,7 +155,7 @@ impl Hierarchy {
         Ok(Some(Self { mode, v1, v2 }))
     }
 
-    /// How the machine mounts its control groups.
+    /// The machine's cgroup mount layout.
     pub fn mode(&self) -> Mode {
         self.mode
     }

@@ -121,7 +121,7 @@ impl Manager {
         Ok(Self { groups: members(paths), paths: paths.clone(), planned: None, pending: None })
     }
 
-    /// Where the groups are; to be stored, and given to [`Manager::load`] later.
+    /// The paths of the groups, to be stored and given to [`Manager::load`] later.
     pub fn paths(&self) -> &Paths {
         &self.paths
     }

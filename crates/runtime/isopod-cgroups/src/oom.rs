@@ -54,7 +54,7 @@ impl Manager {
         }
     }
 
-    /// How many processes the kernel has killed for want of memory so far.
+    /// The number of OOM kills so far.
     pub fn oom_kills(&self) -> Result<u64> {
         let Some(group) = self.group("memory") else { return Ok(0) };
         let file = if self.mode() == Mode::V2 { "memory.events" } else { "memory.oom_control" };

@@ -84,7 +84,7 @@ pub struct CpusetStats {
     pub memory_pressure: u64,
     /// Whether the scheduler balances load.
     pub sched_load_balance: u64,
-    /// How far it searches.
+    /// The range of the scheduler's search when it balances load.
     pub sched_relax_domain_level: i64,
 }
 
@@ -121,7 +121,7 @@ pub struct MemoryData {
     pub usage: u64,
     /// Most ever in use.
     pub max_usage: u64,
-    /// How often the limit was hit.
+    /// The number of times the limit was hit.
     pub failcnt: u64,
     /// The limit; the largest number if there is none.
     pub limit: u64,
@@ -139,9 +139,9 @@ pub struct NumaPages {
 /// Processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PidsStats {
-    /// How many there are.
+    /// The current number of tasks.
     pub current: u64,
-    /// How many there may be; 0 for no limit.
+    /// The maximum number of tasks; 0 for no limit.
     pub limit: u64,
 }
 
@@ -188,7 +188,7 @@ pub struct HugetlbStats {
     pub usage: u64,
     /// Most ever in use (version 1).
     pub max_usage: u64,
-    /// How often the limit was hit.
+    /// The number of times the limit was hit.
     pub failcnt: u64,
 }
 

@@ -28,7 +28,7 @@ const MANAGER: &str = "org.freedesktop.systemd1.Manager";
 const UNIT_EXISTS: &str = "org.freedesktop.systemd1.UnitExists";
 const NO_SUCH_UNIT: &str = "org.freedesktop.systemd1.NoSuchUnit";
 
-/// How long a unit may take to start or stop.
+/// The timeout for a unit to start or stop.
 const JOB_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Errors of the systemd driver.

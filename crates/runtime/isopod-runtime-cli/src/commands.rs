@@ -40,7 +40,7 @@ pub(crate) fn restore(_: &Invocation, _: &Globals) -> Result<i32, Error> {
     Err(Error::Checkpoint { feature: "restore" })
 }
 
-/// How many descriptors from 3 on the container is to keep: those of a socket activation
+/// The descriptors from 3 on that the container keeps: those of socket activation
 /// (`sd_listen_fds(3)`) first, then those that the caller counts. All of them must be open.
 pub(crate) fn preserved(invocation: &Invocation) -> Result<Preserved, Error> {
     if !invocation.command.flags.iter().any(|flag| flag.name == "preserve-fds") {

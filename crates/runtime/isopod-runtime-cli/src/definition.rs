@@ -27,7 +27,7 @@ pub(crate) struct Flag {
     pub(crate) hidden: bool,
 }
 
-/// How many arguments a command takes.
+/// The number of arguments that a command takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Count {
     Exactly(usize),

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::log::{Format, Log};
 use crate::parse::{self, Invocation};
 
-/// Where root keeps the state.
+/// The state directory for root.
 const ROOT: &str = "/run/isopod-runtime";
 
 /// The settings common to all commands.

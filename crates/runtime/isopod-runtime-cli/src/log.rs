@@ -14,7 +14,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Where messages go.
+/// The destination of log messages.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     file: Option<File>,

@@ -20,11 +20,11 @@ const IN_CONTAINER: &str = "/run/notify";
 const SOCKET: &str = "notify.sock";
 /// A message is a few lines; longer ones are cut, as systemd does.
 const MESSAGE_BYTES: usize = 4096;
-/// How often a detached container is looked after while it gets ready.
+/// The interval between checks on a detached container while it gets ready.
 const TICK_MS: i64 = 100;
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where the container's socket lies, beside the containers' state; the leading dot keeps it
+/// The directory of the container's socket, beside the containers' state; the leading dot keeps it
 /// apart from them.
 pub(crate) fn directory(root: &Path, id: &str) -> PathBuf {
     root.join(".notify").join(id)

@@ -145,7 +145,7 @@ impl Container {
         &self.directory
     }
 
-    /// Where it is in its life now.
+    /// The current lifecycle status.
     pub fn status(&self) -> Result<Status> {
         lifecycle::status(self)
     }

@@ -36,7 +36,7 @@ use crate::{hooks, lifecycle, prepared};
 /// Name of the socket on which a created container waits for start.
 pub(crate) const START_SOCKET: &str = "start.sock";
 
-/// How far to go.
+/// The lifecycle stage at which creation stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// The process waits for start.

@@ -72,7 +72,7 @@ pub enum Error {
     Parse {
         /// The file.
         path: PathBuf,
-        /// Where it is wrong.
+        /// The parse error, with its location.
         #[source]
         source: isopod_oci::ParseError,
     },
@@ -81,7 +81,7 @@ pub enum Error {
     Unsupported {
         /// The field that asked for it.
         field: String,
-        /// Why it cannot be had.
+        /// The reason that it is unsupported.
         reason: String,
     },
     /// Start of a container that runs already.
@@ -101,7 +101,7 @@ pub enum Error {
     NotStopped {
         /// The id.
         id: String,
-        /// Where it is in its life.
+        /// The lifecycle status.
         status: Status,
     },
     /// Exec in a stopped container.
@@ -140,7 +140,7 @@ pub enum Error {
         hook: &'static str,
         /// Position in the list, from 0.
         index: usize,
-        /// How it failed, with what it printed.
+        /// The hook's failure, with its output.
         reason: String,
     },
     /// An operation on the container's cgroups failed.
@@ -156,7 +156,7 @@ pub enum Error {
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -165,7 +165,7 @@ pub enum Error {
     System {
         /// The operation and its object.
         what: String,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },

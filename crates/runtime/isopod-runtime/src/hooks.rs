@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use crate::error::{Error, Result};
 
-/// How much of what a hook prints is kept, of each stream.
+/// The limit on the captured output of a hook, for each stream.
 const OUTPUT_LIMIT: usize = 64 * 1024;
 
 /// Runs the hooks of one list in order; the first that fails ends it.

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::state::{self, State};
 use crate::{hooks, procfs};
 
-/// How long a killed process is waited for.
+/// The timeout for a killed process to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state as the specification has it.

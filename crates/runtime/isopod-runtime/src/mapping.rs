@@ -11,7 +11,7 @@ use crate::conversation::Child;
 use crate::error::{Error, Result};
 use crate::procfs::ProcFs;
 
-/// Which ids.
+/// The kind of IDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ids {
     User,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use isopod_cgroups::SubGroup;
 use isopod_oci::runtime::{Process, Spec};
 
-/// Where the configuration comes from.
+/// The source of the configuration.
 #[derive(Debug)]
 pub enum Config {
     /// `config.json` of this bundle directory is read.
@@ -38,7 +38,7 @@ pub enum Stdio {
     /// A new terminal in the container. Its master end is sent over this connected unix
     /// socket, or given to the caller when there is none.
     Terminal {
-        /// Where the master end is sent, as `--console-socket` has it.
+        /// The socket to which the master end is sent, as with `--console-socket`.
         console_socket: Option<OwnedFd>,
         /// Whether line feeds pass as they are, instead of after a carriage return each: for a
         /// caller that copies the output to a raw terminal, or into a file.
@@ -46,7 +46,7 @@ pub enum Stdio {
     },
 }
 
-/// How to make a container.
+/// Options for creating a container.
 #[derive(Debug)]
 pub struct CreateOptions {
     /// The configuration.
@@ -64,7 +64,7 @@ pub struct CreateOptions {
     pub pid_file: Option<PathBuf>,
     /// Connected unix socket that the init's pidfd is sent over.
     pub pidfd_socket: Option<OwnedFd>,
-    /// How many descriptors, counted from 3, the process keeps.
+    /// The number of descriptors, counted from 3, that the process keeps.
     pub preserve_fds: u32,
     /// Moves the root mount instead of calling `pivot_root(2)`, which a ramdisk needs.
     pub no_pivot: bool,
@@ -113,7 +113,7 @@ pub struct Created {
     pub warnings: Vec<String>,
 }
 
-/// How to run one more process in a container.
+/// Options for running an additional process in a container.
 #[derive(Debug)]
 pub struct ExecOptions {
     /// The process. Capabilities, limits and labels that it does not name are those of the
@@ -125,7 +125,7 @@ pub struct ExecOptions {
     pub pid_file: Option<PathBuf>,
     /// Connected unix socket that the pidfd is sent over.
     pub pidfd_socket: Option<OwnedFd>,
-    /// How many descriptors, counted from 3, the process keeps.
+    /// The number of descriptors, counted from 3, that the process keeps.
     pub preserve_fds: u32,
     /// Goes ahead although the container is paused (the process runs once it is resumed).
     pub ignore_paused: bool,

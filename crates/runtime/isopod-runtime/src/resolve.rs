@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
-/// How many links that lead nowhere are followed to make what they point to.
+/// The maximum number of dangling links that are followed to create their targets.
 const LINKS: usize = 16;
 /// Permissions of directories made for mount points.
 const DIRECTORY_MODE: u32 = 0o755;

@@ -41,7 +41,7 @@ pub struct State {
     /// Start time of the init in clock ticks since boot (`/proc/PID/stat`, field 22), by which
     /// a reused process id is recognised.
     pub start_time: u64,
-    /// When it was made, RFC 3339 in UTC.
+    /// The creation time, RFC 3339 in UTC.
     pub created: String,
     /// Absolute path of the bundle.
     pub bundle: PathBuf,
@@ -95,7 +95,7 @@ pub struct ProcessDefaults {
     pub memory_policy: Option<MemoryPolicy>,
 }
 
-/// How to load the container's filter again.
+/// The state needed to load the container's filter again.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SeccompState {

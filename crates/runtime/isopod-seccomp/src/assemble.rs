@@ -48,7 +48,7 @@ impl Assembler {
         Label(self.reversed.len())
     }
 
-    /// How many instructions an instruction added next has to skip to get to `target`.
+    /// The number of instructions that the next instruction added must skip to reach `target`.
     fn distance(&self, target: Label) -> usize {
         self.reversed.len() - target.0
     }
@@ -207,7 +207,7 @@ impl Assembler {
         self.load(at, test)
     }
 
-    /// How long the program is.
+    /// The length of the program.
     pub(crate) fn len(&self) -> usize {
         self.reversed.len()
     }
@@ -220,7 +220,7 @@ impl Assembler {
     }
 }
 
-/// Where the halves of an argument lie; no high half for 32-bit calls.
+/// The offsets of an argument's halves; no high half for 32-bit calls.
 #[derive(Debug, Clone, Copy)]
 struct Words {
     low_at: u32,

@@ -10,7 +10,7 @@ pub enum Error {
              SCMP_ACT_TRACE, SCMP_ACT_ALLOW, SCMP_ACT_LOG, SCMP_ACT_NOTIFY)"
     )]
     UnknownAction {
-        /// Where in the profile.
+        /// The field's path in the profile.
         field: String,
         /// The action as written.
         action: String,
@@ -18,7 +18,7 @@ pub enum Error {
     /// An error number for an action that returns none.
     #[error("{field}: action {action} takes no error number, but errnoRet is {errno}")]
     UnexpectedErrno {
-        /// Where in the profile.
+        /// The field's path in the profile.
         field: String,
         /// The action.
         action: String,
@@ -28,7 +28,7 @@ pub enum Error {
     /// An error number that the kernel cannot return.
     #[error("{field}: errnoRet {errno} is out of range (0 to {max})")]
     ErrnoRange {
-        /// Where in the profile.
+        /// The field's path in the profile.
         field: String,
         /// The number given.
         errno: u32,
@@ -41,7 +41,7 @@ pub enum Error {
              _GT or _MASKED_EQ)"
     )]
     UnknownOperator {
-        /// Where in the profile.
+        /// The field's path in the profile.
         field: String,
         /// The operator as written.
         op: String,
@@ -49,7 +49,7 @@ pub enum Error {
     /// An argument index above 5.
     #[error("{field}: argument index {index} is out of range (system calls have arguments 0 to 5)")]
     ArgumentIndex {
-        /// Where in the profile.
+        /// The field's path in the profile.
         field: String,
         /// The index given.
         index: u32,
@@ -66,7 +66,7 @@ pub enum Error {
     /// A rule without system calls, or with an empty name.
     #[error("{field}: empty string is not a valid syscall, and a rule needs at least one name")]
     EmptyName {
-        /// Where in the profile.
+        /// The field's path in the profile.
         field: String,
     },
     /// `SCMP_ACT_NOTIFY` as the default: the runtime itself could not hand over the listener.
@@ -75,7 +75,7 @@ pub enum Error {
     /// `SCMP_ACT_NOTIFY` for `write`: the runtime could not report the listener.
     #[error("{field}: SCMP_ACT_NOTIFY cannot be used for the write syscall")]
     NotifyWrite {
-        /// Where in the profile.
+        /// The field's path in the profile.
         field: String,
     },
     /// A rule asks for a listener, but nobody would receive it.
@@ -90,7 +90,7 @@ pub enum Error {
     /// More instructions than the kernel loads.
     #[error("the profile compiles to {instructions} instructions; the kernel takes {max} at most")]
     TooLong {
-        /// How many there would be.
+        /// The number of instructions that the filter would have.
         instructions: usize,
         /// The kernel's limit.
         max: usize,

@@ -7,7 +7,7 @@ use isopod_oci::runtime::{LinuxSeccomp, SeccompArg, SeccompRule};
 use crate::syscalls::{multiplexed, number};
 use crate::{Action, Arch, Error};
 
-/// How an argument is compared.
+/// The comparison applied to an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Comparison {
     NotEqual(u64),

@@ -10,10 +10,10 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-/// How many bytes wait for a client before its container is not read from any more.
+/// The number of bytes queued for a client at which reading from its container pauses.
 const QUEUE_LIMIT_BYTES: usize = 1 << 20;
 
-/// How long a client with a full queue may take nothing before it is cut off.
+/// The time a client with a full queue may stall before it is disconnected.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 
 /// Most bytes read at once.
@@ -121,7 +121,7 @@ impl Client {
         !self.queue.is_empty()
     }
 
-    /// When it will be cut off unless it takes something.
+    /// The time at which it is disconnected unless it reads something.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.stalled.map(|since| since + STALL_LIMIT)
     }

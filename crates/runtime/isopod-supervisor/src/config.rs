@@ -17,7 +17,7 @@ pub mod file {
     pub const LOCK: &str = "supervisor.pid";
     /// The container's process, written once it runs: [`Running`](crate::protocol::Running).
     pub const RUNNING: &str = "running.json";
-    /// How it ended: [`Exited`](crate::protocol::Exited).
+    /// The exit status: [`Exited`](crate::protocol::Exited).
     pub const EXITED: &str = "exited.json";
     /// Output on its way from the FIFOs to the log.
     pub const SPOOL: &str = "spool";
@@ -25,7 +25,7 @@ pub mod file {
     pub const STDOUT: &str = "stdout";
     /// See above.
     pub const STDERR: &str = "stderr";
-    /// Where the root file system's mount is moved to, in the container's own namespace.
+    /// The mount point to which the root file system is moved, in the container's own namespace.
     pub const ROOTFS: &str = "rootfs";
 }
 
@@ -35,7 +35,7 @@ pub mod file {
 pub struct Config {
     /// The container's id.
     pub id: String,
-    /// Where the OCI runtime keeps its state.
+    /// OCI runtime's state directory.
     pub runtime_root: PathBuf,
     /// Whether cgroups are made by systemd.
     pub systemd_cgroup: bool,
@@ -46,7 +46,7 @@ pub struct Config {
     pub removed_at_end: bool,
     /// Destinations of the mounts that are passed along at the start, in order.
     pub mounts: Vec<String>,
-    /// Where to log to; `None` drops what nobody attached to reads.
+    /// The log configuration; `None` drops output that no attached client reads.
     pub log: Option<LogConfig>,
 }
 
@@ -58,17 +58,17 @@ pub struct LogConfig {
     pub path: PathBuf,
     /// The file's format.
     pub format: LogFormat,
-    /// When to begin a new file; 0 is never.
+    /// The size at which the file is rotated; 0 is never.
     pub max_size_bytes: u64,
-    /// How many files to keep in all, at least 1.
+    /// The total number of files to keep, at least 1.
     pub max_files: u32,
     /// Whether older files are compressed.
     pub compress: bool,
-    /// How long lines are kept, in seconds; 0 is for ever.
+    /// The retention period of lines, in seconds; 0 is for ever.
     pub max_age_s: u64,
     /// Attributes written with each line.
     pub attributes: BTreeMap<String, String>,
-    /// Where lines are sent as well.
+    /// An additional destination for lines.
     pub outlet: Option<OutletConfig>,
 }
 
@@ -89,7 +89,8 @@ pub enum LogFormat {
 pub struct OutletConfig {
     /// The kind of log destination.
     pub kind: OutletKind,
-    /// How many bytes wait in memory when it takes none; `None` holds the container up instead.
+    /// The size of the memory buffer for when the destination accepts nothing; `None` blocks the
+    /// container instead.
     pub buffer_bytes: Option<u64>,
 }
 
@@ -105,11 +106,11 @@ pub enum OutletKind {
     },
     /// A syslog daemon.
     Syslog {
-        /// Where it listens.
+        /// The daemon's address.
         address: SyslogAddress,
         /// Number of the facility.
         facility: u8,
-        /// How messages look.
+        /// The message format.
         format: SyslogFormat,
         /// The tag that names the messages' source.
         tag: String,
@@ -195,7 +196,7 @@ pub enum SyslogAddress {
     Tcp(String),
 }
 
-/// How messages of syslog look.
+/// The format of syslog messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyslogFormat {
     /// As on the local socket, without a host name.

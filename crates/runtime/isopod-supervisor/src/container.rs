@@ -69,7 +69,7 @@ impl Container {
         Ok(Spawned { pid: exec.pid, pidfd: exec.pidfd, terminal: exec.terminal })
     }
 
-    /// How many of its processes the kernel killed for lack of memory.
+    /// The number of its processes that the OOM killer killed.
     pub(crate) fn oom_kills(&self) -> u64 {
         self.runtime
             .load(&self.id)

@@ -10,10 +10,10 @@ use isopod_base::times::Timestamp;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How many ended exec sessions are remembered.
+/// The number of ended exec sessions retained.
 const ENDED_EXECS: usize = 64;
 
-/// How long the background processes of an exec may write after it has exited, as in dockerd.
+/// The time for which an exec's background processes may write after it has exited, as in dockerd.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
 /// Reads before a pipe is closed: more than a full one needs, but finite if a writer keeps going.

@@ -17,7 +17,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long to wait for a predecessor to be gone.
+/// The timeout for a predecessor to exit.
 const LOCK_LIMIT: Duration = Duration::from_secs(2);
 
 /// The most mounts that can be passed along.

@@ -32,7 +32,7 @@ struct Target {
     writer: Writer,
     file: File,
     length: u64,
-    /// When the file was begun.
+    /// The time the file was started.
     begun: SystemTime,
 }
 

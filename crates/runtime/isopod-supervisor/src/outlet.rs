@@ -16,7 +16,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// How long a packet may hold the container up in blocking mode, and the last flush in any mode.
+/// The timeout for a packet that blocks the container in blocking mode, and for the last flush in
+/// any mode.
 const SEND_LIMIT: Duration = Duration::from_secs(1);
 /// Shortest pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);

@@ -50,7 +50,7 @@ pub enum Request {
     ReopenLog,
 }
 
-/// Which streams to attach.
+/// The streams to attach.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Attach {
@@ -89,7 +89,7 @@ pub enum Reply {
     Done,
     /// The container runs.
     Started(Running),
-    /// How things are.
+    /// The current state.
     State(State),
     /// Streams are attached.
     Attached {
@@ -113,11 +113,11 @@ pub struct Running {
     pub pid: i32,
     /// Start time of the process in clock ticks since boot, to know it from a later one.
     pub start_ticks: u64,
-    /// When it was started, nanoseconds since 1970.
+    /// The start time, in nanoseconds since 1970.
     pub started_at_ns: i64,
 }
 
-/// How a supervisor's container is.
+/// The state of a supervisor's container.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct State {
@@ -125,7 +125,7 @@ pub struct State {
     pub version: u32,
     /// The container's process, once started.
     pub running: Option<Running>,
-    /// How it ended.
+    /// The exit status.
     pub exited: Option<Exited>,
     /// Whether its stdin is open.
     pub stdin_open: bool,
@@ -135,13 +135,13 @@ pub struct State {
     pub ended_execs: Vec<(String, i32)>,
 }
 
-/// How a container ended.
+/// The exit status of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Exited {
     /// Exit code; 128 and the signal's number for one that a signal ended.
     pub exit_code: i32,
-    /// When, nanoseconds since 1970.
+    /// The exit time, in nanoseconds since 1970.
     pub finished_at_ns: i64,
     /// Whether the kernel killed a process of it for lack of memory.
     pub oom_killed: bool,
@@ -174,7 +174,7 @@ pub enum Message {
     Event(Event),
 }
 
-/// Why something was not done.
+/// The reason that a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// The category of the failure, for the engine.

@@ -6,8 +6,8 @@ use std::io::Write;
 /// Longest piece of a line that one record holds, as in Docker.
 pub(crate) const RECORD_LIMIT_BYTES: usize = 16 << 10;
 
-/// How many of the first bytes of `bytes` make the next record: a line with its line feed, or
-/// the most that a record holds. `None` when there is only the beginning of a line.
+/// The length of the next record at the start of `bytes`: a line with its line feed, or the most
+/// that a record holds. `None` when there is only the beginning of a line.
 pub(crate) fn next_record(bytes: &[u8]) -> Option<usize> {
     let window = &bytes[..bytes.len().min(RECORD_LIMIT_BYTES)];
     match memchr::memchr(b'\n', window) {

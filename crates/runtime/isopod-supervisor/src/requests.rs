@@ -139,7 +139,7 @@ impl Server {
         }
     }
 
-    /// How much more of a client's stdin can be taken.
+    /// The remaining capacity for a client's stdin.
     pub(crate) fn room_for(&self, client: &Client) -> usize {
         let Mode::Stream(streams) = &client.mode else {
             return 0;

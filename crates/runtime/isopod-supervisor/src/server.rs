@@ -18,7 +18,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long a supervisor waits for the engine to start its container.
+/// The timeout for the engine to start the supervisor's container.
 const START_LIMIT: Duration = Duration::from_secs(60);
 
 /// Most connections at once.

@@ -10,7 +10,7 @@ use std::time::Instant;
 /// Most bytes of stdin that wait for the process to read them.
 const INPUT_LIMIT_BYTES: usize = 64 << 10;
 
-/// Which process: `None` is the container's own, otherwise an exec session by id.
+/// A process's key: `None` is the container's own, otherwise an exec session by ID.
 pub(crate) type Key = Option<String>;
 
 /// A process with its streams.
@@ -146,7 +146,7 @@ impl Input {
         Self { fd: None, queue: VecDeque::new(), closing: false }
     }
 
-    /// How many more bytes may be queued.
+    /// The remaining capacity of the queue, in bytes.
     pub(crate) fn room(&self) -> usize {
         if self.closing {
             // What comes after the end is dropped, so it may come.

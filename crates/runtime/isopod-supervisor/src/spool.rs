@@ -21,13 +21,13 @@ const NOTES_BYTES: usize = 4096;
 const BUFFER_BYTES: usize = 64 << 10;
 const LANE_BYTES: usize = NOTES_BYTES + BUFFER_BYTES;
 
-/// Where unlogged bytes are: head in the upper half, tail in the lower, so that one store moves
+/// The range of unlogged bytes: head in the upper half, tail in the lower, so that one store moves
 /// both.
 const RANGE: usize = 0;
 /// A read in flight: the tail before it in the upper half, how many bytes it will bring in the lower;
 /// 0 when there is none. Once the tail has moved the read is over, whatever this says.
 const EXPECTED: usize = 8;
-/// How many bytes are being logged; 0 when none are.
+/// The number of bytes being logged; 0 when none are.
 const LOGGING: usize = 16;
 /// Value of the head while they are; a different head means that they were logged.
 const LOGGING_HEAD: usize = 24;

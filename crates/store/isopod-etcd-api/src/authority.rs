@@ -30,8 +30,8 @@ const PRIORITY: u8 = 0x20;
 const AUTHORITY: u8 = 0x40 | 1;
 const USER_AGENT: u8 = 0x40 | 58;
 
-/// How values begin that are no authority: `http:/`, `https:/`, `unix:/` and `/`, Huffman-coded
-/// with a mask for the last byte, and plain.
+/// The prefixes of values that are not an authority: `http:/`, `https:/`, `unix:/` and `/`,
+/// Huffman-coded with a mask for the last byte, and plain.
 const CODED: &[(&[u8], u8)] = &[
     (&[0x9d, 0x29, 0xae, 0xe3, 0x0c], 0xff),
     (&[0x9d, 0x29, 0xad, 0x17, 0x18], 0xff),
@@ -46,7 +46,7 @@ pub(crate) struct Forgiving<S> {
     looking: Looking,
     /// Bytes that were read and not yet passed on.
     buffer: BytesMut,
-    /// How much of the buffer was looked at.
+    /// The number of bytes of the buffer already checked.
     checked: usize,
 }
 
@@ -134,7 +134,7 @@ fn rename_authority(frame: &mut [u8], flags: u8) -> bool {
     false
 }
 
-/// Where the value of the field at `at` begins, and where the field ends (RFC 7541, section 6).
+/// The offsets of the value and of the end of the field at `at` (RFC 7541, section 6).
 fn field(block: &[u8], at: usize) -> Option<(usize, usize)> {
     let first = *block.get(at)?;
     let prefix = match first {
@@ -153,7 +153,7 @@ fn field(block: &[u8], at: usize) -> Option<(usize, usize)> {
     Some((end, string(block, end)?))
 }
 
-/// Where a string ends.
+/// The end offset of a string.
 fn string(block: &[u8], at: usize) -> Option<usize> {
     let (length, start) = integer(block, at, 7)?;
     start.checked_add(length).filter(|end| *end <= block.len())

@@ -12,7 +12,7 @@ use crate::api::Api;
 use crate::server::stopped;
 use crate::settings::AutoCompaction;
 
-/// How often the revision is looked at when revisions count.
+/// The interval between checks of the revision in revision mode.
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
 /// A period is divided in so many, but at most into hours.
 const PARTS: u32 = 10;
@@ -52,7 +52,7 @@ pub(crate) async fn run(api: Arc<Api>, rule: AutoCompaction, mut stop: watch::Re
     }
 }
 
-/// Which revision was current when.
+/// Samples of the current revision over time.
 #[derive(Default)]
 struct History(VecDeque<(Instant, Revision)>);
 

@@ -26,8 +26,7 @@ pub(crate) type Replies = mpsc::Receiver<Result<Bytes, Status>>;
 /// Work on a call.
 pub(crate) type Work<T> = Pin<Box<dyn Future<Output = Result<T, Status>> + Send>>;
 
-/// How a method is called, and what carries it out. Requests come without gRPC's prefix, answers
-/// go with it.
+/// A method's call type and its handler. Requests come without gRPC's prefix, answers go with it.
 #[derive(Clone, Copy)]
 pub(crate) enum Handler {
     /// One message, one answer.
@@ -78,7 +77,7 @@ pub(crate) struct Call {
     pub(crate) token: Option<String>,
     /// The name in the client's verified certificate.
     pub(crate) certificate_name: Option<Arc<str>>,
-    /// How long its message is.
+    /// The length of its message.
     pub(crate) request_bytes: usize,
     /// Whether the client would rather have an error than wait for a leader.
     pub(crate) requires_leader: bool,

@@ -24,7 +24,7 @@ use crate::settings::{self, Invocation, Settings, SettingsError};
 use crate::tokens::Tokens;
 use crate::{compactor, discovery, peers, quota, server, tls, trust};
 
-/// How long calls in progress may take to finish at the end.
+/// The grace period for calls in progress at shutdown.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Until a member tries again to say who it is.

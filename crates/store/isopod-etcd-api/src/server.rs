@@ -23,13 +23,13 @@ use crate::peer::Peer;
 use crate::traffic::Counted;
 use crate::{gateway, grpc, http as plain};
 
-/// How long a client may take to send the head of a request.
+/// The timeout for a client to send a request's head.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Bytes that a client may send on one stream, and on all, before they are asked for.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 
-/// How connections are kept.
+/// Connection settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Connections {
     pub(crate) max_concurrent_streams: u32,

@@ -29,7 +29,7 @@ use crate::http::Access;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Why the settings cannot be used.
+/// An error in the settings.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SettingsError {
     /// A flag that does not exist.
@@ -56,7 +56,7 @@ pub(crate) enum SettingsError {
     Unsupported {
         /// The flag, variable or key.
         place: String,
-        /// Why not, and what to do.
+        /// The reason and the remedy.
         reason: &'static str,
     },
     /// Options that do not go together.
@@ -128,11 +128,11 @@ pub(crate) struct Settings {
     pub(crate) heartbeat: Duration,
     pub(crate) election: Duration,
     pub(crate) pre_vote: bool,
-    /// How often members' data is compared; none if it is not.
+    /// The interval between comparisons of members' data; none if disabled.
     pub(crate) compare_interval: Option<Duration>,
     /// Whether that is done before this member serves.
     pub(crate) compare_first: bool,
-    /// Which keys need not wait for the disk.
+    /// The rules for keys that need not wait for the disk.
     pub(crate) durability: DurabilityRules,
     pub(crate) quota_bytes: u64,
     /// Bytes of compacted versions that stay readable.
@@ -215,7 +215,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Where the data lies.
+    /// The data directory.
     pub(crate) fn data_dir(&self) -> PathBuf {
         self.data_dir.clone().unwrap_or_else(|| format!("{}.etcd", self.name).into())
     }
@@ -227,7 +227,7 @@ impl Settings {
         i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX).max(1)
     }
 
-    /// When old revisions are forgotten.
+    /// The auto-compaction policy for old revisions.
     pub(crate) fn auto_compaction(&self) -> Result<Option<AutoCompaction>, SettingsError> {
         AutoCompaction::parse(self.compaction_mode, &self.compaction_retention).map_err(|reason| {
             SettingsError::Value {

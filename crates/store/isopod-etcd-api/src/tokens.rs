@@ -15,10 +15,10 @@ use jwt::JsonWebTokens;
 use jwt_key::Key;
 use simple::SimpleTokens;
 
-/// How long a JSON Web Token lives unless it is said.
+/// The default lifetime of a JSON Web Token.
 const JWT_LIFE: Duration = Duration::from_secs(300);
 
-/// How tokens are made and recognised.
+/// The scheme for issuing and verifying tokens.
 pub(crate) enum Tokens {
     /// Random words that the members remember.
     Simple(Arc<SimpleTokens>),

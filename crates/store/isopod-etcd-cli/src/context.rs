@@ -21,10 +21,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(crate) struct Context {
     pub(crate) flags: Flags,
     pub(crate) arguments: Vec<String>,
-    /// How many arguments stood before `--`, if that was there.
+    /// The number of arguments before `--`, if it was given.
     pub(crate) separator: Option<usize>,
     pub(crate) output: Output,
-    /// Where the cluster is.
+    /// The cluster's endpoints.
     endpoints: Vec<String>,
     /// Whether it was said that nobody answers.
     said: Cell<bool>,
@@ -64,7 +64,7 @@ impl Context {
         })
     }
 
-    /// Where the cluster is.
+    /// The cluster's endpoints.
     pub(crate) fn endpoints(&self) -> Vec<String> {
         self.endpoints.clone()
     }

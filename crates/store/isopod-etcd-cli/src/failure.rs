@@ -15,7 +15,7 @@ pub(crate) const INTERRUPTED: i32 = 5;
 /// Wrong arguments.
 pub(crate) const BAD_ARGUMENTS: i32 = 128;
 
-/// Why a command failed.
+/// The failure of a command.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) status: i32,

@@ -99,7 +99,7 @@ pub(crate) struct Flags {
 #[derive(Debug, Default)]
 pub(crate) struct Parsed {
     pub(crate) arguments: Vec<String>,
-    /// How many arguments stood before `--`, if that was there.
+    /// The number of arguments before `--`, if it was given.
     pub(crate) separator: Option<usize>,
     pub(crate) wants_help: bool,
 }

@@ -62,7 +62,7 @@ impl Format {
     }
 }
 
-/// How answers are shown.
+/// The output settings for responses.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Output {
     pub(crate) format: Format,

@@ -4,7 +4,7 @@ use std::error::Error as _;
 
 use isopod_tls::TlsError;
 
-/// Why a call, or connecting, failed.
+/// An error from a call or from connecting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How to reach a cluster.
+/// Options for connecting to a cluster.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// `http://HOST:PORT`, `https://HOST:PORT`, `unix://PATH`, or `HOST:PORT` (with TLS when

@@ -39,7 +39,7 @@ impl Session {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// How many endpoints there are to try.
+    /// The number of endpoints to try.
     pub(crate) fn endpoints(&self) -> usize {
         self.shared.channels.len()
     }

@@ -13,7 +13,7 @@ pub struct SnapshotStatus {
     pub hash: u32,
     /// The newest revision.
     pub revision: i64,
-    /// How many entries all buckets have: versions of keys, and some more.
+    /// The number of entries in all buckets: versions of keys, and some more.
     pub total_key: u64,
     /// Bytes of the database.
     pub total_size: u64,

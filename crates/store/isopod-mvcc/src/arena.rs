@@ -19,7 +19,7 @@ const SEGMENT_BYTES: usize = 256 << 10;
 /// Sealed segments that waste more than this are copied to their size.
 const WASTE_BYTES: usize = SEGMENT_BYTES / 16;
 
-/// Where a record is.
+/// The location of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Location {
     slot: u32,
@@ -63,7 +63,7 @@ pub(crate) struct Arena {
     free: Vec<u32>,
     /// Segments of history, oldest first. Only the last may be open.
     history: VecDeque<u32>,
-    /// How far the first segment of history is cleaned.
+    /// The cleaning position in the first segment of history.
     cleaned: Cursor,
     /// The base segment that takes what is moved.
     open_base: Option<u32>,
@@ -117,7 +117,7 @@ impl Arena {
             .expect("locations are of whole records")
     }
 
-    /// When a record was written.
+    /// The stamp of a record's write.
     #[inline]
     pub(crate) fn stamp(&self, location: Location) -> Stamp {
         record::stamp(self.data(location.slot).bytes(), location.offset as usize)

@@ -49,7 +49,7 @@ mod auth_kind {
     pub(super) const ROLE_REVOKE_PERMISSION: u8 = 11;
 }
 
-/// Why bytes are not a command.
+/// An error decoding a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// They end too early.

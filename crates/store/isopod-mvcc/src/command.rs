@@ -69,7 +69,7 @@ pub enum Request {
 pub struct DateRequest {
     /// Seconds since 1970.
     pub time_s: u64,
-    /// How many bytes of what is compacted may stay readable; 0 is none.
+    /// The budget in bytes for compacted history that stays readable; 0 is none.
     pub history_bytes: u64,
 }
 

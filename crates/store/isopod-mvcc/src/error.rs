@@ -2,7 +2,7 @@
 
 use crate::{LeaseId, Revision};
 
-/// Why the state refuses a request.
+/// The reason that the state refuses a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A key is empty.

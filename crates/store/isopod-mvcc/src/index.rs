@@ -100,7 +100,7 @@ struct Block {
     entries: Vec<Entry>,
     /// The common prefix of the block's keys.
     prefix: Box<[u8]>,
-    /// How many of the keys exist at the newest revision.
+    /// The number of keys that exist at the newest revision.
     alive: usize,
 }
 
@@ -128,7 +128,7 @@ impl Block {
         }
     }
 
-    /// Where the key is, or would be.
+    /// The index of the key, or its insertion point.
     fn find(&self, arena: &Arena, key: &[u8]) -> Result<usize, usize> {
         let shared = &key[..key.len().min(self.prefix.len())];
         match shared.cmp(&self.prefix) {
@@ -176,8 +176,8 @@ impl Block {
         upper
     }
 
-    /// Where, in the middle half, neighbours have least in common: blocks whose keys belong
-    /// together have longer prefixes, and fragments that tell more.
+    /// The split point in the middle half at which neighbours have least in common: blocks whose
+    /// keys belong together have longer prefixes, and more selective fragments.
     fn seam(&self) -> usize {
         let count = self.entries.len();
         let common = |at: usize| {
@@ -351,7 +351,7 @@ impl Index {
         }
     }
 
-    /// How many keys of a range exist at the newest revision.
+    /// The number of keys in a range that exist at the newest revision.
     pub(crate) fn count_newest(&self, arena: &Arena, range: &KeyRange) -> usize {
         let count = |(block, entries): (&Block, std::ops::Range<usize>)| {
             if entries.len() == block.entries.len() {
@@ -363,7 +363,7 @@ impl Index {
         self.blocks_of(arena, range).map(count).sum()
     }
 
-    /// How many keys there are, deleted ones that are not compacted included.
+    /// The number of keys, including deleted ones that are not yet compacted.
     pub(crate) fn len(&self) -> usize {
         self.blocks.values().map(|block| block.entries.len()).sum()
     }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 pub struct KeyRange {
     /// The key, or the first one of the range.
     pub key: Bytes,
-    /// Where the range ends.
+    /// The end of the range.
     pub end: RangeEnd,
 }
 
-/// Where a [`KeyRange`] ends.
+/// The end of a [`KeyRange`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum RangeEnd {
     /// The range is its key alone.

@@ -20,7 +20,7 @@ pub struct KeyValue {
     pub create_revision: Revision,
     /// The revision that last wrote it.
     pub mod_revision: Revision,
-    /// How often it was written since it was created: 1 at its creation.
+    /// The number of writes since its creation: 1 at its creation.
     pub version: i64,
     /// The lease that it is attached to, or 0.
     pub lease: LeaseId,

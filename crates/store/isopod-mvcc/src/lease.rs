@@ -21,7 +21,7 @@ impl Lease {
         self.keys.iter().map(|key| &**key)
     }
 
-    /// How long a new leader lets it live, in seconds.
+    /// TTL that a new leader gives it, in seconds.
     pub fn time_left(&self) -> i64 {
         if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl }
     }

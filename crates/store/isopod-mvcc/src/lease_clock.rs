@@ -16,18 +16,18 @@ const EXPIRIES_PER_SECOND: usize = 750;
 #[derive(Debug, Default)]
 pub struct LeaseClock {
     timers: HashMap<LeaseId, Timer>,
-    /// When each lease is to be reported as run out.
+    /// The time at which each lease is to be reported as expired.
     expiries: BTreeSet<(Duration, LeaseId)>,
-    /// When what is left of each long lease is to be noted.
+    /// The time at which each long lease's remaining TTL is to be checkpointed.
     checkpoints: BTreeSet<(Duration, LeaseId)>,
     checkpoint_interval: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Timer {
-    /// When it runs out.
+    /// The expiry time.
     end: Duration,
-    /// When it is reported: at its end, and later again.
+    /// The time of the next report: at its expiry, and again later.
     report: Duration,
     checkpoint: Option<Duration>,
 }
@@ -145,7 +145,7 @@ impl LeaseClock {
         notes
     }
 
-    /// When there is something to do next.
+    /// The next deadline.
     pub fn next_due(&self) -> Option<Duration> {
         let firsts = [self.expiries.first(), self.checkpoints.first()];
         firsts.into_iter().flatten().map(|(at, _)| *at).min()

@@ -57,5 +57,5 @@ pub use watch::{Delivery, WatchHub, WatchId, WatchRequest, Window};
 /// The longest that a lease may live, in seconds, as in etcd.
 pub const MAX_LEASE_TTL: i64 = 9_000_000_000;
 
-/// How deep transactions may be nested.
+/// The maximum nesting depth of transactions.
 pub const MAX_TXN_DEPTH: usize = 32;

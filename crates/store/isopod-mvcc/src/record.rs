@@ -25,11 +25,11 @@ pub(crate) struct Record {
     pub(crate) create_revision: Revision,
     pub(crate) version: i64,
     pub(crate) lease: LeaseId,
-    /// Where the next record begins.
+    /// The offset of the next record.
     pub(crate) end: usize,
 }
 
-/// When a record was written, and whether it deleted its key.
+/// The point in history at which a record was written, and whether it deleted its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) revision: Revision,
@@ -84,7 +84,7 @@ pub(crate) fn key(bytes: &[u8], offset: usize) -> Option<&[u8]> {
     bytes.get(start..start.checked_add(usize::try_from(length).ok()?)?)
 }
 
-/// When the record at `offset` was written. None if there is none.
+/// The stamp of the record at `offset`. None if there is none.
 #[inline]
 pub(crate) fn stamp(bytes: &[u8], offset: usize) -> Option<Stamp> {
     let (length, size) = varint::get(bytes.get(offset..)?)?;

@@ -7,7 +7,7 @@ use crate::{KeyRange, LeaseId, Revision};
 /// Reads keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeRequest {
-    /// Which keys.
+    /// The key range.
     pub range: KeyRange,
     /// At most so many keys; 0 is no limit.
     pub limit: i64,
@@ -98,7 +98,7 @@ pub struct PutRequest {
 /// Deletes keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteRequest {
-    /// Which keys.
+    /// The key range.
     pub range: KeyRange,
     /// Whether the answer holds the keys as they were.
     pub prev_kv: bool,
@@ -132,15 +132,15 @@ pub enum Operation {
 /// with zeros everywhere, and never holds against a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compare {
-    /// Which keys.
+    /// The key range.
     pub range: KeyRange,
-    /// How the key's field must relate to the target.
+    /// The required relation of the key's field to the target.
     pub result: CompareResult,
     /// The field and what it is compared with.
     pub target: CompareTarget,
 }
 
-/// How a key's field must relate to the target.
+/// The required relation of a key's field to the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompareResult {
     /// Equal.

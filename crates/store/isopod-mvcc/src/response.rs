@@ -11,7 +11,7 @@ pub struct RangeResponse {
     pub kvs: Vec<KeyValue>,
     /// Whether the limit left keys out.
     pub more: bool,
-    /// How many keys the range has at the revision, without limit and filters.
+    /// The number of keys in the range at the revision, without limit and filters.
     pub count: i64,
 }
 
@@ -29,7 +29,7 @@ pub struct PutResponse {
 pub struct DeleteResponse {
     /// The store's revision afterwards: the header's.
     pub revision: Revision,
-    /// How many keys were deleted.
+    /// The number of keys deleted.
     pub deleted: i64,
     /// The keys as they were, if that was asked for.
     pub previous: Vec<KeyValue>,

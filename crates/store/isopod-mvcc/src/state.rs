@@ -31,7 +31,7 @@ pub struct State {
     pub(crate) pins: Pins,
     /// The revision before which nothing is kept any more.
     pub(crate) cleaned: Revision,
-    /// How far the records of the compacted revision itself are looked at.
+    /// The scan position among the records of the compacted revision itself.
     pub(crate) boundary: (Revision, (usize, usize)),
 }
 
@@ -108,12 +108,12 @@ impl State {
         (held.saturating_sub(history), in_use.saturating_sub(history))
     }
 
-    /// How many keys there are; deleted ones count until they are compacted.
+    /// The number of keys, including deleted ones that are not yet compacted.
     pub fn key_count(&self) -> usize {
         self.index.len()
     }
 
-    /// How many keys exist at the newest revision.
+    /// The number of keys that exist at the newest revision.
     pub fn living_key_count(&self) -> usize {
         self.index.count_newest(&self.arena, &KeyRange::all())
     }

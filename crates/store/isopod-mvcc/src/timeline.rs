@@ -32,7 +32,7 @@ pub struct Moment {
 /// The dates of a state, and the budget of its history.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Timeline {
-    /// How many bytes of what is compacted may stay readable; 0 is none, and no dates.
+    /// The budget in bytes for compacted history that stays readable; 0 is none, and no dates.
     budget_bytes: u64,
     /// The size of all versions that were superseded since there is history.
     superseded_bytes: u64,
@@ -43,7 +43,7 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// How many bytes of what is compacted may stay readable; 0 is none.
+    /// The budget in bytes for compacted history that stays readable; 0 is none.
     pub fn budget_bytes(&self) -> u64 {
         self.budget_bytes
     }
@@ -160,7 +160,7 @@ impl Moment {
 }
 
 impl State {
-    /// Which revision was current when, as far as history is kept.
+    /// The mapping between times and revisions, as far as history is kept.
     pub fn timeline(&self) -> &Timeline {
         &self.timeline
     }

@@ -18,7 +18,7 @@ const MAGIC: &[u8; 8] = b"isopeer1";
 const HELLO_BYTES: usize = 33;
 /// No message and no block of a state is longer.
 const FRAME_LIMIT_BYTES: u32 = 64 << 20;
-/// How long it may take to connect and to agree on who speaks.
+/// The timeout for connecting and the handshake.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// Data that stays unacknowledged for this long ends the connection. A network that drops
 /// everything would otherwise go unnoticed for many minutes.
@@ -35,7 +35,7 @@ pub(crate) enum Purpose {
     Members = 3,
 }
 
-/// How a connection begins.
+/// The opening message of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) purpose: Purpose,

@@ -11,7 +11,7 @@ use crate::tls::PeerTls;
 #[derive(Debug, thiserror::Error)]
 #[error("could not retrieve cluster information from the given URLs")]
 pub struct JoinError {
-    /// Why the last one asked did not.
+    /// The error from the last member asked.
     #[source]
     pub source: Option<PeerError>,
 }

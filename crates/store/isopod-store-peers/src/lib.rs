@@ -23,7 +23,7 @@ pub use join::{JoinError, find_cluster};
 pub use peers::Peers;
 pub use tls::{PeerTls, TlsFiles, TlsOptions};
 
-/// Why a member cannot be spoken to.
+/// An error communicating with a member.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {
@@ -44,7 +44,7 @@ pub enum PeerError {
     Timeout,
 }
 
-/// Why a member does not take a connection.
+/// A member's reason for refusing a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {

@@ -104,14 +104,14 @@ impl Inner {
         let _ = store.wait_for(Option::is_none).await;
     }
 
-    /// How a connection to the member begins; none if it is unknown.
+    /// The opening message for a connection to the member; none if it is unknown.
     pub(crate) fn hello(&self, purpose: Purpose, to: u64) -> Option<Hello> {
         let cluster_id = self.membership.borrow().cluster_id;
         let from = self.store.borrow().as_ref()?.member_id();
         Some(Hello { purpose, cluster_id, from, to })
     }
 
-    /// Where the member is reached.
+    /// The member's addresses.
     pub(crate) fn addresses(&self, id: u64) -> Vec<Address> {
         let membership = self.membership.borrow();
         let urls = membership.members.get(&id).map(|member| member.peer_urls.as_slice());

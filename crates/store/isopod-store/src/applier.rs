@@ -89,7 +89,7 @@ pub(crate) struct Applier {
     reads: BTreeMap<u64, Vec<Reply<()>>>,
     /// Since when there has been something to compact.
     compacting: Option<Duration>,
-    /// When compaction may go on.
+    /// The time at which compaction may resume.
     compacts_at: Duration,
 }
 

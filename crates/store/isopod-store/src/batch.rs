@@ -8,7 +8,7 @@
 use bytes::{Buf, Bytes};
 use isopod_mvcc::{Command, DecodeError};
 
-/// Which proposal an entry is: who made it, and which of theirs.
+/// ID of an entry's proposal: the proposer, and its batch number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchId {
     pub(crate) proposer: u64,

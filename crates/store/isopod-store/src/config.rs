@@ -19,11 +19,11 @@ const WITNESS_SEGMENT_BYTES: u64 = 8 << 20;
 pub struct StoreConfig {
     /// This member's name; one of `initial_cluster` when the cluster begins.
     pub name: String,
-    /// Where everything durable is.
+    /// The directory for all durable data.
     pub data_dir: PathBuf,
-    /// Where the other members reach this one.
+    /// URLs at which the other members reach this one.
     pub peer_urls: Vec<String>,
-    /// Where clients reach this one: told to whom asks for the members.
+    /// URLs at which clients reach this one, advertised in the member list.
     pub client_urls: Vec<String>,
     /// The members that begin the cluster, by name; empty is this one alone.
     pub initial_cluster: Vec<(String, Vec<String>)>,
@@ -45,7 +45,7 @@ pub struct StoreConfig {
     pub election: Duration,
     /// Whether a member first asks whether it could win an election.
     pub pre_vote: bool,
-    /// How often a leader compares its keys with the other members'; none if it does not.
+    /// The interval at which a leader compares its keys with the other members'; none if disabled.
     pub compare_interval: Option<Duration>,
     /// Whether a member that starts serves only once its keys are known to be those of most members.
     pub compare_first: bool,
@@ -56,8 +56,8 @@ pub struct StoreConfig {
     pub history_bytes: u64,
     /// Most bytes of a request.
     pub max_request_bytes: usize,
-    /// Which keys need not wait for the disk. Several members wait all the same, for all of them
-    /// together: what one of them forgets, the others could not rely on.
+    /// The rules for keys that need not wait for the disk. Several members wait all the same, for
+    /// all of them together: what one of them forgets, the others could not rely on.
     pub durability: DurabilityRules,
     /// Bytes of log after which a checkpoint is written, at least; a state that is larger than
     /// twice this has more.
@@ -135,7 +135,7 @@ impl StoreConfig {
         MemberChange::Publish { id, name: self.name.clone(), client_urls, witness: self.witness }
     }
 
-    /// How long a request may take, as in etcd.
+    /// The request timeout, as in etcd.
     pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election
     }

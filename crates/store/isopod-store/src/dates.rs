@@ -14,11 +14,11 @@ const SECOND: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Dates {
     clock: Arc<dyn Clock>,
-    /// How much history this member wants when it leads.
+    /// The history budget that this member wants when it leads.
     history_bytes: u64,
     /// Whether there is something to date.
     wanted: bool,
-    /// When that is done.
+    /// The time at which the dating is due.
     at: Option<Duration>,
 }
 
@@ -32,8 +32,8 @@ impl Dates {
         self.wanted = !state.is_dated(self.history_bytes);
     }
 
-    /// How long until [`Dates::request`] is to be proposed; none while nothing is to be dated, or by
-    /// another member. The leader is who looks after the leases.
+    /// The time until [`Dates::request`] is to be proposed; none while nothing is to be dated, or
+    /// another member is to do it. The leader is who looks after the leases.
     pub(crate) fn next_due(&mut self, leases: &LeaseTimer) -> Option<Duration> {
         if !self.wanted || !leases.is_running() {
             self.at = None;

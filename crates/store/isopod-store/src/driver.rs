@@ -97,7 +97,7 @@ pub struct Driver {
     id: u64,
     seed: u64,
     election_ticks: usize,
-    /// How much longer than others this member waits for a leader.
+    /// The extra time that this member waits for a leader, compared with others.
     patience_ticks: usize,
     /// The member that holds no data: leadership is handed to others.
     witness: Option<u64>,
@@ -453,8 +453,8 @@ impl Driver {
         (log.last_index(), log.committed)
     }
 
-    /// How far a member has got, on the leader: the last entry that it has for certain, and
-    /// whether it was heard of lately.
+    /// A member's progress, on the leader: the last entry that it has for certain, and whether it
+    /// was recently active.
     #[must_use]
     pub fn progress(&self, id: u64) -> Option<(u64, bool)> {
         let progress = self.node.raft.prs().get(id)?;

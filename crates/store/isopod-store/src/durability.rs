@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use isopod_mvcc::{KeyRange, Operation, RangeEnd, Request, TxnRequest};
 
-/// When a write is acknowledged. The stricter, the greater.
+/// The durability that a write must reach before it is acknowledged. The stricter, the greater.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Durability {
     /// Once it is in the log in memory: it comes to the disk along with something else.

@@ -19,9 +19,9 @@ pub(crate) struct Durations {
 pub struct Histogram {
     /// Upper bounds, and how many durations were not above each. Those above all are missing.
     pub buckets: Vec<(Duration, u64)>,
-    /// How many there were.
+    /// The number of observations.
     pub count: u64,
-    /// How long they took together.
+    /// The sum of their durations.
     pub sum: Duration,
 }
 

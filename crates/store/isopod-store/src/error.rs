@@ -73,7 +73,7 @@ pub enum OpenError {
     Entry {
         /// The data folder.
         dir: PathBuf,
-        /// Which entry.
+        /// The entry's index.
         index: u64,
         /// The cause.
         #[source]
@@ -113,7 +113,7 @@ pub enum OpenError {
     },
 }
 
-/// Why the store refuses a request. What the state itself refuses is in
+/// The reason that the store refuses a request. What the state itself refuses is in
 /// [`isopod_mvcc::Outcome`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

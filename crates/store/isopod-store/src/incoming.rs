@@ -24,7 +24,7 @@ use crate::witness::without_data;
 
 /// The name of the file until it is in force.
 const UNFINISHED: &str = "checkpoint.received";
-/// How long the first part of a state waits for the rest.
+/// The timeout for the rest of a state after its first part.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A state that is arriving. Dropping it before its end keeps what came.
@@ -112,7 +112,7 @@ impl Incoming {
         Some(Self { from, id, disk, path: dir.join(UNFINISHED), member, begun, turn })
     }
 
-    /// How many of the sender's blocks came already: it goes on behind them.
+    /// The number of the sender's blocks already received: it resumes after them.
     #[must_use]
     pub fn blocks(&self) -> u64 {
         self.begun.as_ref().map_or(0, |begun| begun.blocks)

@@ -10,7 +10,7 @@ use isopod_mvcc::{
 
 use crate::clock::Clock;
 
-/// How long a lease lives, and how much of that is left.
+/// A lease's granted and remaining TTL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseTimes {
     /// Its time to live in seconds, as granted.
@@ -87,7 +87,7 @@ impl LeaseTimer {
         Some(self.lock().as_mut()?.renew(leases, id, self.now()))
     }
 
-    /// How long a lease has left. None if this member does not lead.
+    /// The remaining TTL of a lease. None if this member does not lead.
     pub(crate) fn times(
         &self,
         leases: &Leases,
@@ -102,7 +102,7 @@ impl LeaseTimer {
         Some(times.ok_or(isopod_mvcc::Error::LeaseNotFound(id)))
     }
 
-    /// How long until something is due; none while nothing is.
+    /// The time until the next deadline; none while there is none.
     pub(crate) fn next_due(&self) -> Option<Duration> {
         let due = self.lock().as_ref()?.next_due()?;
         Some(due.saturating_sub(self.now()))

@@ -41,7 +41,7 @@ impl Default for LogOptions {
     }
 }
 
-/// How long the disk takes for a log.
+/// The disk latencies of a log.
 #[derive(Debug, Default)]
 pub(crate) struct Timings {
     /// Syncs of appends.
@@ -81,7 +81,7 @@ struct Active {
     file: Box<dyn DiskFile>,
     path: PathBuf,
     number: u64,
-    /// Where the next frame goes.
+    /// The offset of the next frame.
     end: u64,
     size_bytes: u64,
 }
@@ -94,11 +94,11 @@ impl Active {
     }
 }
 
-/// How far a log is durable.
+/// The position up to which a log is durable.
 #[derive(Debug, Clone, Copy)]
 struct Synced {
     sequence: u64,
-    /// Where the frame ends in the active segment.
+    /// The frame's end offset in the active segment.
     end: u64,
 }
 
@@ -254,7 +254,7 @@ impl Log {
         self.segments.clone()
     }
 
-    /// How long the disk takes, counted as the log goes on.
+    /// The disk latencies, updated as the log is written.
     pub(crate) fn timings(&self) -> Arc<Timings> {
         Arc::clone(&self.timings)
     }

@@ -93,11 +93,11 @@ pub(crate) struct MemberLoop {
     questions: Questions,
     snapshots: Snapshots,
     comparison: Comparison,
-    /// When each of the other members was last heard of.
+    /// The time of the last contact with each of the other members.
     heard: BTreeMap<u64, Duration>,
     /// On a witness, the last entry that all other voters are known to have.
     held: u64,
-    /// When this member learned that it was removed.
+    /// The time at which this member learned of its removal.
     removed: Option<Duration>,
     /// Whether a leader has shown that this member's log was once longer.
     is_rolled_back: bool,

@@ -16,9 +16,9 @@ pub struct Member {
     pub id: u64,
     /// Its name; empty until it has started.
     pub name: String,
-    /// Where members reach it.
+    /// URLs at which members reach it.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it; empty until it has started.
+    /// URLs at which clients reach it; empty until it has started.
     pub client_urls: Vec<String>,
     /// Whether it only learns and does not vote.
     pub learner: bool,
@@ -50,7 +50,7 @@ pub enum MemberChange {
     Move {
         /// The member's id.
         id: u64,
-        /// Where the others reach it.
+        /// URLs at which the others reach it.
         peer_urls: Vec<String>,
     },
     /// A member that has started says who it is.
@@ -59,7 +59,7 @@ pub enum MemberChange {
         id: u64,
         /// Its name.
         name: String,
-        /// Where clients reach it.
+        /// URLs at which clients reach it.
         client_urls: Vec<String>,
         /// Whether it holds no data.
         witness: bool,

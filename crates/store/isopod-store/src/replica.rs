@@ -47,7 +47,7 @@ impl Committed {
     }
 }
 
-/// Where effects go.
+/// The sink for effects.
 pub trait Outbox {
     /// To another member.
     fn send(&mut self, message: Message);
@@ -60,7 +60,7 @@ pub trait Outbox {
     /// A received snapshot comes into force: its checkpoint must be durable when this returns, and
     /// the state is replaced before anything that is committed later. The members as of then.
     fn install(&mut self, snapshot: &Snapshot) -> Result<Arc<Membership>, LogError>;
-    /// How long an entry must wait for the disk, as far as its proposer decides.
+    /// The durability that an entry requires, as far as its proposer decides.
     fn durability(&self, entry: &Entry) -> Durability;
     /// The log has no space: `true` to try again, after some time; the replica stops otherwise.
     fn out_of_space(&mut self, error: &LogError) -> bool;
@@ -170,8 +170,8 @@ impl Replica {
         }
     }
 
-    /// How long entries must wait for the disk. Consensus relies on what a member once said it has,
-    /// and on its term and vote: only who is alone may forget entries.
+    /// The durability that entries require. Consensus relies on what a member once said it has, and
+    /// on its term and vote: only who is alone may forget entries.
     fn durability(&self, entries: &[Entry], out: &impl Outbox) -> Durability {
         let written = self.log.hard_state();
         let promises = self

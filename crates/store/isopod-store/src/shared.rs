@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) disk_full: AtomicBool,
     /// Whether this member's data can be relied on.
     pub(crate) trust: Trusted,
-    /// How often another member's state took the place of this one's; changes under its lock.
+    /// The number of times another member's state replaced this one's; changes under its lock.
     pub(crate) replacements: AtomicU64,
     /// Whether another member's state is arriving.
     pub(crate) receiving: AtomicBool,
@@ -155,7 +155,7 @@ impl Shared {
         self.newest_in.load(Ordering::SeqCst) == self.role_epoch.load(Ordering::SeqCst)
     }
 
-    /// Why the member failed or stopped, if it did.
+    /// The reason that the member failed or stopped, if it did.
     pub(crate) fn failure(&self) -> Option<StoreError> {
         self.failure.borrow().clone()
     }

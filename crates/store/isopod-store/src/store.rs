@@ -80,11 +80,11 @@ pub struct Status {
     pub state_bytes: u64,
     /// Whether the disk is full.
     pub disk_full: bool,
-    /// Why this member failed, if it did.
+    /// The cause of this member's failure, if any.
     pub failure: Option<StoreError>,
 }
 
-/// How long the disk has taken so far.
+/// The disk latencies so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiskDurations {
     /// For syncs of the log.
@@ -246,14 +246,14 @@ impl Store {
         }
     }
 
-    /// How long the disk has taken since the member was opened.
+    /// The disk latencies since the member was opened.
     #[must_use]
     pub fn disk_durations(&self) -> DiskDurations {
         let Timings { syncs, appends } = self.inner.timings.as_ref();
         DiskDurations { syncs: syncs.histogram(), appends: appends.histogram() }
     }
 
-    /// Which keys need not wait for the disk.
+    /// The rules for keys that need not wait for the disk.
     #[must_use]
     pub fn durability(&self) -> &DurabilityRules {
         &self.inner.config.durability
@@ -394,7 +394,7 @@ impl Store {
         Ok(renewal.ttl)
     }
 
-    /// How long a lease lives and how much of that is left.
+    /// The granted and remaining TTL of a lease.
     pub async fn lease_time_to_live(&self, id: LeaseId) -> Result<LeaseTimes, StoreError> {
         let times = {
             let state = self.inner.shared.read();

@@ -23,7 +23,8 @@ pub enum WatchItem {
     Events {
         /// The changes, filtered and with previous keys as the watches want them.
         batch: Arc<EventBatch>,
-        /// Where the first reader may leave the changes encoded, for all others that get them.
+        /// A cache of the encoded changes, which the first reader may fill for all others that get
+        /// them.
         encoded: Arc<OnceLock<Bytes>>,
         /// The store's revision that goes along: that of the changes, but the newest one for
         /// watches that catch up.
@@ -74,7 +75,7 @@ pub(crate) enum News {
 pub(crate) struct Watches {
     hub: Mutex<Routed>,
     news: SyncSender<News>,
-    /// How many watches there are.
+    /// The number of watches.
     count: AtomicUsize,
 }
 

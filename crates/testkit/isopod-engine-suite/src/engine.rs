@@ -15,7 +15,7 @@ use rustix::process::Signal;
 
 use crate::clean;
 
-/// Which engine.
+/// The kind of engine.
 #[derive(Debug, Clone)]
 pub enum Kind {
     /// The program at a path, called as `isopod engine`.
@@ -33,7 +33,7 @@ mkdir -p /run/docker/plugins
 mount --bind \"$0\" /run/docker/plugins
 exec \"$@\"";
 
-/// How long an engine may take to answer, and to end.
+/// The timeout for an engine to respond, and to exit.
 const START: Duration = isopod_testkit::HANG;
 
 /// A running engine. Dropping it removes its containers and ends it.
@@ -156,7 +156,7 @@ impl Engine {
         Limited::HANG.until("the registry's start", || log().contains("listening on"))
     }
 
-    /// Where the registry listens, seen by the engine.
+    /// The registry's address, as the engine sees it.
     pub(crate) const REGISTRY: &str = "127.0.0.1:5000";
 
     pub(crate) fn has_registry(&self) -> bool {
@@ -171,7 +171,7 @@ impl Engine {
         self.path("api.sock")
     }
 
-    /// Where the engine listens.
+    /// The engine's listening address.
     pub(crate) fn address(&self) -> Address {
         Address::Unix(self.socket())
     }

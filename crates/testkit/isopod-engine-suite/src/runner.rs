@@ -14,9 +14,9 @@ use crate::{cases, clean, image, tools};
 /// The cases to run, and the known exceptions.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Which cases.
+    /// The cases to run.
     pub selection: Selection,
-    /// How many cases run at a time.
+    /// The number of cases that run concurrently.
     pub jobs: usize,
     /// The suite's own program, which is also the tool `api`.
     pub program: PathBuf,
@@ -81,7 +81,7 @@ impl Run<'_> {
         record
     }
 
-    /// Why a case cannot run on this engine, if it cannot.
+    /// The reason that a case cannot run on this engine, if any.
     fn unmet(&self, case: &Case) -> Option<String> {
         case.needs.iter().find_map(|need| match need.as_str() {
             "alone" => None,

@@ -24,7 +24,7 @@ pub(crate) fn hang_limit() -> Limited {
     Limited::seconds(HANG_SECONDS)
 }
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Debug, Clone)]
 pub(crate) struct Called {
     /// The exit status; 128 and the signal's number when one ended the runtime.

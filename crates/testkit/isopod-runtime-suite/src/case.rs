@@ -44,13 +44,13 @@ pub enum Need {
 }
 
 impl Need {
-    /// Why the need is not met here, if so.
+    /// The reason that the need is not met here, if any.
     pub fn unmet(self) -> Option<String> {
         machine::unmet(self)
     }
 }
 
-/// How a case is carried out.
+/// The method by which a case is carried out.
 #[derive(Debug, Clone)]
 pub(crate) enum Check {
     /// Run a shell script inside and look at how it went.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::case::Need;
 
-/// Why a need is not met, if so.
+/// The reason that a need is not met, if any.
 pub(crate) fn unmet(need: Need) -> Option<String> {
     match need {
         Need::V1(controller) => (!has_v1(controller))
@@ -49,7 +49,7 @@ fn has_v1(controller: &str) -> bool {
     !is_v2() && v1_mount(controller).is_some()
 }
 
-/// Where a v1 controller is mounted.
+/// The mount point of a v1 controller.
 pub(crate) fn v1_mount(controller: &str) -> Option<String> {
     let table = fs::read_to_string("/proc/self/mountinfo").ok()?;
     table.lines().find_map(|line| {

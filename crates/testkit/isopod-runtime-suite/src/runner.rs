@@ -13,8 +13,8 @@ use crate::bed::Bed;
 use crate::case::{Case, Check, Expect};
 use crate::config;
 
-/// How long what a container leaves may take to vanish: the kernel tears namespaces and their
-/// mounts down after the last process is gone.
+/// The timeout for a container's leftovers to vanish: the kernel tears namespaces and their mounts
+/// down after the last process is gone.
 const SETTLE: Duration = Duration::from_secs(60);
 
 /// Runs the suite against a runtime.

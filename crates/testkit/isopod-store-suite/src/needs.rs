@@ -24,7 +24,7 @@ pub(crate) struct Provided {
 }
 
 impl Provided {
-    /// Why a need is not met, if so.
+    /// The reason that a need is not met, if any.
     pub(crate) fn unmet(&self, need: &str) -> Result<Option<String>> {
         if need == "etcdutl" {
             return Ok((!self.etcdutl).then(|| "etcdutl is not installed".into()));

@@ -18,7 +18,7 @@ pub(crate) fn remove(document: &mut Value) {
     }
 }
 
-/// How a document is shown: whole, or what the pointers find in it, one a line.
+/// Renders a document: whole, or the values that the pointers select, one a line.
 pub(crate) fn show(mut document: Value, pointers: &[String]) -> String {
     remove(&mut document);
     if pointers.is_empty() {

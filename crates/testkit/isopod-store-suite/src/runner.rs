@@ -16,9 +16,9 @@ use crate::{cases, tools};
 /// The cases to run, and the known exceptions.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Which cases.
+    /// The cases to run.
     pub selection: Selection,
-    /// How many cases run at a time.
+    /// The number of cases that run concurrently.
     pub jobs: usize,
     /// The etcdctl that scripts call; the machine's if not said.
     pub etcdctl: Option<PathBuf>,
@@ -88,7 +88,7 @@ impl Run<'_> {
         record
     }
 
-    /// Why a case cannot run here, if it cannot.
+    /// The reason that a case cannot run here, if any.
     fn unmet(&self, case: &Case) -> Result<Option<String>> {
         if self.provided.etcdctl.is_none() && case.commands().any(|line| line.contains("etcdctl")) {
             return Ok(Some("etcdctl is not installed".into()));

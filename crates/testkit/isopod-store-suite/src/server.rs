@@ -13,7 +13,7 @@ use isopod_testkit::{Limited, ProcessGuard};
 use rustix::process::Signal;
 use tokio::net::TcpSocket;
 
-/// Which server.
+/// The kind of server.
 #[derive(Debug, Clone)]
 pub enum Kind {
     /// The program at a path, called as `isopod store`.
@@ -22,10 +22,10 @@ pub enum Kind {
     Etcd(PathBuf),
 }
 
-/// How long a server may take to answer, and to end.
+/// The timeout for a server to respond, and to exit.
 const START: Duration = isopod_testkit::HANG;
 
-/// Where ports are looked for: below those that the kernel gives to connections.
+/// The range searched for free ports: below the kernel's ephemeral ports.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 
 /// A free port. No two calls of a process give the same one soon, and processes begin at places of
@@ -66,7 +66,7 @@ impl<'a> Server<'a> {
         Ok(Self { kind, directory: directory.to_owned(), client, peer, process: None })
     }
 
-    /// Where clients find it.
+    /// The address for clients.
     pub(crate) fn address(&self) -> SocketAddr {
         self.client
     }

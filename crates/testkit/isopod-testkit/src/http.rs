@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// How long an answer may take.
+/// The timeout for a response.
 const LIMIT: Duration = crate::HANG;
 /// The largest answer that is read.
 const ANSWER_BYTES: u64 = 64 << 20;
 
-/// Where a server listens.
+/// A server's listening address.
 #[derive(Debug, Clone)]
 pub enum Address {
     /// At a socket in the file system.

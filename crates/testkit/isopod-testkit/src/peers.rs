@@ -3,7 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// Where Debian puts daemons and docker's plugins, whether or not `PATH` of a user names it.
+/// The directories in which Debian puts daemons and Docker's plugins, whether or not a user's
+/// `PATH` names them.
 const ALSO: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/libexec/docker/cli-plugins"];
 
 /// From 1.31 on, kubectl has `wait --for create` and prefers WebSocket for all streams.

@@ -3,19 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When an operation ended of which nobody knows whether and when it took effect.
+/// The end time of an operation for which it is unknown whether and when it took effect.
 pub const NEVER: u64 = u64::MAX;
 
 /// A write or a read. Every write has a value of its own; 0 is the key's absence.
 #[derive(Debug, Clone, Copy)]
 pub struct Operation {
-    /// Which of both.
+    /// Whether it is a write rather than a read.
     pub is_write: bool,
     /// The value written or read.
     pub value: u64,
-    /// When it began, on the clock that all clients share.
+    /// The invocation time, on the clock that all clients share.
     pub called: u64,
-    /// When it was answered.
+    /// The response time.
     pub returned: u64,
 }
 

@@ -106,7 +106,7 @@ pub(crate) fn ask_new(
     Ok(Some(new))
 }
 
-/// Why a password is too easy to guess.
+/// The reason that a password is too easy to guess, if any.
 fn weakness(new: &[u8], old: Option<&[u8]>, user: &User) -> Option<&'static str> {
     const SHORTEST: usize = 6;
     let length = new.len();

@@ -11,7 +11,7 @@ use rustix::termios::{LocalModes, OptionalActions, QueueSelector, tcflush, tcget
 /// A line longer than this ends there.
 const LONGEST: usize = 4095;
 
-/// When to give up waiting.
+/// The deadline for waiting.
 pub(crate) type Deadline = Option<Instant>;
 
 /// Asks on standard output and reads a line of standard input without echo. Nothing at the end of

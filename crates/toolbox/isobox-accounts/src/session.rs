@@ -11,7 +11,7 @@ use crate::crypt;
 use crate::database::stored_password;
 use crate::prompt::{self, Deadline};
 
-/// How an attempt to log in went.
+/// The outcome of a login attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Check {
     Right,

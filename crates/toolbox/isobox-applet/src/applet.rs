@@ -45,7 +45,7 @@ impl Status {
     }
 }
 
-/// How a shell may run an applet.
+/// The way a shell may run an applet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShellUse {
     /// As a call within the shell's process: it is quick, waits for nobody, and leaves the
@@ -94,9 +94,9 @@ pub struct Applet {
     pub usage: &'static str,
     /// The function.
     pub function: Run,
-    /// How a shell may run it.
+    /// The way a shell may run it.
     pub shell: ShellUse,
-    /// Where it is installed.
+    /// The installation directory.
     pub place: Place,
     /// The exit status of a wrong command line and of errors that end it.
     pub failure: u8,

@@ -218,14 +218,14 @@ impl Arguments {
         })
     }
 
-    /// How many operands stand before the option that [`Arguments::next`] returned last, for
-    /// options that concern only what follows them.
+    /// The number of operands before the option that [`Arguments::next`] returned last, for options
+    /// that concern only what follows them.
     #[must_use]
     pub fn operands_so_far(&self) -> usize {
         self.0.operands.len()
     }
 
-    /// How many operands stand before `--`, once all options are read.
+    /// The number of operands before `--`, once all options are read.
     #[must_use]
     pub fn operands_before_dashes(&self) -> usize {
         self.0.before_dashes.unwrap_or(self.0.operands.len())

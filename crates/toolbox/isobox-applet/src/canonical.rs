@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 use crate::Context;
 
-/// How much of a path must exist.
+/// The part of a path that must exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
     /// All of it.

@@ -25,7 +25,7 @@ pub fn to_output(input: &mut Input<'_>, output: &mut Output<'_>, name: &OsStr) -
     })
 }
 
-/// Which side of a copy failed.
+/// The side of a copy that failed.
 #[derive(Debug)]
 pub enum Failure {
     /// Reading the source.

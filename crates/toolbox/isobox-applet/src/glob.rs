@@ -1,6 +1,6 @@
 //! Patterns of names: `*`, `?`, `[a-z]`, as the shell and `find` match them.
 
-/// How to match.
+/// Options for matching.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Flags {
     /// Letters match in either case.

@@ -67,7 +67,7 @@ pub fn set(variables: &mut Vec<(OsString, OsString)>, name: &str, value: impl In
     variables.push((name.into(), value.into()));
 }
 
-/// Where a user's programs are looked up.
+/// A user's search path for programs.
 #[must_use]
 pub const fn path_of(uid: u32) -> &'static str {
     if uid == 0 { "/sbin:/usr/sbin:/bin:/usr/bin" } else { "/bin:/usr/bin" }

@@ -108,7 +108,7 @@ pub fn execute(
     failed(words.first().map_or(OsStr::new(""), OsString::as_os_str), &failure)
 }
 
-/// Why a program did not start.
+/// The error for a program that did not start.
 #[must_use]
 pub fn failed(name: &OsStr, failure: &std::io::Error) -> Error {
     let status = if failure.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 };

@@ -46,7 +46,7 @@ impl Registry {
     }
 }
 
-/// How many applets there are in all groups.
+/// The number of applets in all groups.
 #[must_use]
 pub const fn count(groups: &[&[Applet]]) -> usize {
     let mut count = 0;

@@ -14,7 +14,7 @@ use crate::{Error, Result};
 #[derive(Debug)]
 pub struct Replacement<'a> {
     directory: BorrowedFd<'a>,
-    /// Where the name leads to if it is a link: links stay.
+    /// The resolved path if the name is a link: links are preserved.
     target: OsString,
     temporary: OsString,
     file: OwnedFd,

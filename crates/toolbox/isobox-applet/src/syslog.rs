@@ -21,7 +21,7 @@ pub const NOTICE: u32 = 5;
 /// The severity of information.
 pub const INFO: u32 = 6;
 
-/// How long a listener that does not listen may hold up others, the first process among them.
+/// The time for which a stalled listener may block others, the first process among them.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Sends one message: facility and severity together, and who says it. Without a listener it is

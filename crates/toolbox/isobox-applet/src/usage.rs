@@ -10,14 +10,14 @@ use crate::Applet;
 
 /// More than all texts have together.
 const ROOM: usize = 160 << 10;
-/// How many places that begin alike are looked at for the longest copy.
+/// The maximum number of positions with the same prefix that are searched for the longest match.
 const PLACES: usize = 32;
 const NOWHERE: u32 = u32::MAX;
 
 /// The texts of applets, one after the other, each ended by a zero byte.
 pub struct Packed {
     bytes: [u8; ROOM],
-    /// How many there are.
+    /// The number of bytes.
     pub length: usize,
 }
 

@@ -29,7 +29,7 @@ pub const USER_PROCESS: i16 = 7;
 pub const DEAD_PROCESS: i16 = 8;
 
 const FILES: [&str; 2] = ["/run/utmp", "/var/run/utmp"];
-/// Where sessions are remembered, if the file is there.
+/// The session history file, used if it exists.
 pub const HISTORY: &str = "/var/log/wtmp";
 
 /// One record.
@@ -45,7 +45,7 @@ pub struct Record {
     pub id: String,
     /// Login name.
     pub user: String,
-    /// Where the user came from, or the kernel's release.
+    /// The user's remote host, or the kernel's release.
     pub host: String,
     /// Seconds since 1970.
     pub seconds: i64,

@@ -11,7 +11,7 @@ use crate::codec::{corrupt, ended};
 /// An archive that is read from its beginning to its end.
 pub(crate) struct Stream<R> {
     input: R,
-    /// Where the next byte stands.
+    /// The offset of the next byte.
     pub(crate) offset: u64,
     /// The unread length of the current member's data.
     remaining: u64,

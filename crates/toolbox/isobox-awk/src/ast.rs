@@ -187,7 +187,7 @@ impl Builtin {
     }
 }
 
-/// Where `getline` reads from.
+/// The source that `getline` reads from.
 #[derive(Debug)]
 pub(crate) enum LineSource {
     /// The input files.
@@ -283,7 +283,7 @@ impl Expression {
     }
 }
 
-/// Where `print` prints to, but for standard output.
+/// The destination of `print`, other than standard output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Redirection {
     Truncate,
@@ -328,7 +328,7 @@ pub(crate) struct For {
     pub(crate) body: Statement,
 }
 
-/// When a rule applies.
+/// The condition under which a rule applies.
 #[derive(Debug)]
 pub(crate) enum Pattern {
     Always,

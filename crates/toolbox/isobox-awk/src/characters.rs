@@ -16,7 +16,7 @@ pub(crate) fn length_at(text: &[u8], at: usize) -> usize {
     }
 }
 
-/// How many characters a text has.
+/// The number of characters in a text.
 pub(crate) fn count(text: &[u8], utf8: bool) -> usize {
     if !utf8 || text.is_ascii() {
         return text.len();
@@ -30,7 +30,7 @@ pub(crate) fn count(text: &[u8], utf8: bool) -> usize {
     count
 }
 
-/// Where the character of a number begins, from 0; the end of the text if it has fewer.
+/// The offset of the character with this index, from 0; the end of the text if it has fewer.
 pub(crate) fn offset(text: &[u8], number: usize, utf8: bool) -> usize {
     if !utf8 || text.is_ascii() {
         return number.min(text.len());

@@ -36,7 +36,7 @@ pub(crate) struct Machine<'p, 'c, 'a> {
     globals: Vec<Value>,
     /// Parameters of the functions that are running, outermost first.
     locals: Vec<Value>,
-    /// Where those of the innermost one begin.
+    /// The index of the innermost function's first parameter.
     base: usize,
     /// The value of the last `return`.
     returned: Value,
@@ -53,7 +53,7 @@ pub(crate) struct Machine<'p, 'c, 'a> {
     cache: Cache,
     streams: Streams<'a>,
     input: MainInput<'a>,
-    /// Which range patterns have begun.
+    /// The active range patterns.
     ranges: Vec<bool>,
     /// Of the statement that runs.
     line: u32,

@@ -15,7 +15,7 @@ use infer::Facts;
 
 type Parsed<T> = Result<T, Box<SyntaxError>>;
 
-/// How deep statements and expressions may nest: they are walked by recursion.
+/// The maximum nesting depth of statements and expressions: they are walked by recursion.
 const DEPTH_MAX: u32 = 500;
 
 /// The longest chain of comparisons, matches, `in` and `| getline`, which nest to the left.

@@ -8,7 +8,7 @@ use isobox_regex::{Options, Regex, Syntax};
 use crate::lexer::control;
 use crate::split::Separator;
 
-/// How many expressions made at run time are kept.
+/// The number of dynamic expressions that are cached.
 const KEPT: usize = 512;
 
 /// Compiles an expression.

@@ -11,7 +11,7 @@ use crate::value::{NumberFormat, Value};
 /// The largest number of a field.
 pub(crate) const FIELDS_MAX: usize = 1 << 24;
 
-/// How `$0` is compared.
+/// The origin of `$0`, which decides how it is compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// It came from outside: a number, if it reads as one.

@@ -19,7 +19,7 @@ pub(crate) enum Separator {
     Regex(Rc<Regex>),
 }
 
-/// How far a text is split.
+/// The progress of splitting a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// From here on.

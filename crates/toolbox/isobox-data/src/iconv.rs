@@ -72,7 +72,7 @@ const WINDOWS: [u16; 32] = [
     0x02dc, 0x2122, 0x0161, 0x203a, 0x0153, 0xfffd, 0x017e, 0x0178,
 ];
 
-/// Where ISO-8859-15 differs from Latin-1.
+/// The characters in which ISO-8859-15 differs from Latin-1.
 const LATIN9: [(u8, char); 8] = [
     (0xa4, '€'),
     (0xa6, 'Š'),

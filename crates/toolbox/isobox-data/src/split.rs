@@ -401,7 +401,7 @@ enum Pattern {
 struct Cutter<'l> {
     lines: Vec<&'l [u8]>,
     at: usize,
-    /// Where the next search begins.
+    /// The start of the next search.
     search_from: usize,
     prefix: OsString,
     format: String,

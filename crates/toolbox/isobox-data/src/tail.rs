@@ -207,8 +207,8 @@ fn skip_lines(input: &mut Input<'_>, lines: u64, delimiter: u8) -> Result<()> {
     Ok(())
 }
 
-/// Where the tail of a file begins, found from its end; nothing if the file has no size (`/proc`)
-/// or its position cannot be told.
+/// The offset of a file's tail, found from its end; `None` if the file has no size (`/proc`) or its
+/// position is unknown.
 fn start_of_tail(input: &mut Input<'_>, wanted: &Wanted) -> Result<Option<u64>> {
     let Ok(status) = fstat(input.as_fd()) else { return Ok(None) };
     let Ok(position) = seek(input.as_fd(), SeekFrom::Current(0)) else { return Ok(None) };

@@ -33,7 +33,7 @@ pub(crate) enum Naming {
     Nothing,
 }
 
-/// When a command runs.
+/// The events on which a command runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum When {
     /// The device came.

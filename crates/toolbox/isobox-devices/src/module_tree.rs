@@ -8,7 +8,7 @@ use isopod_kmod::Index;
 
 use crate::depmod;
 
-/// Where modules are, for a root and a kernel's release (that of the running one if not given).
+/// The module directory for a root and a kernel release (by default the running kernel's).
 pub(crate) fn directory(root: Option<&Path>, release: Option<&str>) -> PathBuf {
     let running = rustix::system::uname();
     let release =

@@ -16,7 +16,7 @@ impl Device {
         Self { name: name.to_owned(), directory: Path::new("/sys/class/block").join(name) }
     }
 
-    /// Where it lies below `/dev`; volumes of the device mapper by the names that people gave.
+    /// The path below `/dev`; device mapper volumes go by their assigned names.
     pub(crate) fn path(&self) -> PathBuf {
         match self.text("dm/name") {
             Some(name) => Path::new("/dev/mapper").join(name),

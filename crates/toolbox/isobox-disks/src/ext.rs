@@ -175,7 +175,7 @@ fn one_of(text: &std::ffi::OsStr, allowed: &[u64]) -> Result<u64> {
     if allowed.contains(&value) { Ok(value) } else { Err(number::invalid(text)) }
 }
 
-/// Where everything goes.
+/// The on-disk layout.
 struct Layout {
     block_bytes: u64,
     blocks: u64,

@@ -70,7 +70,7 @@ impl<'a> Target<'a> {
         Error::path(self.path, error)
     }
 
-    /// Where a partition starts on its disk, in sectors of 512 bytes.
+    /// The start of a partition on its disk, in sectors of 512 bytes.
     pub(crate) fn start_on_disk(&self) -> u64 {
         let is_device = self.file.metadata().is_ok_and(|found| found.file_type().is_block_device());
         let device = is_device.then(|| crate::devices::of_path(self.path)).flatten();

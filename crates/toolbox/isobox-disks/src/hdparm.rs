@@ -26,7 +26,7 @@ pub(crate) const HDPARM: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("a::r::gfztTiI", "");
 
-/// How long reads are timed.
+/// The duration of the read timing.
 const TIME: Duration = Duration::from_secs(3);
 const BLOCK_BYTES: usize = 2 << 20;
 

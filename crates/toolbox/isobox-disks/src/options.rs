@@ -42,7 +42,7 @@ const FLAGS: &[(&str, MountFlags, MountFlags)] = &[
     ("group", NOTHING, UNTRUSTED_DEVICE),
 ];
 
-/// How access times are kept.
+/// The flags that control access times.
 const TIMES: MountFlags =
     MountFlags::NOATIME.union(MountFlags::RELATIME).union(MountFlags::STRICTATIME);
 const UNTRUSTED_DEVICE: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV);

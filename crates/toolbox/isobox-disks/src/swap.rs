@@ -208,7 +208,7 @@ fn options(entry: &Entry) -> Result<i32> {
     Ok(flags)
 }
 
-/// Where swapping goes on.
+/// The active swap areas.
 fn active() -> Vec<OsString> {
     let text = std::fs::read_to_string("/proc/swaps").unwrap_or_default();
     let first = |line: &str| line.split_ascii_whitespace().next().map(OsString::from);

@@ -1,7 +1,7 @@
 //! Characters on a terminal: where they begin and end in a text that may hold any bytes, and how
 //! they are shown.
 
-/// How text is shown.
+/// The display style of text.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Style {
     /// Characters are UTF-8 sequences; otherwise bytes.
@@ -71,7 +71,7 @@ pub(crate) fn length(text: &[u8], at: usize, utf8: bool) -> usize {
     }
 }
 
-/// Where the character before `at` starts; 0 at the start.
+/// The offset of the character before `at`; 0 at the start.
 pub(crate) fn before(text: &[u8], at: usize, utf8: bool) -> usize {
     let nearest = at.min(text.len()).saturating_sub(1);
     if !utf8 || text.get(nearest).is_none_or(u8::is_ascii) {

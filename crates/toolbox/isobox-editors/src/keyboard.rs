@@ -29,7 +29,7 @@ pub(crate) enum Key {
     Resized,
 }
 
-/// Where keys come from. If it is a terminal, it is as it was before once this is dropped.
+/// The source of key presses. If it is a terminal, it is as it was before once this is dropped.
 pub(crate) struct Keyboard<'a> {
     own: Option<OwnedFd>,
     stdin: BorrowedFd<'a>,

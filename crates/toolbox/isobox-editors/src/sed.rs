@@ -59,7 +59,7 @@ pub(crate) fn substitute_command(text: &[u8], utf8: bool) -> Result<Substitute> 
     }
 }
 
-/// How the script is run.
+/// Options for running the script.
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) quiet: bool,

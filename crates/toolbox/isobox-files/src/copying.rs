@@ -13,7 +13,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-/// Which links are followed.
+/// The links to follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Follow {
     None,
@@ -39,7 +39,7 @@ pub(crate) enum Existing {
     Keep,
 }
 
-/// How holes are made.
+/// The policy for creating holes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sparse {
     Auto,
@@ -47,7 +47,7 @@ pub(crate) enum Sparse {
     Never,
 }
 
-/// How to copy.
+/// Options for copying.
 #[derive(Debug, Clone)]
 pub(crate) struct Style {
     pub(crate) recursive: bool,
@@ -110,7 +110,7 @@ impl Place<'_> {
 /// A run of copying.
 pub(crate) struct Copier {
     pub(crate) style: Style,
-    /// Where files with several names were copied to.
+    /// The destinations of hard-linked files already copied.
     seen: HashMap<(u64, u64), OsString>,
     /// Directories that this run made, which must not be copied into themselves.
     made: Vec<(u64, u64)>,

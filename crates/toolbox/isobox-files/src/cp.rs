@@ -166,14 +166,14 @@ fn keep(preserve: &mut Preserve, list: &str, wanted: bool) -> Result<()> {
     Ok(())
 }
 
-/// Where files go: to this path, or into this directory.
+/// The destination of files: this path, or this directory.
 pub(crate) struct Target {
     pub(crate) path: OsString,
     pub(crate) into: bool,
 }
 
 impl Target {
-    /// Where a source goes.
+    /// The destination path of a source.
     pub(crate) fn below(&self, source: &OsStr) -> OsString {
         if !self.into {
             return self.path.clone();

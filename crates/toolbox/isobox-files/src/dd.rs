@@ -428,7 +428,7 @@ impl Pages {
         Self { bytes, start }
     }
 
-    /// How far it is from the first byte to the next page.
+    /// The distance from the first byte to the next page boundary.
     fn missing(bytes: &[u8]) -> usize {
         bytes.as_ptr().addr().wrapping_neg() % Self::SIZE
     }

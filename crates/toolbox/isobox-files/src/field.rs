@@ -6,7 +6,7 @@ use std::iter::Peekable;
 /// The widest field, so that a format cannot ask for all memory.
 const WIDEST: usize = 4096;
 
-/// How a value is laid out.
+/// The layout of a value.
 pub(crate) struct Field {
     left: bool,
     zeros: bool,

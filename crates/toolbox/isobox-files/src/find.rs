@@ -109,7 +109,7 @@ struct Found<'f> {
     dir: BorrowedFd<'f>,
     name: &'f OsStr,
     path: &'f OsStr,
-    /// How much of the path was named on the command line.
+    /// The length of the part of the path that was named on the command line.
     start: usize,
     depth: usize,
     kind: FileType,

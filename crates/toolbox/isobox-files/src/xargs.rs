@@ -381,7 +381,7 @@ impl Jobs {
     }
 }
 
-/// Which of several children ended, waiting by descriptors.
+/// Waits on descriptors for one of several children to exit, and returns its index.
 fn first_ended(children: &mut [Child]) -> std::io::Result<usize> {
     use rustix::event::{PollFd, PollFlags, poll};
     loop {

@@ -110,9 +110,9 @@ struct Session<'s, 'a> {
     idle: Duration,
     /// The directory that names start from, beginning with a slash.
     place: String,
-    /// Where the client will come for data.
+    /// The listener for the client's passive data connection.
     passive: Option<TcpListener>,
-    /// Where the next transfer begins.
+    /// The start offset of the next transfer.
     from: u64,
     old_name: Option<String>,
     logged_in: bool,

@@ -45,7 +45,7 @@ pub(crate) const HTTPD: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("c:d:h:e:m:r:u:p:ifv", "foreground:f");
 
-/// How long a client may take for a request, and keep a connection without any.
+/// The timeout for a client's request, and for an idle connection.
 const REQUEST_TIME: Duration = Duration::from_secs(60);
 const IDLE_TIME: Duration = Duration::from_secs(15);
 

@@ -31,7 +31,7 @@ pub(crate) const IFDOWN: Applet = Applet::new("ifdown", |cx| run(cx, false), USA
 const SPEC: Spec =
     Spec::new("anvfmi:", "all:a no-act:n verbose:v force:f no-mappings:m interfaces=:i");
 
-/// Which interfaces are up: `eth0=home`.
+/// The file that lists the interfaces that are up: `eth0=home`.
 const STATE: &str = "/var/run/ifstate";
 
 struct Options {

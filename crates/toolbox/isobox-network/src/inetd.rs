@@ -39,7 +39,7 @@ struct Service {
     socket: Socket,
     /// The process that has the socket for now.
     busy: Option<i32>,
-    /// When the count began, and how many were started since.
+    /// The time the count began, and the number of starts since.
     count: (Instant, u64),
     paused: Option<Instant>,
 }

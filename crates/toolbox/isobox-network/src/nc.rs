@@ -61,7 +61,7 @@ struct Options {
     program: Vec<OsString>,
 }
 
-/// How long the end waits for what is still to be sent.
+/// The final wait for data that is still to be sent.
 const REST: Duration = Duration::from_millis(100);
 
 fn nc(cx: &mut Context<'_>) -> Result<Status> {

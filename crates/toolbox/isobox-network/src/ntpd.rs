@@ -43,7 +43,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Seconds between measurements, as powers of two.
 const FIRST_INTERVAL: u8 = 5;
 const LAST_INTERVAL: u8 = 12;
-/// How often the program hears that all is well.
+/// The interval between notices to the program that all is well.
 const PERIOD: Duration = Duration::from_secs(11 * 60);
 /// The stratum of an unsynchronised server.
 const UNKNOWN: u8 = 16;
@@ -131,7 +131,7 @@ struct Daemon<'o> {
     socket: Option<UdpSocket>,
     stratum: u8,
     interval: u8,
-    /// When the program ran last.
+    /// The time the program last ran.
     told: Instant,
 }
 

@@ -170,7 +170,7 @@ struct Run<'r, 'a> {
     address: IpAddr,
     identity: u16,
     started: Instant,
-    /// Which of the last packets were answered.
+    /// A flag for each recent packet, set if it was answered.
     seen: Vec<bool>,
     sent: u64,
     received: u64,

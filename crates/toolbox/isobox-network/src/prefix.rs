@@ -39,7 +39,7 @@ impl Prefix {
         Ok(Self { address: Some(address), bits })
     }
 
-    /// How many bits count: all, unless it was said.
+    /// The prefix length: all bits, unless one was given.
     pub(crate) fn length(self) -> u8 {
         self.bits.unwrap_or(if self.address.is_some_and(|a| a.is_ipv6()) { 128 } else { 32 })
     }

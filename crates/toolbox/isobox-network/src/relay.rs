@@ -49,7 +49,7 @@ pub(crate) struct Way<'a> {
     buffer: Vec<u8>,
     start: usize,
     edit: Option<Edit>,
-    /// How many bytes may still come.
+    /// The number of bytes that may still arrive.
     left: u64,
     /// Nothing more comes.
     ended: bool,

@@ -44,7 +44,7 @@ pub(crate) mod link {
     pub(crate) const STATISTICS: u16 = 23;
     pub(crate) const GROUP: u16 = 27;
     pub(crate) const NAMESPACE: u16 = 28;
-    /// Where the interface below is, if that is elsewhere.
+    /// The namespace of the underlying interface, if that is in another one.
     pub(crate) const LINK_NAMESPACE: u16 = 37;
     pub(crate) const INFO_KIND: u16 = 1;
     pub(crate) const INFO_DATA: u16 = 2;
@@ -263,7 +263,7 @@ pub(crate) fn mask(bits: u8) -> Ipv4Addr {
     Ipv4Addr::from_bits(u32::MAX.checked_shl(32 - u32::from(bits.min(32))).unwrap_or(0))
 }
 
-/// How many bits a mask has; nothing if they are not the leading ones.
+/// The prefix length of a mask; `None` if its set bits are not the leading ones.
 pub(crate) fn mask_bits(mask: Ipv4Addr) -> Option<u8> {
     let bits = mask.to_bits();
     (bits.leading_ones() == bits.count_ones()).then_some(bits.count_ones() as u8)

@@ -187,7 +187,7 @@ struct Session<'a> {
     socket: TcpStream,
     stdin: BorrowedFd<'a>,
     stdout: BorrowedFd<'a>,
-    /// How the terminal was, if there is one.
+    /// The terminal's original settings, if there is one.
     terminal: Option<Termios>,
     protocol: Protocol,
 }

@@ -50,7 +50,7 @@ const OPTIONS: u16 = 6;
 const STANDARD_BLOCK: usize = 512;
 /// The largest block that fits a packet.
 const MOST_BLOCK: usize = 65_464;
-/// How often the same packet is sent, each time after a longer wait.
+/// The number of times the same packet is sent, each after a longer wait.
 const TRIES: u32 = 6;
 const FIRST_WAIT: Duration = Duration::from_millis(500);
 

@@ -13,7 +13,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-/// Where distributions keep the list of authorities.
+/// The paths at which distributions keep the CA bundle.
 const BUNDLES: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/ssl/cert.pem",
@@ -81,7 +81,8 @@ fn unusable(error: isopod_tls::TlsError) -> Error {
     Error::message(format!("{error}{why}"))
 }
 
-/// Why no hands were shaken. The most frequent reasons have names that only engineers know.
+/// The reason that a handshake failed. The most frequent reasons have names that only engineers
+/// know.
 fn reason(error: &io::Error) -> String {
     use rustls::{CertificateError, Error};
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {

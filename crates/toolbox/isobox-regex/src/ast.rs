@@ -32,7 +32,7 @@ pub(crate) enum Node {
     Keep,
 }
 
-/// How a repetition chooses among the possible counts.
+/// The strategy by which a repetition chooses among the possible counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Greed {
     Greedy,

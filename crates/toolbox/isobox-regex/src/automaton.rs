@@ -137,7 +137,7 @@ impl Longest {
         Ok(Self { dfa, cache })
     }
 
-    /// Where the longest match from `start` ends.
+    /// The end of the longest match from `start`.
     fn end(&self, text: &[u8], start: usize) -> Option<usize> {
         let input = Input::new(text).range(start..).anchored(Anchored::Yes);
         let found = self.dfa.try_search_fwd(&mut self.cache.borrow_mut(), &input);

@@ -218,7 +218,7 @@ impl Program {
     }
 }
 
-/// How many characters each alternative of a look-behind has.
+/// The width in characters of each alternative of a look-behind.
 fn widths(node: &Node) -> Result<Vec<usize>, Error> {
     fn width(node: &Node) -> Option<usize> {
         match node {
@@ -481,7 +481,7 @@ impl Run<'_> {
         self.text.get(position).map(|&byte| (byte.into(), 1))
     }
 
-    /// Where a group's text, repeated at `position`, ends.
+    /// The end of a group's text, repeated at `position`.
     fn again(&self, slot: usize, fold: bool, position: usize) -> Option<usize> {
         let text = &self.text[self.values[slot]?..self.values[slot + 1]?];
         let here = self.text.get(position..position + text.len())?;

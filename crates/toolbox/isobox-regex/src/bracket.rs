@@ -3,7 +3,7 @@
 use crate::class::{Set, named};
 use crate::error::Error;
 
-/// How brackets are read.
+/// Options for parsing bracket expressions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Style {
     pub(crate) utf8: bool,

@@ -119,9 +119,9 @@ fn other_cases(character: u32, utf8: bool, mut found: impl FnMut(u32)) {
     }
 }
 
-/// Which bytes below 128 are members of a class.
+/// A class's membership test for bytes below 128.
 type Ascii = fn(&u8) -> bool;
-/// Which other characters are.
+/// A class's membership test for other characters.
 type Beyond = fn(char) -> bool;
 
 /// The members of `[:name:]`, if there is such a class.

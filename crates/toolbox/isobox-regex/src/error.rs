@@ -1,6 +1,6 @@
 //! Errors in an expression, in the words that users of the originals know.
 
-/// Why an expression cannot be used. One pointer wide, as it passes through many hands.
+/// An error in a regular expression. One pointer wide, as it passes through many hands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error(Box<Reason>);
 
@@ -15,7 +15,7 @@ impl Error {
         Self(Box::new(Reason { message: message.into(), offset }))
     }
 
-    /// Where in the expression, in bytes.
+    /// The offset in the expression, in bytes.
     #[must_use]
     pub fn offset(&self) -> usize {
         self.0.offset

@@ -49,7 +49,7 @@ pub enum Syntax {
     Glob,
 }
 
-/// How an expression is read and matched.
+/// Options for parsing and matching an expression.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
     /// Upper and lower case are the same.
@@ -169,7 +169,7 @@ impl Regex {
         }
     }
 
-    /// How many groups the expression has, the whole match not counted.
+    /// The number of groups in the expression, not counting the whole match.
     #[must_use]
     pub fn groups(&self) -> usize {
         self.groups

@@ -10,7 +10,7 @@ use crate::{Options, Syntax};
 /// The largest count of an interval (`RE_DUP_MAX`).
 pub(crate) const REPEAT_MAX: u32 = 32_767;
 
-/// How deep groups may nest.
+/// The maximum nesting depth of groups.
 pub(crate) const DEPTH_MAX: u32 = 250;
 
 pub(crate) fn parse(pattern: &[u8], syntax: Syntax, options: Options) -> Result<Ast, Error> {

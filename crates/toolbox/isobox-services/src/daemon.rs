@@ -100,7 +100,7 @@ impl Events {
     }
 }
 
-/// How a child ended.
+/// The exit status of a child.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ended {
     pub(crate) pid: i32,

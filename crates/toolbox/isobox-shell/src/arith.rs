@@ -58,7 +58,7 @@ pub(crate) enum Binary {
     BitOr,
 }
 
-/// Why an expression has no value.
+/// An error evaluating an expression.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     /// It is not an expression.
@@ -86,7 +86,7 @@ pub(crate) enum Error {
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// Where values live.
+/// The storage of variables.
 pub(crate) trait Variables {
     /// A variable's value, as a number.
     fn number(&mut self, name: Name) -> Result<i64>;

@@ -163,7 +163,7 @@ pub(crate) struct Arithmetic {
     pub expression: Option<Expr>,
 }
 
-/// Which parameter.
+/// A shell parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Parameter {
     /// A variable.

@@ -19,7 +19,7 @@ pub(crate) enum Meaning {
     Other,
 }
 
-/// Where a function's or builtin's temporary variables get their values back from.
+/// The saved values to restore after a function's or builtin's temporary assignments.
 type Saved = Vec<(Name, Variable)>;
 
 impl Shell {

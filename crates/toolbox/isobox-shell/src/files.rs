@@ -41,7 +41,7 @@ impl Slot {
     }
 }
 
-/// Where a number leads.
+/// The target of a descriptor number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
     /// To a descriptor.
@@ -99,7 +99,7 @@ impl Files {
         std::mem::replace(&mut self.slots[number], slot)
     }
 
-    /// Where a number leads.
+    /// The target of a descriptor number.
     #[inline]
     #[must_use]
     pub(crate) fn target(&self, number: usize) -> Target {

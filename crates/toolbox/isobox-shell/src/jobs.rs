@@ -50,7 +50,7 @@ pub(crate) struct Job {
     pub(crate) grouped: bool,
     /// Its last change was not shown yet.
     pub(crate) changed: bool,
-    /// When it last became the current job.
+    /// The turn at which it last became the current job.
     pub(crate) turn: u64,
 }
 

@@ -55,7 +55,7 @@ pub use start::main;
 /// Whether a script can be read, without running any of it.
 ///
 /// # Errors
-/// What is wrong with it, and on which line.
+/// The error, with its line number.
 pub fn check(script: &[u8]) -> Result<(), SyntaxError> {
     let mut text = script.to_vec();
     let mut names = names::Names::default();

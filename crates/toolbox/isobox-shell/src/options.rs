@@ -24,7 +24,7 @@ const TABLE: &[(u8, &str)] = &[
 /// Those that only the command line sets, for `$-`.
 const ON_START: &[u8] = b"sic";
 
-/// Which options are on.
+/// The enabled options.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Options {
     on: u32,

@@ -198,7 +198,7 @@ pub(crate) fn literal(pattern: &[u8]) -> Option<std::borrow::Cow<'_, [u8]>> {
     Some(text.into())
 }
 
-/// How much of the beginning of `text` matches.
+/// The length of the matching prefix of `text`.
 #[must_use]
 pub(crate) fn prefix(pattern: &[u8], text: &[u8], longest: bool) -> Option<usize> {
     if let Some(literal) = literal(pattern) {
@@ -216,7 +216,7 @@ pub(crate) fn prefix(pattern: &[u8], text: &[u8], longest: bool) -> Option<usize
     if longest { (0..=text.len()).rev().find(fits) } else { (0..=text.len()).find(fits) }
 }
 
-/// Where the end of `text` that matches begins.
+/// The start of the matching suffix of `text`.
 #[must_use]
 pub(crate) fn suffix(pattern: &[u8], text: &[u8], longest: bool) -> Option<usize> {
     if let Some(literal) = literal(pattern) {

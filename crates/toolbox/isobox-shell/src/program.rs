@@ -221,7 +221,7 @@ impl Shell {
 
 /// A number that no descriptor has, for streams that are closed.
 const CLOSED: i32 = i32::MAX;
-/// Where `command -p` looks.
+/// The search path of `command -p`.
 pub(crate) const DEFAULT_PATH: &[u8] =
     b"/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 

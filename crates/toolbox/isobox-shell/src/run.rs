@@ -9,7 +9,7 @@ use crate::ast::Node;
 use crate::parse::{Parser, Stop, SyntaxError};
 use crate::shell::{Escape, Run, Shell};
 
-/// Where a script comes from.
+/// The source of a script.
 #[derive(Debug)]
 pub(crate) enum Origin {
     /// A file of its own.
@@ -30,7 +30,7 @@ pub(crate) struct Script {
     position: usize,
     line: u32,
     ended: bool,
-    /// How much to read at once.
+    /// The amount to read at once.
     step: usize,
 }
 

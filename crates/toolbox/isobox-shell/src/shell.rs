@@ -16,7 +16,7 @@ use crate::parse::Aliases;
 use crate::traps::Traps;
 use crate::vars::{Positional, ReadOnly, Vars};
 
-/// Why commands end before their end.
+/// The reason that commands end early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Escape {
     /// Out of this many loops.
@@ -78,7 +78,7 @@ pub(crate) struct Shell {
     pub(crate) directory: Option<std::os::fd::OwnedFd>,
     /// `PWD` as far as the shell believes it.
     pub(crate) pwd: Vec<u8>,
-    /// How far `getopts` got within an argument.
+    /// The offset of `getopts` within an argument.
     pub(crate) getopts_offset: usize,
     /// Whether errors end the shell: not where a person types.
     pub(crate) interactive: bool,

@@ -26,7 +26,7 @@ pub(crate) const SYSCTL: Applet = Applet::new(
 const SYSCTL_SPEC: Spec =
     Spec::new("aAXpwnNeq", "all:a load:p write:w values:n names:N ignore:e quiet:q");
 
-/// Where the settings are files.
+/// The directory that exposes the settings as files.
 const ROOT: &str = "/proc/sys";
 
 #[derive(Default)]

@@ -77,7 +77,7 @@ const UNSHARE_SPEC: Spec = Spec::new(
 #[derive(Default)]
 struct Plan {
     flags: u64,
-    /// Where namespaces are to stay.
+    /// The files at which namespaces are made persistent.
     files: Vec<(&'static Kind, OsString)>,
     /// Lines of `uid_map` and `gid_map`.
     users: Option<String>,

@@ -28,7 +28,7 @@ pub(crate) struct Process {
     pub(crate) threads: u64,
     /// Ticks spent by itself and in the kernel.
     pub(crate) ticks: u64,
-    /// When it started, in ticks since the machine did.
+    /// The start time, in ticks since boot.
     pub(crate) started: u64,
     pub(crate) virtual_bytes: u64,
     pub(crate) resident_pages: u64,

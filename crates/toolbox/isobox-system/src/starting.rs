@@ -66,7 +66,7 @@ fn in_session(cx: &mut Context<'_>, words: &[OsString], terminal: bool) -> Error
     program::execute(cx, words, None)
 }
 
-/// How a child ended, as a shell tells it.
+/// A child's exit status, as a shell reports it.
 pub(crate) fn outcome(child: i32) -> Status {
     let Some(pid) = Pid::from_raw(child) else { return Status::FAILURE };
     loop {

@@ -48,7 +48,7 @@ const VMSTAT_SPEC: Spec = Spec::new("anwS:", "active:a one-header:n unit=:S wide
 const IOSTAT_SPEC: Spec = Spec::new("cdtzkm", "");
 const MPSTAT_SPEC: Spec = Spec::new("AuP:", "");
 
-/// How often, and with which pause.
+/// The number of reports and the pause between them.
 struct Pace {
     pause: Duration,
     /// Nothing for ever.

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Error, Result};
 
-/// Where tabs lead to.
+/// The tab stops.
 #[derive(Debug, Clone)]
 pub(crate) struct Tabs {
     stops: Vec<usize>,

@@ -70,7 +70,7 @@ pub(super) struct Job<'a> {
     changed: Condvar,
 }
 
-/// Which stages are done, and which are being done.
+/// The finished stages and those in progress.
 struct Board {
     taken: Vec<bool>,
     done: Vec<Option<Finished>>,

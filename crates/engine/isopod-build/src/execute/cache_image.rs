@@ -23,8 +23,8 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// Where such an image has the directories of cache mounts, by their names; and the name of what
-/// holds their layer while it is made.
+/// The directory in such an image that holds the cache mounts, by name; also the name of what holds
+/// their layer while it is built.
 const MOUNTS: &str = "isopod-cache-mounts";
 
 /// Layers in the order of an image.

@@ -256,7 +256,7 @@ impl<'a> Prepared<'a> {
     }
 }
 
-/// Where a copy goes to.
+/// The destination of a copy.
 struct Target<'a> {
     root: BorrowedFd<'a>,
     destination: String,

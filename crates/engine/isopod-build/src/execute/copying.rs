@@ -15,7 +15,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// How files are copied.
+/// Options for copying files.
 pub(super) struct Copier<'a> {
     /// Owner of everything; the source's own if absent.
     pub(super) owner: Option<(u32, u32)>,
@@ -27,7 +27,7 @@ pub(super) struct Copier<'a> {
 
 /// Files with several names that were copied: a further name becomes one here, too.
 struct Copied<'a> {
-    /// Where everything is copied to.
+    /// The destination directory of the whole copy.
     base: BorrowedFd<'a>,
     /// The path below it, by device and inode of the source.
     paths: HashMap<(u64, u64), PathBuf>,

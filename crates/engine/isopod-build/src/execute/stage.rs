@@ -27,7 +27,7 @@ pub(super) struct Work<'a> {
     pub(super) job: &'a Job<'a>,
 }
 
-/// Where the files of a copy come from.
+/// The sources of a copy.
 pub(super) struct Inputs<'a> {
     pub(super) root: Option<Root>,
     /// An identifier of its content, if that never changes.

@@ -6,7 +6,7 @@ use rustix::fs::{AtFlags, OFlags, Timespec, Timestamps, futimens, unlinkat};
 use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Where every container has something mounted.
+/// The mount points that every container has.
 const USUAL: [&str; 6] =
     ["/proc", "/sys", "/dev", "/etc/resolv.conf", "/etc/hostname", "/etc/hosts"];
 

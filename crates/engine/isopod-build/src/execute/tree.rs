@@ -67,7 +67,7 @@ pub(super) fn enter(directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<Owned
     Ok(openat(directory, name, flags, Mode::empty())?)
 }
 
-/// How missing directories are made.
+/// Options for creating missing directories.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Make {
     pub(super) owner: Option<(u32, u32)>,

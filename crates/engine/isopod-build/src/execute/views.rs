@@ -5,7 +5,7 @@ use isopod_base::Digest;
 use isopod_images::{Images, MountOptions};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// How the snapshots of builds are called, so that those of a killed engine can be told.
+/// The name prefix of build snapshots, which identifies those that a killed engine left.
 pub(super) const PREFIX: &str = "build-";
 
 /// A snapshot and its mount, which stands nowhere.

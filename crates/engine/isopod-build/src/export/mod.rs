@@ -9,7 +9,7 @@ pub use provenance::{Origin, Provenance};
 
 use isopod_images::LayerEncoding;
 
-/// How a built image is packaged, and which caches are exported with it.
+/// The packaging of a built image, and the caches exported with it.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]

@@ -26,7 +26,7 @@ pub struct Provenance {
     is_v1: bool,
     is_reproducible: bool,
     builder_id: String,
-    /// Where the build's files came from.
+    /// The origin of the build's files.
     pub origin: Origin,
 }
 

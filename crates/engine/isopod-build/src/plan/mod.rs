@@ -81,7 +81,7 @@ pub struct PlanStage {
     pub needs: Vec<usize>,
 }
 
-/// Where files come from.
+/// A source of files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// Nothing.
@@ -101,7 +101,7 @@ pub struct Step {
     pub stage: usize,
     /// The instruction's text.
     pub text: String,
-    /// Where it is in the file.
+    /// The position in the file.
     pub place: Place,
     /// First and last line.
     pub lines: (usize, usize),
@@ -165,7 +165,7 @@ pub struct RunStep {
 pub struct CopyStep {
     /// `COPY` or `ADD`.
     pub keyword: &'static str,
-    /// Where the files come from.
+    /// The source of the files.
     pub from: Option<Input>,
     /// Patterns of what to copy.
     pub sources: Vec<String>,
@@ -179,7 +179,7 @@ pub struct CopyStep {
     pub keep_git_dir: bool,
     /// Digest that the one URL's content must have.
     pub checksum: Option<Digest>,
-    /// Where to, absolute.
+    /// The absolute destination path.
     pub destination: String,
     /// Whether the destination must be a directory.
     pub into_directory: bool,

@@ -23,7 +23,7 @@ pub struct Launch<'a> {
     pub program: &'a Path,
     /// The container's id.
     pub id: &'a str,
-    /// Where the runtime keeps its state.
+    /// The runtime's state directory.
     pub runtime_root: PathBuf,
     /// Whether cgroups are made by systemd.
     pub systemd_cgroup: bool,
@@ -36,7 +36,7 @@ pub struct Launch<'a> {
 }
 
 impl Launch<'_> {
-    /// Where a mount will be, for the configuration.
+    /// The path that a mount will have, for the configuration.
     #[must_use]
     pub fn mount_path(bundle: &Path, number: usize) -> PathBuf {
         bundle.join(place(number))

@@ -29,7 +29,7 @@ pub(super) enum Answer {
     Failed(String),
 }
 
-/// Where the mount of that number is, below the bundle.
+/// The path of the mount with that number, relative to the bundle.
 pub(super) fn place(number: usize) -> String {
     format!("mounts/{number}")
 }

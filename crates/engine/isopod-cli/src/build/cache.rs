@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-/// Where steps are taken from or kept.
+/// A location that cached steps are imported from or exported to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Place {
     /// In the image itself.

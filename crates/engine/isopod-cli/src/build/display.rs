@@ -10,7 +10,7 @@ use isopod_docker_types::{BuildEvent, BuildStepInfo, JsonMessage};
 
 use crate::output::{Out, sanitize};
 
-/// How to show it.
+/// The progress display mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Plain,

@@ -12,7 +12,7 @@ use crate::session::open_error;
 /// Largest Dockerfile that is read from standard input.
 const STDIN_BYTES: u64 = 16 << 20;
 
-/// Where the context is.
+/// The location of the build context.
 #[derive(Debug)]
 pub(super) enum Source {
     /// A directory.

@@ -24,7 +24,7 @@ use crate::session::Session;
 
 /// The pause before a restarting container is checked again.
 const RESTART_POLL: Duration = Duration::from_millis(200);
-/// How long the last lines of stopped containers may take to arrive.
+/// The timeout for the last lines of stopped containers to arrive.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 
 /// SIGINT and SIGTERM.

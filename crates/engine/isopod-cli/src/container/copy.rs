@@ -119,7 +119,7 @@ enum Target {
     Missing,
 }
 
-/// Where to unpack, and the new name of what is unpacked if it gets another.
+/// The directory to unpack into, and the new name of the entry if it is renamed.
 #[derive(Debug, PartialEq, Eq)]
 struct Plan {
     directory: String,
@@ -162,7 +162,7 @@ fn path_stat<T>(response: &Response<T>) -> Result<PathStat> {
     serde_json::from_slice(&json).context("the engine's X-Docker-Container-Path-Stat is not JSON")
 }
 
-/// Where a symbolic link in a container leads.
+/// The target of a symbolic link in a container.
 fn link_target(path: &str, stat: &PathStat) -> String {
     match stat.link_target.starts_with('/') {
         true => stat.link_target.clone(),

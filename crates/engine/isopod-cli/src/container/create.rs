@@ -40,7 +40,7 @@ pub(super) static CREATE: Command = Command {
     ..Command::DEFAULT
 };
 
-/// When to pull the image.
+/// The image pull policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pull {
     Always,

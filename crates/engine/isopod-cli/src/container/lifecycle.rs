@@ -180,7 +180,7 @@ async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     .await
 }
 
-/// How many containers are worked on at once.
+/// The maximum number of containers handled concurrently.
 const AT_ONCE: usize = 32;
 
 /// Does something to each of `names`, several at once, and reports failures in the names' order.

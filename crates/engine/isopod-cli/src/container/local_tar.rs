@@ -94,7 +94,7 @@ impl Write for Pieces {
     }
 }
 
-/// How to unpack an archive of one file or directory.
+/// Options for unpacking an archive of one file or directory.
 pub(crate) struct Unpack {
     /// Directory to unpack in.
     pub(crate) directory: PathBuf,

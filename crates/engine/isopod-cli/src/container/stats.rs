@@ -63,7 +63,7 @@ const COLUMNS: Columns = Columns {
 /// Time between two drawings.
 const REDRAW: Duration = Duration::from_millis(500);
 
-/// How long the first drawing waits for figures.
+/// The maximum wait for statistics before the first frame is drawn.
 const FIRST_MAX: Duration = Duration::from_secs(2);
 
 /// Rows by the order of their containers.

@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::terminal::{stdin_is_terminal, window_changes};
 use isopod_client::{Payload, query, segment};
 
-/// How often the first size is tried: the process may only just be starting.
+/// The number of attempts to set the initial size: the process may only just be starting.
 const TRIES: u64 = 10;
 
 /// The owner of a terminal: a container or an exec session.

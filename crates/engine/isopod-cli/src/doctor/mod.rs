@@ -36,7 +36,7 @@ pub(crate) static DOCTOR: Command = Command {
     ..Command::DEFAULT
 };
 
-/// How long a running engine may take to answer.
+/// The timeout for a running engine's response.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of one check.

@@ -26,7 +26,7 @@ pub(super) static SHUTDOWN: Command = Command {
     ..Command::DEFAULT
 };
 
-/// How long the engine may take.
+/// The timeout for the engine's shutdown.
 const STOP_MAX: Duration = Duration::from_secs(60);
 
 /// The engine's additions to Docker's `/info`.

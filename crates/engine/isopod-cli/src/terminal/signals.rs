@@ -27,7 +27,7 @@ const FORWARDED: &[(i32, &str)] = &[
     (28, "WINCH"),
 ];
 
-/// How many INT or TERM end the command line even if the container goes on.
+/// The number of INT or TERM signals that end the CLI even if the container keeps running.
 const IMPATIENT: u32 = 3;
 
 /// Passes signals on to a container for as long as the returned channel is held; a message on

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use isopod_testkit::{Limited, ProcessGuard};
 
-/// How long one command may take.
+/// The timeout for one command.
 pub(crate) const LIMIT: Duration = isopod_testkit::HANG;
 
 /// The command line, set up for one engine.

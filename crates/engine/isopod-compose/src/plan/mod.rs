@@ -21,7 +21,7 @@ pub mod labels {
     pub const PROJECT: &str = "com.docker.compose.project";
     /// The service.
     pub const SERVICE: &str = "com.docker.compose.service";
-    /// Which of the service's containers, from 1.
+    /// The container's number within its service, from 1.
     pub const NUMBER: &str = "com.docker.compose.container-number";
     /// Whether it was run by hand.
     pub const ONE_OFF: &str = "com.docker.compose.oneoff";
@@ -105,7 +105,7 @@ pub struct Drift {
     pub containers: BTreeMap<String, &'static str>,
 }
 
-/// How to bring a project up.
+/// Options for bringing a project up.
 #[derive(Debug, Clone, Default)]
 pub struct UpOptions {
     /// Services to bring up, with what they wait for; all, if none is named.

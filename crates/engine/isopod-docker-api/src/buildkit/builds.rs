@@ -16,7 +16,8 @@ use tonic::Status;
 /// Builds at once.
 const BUILDS: usize = 1024;
 
-/// How long other calls may come before the one that begins a build, and after its end.
+/// The time for which other calls are accepted before the one that begins a build, and after its
+/// end.
 const NEARBY: Duration = Duration::from_secs(10);
 
 /// Updates that wait for who follows a build.
@@ -48,7 +49,7 @@ pub(super) struct Build {
     /// The client's solved requests, by the reference in their response.
     results: Mutex<BTreeMap<String, Arc<Target>>>,
     returned: watch::Sender<Option<Returned>>,
-    /// Where another request can send the context to, and where it comes out.
+    /// The two ends of the channel through which another request can upload the context.
     upload: Mutex<Option<mpsc::Sender<io::Result<Bytes>>>>,
     archive: Mutex<Option<ByteStream>>,
     uploading: Notify,
@@ -179,7 +180,7 @@ impl Build {
         Ok(())
     }
 
-    /// Where the context goes to that another request brings: there is one.
+    /// The sender for a context that another request uploads; there is only one.
     pub(super) fn upload(&self) -> Option<mpsc::Sender<io::Result<Bytes>>> {
         let upload = lock(&self.upload).take();
         self.uploading.notify_one();

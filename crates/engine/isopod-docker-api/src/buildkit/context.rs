@@ -10,10 +10,10 @@ use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// How often the client is told how far its files are.
+/// The interval between progress reports to the client about its files.
 const TOLD: Duration = Duration::from_millis(200);
 
-/// Why an archive is given up.
+/// The reason for abandoning an archive.
 #[derive(Debug)]
 pub(super) enum Stop {
     /// The engine does not want it any more.

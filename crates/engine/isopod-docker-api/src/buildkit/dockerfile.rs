@@ -134,7 +134,7 @@ impl Texts {
     }
 }
 
-/// Where a path leads from a directory, within the root.
+/// Resolves a path against a directory, within the root.
 fn clean(above: &str, path: &str) -> String {
     let mut parts: Vec<&str> =
         if path.starts_with('/') { Vec::new() } else { above.split('/').collect() };

@@ -16,7 +16,7 @@ pub(super) struct Outputs {
     pub(super) is_pushed: bool,
     /// The outputs sent to the client, by their index.
     pub(super) sent: Vec<(usize, Form)>,
-    /// How the image is packaged, if any output is an image.
+    /// The image's packaging, if any output is an image.
     pub(super) export: Option<Export>,
     /// Seconds since 1970 that no timestamp is to be later than.
     pub(super) epoch: Option<i64>,
@@ -29,7 +29,7 @@ pub(super) struct Outputs {
     pub(super) warnings: Vec<String>,
 }
 
-/// How files are sent.
+/// The format in which files are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     /// As a tar archive.

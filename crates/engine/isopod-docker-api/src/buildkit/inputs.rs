@@ -20,7 +20,7 @@ const SECRET_BYTES: usize = 500 << 10;
 /// Pieces on their way to the engine.
 const PIECES: usize = 16;
 
-/// Where a client says that its archive is, before its name.
+/// URL prefix that a client puts before the name of its archive.
 const UPLOAD: &str = "http://buildkit-session/";
 
 impl Solve<'_> {

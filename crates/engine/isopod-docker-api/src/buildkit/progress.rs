@@ -137,7 +137,7 @@ impl Steps {
         update
     }
 
-    /// How the build failed: what is told of the step, and the answer.
+    /// Reports the build's failure: returns the step's status update and the response.
     pub(super) fn fail(
         mut self,
         error: &Error,

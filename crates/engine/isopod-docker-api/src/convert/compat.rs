@@ -5,7 +5,7 @@ use crate::error::{ApiError, ApiResult};
 use crate::version::ApiVersion;
 use isopod_docker_types::{ContainerCreateRequest, EndpointSettings, HostConfig, Mount};
 
-/// Where docker puts settings of an interface that the kernel has.
+/// Docker's option key for an interface's sysctls.
 const SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
 const fn api(minor: u32) -> ApiVersion {

@@ -4,7 +4,7 @@ use crate::listen::ListenError;
 use std::io;
 use std::path::PathBuf;
 
-/// Why the daemon does not start.
+/// An error starting the daemon.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DaemonError {
     /// The command line is wrong.

@@ -317,7 +317,7 @@ fn default_socket(engine: &Config, as_dockerd: bool) -> PathBuf {
     directory.join(name)
 }
 
-/// Where the configuration is unless somebody says otherwise.
+/// The default path of the configuration file.
 fn default_file(given: &Given) -> PathBuf {
     let directory = if given.rootless { user_places::config_directory() } else { None };
     let product = if given.as_dockerd { "docker" } else { "isopod" };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The port by custom.
 const PORT: u16 = 2376;
 
-/// Why TCP is refused, and what to do.
+/// The message that refuses TCP, with the remedy.
 const UNVERIFIED: &str = "TCP requires client certificates, since API access is root access: run 'isopod \
  cert create', then use --tlsverify (\"tlsverify\": true in daemon.json)";
 

@@ -4,7 +4,7 @@ use crate::call::{Call, Reply};
 use crate::error::{ApiError, ApiResult};
 use http::StatusCode;
 
-/// Why something that needs a swarm's manager is refused.
+/// The error message for operations that need a swarm manager.
 pub(crate) const NO_MANAGER: &str = "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
 
 /// Refuses a request that needs a swarm manager.

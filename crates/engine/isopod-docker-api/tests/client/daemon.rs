@@ -9,10 +9,10 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How long a daemon may take to answer.
+/// The timeout for a daemon's response.
 const START: Duration = isopod_testkit::HANG;
 
-/// How long a client's command may take.
+/// The timeout for a client command.
 pub(crate) const COMMAND: Duration = isopod_testkit::HANG;
 
 /// A command's result.

@@ -34,7 +34,7 @@ const FILES: [(&str, &str); 5] = [
     ("life", include_str!("networks/life.txt")),
 ];
 
-/// How long what must come to be may take.
+/// The timeout for an expected condition.
 const PATIENCE: Duration = isopod_testkit::HANG;
 
 /// The host, and two machines that each have a cable to it.

@@ -23,7 +23,7 @@ const LIMIT: usize = 256;
 pub struct Socket {
     /// Its name.
     pub name: String,
-    /// Where it lies.
+    /// The socket's path.
     pub path: PathBuf,
     /// User who owns the file, beside root.
     pub owner: Option<u32>,
@@ -31,7 +31,7 @@ pub struct Socket {
     pub group: Option<u32>,
     /// The socket's scope.
     pub scope: Scope,
-    /// When it was made.
+    /// The creation time.
     #[serde(with = "crate::model::nanos")]
     pub created: Option<Timestamp>,
 }
@@ -41,8 +41,7 @@ pub struct Socket {
 pub struct CreateSocket {
     /// Its name.
     pub name: String,
-    /// Where it is to lie; `None` for a directory of its own below the engine's run-time
-    /// directory.
+    /// The socket's path; `None` for a directory of its own below the engine's run-time directory.
     pub path: Option<PathBuf>,
     /// User who is to own the file.
     pub owner: Option<u32>,

@@ -8,7 +8,7 @@ use isopod_images::{CollectPolicy, Images};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How much of the build cache a prune leaves.
+/// Bounds on the build cache that a prune leaves.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CacheBounds {
     /// So much stays in any case.

@@ -10,7 +10,7 @@ use isopod_images::{Images, Transaction};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Why a cache of BuildKit is of no use. Its keys are digests of BuildKit's own operations.
+/// The reason that a BuildKit cache is unusable. Its keys are digests of BuildKit's own operations.
 const FOREIGN: &str = "it was exported by BuildKit, whose cache keys isopod cannot use";
 
 /// The field in which BuildKit writes its inline cache.

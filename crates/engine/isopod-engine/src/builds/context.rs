@@ -136,7 +136,7 @@ struct Form {
     remote: bool,
 }
 
-/// Where a context comes from.
+/// The source of a build context.
 enum Source {
     Archive(ByteStream),
     Repository(Repository),

@@ -38,7 +38,7 @@ pub struct BuildImage {
     pub build: Request,
     /// Path of the Dockerfile in the context; empty for `Dockerfile`.
     pub dockerfile: String,
-    /// Where the context is, if it does not come with the request.
+    /// The location of the context, if it does not come with the request.
     pub remote: String,
     /// Names of the image, as the user wrote them.
     pub tags: Vec<String>,
@@ -72,7 +72,7 @@ pub struct BuildOptions {
     pub is_check: bool,
     /// Named contexts to fetch: the URL of a Git repository or of a file, by name.
     pub remote_contexts: BTreeMap<String, String>,
-    /// How the image is packaged.
+    /// The image's packaging.
     #[doc(hidden)]
     pub export: Export,
     /// The `.dockerignore` patterns that the client applied, for the build checks.
@@ -255,7 +255,7 @@ async fn warn(sender: &mpsc::Sender<Result<BuildProgress>>, text: String) {
     let _ = sender.send(Ok(BuildProgress::Event(Event::Warning(text)))).await;
 }
 
-/// Why a Dockerfile is refused, in docker's words.
+/// The error for a refused Dockerfile, in Docker's wording.
 fn refused(error: PlanError) -> Error {
     match error {
         PlanError::At(error) => parse_error(&error),

@@ -317,7 +317,7 @@ impl Engine {
     }
 }
 
-/// How many bytes a container may write to its root file system, by `--storage-opt`.
+/// The size limit of a container's root file system in bytes, from `--storage-opt`.
 fn root_size(options: &BTreeMap<String, String>) -> Result<Option<u64>> {
     let mut size = None;
     for (name, value) in options {

@@ -12,7 +12,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const START_INTERVAL: Duration = Duration::from_secs(5);
 const RETRIES: i64 = 3;
-/// How many results are kept, and how much of each.
+/// The number of results kept, and the output limit of each.
 const RESULTS: usize = 5;
 const OUTPUT_BYTES: usize = 4096;
 /// File in a container's run-time directory, which each run has anew.

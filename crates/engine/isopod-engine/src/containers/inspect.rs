@@ -113,7 +113,7 @@ impl Engine {
         }
     }
 
-    /// How much a container stores.
+    /// The disk usage of a container.
     pub(crate) async fn size_of(&self, id: &str) -> Result<ContainerSize> {
         let store = Arc::clone(&self.store);
         let id = id.to_owned();

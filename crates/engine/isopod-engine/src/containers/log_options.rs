@@ -22,7 +22,7 @@ const JSON_FILES: u32 = 5;
 const LOCAL_SIZE_BYTES: u64 = 20 << 20;
 const LOCAL_FILES: u32 = 5;
 
-/// How much a non-blocking log holds in memory.
+/// The size of a non-blocking log's memory buffer.
 const BUFFER_BYTES: u64 = 1 << 20;
 
 const FILE_OPTIONS: [&str; 3] = ["max-size", "max-file", "compress"];
@@ -291,7 +291,7 @@ impl Options<'_> {
 }
 
 impl Engine {
-    /// Where a container's log is; empty when its driver keeps none.
+    /// The path of a container's log; empty when its driver keeps none.
     pub(crate) fn log_path(&self, record: &Record) -> PathBuf {
         let directory = self.data_dir(&record.id);
         match Settings::read(&record.host.log).ok().and_then(|settings| settings.format) {

@@ -32,7 +32,7 @@ struct Record<'a> {
     attrs: BTreeMap<String, String>,
 }
 
-/// Where reading is: an open file, and how far.
+/// The read position: an open file and an offset.
 pub(super) struct Reader {
     path: PathBuf,
     format: LogFormat,
@@ -315,7 +315,7 @@ fn parse_message(message: &[u8]) -> Option<LogLine> {
     })
 }
 
-/// Where the last `wanted` lines of a file begin, and how many there are.
+/// The offset of the last `wanted` lines of a file, and their number.
 fn last_lines(file: &File, wanted: usize) -> io::Result<(u64, usize)> {
     let length = file.metadata()?.len();
     if wanted == 0 {

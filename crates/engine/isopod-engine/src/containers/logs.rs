@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 
-/// How much of the present file to read.
+/// The portion of the current file to read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Portion {
     All,

@@ -149,7 +149,7 @@ impl Record {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Life {
     pub(crate) alive: bool,
-    /// How often it has ended.
+    /// The number of times it has exited.
     pub(crate) exits: u64,
     pub(crate) exit_code: i32,
     pub(crate) removed: bool,

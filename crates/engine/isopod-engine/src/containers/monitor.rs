@@ -12,7 +12,7 @@ use isopod_supervisor::{Mode, file};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a supervisor that dies is replaced before its container is given up.
+/// The maximum number of times a dead supervisor is replaced before its container is given up.
 const REPLACEMENTS: u32 = 5;
 
 impl Engine {

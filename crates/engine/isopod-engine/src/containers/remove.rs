@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long attached clients may take for the last output of a container that removes itself.
+/// The timeout for attached clients to read the last output of an auto-removed container.
 const AUDIENCE: Duration = Duration::from_secs(2);
 
 impl Engine {

@@ -16,7 +16,7 @@ const GOOD_RUN: Duration = Duration::from_secs(10);
 const DEPENDENCY_WAIT: Duration = Duration::from_secs(120);
 const DEPENDENCY_POLL: Duration = Duration::from_millis(20);
 
-/// How the restarts of a container go on.
+/// The restart state of a container.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts {
     /// The number of short runs in a row.
@@ -55,7 +55,7 @@ pub(crate) fn wants_restart(
 }
 
 impl Engine {
-    /// How long to wait before a restart, if there is to be one.
+    /// The delay before a restart, if there is to be one.
     pub(crate) fn plan_restart(
         &self,
         container: &Container,

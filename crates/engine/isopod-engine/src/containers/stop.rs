@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a killed container may take to be gone.
+/// The timeout for a killed container to be gone.
 const KILL_LIMIT: Duration = Duration::from_secs(30);
 /// The annotation of a pod's container whose signals go to all of its processes.
 const STOP_ALL_ANNOTATION: &str = "isopod.io/stop-all-processes";

@@ -19,7 +19,7 @@ use crate::error::Result;
 
 const PREFIX: &str = "limited/";
 const VERSION: u32 = 1;
-/// How long the mark of a name without an image stays, for a build that still runs.
+/// The retention period of the mark of a name without an image, for a build that still runs.
 const GRACE_S: i64 = 7 * 24 * 3600;
 
 /// An unreadable mark is the default one, which trusts no image.

@@ -56,7 +56,7 @@ impl Engine {
     }
 }
 
-/// How many images stand on each chain of layers.
+/// The number of images that use each chain of layers.
 fn shared_layers<'a>(all: impl Iterator<Item = &'a Image>) -> BTreeMap<Digest, usize> {
     let mut counts = BTreeMap::new();
     for image in all {
@@ -89,7 +89,7 @@ pub(super) fn summarize(image: &Image, forms: &[Image]) -> ImageSummary {
     }
 }
 
-/// When the image says that it was made.
+/// The creation time that the image declares.
 pub(super) fn created(image: &Image) -> Option<Timestamp> {
     image.config.created.as_deref().and_then(|text| Timestamp::parse(text).ok())
 }

@@ -60,7 +60,7 @@ pub struct ContainerConfig {
     pub shell: Vec<String>,
 }
 
-/// How to check that a container is healthy. Durations are nanoseconds, 0 inherits.
+/// A container's health check. Durations are nanoseconds, 0 inherits.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Healthcheck {
@@ -146,7 +146,7 @@ impl Status {
     }
 }
 
-/// How a container is.
+/// The state of a container.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerState {
@@ -158,12 +158,12 @@ pub struct ContainerState {
     pub exit_code: i32,
     /// Whether the kernel killed a process of it for lack of memory.
     pub oom_killed: bool,
-    /// Why it did not start.
+    /// The error that prevented the start.
     pub error: String,
-    /// When it was last started.
+    /// The time of the last start.
     #[serde(with = "super::container::nanos")]
     pub started_at: Option<Timestamp>,
-    /// When it last ended.
+    /// The time of the last exit.
     #[serde(with = "super::container::nanos")]
     pub finished_at: Option<Timestamp>,
     /// Restarts by the policy since the user's last start.
@@ -212,9 +212,9 @@ pub struct Health {
 /// One run of a health check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HealthResult {
-    /// When it began.
+    /// The start time.
     pub start: Timestamp,
-    /// When it ended.
+    /// The end time.
     pub end: Timestamp,
     /// 0 is healthy.
     pub exit_code: i32,
@@ -229,13 +229,13 @@ pub struct ContainerDetails {
     pub id: String,
     /// Name without the slash.
     pub name: String,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
     /// Its executable (first word of entry point and command).
     pub path: String,
     /// The rest of them.
     pub args: Vec<String>,
-    /// How it is.
+    /// The container's state.
     pub state: ContainerState,
     /// Id of its image, `sha256:…`.
     pub image_id: String,
@@ -243,7 +243,7 @@ pub struct ContainerDetails {
     pub config: ContainerConfig,
     /// The part that depends on the host.
     pub host: HostConfig,
-    /// Where its files come from.
+    /// The container's mounts.
     pub mounts: Vec<MountPoint>,
     /// Its networks, and the ports that are published now.
     pub networks: super::ContainerNetworks,
@@ -269,7 +269,7 @@ pub struct ContainerDetails {
     pub size: Option<ContainerSize>,
 }
 
-/// How much a container stores.
+/// The disk usage of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ContainerSize {
     /// Bytes that the container wrote.
@@ -278,7 +278,7 @@ pub struct ContainerSize {
     pub root_bytes: u64,
 }
 
-/// Which containers to list.
+/// Options for listing containers.
 #[derive(Clone, Debug, Default)]
 pub struct ListContainers {
     /// Those that do not run, too.
@@ -292,7 +292,7 @@ pub struct ListContainers {
     pub filters: super::Filters,
 }
 
-/// When a wait is over.
+/// The condition that ends a wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WaitCondition {
     /// As soon as the container does not run.
@@ -300,7 +300,7 @@ pub enum WaitCondition {
     NotRunning,
     /// At the next exit, even if it does not run now.
     NextExit,
-    /// When it has been removed.
+    /// The container has been removed.
     Removed,
 }
 
@@ -309,11 +309,11 @@ pub enum WaitCondition {
 pub struct WaitResult {
     /// Exit code.
     pub exit_code: i32,
-    /// Why waiting failed, e.g. the removal did.
+    /// The error that ended the wait, e.g. a failed removal.
     pub error: Option<String>,
 }
 
-/// How to remove a container.
+/// Options for removing a container.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RemoveContainer {
     /// Kill it first if it runs.
@@ -388,11 +388,11 @@ pub struct PathStat {
     pub mode: u32,
     /// Modification time.
     pub mtime: Timestamp,
-    /// Where a symbolic link leads, resolved in the container; empty for others.
+    /// The target of a symbolic link, resolved in the container; empty for other files.
     pub link_target: String,
 }
 
-/// How to unpack an archive into a container.
+/// Options for unpacking an archive into a container.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PutArchive {
     /// Refuse to replace a directory by a file and the reverse.

@@ -51,7 +51,7 @@ pub struct Event {
     pub time: Timestamp,
 }
 
-/// Which events to tell.
+/// The selection of events to report.
 #[derive(Clone, Debug, Default)]
 pub struct SubscribeEvents {
     /// Past events from then on (the engine remembers the last 1024).

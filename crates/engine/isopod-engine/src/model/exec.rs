@@ -27,7 +27,7 @@ pub struct CreateExec {
     pub console_size: [u32; 2],
 }
 
-/// How to start an exec session.
+/// Options for starting an exec session.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StartExec {
     /// Without streams.

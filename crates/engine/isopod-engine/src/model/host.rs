@@ -20,7 +20,7 @@ pub struct HostConfig {
     pub volumes_from: Vec<String>,
     /// Driver of the volumes named in `binds`; empty means `local`.
     pub volume_driver: String,
-    /// Where the client wrote the id.
+    /// The file to which the client wrote the ID.
     pub container_id_file: String,
     /// Log driver.
     pub log: LogConfig,
@@ -30,7 +30,7 @@ pub struct HostConfig {
     pub port_bindings: BTreeMap<String, Vec<PortBinding>>,
     /// Publish every exposed port.
     pub publish_all_ports: bool,
-    /// When to restart.
+    /// The restart policy.
     pub restart_policy: RestartPolicy,
     /// Remove the container when it ends.
     pub auto_remove: bool,
@@ -92,7 +92,7 @@ pub struct HostConfig {
     pub init: Option<bool>,
 }
 
-/// Where a port of a container is published.
+/// The host address at which a container's port is published.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PortBinding {

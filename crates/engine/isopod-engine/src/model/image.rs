@@ -79,7 +79,7 @@ pub struct ImageSummary {
     pub repo_tags: Vec<String>,
     /// `name@sha256:…`.
     pub repo_digests: Vec<String>,
-    /// When it was made.
+    /// The creation time.
     pub created: Option<Timestamp>,
     /// Bytes of its unpacked layers.
     pub size_bytes: u64,
@@ -110,7 +110,7 @@ pub struct ImageDetails {
     pub os: String,
     /// Digests of the uncompressed layers.
     pub diff_ids: Vec<String>,
-    /// When it was last tagged.
+    /// The time it was last tagged.
     pub last_tagged: Option<Timestamp>,
     /// Snapshot driver.
     pub driver: String,
@@ -135,7 +135,7 @@ pub struct ImageHistory {
     pub tags: Vec<String>,
 }
 
-/// Which images to list.
+/// Options for listing images.
 #[derive(Clone, Debug, Default)]
 pub struct ListImages {
     /// Intermediate ones too.

@@ -178,7 +178,7 @@ impl From<NetworkMode> for String {
     }
 }
 
-/// When a container is restarted.
+/// A container's restart policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum RestartPolicy {
     /// Never.
@@ -188,9 +188,9 @@ pub enum RestartPolicy {
     Always,
     /// Likewise, unless the user stopped it before the engine started.
     UnlessStopped,
-    /// When it fails, at most so many times in a row (0: without limit).
+    /// Restart on failure, up to a number of times in a row (0: without limit).
     OnFailure {
-        /// How many times.
+        /// The maximum number of retries.
         max_retries: u32,
     },
 }

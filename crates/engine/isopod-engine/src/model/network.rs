@@ -57,7 +57,7 @@ pub struct Network {
     pub name: String,
     /// The network's driver.
     pub driver: NetworkDriver,
-    /// When it was made.
+    /// The creation time.
     #[serde(with = "super::nanos")]
     pub created: Option<Timestamp>,
     /// Whether its containers have IPv4 addresses.

@@ -9,9 +9,9 @@ pub struct Stats {
     pub id: String,
     /// Its name without the slash.
     pub name: String,
-    /// When the sample was taken.
+    /// The time of the sample.
     pub read: Timestamp,
-    /// When the sample before it was; `None` for the first.
+    /// The time of the previous sample; `None` for the first.
     pub preread: Option<Timestamp>,
     /// The cgroup's figures; `None` when the container does not run.
     pub cgroup: Option<isopod_cgroups::Stats>,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use isopod_base::times::Timestamp;
 
-/// Where bytes of a container come from.
+/// A standard stream of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StreamKind {
     /// Standard output, and everything from a terminal.
@@ -15,13 +15,13 @@ pub enum StreamKind {
 /// A frame of a container's output on an attached stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutputFrame {
-    /// Where the bytes come from.
+    /// The source stream.
     pub stream: StreamKind,
     /// The bytes.
     pub data: Bytes,
 }
 
-/// Which streams of a container to attach.
+/// The streams of a container to attach.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AttachContainer {
     /// Its stdin.
@@ -36,7 +36,7 @@ pub struct AttachContainer {
     pub stream: bool,
 }
 
-/// Which lines of a log to read.
+/// The selection of log lines to read.
 #[derive(Clone, Debug, Default)]
 pub struct ReadLogs {
     /// Those from stdout.
@@ -56,7 +56,7 @@ pub struct ReadLogs {
 /// A line of a log (or a piece of a very long one, without the line feed).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
-    /// Where it came from.
+    /// The source stream.
     pub stream: StreamKind,
     /// The time of occurrence.
     pub time: Timestamp,

@@ -59,7 +59,7 @@ pub struct Info {
     pub memory_bytes: u64,
     /// Host name.
     pub hostname: String,
-    /// When this engine was started.
+    /// The start time of this engine.
     pub started_at: Timestamp,
     /// Time now on the host.
     pub system_time: Timestamp,

@@ -27,7 +27,7 @@ pub struct Volume {
     pub driver: String,
     /// Its directory on the host; empty for a plugin's that is not mounted.
     pub mountpoint: PathBuf,
-    /// When it was created.
+    /// The creation time.
     #[serde(with = "super::container::nanos")]
     pub created: Option<Timestamp>,
     /// Labels.
@@ -55,6 +55,6 @@ pub struct VolumeUsage {
     pub volume: Volume,
     /// Bytes.
     pub size_bytes: u64,
-    /// How many containers have it.
+    /// The number of containers that reference it.
     pub references: usize,
 }

@@ -20,8 +20,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the kernel has for removing the interfaces of a container that ended, before they
-/// are removed by name: most often they are gone with its namespace by then.
+/// The time the kernel gets to remove an exited container's interfaces before they are removed by
+/// name: most often they are gone with its namespace by then.
 const LINGER: Duration = Duration::from_millis(300);
 /// Characters of an endpoint's id in the name of the host's interface.
 const ID_IN_NAME: usize = 10;

@@ -70,7 +70,7 @@ struct Index {
 #[derive(Clone, Debug)]
 struct Entry {
     network: Network,
-    /// Which addresses are taken, one for each subnet.
+    /// The allocated addresses, one set for each subnet.
     addresses: Vec<Addresses>,
     /// Whether there is a record of it in the journal.
     recorded: bool,

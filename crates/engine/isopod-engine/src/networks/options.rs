@@ -34,7 +34,7 @@ pub struct NetworkOptions {
     pub icc: bool,
     /// Whether the default network's source addresses are changed to the host's.
     pub masquerade: bool,
-    /// Where ports are published unless it is said.
+    /// The default host address for published ports.
     pub host_binding: Option<IpAddr>,
     /// Name servers of containers that name none.
     pub dns: Vec<String>,
@@ -46,7 +46,7 @@ pub struct NetworkOptions {
     pub host_gateways: Vec<IpAddr>,
     /// Options of new networks that do not set them, by driver.
     pub driver_options: BTreeMap<String, BTreeMap<String, String>>,
-    /// How the host's firewall is treated.
+    /// The treatment of the host's firewall.
     pub firewall_mode: FirewallMode,
     /// Whether a port published on all addresses is proxied from IPv6 to an IPv4-only container.
     pub userland_proxy: bool,

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-/// Where a port is to be published: an address of the host, and the ports to choose from.
+/// The requested binding of a port: a host address, and the ports to choose from.
 type Wanted = (Option<IpAddr>, Option<RangeInclusive<u16>>);
 
 /// Checks what a container wants published; what is wrong is told before anything is made.

@@ -20,13 +20,13 @@ use tokio::net::{TcpStream, UnixStream};
 /// The media type of the protocol, whose version it tells.
 const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 
-/// How long a plugin may take. One that mounts something from far away may need a while.
+/// The timeout for a plugin's response. One that mounts something from far away may need a while.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The largest answer that is read.
 const LIMIT_BYTES: usize = 8 << 20;
 
-/// Where a plugin listens.
+/// A plugin's listening address.
 #[derive(Clone, Debug)]
 pub(super) enum Address {
     Unix(PathBuf),

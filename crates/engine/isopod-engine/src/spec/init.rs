@@ -12,10 +12,10 @@ use std::process::Command;
 use crate::Engine;
 use crate::error::{Error, Result};
 
-/// Where the init is in a container.
+/// The path of the init in a container.
 pub(crate) const INIT_PATH: &str = "/sbin/docker-init";
 
-/// Where the loader and the libraries of a dynamically linked init are in a container.
+/// The directory in a container for the loader and libraries of a dynamically linked init.
 pub(crate) const INIT_LIBRARIES: &str = "/sbin/docker-init.d";
 
 /// File name of the loader's copy, and so the name of process 1.

@@ -16,7 +16,7 @@ pub(crate) struct Security {
     pub(crate) writable_cgroups: Option<bool>,
 }
 
-/// Which system call filter.
+/// The choice of seccomp filter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Seccomp {
     /// Docker's profile.

@@ -89,8 +89,8 @@ impl Launcher {
         format!("/proc/self/fd/{}", self.program.as_raw_fd()).into()
     }
 
-    /// Where a copy of the program is for containers with an init: it is theirs to see, and so
-    /// not the file that the engine itself runs.
+    /// The path of the program's copy for containers with an init: they can see it, so it is not
+    /// the file that the engine itself runs.
     pub(crate) fn init_program(&self, data_root: &Path) -> Result<PathBuf> {
         use std::os::unix::fs::PermissionsExt;
         let stat = rustix::fs::fstat(&self.program).map_err(|error| {

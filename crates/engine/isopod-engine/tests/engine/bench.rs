@@ -23,7 +23,7 @@ pub(crate) struct Bench {
     pub(crate) dir: Arc<tempfile::TempDir>,
 }
 
-/// Why these tests cannot run here, if they cannot.
+/// The reason that these tests cannot run here, if any.
 pub(crate) fn obstacle() -> Option<&'static str> {
     if !rustix::process::geteuid().is_root() {
         return Some("needs root");
@@ -174,7 +174,7 @@ pub(crate) fn remove_containers(root: &Path) {
     }
 }
 
-/// Where a group can be: in each version 1 hierarchy, and in a version 2 tree.
+/// The possible directories of a cgroup: in each version 1 hierarchy, and in a version 2 tree.
 pub(crate) fn cgroup_directories(group: &str) -> Vec<PathBuf> {
     let name = group.trim_start_matches('/');
     let mounted = std::fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten();

@@ -248,12 +248,13 @@ fn number_from(variable: &str, default: u64) -> u64 {
     std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
-/// Where supervisors note what goes wrong.
+/// The path of the supervisors' error log.
 fn log_notes(directory: &Path, id: &str) -> PathBuf {
     directory.join("exec/containers").join(id).join("supervisor.log")
 }
 
-/// When the log last got a line. Its length would not do: a full file makes room for an empty one.
+/// The time of the log's last write. Its length would not do: a full file makes room for an empty
+/// one.
 fn last_written(log: &Path) -> Option<std::time::SystemTime> {
     std::fs::metadata(log).and_then(|metadata| metadata.modified()).ok()
 }

@@ -7,7 +7,7 @@ use isopod_images::{Images, Options};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Where a pull passes: a configuration, a manifest and a layer in several pieces.
+/// The crash points that a pull passes: a configuration, a manifest and a layer in several pieces.
 const POINTS: &[&str] = &[
     "ingest.created:1",
     "ingest.written:1",

@@ -13,5 +13,5 @@ pub use isopod_dns_server::failure;
 pub use server::{Resolver, Upstream};
 pub use sockets::Sockets;
 
-/// Where a container finds it.
+/// The resolver's address inside a container.
 pub const ADDRESS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(127, 0, 0, 11);

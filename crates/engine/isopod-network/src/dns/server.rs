@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The limits of one container.
 const LIMITS: Limits = Limits { forwards: 128, connections: 32 };
 
-/// Where questions go that are not answered here.
+/// The upstream for queries that are not answered here.
 pub trait Upstream: Names + Send + Sync + 'static {
     /// The name servers; none means that nothing is asked elsewhere, and other names do not exist.
     fn servers(&self) -> Vec<IpAddr>;

@@ -25,7 +25,7 @@ use std::process::{Command, Stdio};
 /// Start of the comment that marks our rules in the host's chains.
 const MARKER: &str = "isopod:";
 
-/// How the engine treats the host's firewall.
+/// The engine's treatment of the host's firewall.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FirewallMode {
     /// Container traffic is exempt from the host's default forward policy, and other software can

@@ -14,7 +14,7 @@ use isopod_base::{Algorithm, Digest, lock};
 
 use crate::error::LayerError;
 
-/// How far a file has been written; shared by the writer and those who follow.
+/// The write progress of a file, shared by the writer and its followers.
 #[derive(Debug, Default)]
 pub(crate) struct Arrival {
     state: Mutex<State>,
@@ -26,7 +26,7 @@ pub(crate) struct Arrival {
 #[derive(Debug, Default)]
 struct State {
     written: u64,
-    /// How often the writer began anew.
+    /// The number of times the writer restarted.
     restarts: u64,
     end: End,
 }
@@ -175,7 +175,7 @@ impl Follower {
         Cancel { arrival: Arc::clone(&self.arrival), cancelled: Arc::clone(&self.cancelled) }
     }
 
-    /// How the file arrives.
+    /// The file's write progress.
     pub(crate) fn arrival(&self) -> Arc<Arrival> {
         Arc::clone(&self.arrival)
     }

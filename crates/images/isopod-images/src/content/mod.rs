@@ -37,7 +37,7 @@ const PARTIAL_KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
 pub struct BlobInfo {
     /// Its length.
     pub size: u64,
-    /// When it came.
+    /// The time it was stored.
     pub created: Timestamp,
     /// For a layer: the digest of its decompressed form.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -180,7 +180,7 @@ impl ContentStore {
         }
     }
 
-    /// Where a blob's file is.
+    /// The path of a blob's file.
     #[must_use]
     pub fn blob_path(&self, digest: &Digest) -> PathBuf {
         self.blob_dir(digest.algorithm()).join(digest.hex())

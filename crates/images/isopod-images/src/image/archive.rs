@@ -136,7 +136,7 @@ pub(super) fn clean(path: &[u8]) -> Result<String, ImageError> {
     })
 }
 
-/// Where a symbolic link in the archive points.
+/// The target of a symbolic link in the archive.
 pub(super) fn link_target(path: &str, link: &[u8]) -> Result<String, ImageError> {
     let link = String::from_utf8_lossy(link);
     let dir = path.rsplit_once('/').map_or("", |(dir, _)| dir);

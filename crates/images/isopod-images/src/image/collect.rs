@@ -19,7 +19,7 @@ use crate::failpoint;
 use crate::records;
 use crate::snapshot::{SnapshotInfo, SnapshotKind, Usage};
 
-/// Which images a collection may remove to meet its budget.
+/// The images that a collection may evict to meet its budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Evict {
     /// None.
@@ -37,7 +37,7 @@ pub struct CollectPolicy {
     /// Bytes that blobs and layers may take in all. What nobody refers to is kept as a cache as
     /// long as they take less; without a budget it goes.
     pub budget_bytes: Option<u64>,
-    /// Which images may go, the least recently used first, if that is not enough.
+    /// The images that may be evicted, least recently used first, if that is not enough.
     pub evict: Evict,
     /// Remove parts of downloads that were given up.
     pub partials: bool,

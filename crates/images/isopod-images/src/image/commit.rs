@@ -15,7 +15,7 @@ use super::{Image, Images, Incoming, Transaction};
 use crate::error::{ContentError, ImageError};
 use crate::tar::BLOCK;
 
-/// How to commit.
+/// Options for a commit.
 #[derive(Debug, Clone)]
 pub struct CommitOptions<'a> {
     /// The active snapshot of the container.
@@ -24,7 +24,7 @@ pub struct CommitOptions<'a> {
     pub omit: &'static [&'static str],
     /// The image that the container was made of.
     pub parent: Option<&'a Image>,
-    /// How containers of the new image are run.
+    /// The configuration for containers of the new image.
     pub config: ExecutionConfig,
     /// Dockerfile instructions upon that.
     pub changes: Vec<String>,

@@ -18,9 +18,9 @@ use crate::failpoint;
 use crate::layer::LayerJob;
 use crate::snapshot::Record;
 
-/// How long after a layer came its tree is waited for. By then the kernel has written it of its
-/// own accord (`vm.dirty_expire_centisecs`, 30 seconds, and the flusher's interval of 5): so the
-/// sync is short, and holds up nobody who uses the new image at once.
+/// The delay between a layer's arrival and the sync of its tree. By then the kernel has written it
+/// of its own accord (`vm.dirty_expire_centisecs`, 30 seconds, and the flusher's interval of 5): so
+/// the sync is short, and holds up nobody who uses the new image at once.
 const SYNC_DELAY: Duration = Duration::from_secs(40);
 
 /// The one thread that waits to sync trees.

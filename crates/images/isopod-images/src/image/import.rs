@@ -13,7 +13,7 @@ use super::{Image, Images, Progress};
 use crate::error::ImageError;
 use crate::layer::decompress;
 
-/// How to import.
+/// Options for an import.
 #[derive(Debug, Clone, Default)]
 pub struct ImportOptions {
     /// Dockerfile instructions for the configuration.

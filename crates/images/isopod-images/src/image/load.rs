@@ -18,14 +18,14 @@ use crate::layer::{Compression, LayerJob, decompress};
 use crate::platform;
 use crate::tar::{Kind, Reader};
 
-/// How to load.
+/// Options for loading images.
 #[derive(Clone, Copy)]
 pub struct LoadOptions<'a> {
     /// Turns a name as it stands in an archive into the canonical one, or says what is wrong
     /// with it.
     pub canonical: &'a (dyn Fn(&str) -> Result<String, String> + Sync),
-    /// Which platform of a multi-platform image to unpack; the store's own, else the first that
-    /// there is, if absent.
+    /// The platform of a multi-platform image to unpack; if absent, the store's own, else the first
+    /// available.
     pub platform: Option<&'a Platform>,
 }
 
@@ -51,7 +51,7 @@ pub struct Loaded {
     pub names: Vec<String>,
 }
 
-/// How far an operation is.
+/// The progress of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress<'a> {
     /// A layer is being read.

@@ -60,25 +60,25 @@ pub use save::SaveItem;
 pub use step::StepLayer;
 pub use transaction::{Incoming, Transaction};
 
-/// How exactly it is known when an image was last used: a burst of containers or of builds does
-/// not write once for each.
+/// The precision of an image's last-use time, so that a burst of containers or builds does not
+/// write once for each.
 const USE_PRECISION: Duration = Duration::from_secs(10);
 
 /// The format of the store that this version writes.
 const FORMAT: u32 = 1;
 
-/// How to open a store.
+/// Options for opening a store.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// The directory that holds everything.
     pub root: PathBuf,
-    /// How layers are kept.
+    /// The snapshotter that stores the layers.
     pub snapshotter: SnapshotterKind,
     /// Bounds on input.
     pub limits: Limits,
     /// The platform whose images are meant when none is named.
     pub platform: Platform,
-    /// Which run of the kernel this is. What another one left in memory only is not trusted.
+    /// ID of the current boot. What another one left in memory only is not trusted.
     pub boot: String,
 }
 
@@ -119,7 +119,7 @@ struct Inner {
     /// Held from reading the records of names and images until what follows from them is committed;
     /// taken after `publish` and `gate`.
     naming: Mutex<()>,
-    /// How often one form of an image has taken another's place; held while that is committed.
+    /// The number of times one form of an image has replaced another; held while that is committed.
     replacements: Mutex<u64>,
     /// Held while an image is compressed.
     compress: Mutex<()>,
@@ -180,11 +180,11 @@ pub struct Image {
     pub layers: Vec<Descriptor>,
     /// Canonical names.
     pub names: Vec<String>,
-    /// When it came into the store.
+    /// The time it was stored.
     pub stored: Timestamp,
-    /// When a container was last made of it.
+    /// The time a container was last created from it.
     pub used: Timestamp,
-    /// When it last got a name.
+    /// The time it was last tagged.
     pub tagged: Option<Timestamp>,
     /// Bytes that its unpacked layers take.
     pub size: u64,
@@ -250,7 +250,7 @@ impl Images {
         &self.inner.limits
     }
 
-    /// Where the store is.
+    /// The store's root directory.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.inner.root

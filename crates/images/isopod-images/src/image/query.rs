@@ -16,7 +16,7 @@ use crate::records;
 pub struct HistoryEntry {
     /// The image's id on the last step; unknown for the others.
     pub id: Option<Digest>,
-    /// When, RFC 3339, as the configuration has it.
+    /// The creation time in RFC 3339, as the configuration has it.
     pub created: Option<String>,
     /// By which command.
     pub created_by: String,

@@ -9,7 +9,7 @@ use super::{CollectPolicy, Image, Images};
 use crate::error::ImageError;
 use crate::records;
 
-/// How to remove.
+/// Options for a removal.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RemoveOptions {
     /// Remove an image with several names by its id, or one that a stopped container uses.

@@ -14,7 +14,7 @@ use crate::failpoint;
 use crate::limits::Limits;
 use crate::snapshot::StagedLayer;
 
-/// How many layers of a store are unpacked at once.
+/// The limit on the layers of a store that are unpacked concurrently.
 #[derive(Debug)]
 pub(crate) struct Slots {
     free: Mutex<usize>,

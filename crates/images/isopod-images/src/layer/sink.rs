@@ -39,7 +39,7 @@ pub(super) enum Meaning {
     Flat(Flat),
 }
 
-/// How a plain archive is unpacked over files that are there.
+/// Options for unpacking a plain archive over existing files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Flat {
     /// Directories and other things do not take each other's places.

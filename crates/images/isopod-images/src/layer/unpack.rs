@@ -21,7 +21,7 @@ pub struct Outcome {
     pub diff_id: Digest,
     /// Length of the decompressed layer.
     pub size: u64,
-    /// How it was compressed.
+    /// The compression format.
     pub compression: Compression,
     /// Up to 100 devices and attributes that were skipped for lack of privileges.
     pub skipped: Vec<String>,

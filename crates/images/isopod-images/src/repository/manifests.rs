@@ -23,7 +23,7 @@ pub struct ManifestInfo {
     pub media_type: String,
     /// Length in bytes.
     pub size: u64,
-    /// When it was put there.
+    /// The time it was stored.
     pub stored: Timestamp,
     /// For one found by its tag: when the tag last moved.
     pub tagged: Option<Timestamp>,

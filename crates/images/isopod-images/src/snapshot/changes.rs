@@ -13,7 +13,7 @@ use super::xattr;
 use crate::error::SnapshotError;
 use crate::tar;
 
-/// How a path changed.
+/// The kind of change to a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeKind {
     /// It exists in both, and differs; or it is a directory in which something changed.
@@ -29,7 +29,7 @@ pub enum ChangeKind {
 pub struct Change {
     /// The path, beginning with `/`.
     pub path: PathBuf,
-    /// How it changed.
+    /// The kind of change.
     pub kind: ChangeKind,
 }
 

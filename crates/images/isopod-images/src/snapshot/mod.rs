@@ -66,7 +66,7 @@ pub struct SnapshotInfo {
     pub kind: SnapshotKind,
     /// The committed snapshot that it stands upon.
     pub parent: Option<String>,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
 }
 
@@ -79,7 +79,7 @@ pub struct Usage {
     pub entries: u64,
 }
 
-/// Which snapshotter a store uses.
+/// The kind of snapshotter that a store uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SnapshotterKind {
     /// Overlay where the kernel and the file system can, copies elsewhere.
@@ -93,8 +93,8 @@ pub enum SnapshotterKind {
 
 /// Keeps snapshots.
 ///
-/// What is the same for all of them, records and numbered directories, is provided upon the
-/// [`Table`]; an implementation says how trees stand upon each other.
+/// The common parts, records and numbered directories, are provided on top of the [`Table`]; an
+/// implementation defines how trees are stacked.
 pub trait Snapshotter: Send + Sync + std::fmt::Debug {
     /// `overlay` or `copy`.
     fn name(&self) -> &'static str;
@@ -102,14 +102,14 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
     /// The records.
     fn table(&self) -> &Table;
 
-    /// How the unpacker is to mark what a layer hides.
+    /// The whiteout style with which the unpacker marks what a layer hides.
     fn style(&self) -> WhiteoutStyle;
 
     /// Makes the directory of a new snapshot, or what is missing of it. `lower` are the trees
     /// that it stands upon, the highest first.
     fn fill(&self, dir: &Path, kind: SnapshotKind, lower: &[PathBuf]) -> Result<(), SnapshotError>;
 
-    /// How to mount a snapshot with these trees below it.
+    /// The mounts for a snapshot with these lower trees.
     fn mounts_of(&self, key: &str, record: &Record, lower: Vec<PathBuf>) -> Mounts;
 
     /// Settles what a layer left open until the trees below it were known.
@@ -164,7 +164,7 @@ pub trait Snapshotter: Send + Sync + std::fmt::Debug {
         create(self, key, SnapshotKind::View, parent, None)
     }
 
-    /// How to mount an active snapshot or a view.
+    /// The mounts for an active snapshot or a view.
     fn mounts(&self, key: &str) -> Result<Mounts, SnapshotError> {
         let record = self.table().get(key)?;
         if record.kind == SnapshotKind::Committed {

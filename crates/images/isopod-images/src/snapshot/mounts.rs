@@ -28,7 +28,7 @@ const FSCONFIG_STRING: usize = 255;
 /// know `lowerdir+`, and log every attempt.
 static NEEDS_LEGACY_MOUNT: AtomicBool = AtomicBool::new(false);
 
-/// How to mount a snapshot.
+/// The mounts of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mounts {
     /// An overlay.
@@ -282,7 +282,7 @@ pub struct AttachedMount {
 }
 
 impl AttachedMount {
-    /// Where it is.
+    /// The mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.target

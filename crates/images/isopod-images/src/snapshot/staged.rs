@@ -11,7 +11,7 @@ use super::tree::make_dir;
 use super::{Table, Usage};
 use crate::error::SnapshotError;
 
-/// How the unpacker is to mark what a layer hides.
+/// The whiteout style with which the unpacker marks what a layer hides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WhiteoutStyle {
     /// As overlayfs reads it: devices 0:0 and an attribute on opaque directories.
@@ -74,7 +74,7 @@ impl StagedLayer {
         self.dir.join("fs")
     }
 
-    /// How to mark what the layer hides.
+    /// The whiteout style that marks what the layer hides.
     #[must_use]
     pub fn style(&self) -> WhiteoutStyle {
         self.style

@@ -24,7 +24,7 @@ use crate::error::SnapshotError;
 use crate::failpoint;
 use crate::records;
 
-/// Where in its directory a snapshot with a size has its [`Disk`].
+/// The name of a sized snapshot's [`Disk`] within its directory.
 const DISK: &str = "disk";
 
 /// A snapshot's record.
@@ -60,7 +60,7 @@ pub(crate) struct Unsynced {
 pub struct Table {
     root: PathBuf,
     journal: Arc<Journal>,
-    /// Which run of the kernel this is.
+    /// ID of the current boot.
     boot: String,
     next: AtomicU64,
     /// Held while a name is checked and then recorded.

@@ -139,7 +139,7 @@ pub(crate) fn copy_file(
 }
 
 struct Copier {
-    /// Where the first name of a file with several went, under the root of the copy.
+    /// The destination of each hard-linked file's first name, under the root of the copy.
     links: HashMap<(u64, u64), PathBuf>,
     root: OwnedFd,
 }

@@ -71,7 +71,7 @@ impl Registry {
         Some(Self { address: address.unwrap(), _process: process, directory })
     }
 
-    /// Where it keeps its blobs, for tests that damage them.
+    /// The blob storage directory, for tests that damage blobs.
     #[allow(dead_code, reason = "other test binaries share this file")]
     pub(crate) fn storage(&self) -> std::path::PathBuf {
         self.directory.path().join("storage")

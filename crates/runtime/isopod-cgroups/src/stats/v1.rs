@@ -182,7 +182,7 @@ fn pids(group: &Group) -> Result<PidsStats> {
     })
 }
 
-/// Where in the result the figures of a file go.
+/// An accessor for the field of the result that holds a file's statistics.
 type Place = fn(&mut BlkioStats) -> &mut Vec<BlkioEntry>;
 
 const SECTORS: Place = |stats| &mut stats.sectors;

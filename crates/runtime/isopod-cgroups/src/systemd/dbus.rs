@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::{Error, Result};
 
-/// How long systemd may take to answer a call.
+/// The timeout for systemd's reply to a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Messages of systemd are small; a longer one is a sign of a confused peer.
 const MESSAGE_LIMIT_BYTES: usize = 1 << 20;

@@ -13,7 +13,7 @@ use isopod_testkit::{
 /// The program under test.
 pub(crate) const RUNTIME: &str = env!("CARGO_BIN_EXE_isopod-runtime");
 
-/// Where a caller runs.
+/// The environment in which a caller runs.
 pub(crate) struct Host {
     mounts: MountSandbox,
     network: NetworkSandbox,

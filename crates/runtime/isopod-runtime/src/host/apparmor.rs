@@ -12,7 +12,7 @@ const PROFILE_TEXT: &str = include_str!("isopod-default");
 /// The kernel's list of loaded profiles, one `NAME (MODE)` a line.
 const LOADED_PROFILES: &str = "/sys/kernel/security/apparmor/profiles";
 
-/// How far the host supports AppArmor.
+/// The host's level of AppArmor support.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Support {
     /// The kernel does not enforce AppArmor.

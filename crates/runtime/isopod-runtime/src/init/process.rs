@@ -27,7 +27,7 @@ use crate::seccomp::Filter;
 /// A process that is about to become its program.
 pub(crate) struct Becoming<'a> {
     pub(crate) process: &'a ProcessPlan,
-    /// Where errors are reported; replaced by the starter's once there is one.
+    /// The channel for error reports; replaced by the starter's once there is one.
     pub(crate) channel: &'a mut Channel,
     pub(crate) proc: &'a ProcFs,
     pub(crate) root: OwnedFd,

@@ -21,7 +21,7 @@ pub(crate) use mounts::{MountKind, MountPlan};
 pub(crate) use process::{Execution, ProcessPlan, every_cpu, lsm_is_enabled};
 pub(crate) use sysctl::Sysctl;
 
-/// How the container gets its user namespace.
+/// The source of the container's user namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UserNamespace {
     /// It stays in the runtime's.

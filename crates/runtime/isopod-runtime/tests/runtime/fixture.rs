@@ -53,7 +53,7 @@ pub(crate) struct Fixture {
     pub(crate) spec: Spec,
 }
 
-/// How a process ended and what it printed.
+/// The exit status and output of a process.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
     /// Exit status, or minus the signal.

@@ -72,7 +72,8 @@ impl Code {
     }
 }
 
-/// Why a call failed: a code for programs, a message for people and for clients that compare it.
+/// The status of a failed call: a code for programs, a message for people and for clients that
+/// compare it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Status {
     /// The code.

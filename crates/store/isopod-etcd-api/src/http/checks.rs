@@ -85,7 +85,7 @@ async fn linearizable_read(api: &Api) -> Result<(), String> {
     }
 }
 
-/// Why the member is not healthy, if it is not.
+/// The reason that the member is unhealthy, if it is.
 pub(super) async fn unhealthy(api: &Api, serializable: bool, excluded: &[&str]) -> Option<String> {
     for alarm in api.store.with_state(|state| state.alarms().collect::<Vec<_>>()) {
         let name = match alarm.kind {

@@ -9,7 +9,7 @@ use crate::method::{Call, Replies, has_service};
 use crate::standard::health::health_check_response::ServingStatus;
 use crate::standard::health::{HealthCheckRequest, HealthCheckResponse};
 
-/// How often a watched answer is looked at again.
+/// The interval between checks of a watched status.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn check(

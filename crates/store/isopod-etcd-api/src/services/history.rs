@@ -53,7 +53,7 @@ pub(crate) async fn changes(
     Ok(HistoryChangesResponse { header: Some(call.header(newest)), events })
 }
 
-/// How far back history goes, as far as that is known: a revision and a time.
+/// The oldest point of history, as far as it is known: a revision and a time.
 fn horizon(state: &State) -> Option<(Revision, String)> {
     let (first, _) = state.timeline().bounds()?;
     let time = Timestamp::from_nanos(i128::from(first.time_s) * 1_000_000_000);

@@ -26,7 +26,7 @@ pub(crate) async fn range(call: Call, request: RangeRequest) -> Result<Bytes, St
     read_range(call, request, State::range).await
 }
 
-/// How the state answers a range.
+/// A function that answers a range request from the state.
 type Reading = fn(&State, &mvcc::RangeRequest) -> Result<mvcc::RangeResponse, mvcc::Error>;
 
 pub(super) async fn read_range(

@@ -24,7 +24,7 @@ use crate::rounds;
 const KEYS: u64 = 5;
 /// After so many rounds another cluster begins: what was written makes each start take longer.
 const ROUNDS: usize = 25;
-/// How long a client waits for an answer; then nobody knows whether the write took effect.
+/// A client's response timeout; after it, nobody knows whether the write took effect.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A key and its value, both numbers.

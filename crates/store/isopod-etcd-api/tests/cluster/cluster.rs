@@ -19,7 +19,7 @@ use tokio::net::TcpSocket;
 pub(crate) const CLIENT_TIMEOUTS: [&str; 2] = ["--dial-timeout=120s", "--command-timeout=120s"];
 
 struct Member {
-    /// Where clients reach it, and where the other members do.
+    /// The addresses for clients and for the other members.
     client: String,
     peer: String,
     network: Option<NetworkSandbox>,

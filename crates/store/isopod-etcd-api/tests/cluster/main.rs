@@ -17,7 +17,7 @@ use cluster::Cluster;
 use isopod_testkit::{Limited, eventually, peer, skip};
 use serde_json::json;
 
-/// How often each member is killed.
+/// The number of times each member is killed.
 fn rounds() -> usize {
     std::env::var("ISOPOD_TEST_KILLS").map_or(2, |text| text.parse().unwrap())
 }

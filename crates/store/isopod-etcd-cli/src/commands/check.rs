@@ -44,7 +44,7 @@ fn load(name: &str) -> Result<Load, Failure> {
     Ok(Load { rate, clients })
 }
 
-/// How the writes went.
+/// The results of the writes.
 #[derive(Default)]
 struct Results {
     seconds: Vec<f64>,

@@ -20,10 +20,10 @@ use crate::failure::{ERROR, Failure};
 use crate::output::write;
 use crate::word::to_bytes;
 
-/// How often the number of copied keys is told.
+/// The interval between reports of the number of copied keys.
 const REPORT: Duration = Duration::from_secs(30);
 
-/// Where keys come from and go to.
+/// The source and destination of keys.
 struct Mirror<'a> {
     context: &'a Context,
     from: Client,

@@ -168,7 +168,7 @@ async fn follow(
     }
 }
 
-/// Why the server ended a watch.
+/// The server's reason for ending a watch.
 pub(super) fn reason(answer: &WatchResponse) -> &str {
     match answer.cancel_reason.as_str() {
         _ if answer.compact_revision != 0 => {

@@ -14,7 +14,7 @@ pub(crate) struct Meta {
     /// The page of the root bucket.
     pub(crate) root: u64,
     pub(crate) freelist: u64,
-    /// How many pages there are.
+    /// The number of pages.
     pub(crate) pages: u64,
     pub(crate) transaction: u64,
 }

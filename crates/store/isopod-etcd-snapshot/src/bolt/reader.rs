@@ -13,7 +13,7 @@ const MAX_DEPTH: usize = 32;
 /// Page sizes that bbolt may have chosen.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1024..=65536;
 
-/// Why a file is no database.
+/// An error reading a file as a database.
 #[derive(Debug, thiserror::Error)]
 pub enum BoltError {
     /// Neither of the first two pages is whole.
@@ -22,7 +22,7 @@ pub enum BoltError {
     /// A page does not hold what the tree says.
     #[error("page {page} is damaged: {reason}")]
     Page {
-        /// Which page.
+        /// The page number.
         page: u64,
         /// The inconsistency that was found.
         reason: &'static str,
@@ -30,7 +30,7 @@ pub enum BoltError {
     /// The file cannot be read.
     #[error("page {page} cannot be read")]
     Read {
-        /// Which page.
+        /// The page number.
         page: u64,
         /// The cause.
         #[source]
@@ -45,7 +45,7 @@ pub struct Database<'a> {
     meta: Meta,
 }
 
-/// Where a bucket's keys are.
+/// The location of a bucket's keys.
 #[derive(Debug, Clone)]
 enum Place {
     Page(u64),

@@ -149,7 +149,7 @@ impl PageWriter {
         self.bytes.extend_from_slice(key);
     }
 
-    /// Where the next element is, and what its position will be.
+    /// The offset of the next element, and the position that it will have.
     fn element(&mut self) -> (usize, u32) {
         let at = PAGE_HEADER_BYTES + self.written * ELEMENT_BYTES;
         self.written += 1;

@@ -52,7 +52,7 @@ impl State {
     /// Whether the caller is somebody, which suffices to ask for what is nobody's.
     ///
     /// # Errors
-    /// Why it is not.
+    /// The reason that it is not.
     pub fn check_user(&self, actor: Option<&Actor>) -> Result<(), Error> {
         self.auth.caller(actor).map(|_| ())
     }

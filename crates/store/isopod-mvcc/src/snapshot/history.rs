@@ -29,7 +29,7 @@ pub struct History<'a> {
     /// Of keys that changed in compacted history that is kept: the version that the compaction left,
     /// by revision and sub.
     left: HashMap<&'a [u8], (Revision, u64)>,
-    /// Where the records of the base are, ordered by revision: segment and offset.
+    /// The locations of the base's records, ordered by revision: segment and offset.
     base: Vec<(Revision, u64, u32, u32)>,
 }
 
@@ -142,7 +142,7 @@ pub(super) fn living(segment: &SealedSegment) -> impl Iterator<Item = (usize, Re
     })
 }
 
-/// Why versions are not a history.
+/// An error importing versions as a history.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
     /// A version is older than the one before.
@@ -158,9 +158,9 @@ pub enum ImportError {
     Numbers {
         /// The version's revision.
         revision: Revision,
-        /// How often the key is said to have been written.
+        /// The claimed number of writes to the key.
         version: i64,
-        /// When it is said to have been created.
+        /// The claimed creation revision.
         create_revision: Revision,
     },
 }

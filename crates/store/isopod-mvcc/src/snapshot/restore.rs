@@ -11,7 +11,7 @@ use crate::record::{self, Record};
 use crate::state::{Revisions, State};
 use crate::{AlarmRequest, DecodeError, Revision};
 
-/// Why chunks are not a snapshot.
+/// An error restoring a snapshot from chunks.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// Another version of isopod wrote it.
@@ -20,7 +20,7 @@ pub enum RestoreError {
     /// A chunk stands where it must not.
     #[error("chunk {chunk} of the snapshot is of kind {tag}, which cannot stand there")]
     Misplaced {
-        /// Which chunk, from 0.
+        /// The chunk's index, from 0.
         chunk: usize,
         /// The chunk's type.
         tag: u8,
@@ -28,7 +28,7 @@ pub enum RestoreError {
     /// A chunk's fields are no such.
     #[error("chunk {chunk} of the snapshot is malformed")]
     Malformed {
-        /// Which chunk, from 0.
+        /// The chunk's index, from 0.
         chunk: usize,
         /// The cause.
         #[source]
@@ -37,9 +37,9 @@ pub enum RestoreError {
     /// A chunk of records holds something else.
     #[error("chunk {chunk} of the snapshot holds no valid record at offset {offset}")]
     Record {
-        /// Which chunk, from 0.
+        /// The chunk's index, from 0.
         chunk: usize,
-        /// Where in the chunk.
+        /// The offset in the chunk.
         offset: usize,
     },
     /// The last chunk is missing, or does not count what came.
@@ -58,7 +58,7 @@ pub struct Restore {
     /// The tag of the chunk before.
     last: u8,
     records: u64,
-    /// How many records the last chunk says there are.
+    /// The number of records that the last chunk declares.
     expected: Option<u64>,
     /// The newest revision of the history so far.
     history: Revision,

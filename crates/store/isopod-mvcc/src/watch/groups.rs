@@ -16,7 +16,7 @@ pub(super) struct Group {
     pub(super) request: WatchRequest,
     /// Those of them that are synced.
     pub(super) synced: Vec<Member>,
-    /// How many watches it has.
+    /// The number of watches.
     watches: usize,
 }
 

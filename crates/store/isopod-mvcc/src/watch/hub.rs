@@ -30,7 +30,7 @@ pub(super) struct Watch {
     pub(super) synced_at: Option<Revision>,
 }
 
-/// Which events of a batch a group gets.
+/// The events of a batch that a group gets.
 #[derive(Default)]
 struct Matches {
     events: Vec<usize>,
@@ -67,7 +67,7 @@ impl WatchHub {
         }
     }
 
-    /// How many watches there are, and how many of them are behind.
+    /// The number of watches, and the number of those that are behind.
     pub fn counts(&self) -> (usize, usize) {
         let behind = self.watches.values().filter(|watch| watch.synced_at.is_none()).count();
         (self.watches.len(), behind)

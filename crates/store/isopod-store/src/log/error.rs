@@ -14,7 +14,7 @@ pub enum LogError {
     Damaged {
         /// The segment.
         path: PathBuf,
-        /// Where in it.
+        /// The offset of the damage.
         offset: u64,
         /// The inconsistency that was found.
         reason: &'static str,
@@ -41,7 +41,7 @@ pub enum LogError {
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -53,7 +53,7 @@ pub enum LogError {
         action: &'static str,
         /// The segment.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },

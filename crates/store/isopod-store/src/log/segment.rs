@@ -8,7 +8,7 @@ use raft::eraftpb::HardState;
 use crate::bytes_reader::Reader;
 use crate::disk::{Disk, DiskFile, PORTION_BYTES};
 
-/// Where the first frame begins.
+/// The offset of the first frame.
 pub(crate) const HEADER_BYTES: u64 = 64;
 pub(super) const MAGIC: &[u8; 8] = b"isopwal1";
 static ZEROS: [u8; PORTION_BYTES] = [0; PORTION_BYTES];

@@ -27,9 +27,9 @@ const HOPELESS_ROUNDS: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct Comparison {
-    /// When the last round began.
+    /// The start time of the last round.
     begun: Option<Duration>,
-    /// How many there were.
+    /// The number of rounds so far.
     rounds: u32,
     round: Option<Round>,
     wanted: Vec<Wanted>,
@@ -54,7 +54,7 @@ struct Wanted {
 struct Round {
     number: u64,
     span: Span,
-    /// How many members there are.
+    /// The number of members.
     members: usize,
     answers: BTreeMap<u64, Found>,
     /// Members that were told already.

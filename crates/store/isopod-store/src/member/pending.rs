@@ -25,13 +25,13 @@ pub(super) struct Pending {
     member_id: u64,
     clock: Arc<dyn Clock>,
     timeout: Duration,
-    /// How long an answer to a read may take before it is asked again.
+    /// The timeout after which a read is requested again.
     patience: Duration,
     next_number: u64,
     /// Commands for the next entry.
     gathered: Vec<u8>,
     gathered_replies: Vec<Reply<Applied>>,
-    /// How strict the strictest of them is.
+    /// The strictest durability among them.
     gathered_durability: Durability,
     /// Entries that wait for a leader who takes them.
     unproposed: Vec<(u64, Unproposed)>,
@@ -42,7 +42,7 @@ pub(super) struct Pending {
     reads: BTreeMap<u64, Read>,
     transfer: Option<(u64, Duration, Reply<()>)>,
     role: Option<(Role, bool)>,
-    /// When a leader was last lost.
+    /// The time a leader was last lost.
     leader_lost: Option<Duration>,
 }
 
@@ -214,7 +214,7 @@ impl Pending {
         }
     }
 
-    /// How long an entry must wait for the disk. Who proposed it knows; others need not ask.
+    /// The durability that an entry requires. Who proposed it knows; others need not ask.
     pub(super) fn durability(&self, entry: &Entry) -> Durability {
         let id = BatchId::split(&entry.context).map(|(id, _)| id);
         let own = id.filter(|id| id.proposer == self.member_id);
@@ -302,7 +302,7 @@ impl Pending {
         self.step(driver);
     }
 
-    /// Why nothing came of what was asked `since` then.
+    /// The timeout error for a request made at `since`.
     pub(super) fn too_late(&self, since: Duration) -> StoreError {
         match self.leader_lost {
             Some(lost) if lost >= since => StoreError::TimeoutLeaderFail,

@@ -17,7 +17,7 @@ pub(super) struct Questions {
 
 pub(super) struct Asked {
     since: Duration,
-    /// When it was last sent; none if no leader has it.
+    /// The time it was last sent; none if no leader has it.
     sent: Option<Duration>,
     /// Whether it was sent to one that does not lead any more: it is due again with the next tick.
     returned: bool,

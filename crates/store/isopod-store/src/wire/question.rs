@@ -11,7 +11,7 @@ use crate::membership::MemberChange;
 pub(crate) enum Question {
     /// Keep a lease alive.
     Renew(LeaseId),
-    /// How long does a lease live?
+    /// A query for a lease's TTL.
     Times(LeaseId),
     /// Change the members.
     Change(MemberChange),

@@ -33,7 +33,7 @@ use tonic::transport::Endpoint;
 
 use self::steps::{Call, Step};
 
-/// How answers are shown, and as whom they are asked for.
+/// The output format of responses, and the user who requests them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Manner {
     pub(crate) pointers: Vec<String>,

@@ -15,7 +15,7 @@ use super::codec::Dynamic;
 use super::{Manner, json, method};
 use crate::noise;
 
-/// How long an answer may take.
+/// The timeout for a response.
 const LIMIT: Duration = isopod_testkit::HANG;
 /// The largest answer: more than the largest request that a case lets a server take.
 const ANSWER_BYTES: usize = 64 << 20;

@@ -31,7 +31,7 @@ impl Exceptions {
         Ok(Self(all))
     }
 
-    /// Why a case may fail, if it may.
+    /// The reason that a case may fail, if any.
     pub fn reason(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }

@@ -25,7 +25,7 @@ pub struct Record {
     pub name: String,
     /// The case's outcome.
     pub outcome: Outcome,
-    /// How long it took.
+    /// The duration.
     pub time: Duration,
 }
 
@@ -41,22 +41,22 @@ impl Report {
         self.records.iter().filter(|record| kind(&record.outcome)).count()
     }
 
-    /// How many passed.
+    /// The number of cases that passed.
     pub fn passed(&self) -> usize {
         self.count(|outcome| matches!(outcome, Outcome::Passed))
     }
 
-    /// How many failed, exceptions not counted.
+    /// The number of cases that failed, not counting exceptions.
     pub fn failed(&self) -> usize {
         self.count(|outcome| matches!(outcome, Outcome::Failed(_)))
     }
 
-    /// How many were skipped.
+    /// The number of cases that were skipped.
     pub fn skipped(&self) -> usize {
         self.count(|outcome| matches!(outcome, Outcome::Skipped(_)))
     }
 
-    /// How many failed as listed.
+    /// The number of cases that failed as listed.
     pub fn excepted(&self) -> usize {
         self.count(|outcome| matches!(outcome, Outcome::Excepted(_)))
     }

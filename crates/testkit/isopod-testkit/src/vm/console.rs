@@ -25,7 +25,7 @@ pub struct Report {
     pub console: String,
 }
 
-/// How one command ended.
+/// The result of one command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CommandResult {
     /// Its exit status; 128 and the signal's number when one killed it.
@@ -34,7 +34,7 @@ pub struct CommandResult {
     pub output: String,
 }
 
-/// How a machine ended.
+/// The outcome of a machine's run.
 #[derive(Debug)]
 pub(super) enum Ending {
     Done(Report),

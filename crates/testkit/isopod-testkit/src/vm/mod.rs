@@ -102,7 +102,7 @@ impl Job {
         self
     }
 
-    /// How long the whole machine may run.
+    /// Sets the time limit for the whole machine.
     #[must_use]
     pub fn limit(mut self, limit: Duration) -> Self {
         self.limit = limit;
@@ -116,7 +116,7 @@ impl Job {
         self
     }
 
-    /// How much memory it has.
+    /// Sets the memory size.
     #[must_use]
     pub fn memory_mib(mut self, mib: u32) -> Self {
         self.memory_mib = mib;
@@ -137,7 +137,7 @@ impl Vm {
         &self.kernel.release
     }
 
-    /// Where the kernel's modules lie on this machine: the directory that a guest would have as
+    /// The kernel's module directory on this machine, which a guest would have as
     /// `/lib/modules/RELEASE`.
     pub fn modules(&self) -> &Path {
         &self.kernel.modules

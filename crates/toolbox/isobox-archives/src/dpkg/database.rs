@@ -15,7 +15,7 @@ pub(super) const THERE: &[&str] = &["installed", "unpacked"];
 const NEW_STATUS: &str = "/var/lib/dpkg/status-new";
 pub(super) const INFORMATION: &str = "/var/lib/dpkg/info";
 
-/// Where a package's file of this kind is.
+/// The path of a package's file of this kind.
 pub(super) fn information_path(package: &[u8], kind: &str) -> OsString {
     let mut path = OsString::from(INFORMATION);
     path.push("/");

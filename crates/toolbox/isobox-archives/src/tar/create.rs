@@ -83,7 +83,7 @@ struct Packer<'a> {
     /// The archive itself, which is not stored in itself.
     archive: (u64, u64),
     to_stdout: bool,
-    /// Where the archive goes as it is, without compression.
+    /// The descriptor to which the archive is written directly, without compression.
     plain: Option<BorrowedFd<'a>>,
     /// Prefixes that were removed from names, once each.
     told: HashSet<Vec<u8>>,

@@ -112,7 +112,7 @@ impl AsFd for Directory<'_> {
     }
 }
 
-/// Where an archive is written to.
+/// The file to which an archive is written.
 struct ArchiveFile<'a>(BorrowedFd<'a>);
 
 impl Write for ArchiveFile<'_> {

@@ -197,7 +197,7 @@ struct Reading {
     null: bool,
     /// Files with names, and how many operands and directories stand before them.
     lists: Vec<(OsString, usize, usize)>,
-    /// How many operands stand before each directory.
+    /// The number of operands before each directory.
     places: Vec<usize>,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Member {
     pub(crate) mtime: i64,
     /// File type and permissions, if a Unix system made it.
     pub(crate) mode: Option<u32>,
-    /// Where its local header stands.
+    /// The offset of its local header.
     pub(crate) offset: u64,
 }
 
@@ -120,7 +120,7 @@ impl<'a> File<'a> {
         Ok((self.section(begin, length)?, count, shift))
     }
 
-    /// Where a member's data begin.
+    /// The section of the file that starts at a member's data.
     pub(crate) fn data(&self, member: &Member) -> io::Result<Section<'a>> {
         let header: [u8; LOCAL_BYTES] = self.at(member.offset)?;
         if !header.starts_with(b"PK\x03\x04") {

@@ -11,7 +11,7 @@ use crate::ast::{LineSource, Place, Special, Variable};
 use crate::error::{Reason, Run};
 use crate::value::Value;
 
-/// Where records come from.
+/// The source of records.
 #[derive(Debug, Default)]
 pub(super) struct MainInput<'a> {
     file: Option<Input<'a>>,

@@ -17,7 +17,7 @@ enum Part {
     Group(usize),
 }
 
-/// Which matches are replaced.
+/// The matches to replace.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Which {
     All,

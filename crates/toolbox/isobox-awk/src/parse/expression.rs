@@ -7,7 +7,7 @@ use super::{CHAIN_MAX, Parsed, Parser};
 use crate::ast::{Arithmetic, Builtin, Comparison, Expression, LineSource, Place, Variable};
 use crate::lexer::Token;
 
-/// How tightly operators bind, loosest first.
+/// Operator precedence levels, loosest first.
 mod level {
     pub(super) const OR: u8 = 1;
     pub(super) const AND: u8 = 2;

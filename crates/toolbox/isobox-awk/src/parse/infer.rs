@@ -32,7 +32,7 @@ impl Facts {
         self.passes.push((slot, function, position, line));
     }
 
-    /// How many uses are known, for [`Facts::forget`].
+    /// The number of known uses, for [`Facts::forget`].
     pub(crate) fn mark(&self) -> usize {
         self.uses.len()
     }

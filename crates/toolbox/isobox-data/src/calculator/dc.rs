@@ -89,7 +89,7 @@ fn interactive<'a>(cx: &mut Context<'a>, machine: &mut Machine<'a>) -> Result<St
     }
 }
 
-/// How many strings are open at the end of a text.
+/// The number of strings that are open at the end of a text.
 fn open_brackets(text: &[u8]) -> usize {
     let mut open = 0_usize;
     let mut comment = false;

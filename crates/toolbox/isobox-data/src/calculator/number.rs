@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::limbs::{self, BASE, DIGITS};
 
-/// Why there is no result.
+/// A result, or the reason that there is none.
 pub(crate) type Outcome<T> = Result<T, &'static str>;
 
 pub(super) const DIVIDE_BY_ZERO: &str = "divide by zero";
@@ -28,7 +28,7 @@ pub(crate) enum Number {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Decimal {
     negative: bool,
-    /// How many decimals there are. What limbs hold beyond them is zero.
+    /// The number of decimal places. What limbs hold beyond them is zero.
     scale: usize,
     /// The last `scale / 9` limbs, rounded up, are behind the point.
     limbs: Vec<u32>,
@@ -107,7 +107,7 @@ impl Number {
         }
     }
 
-    /// How many decimals the number has.
+    /// The number of decimal places.
     pub(crate) fn scale(&self) -> usize {
         match self {
             Self::Small(_) => 0,
@@ -115,7 +115,7 @@ impl Number {
         }
     }
 
-    /// How many digits the number has, zeros in front not counted; zero has its decimals.
+    /// The number of digits, not counting leading zeros; zero has its decimals.
     pub(crate) fn length(&self) -> usize {
         let decimal = self.decimal();
         let Some(top) = decimal.limbs.last() else { return decimal.scale.max(1) };

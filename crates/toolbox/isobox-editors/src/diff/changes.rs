@@ -5,7 +5,7 @@
 /// Steps after which a search may settle for less than the shortest way.
 const STEPS: isize = 4096;
 
-/// Which elements of each sequence are not part of the common one.
+/// The elements of each sequence that are not in the common subsequence.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Changed {
     pub(crate) old: Vec<bool>,
@@ -77,7 +77,7 @@ struct Search<'s> {
     forward: Vec<isize>,
     /// The same from the end.
     backward: Vec<isize>,
-    /// Where the diagonal 0 is kept.
+    /// The index of diagonal 0.
     zero: isize,
     minimal: bool,
 }

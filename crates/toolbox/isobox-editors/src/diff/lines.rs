@@ -51,7 +51,7 @@ impl<'a> Text<'a> {
         self.bytes.is_empty() || self.bytes.ends_with(b"\n")
     }
 
-    /// How many lines are the same in front and at the end of two texts.
+    /// The lengths in lines of the common prefix and suffix of two texts.
     pub(crate) fn common(&self, other: &Self) -> (usize, usize) {
         let most = self.len().min(other.len());
         let same = |line: &usize| self.whole_line(*line) == other.whole_line(*line);

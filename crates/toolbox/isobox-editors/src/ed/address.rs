@@ -73,7 +73,7 @@ impl<'l> Cursor<'l> {
 pub(super) struct Range {
     pub(super) first: usize,
     pub(super) last: usize,
-    /// How many addresses were given, two at most.
+    /// The number of addresses given, two at most.
     pub(super) given: u8,
 }
 

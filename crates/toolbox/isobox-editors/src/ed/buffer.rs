@@ -85,7 +85,7 @@ impl Buffer {
         self.find(line, 0)
     }
 
-    /// Where a line is now; the search begins at a guess.
+    /// The current position of a line; the search begins at a guess.
     pub(super) fn find(&self, line: &Line, guess: usize) -> Option<usize> {
         let guess = guess.min(self.lines.len());
         let behind = self.lines[guess..].iter().position(|other| Rc::ptr_eq(line, other));

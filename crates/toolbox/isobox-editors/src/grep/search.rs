@@ -11,7 +11,7 @@ use isobox_applet::{Context, Error, Input, Result};
 
 use super::options::{Grep, Show};
 
-/// How colours are switched on, by what is coloured.
+/// The escape sequences that switch colours on, by what is coloured.
 mod color {
     pub(super) const MATCH: &[u8] = b"\x1b[01;31m\x1b[K";
     pub(super) const NAME: &[u8] = b"\x1b[35m\x1b[K";

@@ -352,7 +352,7 @@ impl<'c, 'a> Pager<'c, 'a> {
         }
     }
 
-    /// Where one is: `name lines 1-23/100 23%`.
+    /// The current position: `name lines 1-23/100 23%`.
     fn position(&mut self) -> String {
         let size = self.source.size();
         let end = self.bottom.map_or(size, |place| place.line);

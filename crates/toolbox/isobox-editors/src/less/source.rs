@@ -55,7 +55,7 @@ impl<'a> Source<'a> {
         self.keyboard = keyboard.try_clone_to_owned().ok();
     }
 
-    /// Why nothing more could be read, to be said once.
+    /// Takes the error that ended reading, so that it is reported once.
     pub(super) fn take_failure(&mut self) -> Option<Errno> {
         self.failure.take()
     }
@@ -140,7 +140,7 @@ impl<'a> Source<'a> {
         self.input.as_fd()
     }
 
-    /// How long all of it is, as far as that is known.
+    /// The total size, as far as it is known.
     pub(super) fn size(&self) -> u64 {
         if self.regular {
             return rustix::fs::fstat(&self.input).map_or(0, |status| status.st_size as u64);
@@ -174,7 +174,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Where the line in front of a line starts.
+    /// The offset of the preceding line.
     pub(super) fn line_before(&mut self, start: u64) -> Option<u64> {
         let last = start.checked_sub(1)?;
         let mut at = last;
@@ -217,7 +217,7 @@ impl<'a> Source<'a> {
         lines + 1
     }
 
-    /// Where a line starts, by its number counted from 1; the last one if there are not as many.
+    /// The offset of a line, by its number counted from 1; that of the last one if there are fewer.
     pub(super) fn start_of(&mut self, number: u64) -> u64 {
         let mut at = 0;
         let mut left = number.saturating_sub(1);

@@ -4,7 +4,7 @@ use isobox_regex::Regex;
 
 use crate::characters::{Style, show};
 
-/// How lines are shown.
+/// Options for displaying lines.
 pub(super) struct Look<'l> {
     pub(super) width: usize,
     pub(super) utf8: bool,

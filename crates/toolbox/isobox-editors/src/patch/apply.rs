@@ -19,7 +19,7 @@ pub(crate) struct Applied {
     pub(crate) messages: Vec<String>,
 }
 
-/// Where a hunk fits.
+/// The position at which a hunk applies.
 struct Fit {
     /// The first line that is replaced.
     at: usize,

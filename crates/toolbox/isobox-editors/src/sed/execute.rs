@@ -20,7 +20,7 @@ enum Queued {
     Line(Line),
 }
 
-/// How far a range has come.
+/// The state of a range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Range {
     Outside,
@@ -45,7 +45,7 @@ fn after(start: &Address) -> Range {
     if matches!(start, Address::Line(_)) { Range::Over } else { Range::Outside }
 }
 
-/// Where a cycle goes on.
+/// The point at which a cycle continues.
 enum Flow {
     Next,
     Jump(usize),

@@ -10,7 +10,7 @@ use super::script::{
     Action, Address, Addresses, Case, Command, End, Part, Script, Substitute, Translate,
 };
 
-/// How expressions are read.
+/// The syntax of regular expressions.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Dialect {
     pub(crate) extended: bool,

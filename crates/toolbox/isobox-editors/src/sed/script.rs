@@ -18,7 +18,7 @@ pub(crate) struct Command {
     pub(crate) action: Action,
 }
 
-/// Which lines.
+/// The lines that a command applies to.
 #[derive(Debug)]
 pub(crate) enum Addresses {
     All,
@@ -37,7 +37,7 @@ pub(crate) enum Address {
     Match(Option<Regex>),
 }
 
-/// Where a range ends.
+/// The end of a range.
 #[derive(Debug)]
 pub(crate) enum End {
     Address(Address),
@@ -104,7 +104,7 @@ pub(crate) enum Translate {
 pub(crate) struct Substitute {
     pub(crate) regex: Option<Regex>,
     pub(crate) replacement: Vec<Part>,
-    /// Which match is the first to be replaced.
+    /// The number of the first match to replace.
     pub(crate) first: u64,
     pub(crate) global: bool,
     pub(crate) print: bool,

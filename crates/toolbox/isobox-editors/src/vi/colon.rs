@@ -42,7 +42,7 @@ const COMMANDS: &[(&str, usize)] = &[
     ("yank", 1),
 ];
 
-/// How deep files of commands and `g` may run each other.
+/// The maximum nesting depth of command files and `g`.
 const DEPTH_MAX: usize = 20;
 
 /// A command's addresses and arguments.

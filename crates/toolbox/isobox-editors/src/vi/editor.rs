@@ -34,7 +34,7 @@ pub(super) trait Outside {
     fn suspend(&mut self);
 }
 
-/// Why a command ended early.
+/// The reason that a command ended early.
 #[derive(Debug)]
 pub(super) enum Stop {
     /// It cannot be done; why, or nothing where a person sees that.
@@ -227,7 +227,7 @@ impl<'o> Editor<'o> {
         self.wish_here();
     }
 
-    /// How many blanks a line begins with.
+    /// The number of leading blanks in a line.
     pub(super) fn indent(&self, line: usize) -> usize {
         self.text.line(line).iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count()
     }

@@ -228,7 +228,7 @@ impl Editor<'_> {
     }
 }
 
-/// How much is left of a text without the blanks at its end and the word in front of them.
+/// The length of a text without its trailing blanks and the word before them.
 fn without_last_word(text: &[u8]) -> usize {
     let text = text.trim_ascii_end();
     text.iter().rposition(u8::is_ascii_whitespace).map_or(0, |at| at + 1)

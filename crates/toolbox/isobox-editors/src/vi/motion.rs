@@ -423,7 +423,7 @@ impl Editor<'_> {
         Position::new(start, 0)
     }
 
-    /// Where the next sentence begins: behind a full stop and a blank, or with a paragraph.
+    /// The start of the next sentence: after a full stop and a blank, or at a paragraph.
     fn sentence_after(&self, mut at: Position) -> Position {
         let limit = self.paragraph_end(at);
         let mut ended = self.len_of(at.line) == 0;

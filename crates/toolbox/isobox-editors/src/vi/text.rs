@@ -60,7 +60,7 @@ pub(super) struct Text {
     marks: [Option<Position>; 27],
     undo: Vec<Step>,
     redo: Vec<Step>,
-    /// How many steps the saved text is made of.
+    /// The number of undo steps that make up the saved text.
     saved: Option<usize>,
     /// The next change begins a step, for which the cursor was here.
     begins: Option<Position>,

@@ -14,7 +14,7 @@ use crate::field::Field;
 /// The most bytes of arguments of one program.
 const ARGUMENTS: usize = 128 * 1024;
 
-/// Where an action prints to: standard output, or a file of its own.
+/// The destination of an action's output: standard output, or a file of its own.
 pub(super) struct Target {
     pub(super) name: OsString,
     pub(super) file: Option<OwnedFd>,

@@ -12,7 +12,7 @@ use super::actions::{Batch, Target};
 use super::tests_of_files::{Clock, Count, Test};
 use super::{Expression, Follow, Plan};
 
-/// How deep parentheses may be.
+/// The maximum nesting depth of parentheses.
 const DEPTH: usize = 1000;
 
 struct Parser<'c, 'a> {

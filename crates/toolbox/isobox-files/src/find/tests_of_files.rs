@@ -25,7 +25,7 @@ impl Count {
     }
 }
 
-/// Which of a file's times.
+/// One of a file's timestamps.
 #[derive(Clone, Copy)]
 pub(super) enum Clock {
     Access,

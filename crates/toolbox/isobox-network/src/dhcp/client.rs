@@ -238,7 +238,7 @@ struct Client<'s> {
     transaction: u32,
     /// Packets sent in this state.
     sent: u64,
-    /// When this exchange began.
+    /// The start time of this exchange.
     began: Instant,
     lease_ends: Instant,
     address: Ipv4Addr,
@@ -248,7 +248,7 @@ struct Client<'s> {
     in_background: Option<ChildGuard>,
 }
 
-/// How the run goes on after a step: wait for so long, or end.
+/// The next action after a step: wait for a duration, or end.
 enum Next {
     Wait(Duration),
     End(Status),

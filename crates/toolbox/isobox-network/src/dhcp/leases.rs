@@ -10,7 +10,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
 use crate::rtnetlink::colons;
 
-/// Where it is unless the configuration says otherwise.
+/// The default path of the lease file.
 pub(crate) const STANDARD_FILE: &str = "/var/lib/misc/udhcpd.leases";
 
 /// An address that somebody has.
@@ -42,7 +42,7 @@ pub(crate) fn encode(leases: &[Lease], written: i64) -> Vec<u8> {
     bytes
 }
 
-/// When a file was written, and its leases.
+/// Decodes the time a file was written, and its leases.
 pub(crate) fn decode(bytes: &[u8]) -> Option<(i64, Vec<Lease>)> {
     let (written, entries) = bytes.split_first_chunk()?;
     let written = i64::from_be_bytes(*written);

@@ -27,7 +27,7 @@ pub(crate) const DHCPRELAY: Applet = Applet::new(
 const NONE: Spec = Spec::new("", "");
 /// A packet that was relayed so often goes round in circles.
 const MOST_HOPS: u8 = 16;
-/// How many exchanges are remembered.
+/// The maximum number of exchanges tracked.
 const MOST_OPEN: usize = 1024;
 
 /// An interface with clients.

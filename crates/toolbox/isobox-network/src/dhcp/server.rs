@@ -120,7 +120,7 @@ struct Server {
     index: u32,
     hardware: [u8; 6],
     address: Ipv4Addr,
-    /// How long an address has to be silent before it is offered.
+    /// The time for which an address must be silent before it is offered.
     probe: Duration,
     syslog: bool,
     frames: Frames,

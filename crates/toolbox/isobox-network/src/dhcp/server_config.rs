@@ -26,7 +26,7 @@ pub(super) struct Config {
     pub(super) last: Ipv4Addr,
     pub(super) interface: String,
     pub(super) most_leases: usize,
-    /// How often the file of leases is written.
+    /// The interval between writes of the lease file.
     pub(super) save_time: Duration,
     pub(super) decline_time: i64,
     pub(super) conflict_time: i64,

@@ -22,7 +22,7 @@ pub(super) struct Request {
     pub(super) persistent: bool,
 }
 
-/// Why it is none: the status to answer with.
+/// HTTP status with which an invalid request is refused.
 pub(super) type Refusal = u16;
 
 impl Request {

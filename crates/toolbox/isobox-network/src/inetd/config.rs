@@ -15,7 +15,7 @@ pub(super) struct Entry {
     pub(super) v6: bool,
     /// The program gets the listening socket, and nobody else until it has ended.
     pub(super) waits: bool,
-    /// How often it may be started in a minute.
+    /// The maximum number of starts per minute.
     pub(super) most: Option<u64>,
     pub(super) user: String,
     pub(super) task: Task,

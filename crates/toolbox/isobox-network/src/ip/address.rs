@@ -47,7 +47,7 @@ pub(super) fn run(cx: &mut Context<'_>, options: &Options, mut words: Words) -> 
     }
 }
 
-/// Which interfaces and addresses are meant.
+/// A filter for interfaces and addresses.
 #[derive(Default)]
 struct Filter {
     device: Option<String>,

@@ -94,7 +94,7 @@ impl Route {
     }
 }
 
-/// Which routes are meant.
+/// A filter for routes.
 struct Filter {
     /// Nothing: all tables. `u32::MAX`: the cache.
     table: Option<u32>,

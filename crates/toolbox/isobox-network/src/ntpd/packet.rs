@@ -46,7 +46,7 @@ pub(super) fn question(cookie: [u8; 8]) -> [u8; LENGTH] {
 pub(super) struct Sample {
     /// By how many nanoseconds our clock is behind.
     pub(super) offset: i64,
-    /// How long the way took, both directions.
+    /// The round-trip delay.
     pub(super) delay: i64,
     pub(super) stratum: u8,
 }

@@ -28,7 +28,7 @@ pub(super) struct Response {
     pub(super) body: Body,
 }
 
-/// How far the body goes.
+/// The extent of the body.
 enum Length {
     Known(u64),
     /// The unread length of the current chunk.

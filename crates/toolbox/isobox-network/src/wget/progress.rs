@@ -11,7 +11,7 @@ pub(crate) struct Progress<'a> {
     name: String,
     columns: usize,
     terminal: bool,
-    /// Where it began: what an earlier run had saved.
+    /// The starting offset: what an earlier run had saved.
     from: u64,
     total: Option<u64>,
     started: Instant,

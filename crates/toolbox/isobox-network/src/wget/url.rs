@@ -5,7 +5,7 @@ use isobox_applet::{Error, Result};
 use crate::connection::{self, split_port};
 use crate::wire::percent_decoded;
 
-/// How a server is spoken to.
+/// The protocol used with a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scheme {
     Http,
@@ -86,7 +86,7 @@ impl Url {
         })
     }
 
-    /// Where a redirection from here leads.
+    /// Resolves a redirect against this URL.
     pub(super) fn join(&self, location: &str) -> Result<Self> {
         if location.contains("://") {
             return Self::parse(location);

@@ -37,7 +37,7 @@ pub(crate) const CROND: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("l:L:fbSc:d:", "");
 
-/// How much a crontab that is not root's may hold.
+/// The maximum size of a crontab that is not root's.
 const LARGEST: u64 = 1 << 20;
 
 enum Log {

@@ -8,7 +8,7 @@ mod table;
 pub(crate) use crond::CROND;
 pub(crate) use crontab::CRONTAB;
 
-/// Where each user has a file of jobs.
+/// The directory of the users' crontabs.
 const DIRECTORY: &str = "/var/spool/cron/crontabs";
 /// Names of those whose jobs have changed, one a line.
 const UPDATE: &str = "cron.update";

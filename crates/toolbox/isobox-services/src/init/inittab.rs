@@ -1,6 +1,6 @@
 //! `/etc/inittab`: which programs run when, on which terminal.
 
-/// When a program runs.
+/// The occasion on which a program runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// First, waited for.
@@ -13,7 +13,7 @@ pub(crate) enum Kind {
     Respawn,
     /// The same, once somebody has pressed Enter.
     AskFirst,
-    /// When Ctrl-Alt-Del is pressed.
+    /// Runs when Ctrl-Alt-Del is pressed.
     CtrlAltDel,
     /// Before the machine stops.
     Shutdown,

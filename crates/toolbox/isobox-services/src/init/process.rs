@@ -42,7 +42,7 @@ pub(crate) const LINUXRC: Applet = INIT.named("linuxrc");
 
 const SPEC: Spec = Spec::new("qs", "");
 
-/// How long processes may take to end before they are killed.
+/// The grace period for processes to exit before they are killed.
 const GRACE: Duration = Duration::from_secs(5);
 
 struct Init {

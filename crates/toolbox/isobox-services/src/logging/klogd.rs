@@ -21,7 +21,8 @@ pub(crate) const KLOGD: Applet = Applet::new(
 .at(Place::Sbin);
 
 const SPEC: Spec = Spec::new("c:n", "");
-/// Where each read is one message: `PRIORITY,NUMBER,TIME,FLAGS[,...];TEXT`, then more about it.
+/// The device that returns one message for each read: `PRIORITY,NUMBER,TIME,FLAGS[,...];TEXT`, then
+/// more about it.
 const SOURCE: &str = "/dev/kmsg";
 
 fn klogd(cx: &mut Context<'_>) -> Result<Status> {

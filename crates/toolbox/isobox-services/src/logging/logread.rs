@@ -47,7 +47,8 @@ fn logread(cx: &mut Context<'_>) -> Result<Status> {
     }
 }
 
-/// Where the oldest whole message begins: after the first end behind the newest one's.
+/// The offset of the oldest whole message: after the first terminator that follows the newest
+/// one's.
 fn oldest(data: &[u8], tail: usize) -> usize {
     if let Some(end) = memchr::memchr(0, &data[tail..])
         && data[tail + end..].iter().any(|&byte| byte != 0)

@@ -23,7 +23,7 @@ struct Service {
     /// Empty, or `log/`.
     prefix: &'static str,
     status: Status,
-    /// How `./run` ended, for `./finish`.
+    /// The exit status of `./run`, for `./finish`.
     ended: Option<Ended>,
     control: File,
     /// Held open: the lock, the other end of `control`, and what shows that somebody watches.

@@ -122,7 +122,7 @@ impl<'a> Args<'a> {
         Self { fields: self.fields, first: self.first + count }
     }
 
-    /// How many there are, the name included.
+    /// The number of arguments, including the name.
     #[must_use]
     pub(crate) fn len(self) -> usize {
         self.fields.len() - self.first

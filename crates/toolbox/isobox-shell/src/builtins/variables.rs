@@ -220,7 +220,7 @@ struct Step<'a> {
     words: &'a [Vec<u8>],
     /// `OPTIND`: the next word, from 1.
     index: usize,
-    /// How far within the word before that; 0 at a word's beginning.
+    /// The offset within the preceding word; 0 at a word's beginning.
     offset: usize,
 }
 

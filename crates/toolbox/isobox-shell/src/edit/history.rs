@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 
 use crate::expand::path;
 
-/// How many lines are kept.
+/// The maximum number of lines kept.
 const MAX_LINES: usize = 1000;
 /// No history file is longer than this, or something is wrong with it.
 const MAX_BYTES: u64 = 4 << 20;
@@ -16,7 +16,7 @@ const MAX_BYTES: u64 = 4 << 20;
 pub(crate) struct History {
     lines: Vec<Vec<u8>>,
     file: Option<Vec<u8>>,
-    /// How many of the lines the file has.
+    /// The number of lines already in the file.
     saved: usize,
 }
 

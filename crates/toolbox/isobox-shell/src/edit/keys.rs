@@ -105,7 +105,7 @@ struct Editor {
     fd: BorrowedFd<'static>,
     prompt: Vec<u8>,
     line: Line,
-    /// Which line of the history is shown; their number for the new one.
+    /// The index of the history line shown; the history's length for the new line.
     place: usize,
     /// The new line, while one of the history is shown.
     kept: Vec<u8>,

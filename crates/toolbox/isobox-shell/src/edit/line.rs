@@ -138,7 +138,7 @@ impl Line {
         self.cursor = end;
     }
 
-    /// How many columns the text before the cursor takes.
+    /// The width in columns of the text before the cursor.
     pub(super) fn column(&self) -> usize {
         width(&self.text[..self.cursor])
     }

@@ -10,7 +10,7 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
-    /// How many there are.
+    /// The number of fields.
     #[must_use]
     #[inline]
     pub(crate) fn len(&self) -> usize {

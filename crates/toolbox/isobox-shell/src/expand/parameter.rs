@@ -315,7 +315,7 @@ fn substring(value: &[u8], offset: i64, length: Option<i64>) -> Vec<u8> {
     value[places[start as usize]..places[end as usize]].to_vec()
 }
 
-/// Where characters begin. Bytes that belong to no character count each.
+/// The start offsets of the characters. Bytes that belong to no character count each.
 fn character_starts(value: &[u8]) -> impl Iterator<Item = usize> + '_ {
     let mut at = 0;
     value.utf8_chunks().flat_map(move |chunk| {

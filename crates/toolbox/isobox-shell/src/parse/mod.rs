@@ -21,7 +21,7 @@ use crate::names::{Map, Names};
 /// Aliases by name.
 pub(crate) type Aliases = Map<Vec<u8>, Vec<u8>>;
 
-/// Why there is no command.
+/// The reason that no command was parsed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
     /// The text ends within a command, and more may come.

@@ -7,7 +7,7 @@ use crate::arith;
 use crate::ast::{Arithmetic, Node, Operation, Param, Parameter, Part, Word};
 use crate::names::{is_name_byte, is_name_start};
 
-/// Where the text of a word stands, which decides what ends it and what quotes.
+/// The context of a word's text, which decides what ends it and what quotes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     /// An argument.

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use isobox_applet::{Error, Result};
 
-/// How the text of a key is compared.
+/// The comparison applied to a key's text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Kind {
     #[default]
@@ -135,7 +135,7 @@ impl Key {
         Ok(key)
     }
 
-    /// Where the key begins in a line, if it is not empty.
+    /// The start of the key in a line, if it is not empty.
     pub(super) fn start_of(&self, line: &[u8], separator: Option<u8>) -> usize {
         let mut start =
             if self.start.0 == 0 { 0 } else { field_start(line, self.start.0, separator) };
@@ -223,7 +223,7 @@ fn blanks(text: &[u8]) -> usize {
     text.iter().take_while(|&&byte| is_blank(byte)).count()
 }
 
-/// Where a field begins: after its separator, or with the blanks in front of it.
+/// The start of a field: after its separator, or at the blanks before it.
 fn field_start(line: &[u8], field: usize, separator: Option<u8>) -> usize {
     match separator {
         Some(separator) => {

@@ -47,7 +47,7 @@ impl Peer {
 /// The system's own, whatever tools are tested.
 const UNSHARE: &str = "/usr/bin/unshare";
 
-/// Where, among the links to the tools, those to the shell are.
+/// The directory of the links to the shell, among the links to the tools.
 const SHELL_LINKS: &str = "shell-links";
 
 /// A directory of links to the tools under test.
@@ -137,7 +137,7 @@ impl Tools {
     }
 }
 
-/// How a case went.
+/// The outcome of a case.
 pub(crate) enum Outcome {
     Passed,
     Excepted(String),

@@ -15,7 +15,7 @@ mod witness;
 
 use proptest::test_runner::{Config, RngSeed};
 
-/// How many programs, from which seed, and how long one that fails is cut down.
+/// The number of programs, their seed, and the limit on shrinking one that fails.
 fn config() -> Config {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u32>().ok());
     Config {

@@ -11,7 +11,7 @@ use isopod_supervisor::{
 };
 use std::path::Path;
 
-/// Where the journal of systemd takes messages.
+/// The socket of the systemd journal.
 const JOURNAL: &str = "/run/systemd/journal/socket";
 
 const FLUENTD_HOST: &str = "127.0.0.1";

@@ -68,7 +68,7 @@ struct Device {
 struct Registry {
     /// Each with the number of its directory. Later directories take precedence.
     files: Vec<(usize, PathBuf, Specification)>,
-    /// Why files were left out.
+    /// The reasons that files were skipped.
     problems: Vec<String>,
 }
 

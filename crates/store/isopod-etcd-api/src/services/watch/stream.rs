@@ -19,7 +19,7 @@ use crate::grpc::{Requests, Status, decode, encode};
 use crate::method::Call;
 use crate::wake;
 
-/// How often a client that wants a leader is told that there is none.
+/// The interval between no-leader notices to a client that requires a leader.
 const LEADER_INTERVAL: Duration = Duration::from_millis(500);
 /// Events that are put together into responses; what comes after goes into others.
 const MERGED_BYTES: usize = 256 << 10;
@@ -47,7 +47,7 @@ pub(super) struct Stream {
     by_store_id: HashMap<WatchId, i64>,
     next_id: i64,
     progress: Interval,
-    /// When changes were sent.
+    /// The time changes were last sent.
     sent: Instant,
 }
 

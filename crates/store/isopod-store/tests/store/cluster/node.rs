@@ -79,13 +79,13 @@ pub(crate) struct Node {
     pub(crate) config: StoreConfig,
     pub(crate) disk: FaultyDisk,
     clock: Arc<SimulatedClock>,
-    /// How fast its clock runs, in percent.
+    /// The speed of its clock, in percent.
     rate: u64,
     pub(crate) up: Option<Up>,
     /// Whether the cluster had no other member when it last ran.
     pub(crate) was_alone: bool,
     pub(crate) next_tick: Duration,
-    /// When it starts again, if it is down.
+    /// The time of its restart, if it is down.
     pub(crate) restart: Option<Duration>,
     /// The id under which it was removed from the cluster.
     pub(crate) removed: Option<u64>,

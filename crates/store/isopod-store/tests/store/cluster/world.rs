@@ -27,7 +27,7 @@ pub(crate) const WITNESS: usize = 2;
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) founders: usize,
-    /// How much of what is compacted stays readable.
+    /// The budget for compacted history that stays readable.
     pub(crate) history_bytes: u64,
     /// Whether members join and leave.
     pub(crate) changes: bool,
@@ -123,7 +123,7 @@ pub(crate) struct World {
     sides: Vec<bool>,
     clients: Vec<Option<Call>>,
     operations: Vec<Vec<Operation>>,
-    /// When a sole member's power failed.
+    /// The times at which a sole member lost power.
     losses: Vec<u64>,
     next_value: u64,
     admin: Option<Work<Option<Member>>>,

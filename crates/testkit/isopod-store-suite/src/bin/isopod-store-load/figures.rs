@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// How long calls took, in nanoseconds: those without the named file, and those with it.
+/// Call latencies in nanoseconds: those without the named file, and those with it.
 #[derive(Debug, Default)]
 pub struct Latencies([Vec<u64>; 2]);
 
@@ -23,7 +23,7 @@ impl Latencies {
 pub struct Measured {
     began: (Instant, Duration, u64),
     last: (Instant, Duration, u64),
-    /// How much of the time the named file was there.
+    /// The time during which the named file existed.
     beside: Duration,
 }
 

@@ -46,7 +46,7 @@ impl Load {
         }
     }
 
-    /// How many calls there are to make, if they have an end.
+    /// The number of calls to make, if it is finite.
     pub fn calls(&self) -> Option<u64> {
         (self.kind == Kind::Fill).then(|| self.keys.div_ceil(KEYS_PER_TXN))
     }

@@ -18,11 +18,11 @@ use crate::watchers::Watcher;
 
 /// The unmeasured start, while connections are new and caches cold.
 const WARM_UP: Duration = Duration::from_secs(1);
-/// How often it is looked whether the named file is there.
+/// The interval between checks for the named file.
 const LOOK: Duration = Duration::from_millis(2);
-/// How long events may take to arrive once the last call was answered.
+/// The timeout for events to arrive once the last call was answered.
 const EVENTS: Duration = Duration::from_secs(30);
-/// How long a store may take to serve, and how often it is asked.
+/// The timeout for a store to start serving, and the polling interval.
 const START: Duration = Duration::from_secs(60);
 const ASK: Duration = Duration::from_millis(1);
 
@@ -41,7 +41,7 @@ struct Run {
     events: Arc<AtomicU64>,
 }
 
-/// How far all threads are.
+/// The phase that all threads are in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Connect,
@@ -220,7 +220,7 @@ impl Run {
     }
 }
 
-/// When a client is to make its calls.
+/// The schedule of a client's calls.
 struct Pace {
     due: Instant,
     interval: Duration,

@@ -50,7 +50,7 @@ pub enum Invocation {
     Run(Settings),
 }
 
-/// How to run a load.
+/// The settings of a load run.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub load: Load,

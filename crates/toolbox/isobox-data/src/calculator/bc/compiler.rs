@@ -10,7 +10,7 @@ use super::program::{
 };
 use crate::calculator::number::Number;
 
-/// How deep statements and parentheses may lie in each other.
+/// The maximum nesting depth of statements and parentheses.
 const DEPTH_MAX: usize = 1000;
 
 /// Operators from the loosest to the tightest. Assignment is not among them: it belongs to the

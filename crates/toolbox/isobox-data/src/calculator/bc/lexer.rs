@@ -49,7 +49,7 @@ impl Token {
 pub(super) struct Lexer<'a> {
     files: VecDeque<OsString>,
     file: Option<(OsString, Input<'a>)>,
-    /// Where `read` reads too.
+    /// Standard input, which `read` uses too.
     pub(super) stdin: Input<'a>,
     line: Vec<u8>,
     at: usize,
@@ -61,7 +61,7 @@ impl<'a> Lexer<'a> {
         Self { files: files.into(), file: None, stdin, line: Vec::new(), at: 0, number: 0 }
     }
 
-    /// Where the word read last stands.
+    /// The location of the last word read.
     pub(super) fn place(&self) -> String {
         match &self.file {
             Some((name, _)) => format!("{}: line {}", name.display(), self.number),

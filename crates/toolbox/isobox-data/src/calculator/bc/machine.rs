@@ -15,7 +15,7 @@ use crate::calculator::{OUTPUT_BASE_MAX, radix};
 const INDEX_MAX: usize = (1 << 24) - 1;
 /// The most decimals that a result may be asked to have.
 const SCALE_MAX: usize = i32::MAX as usize;
-/// How deep calls may be.
+/// The maximum call depth.
 const CALLS_MAX: usize = 1 << 20;
 
 type Array = Rc<RefCell<Vec<Number>>>;
@@ -29,7 +29,7 @@ enum Hidden {
 /// A function that is being run.
 struct Frame {
     function: Rc<Function>,
-    /// Where its caller goes on.
+    /// The return address in its caller.
     back: usize,
     /// The index of the first value that this call shadows.
     hidden: usize,

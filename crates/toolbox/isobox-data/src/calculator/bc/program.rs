@@ -36,7 +36,7 @@ pub(super) enum Place {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Builtin {
     Length,
-    /// How many elements an array has, up to the last that was set.
+    /// The number of elements in an array, up to the last that was set.
     Elements(usize),
     Root,
     Scale,
@@ -130,7 +130,7 @@ pub(super) struct Program {
     names: Vec<Vec<u8>>,
     pub(super) functions: Vec<Callable>,
     pub(super) constants: Vec<Constant>,
-    /// How many of them functions need; the others are gone with their line.
+    /// The number of constants that functions need; the others are dropped with their line.
     pub(super) kept_constants: usize,
 }
 

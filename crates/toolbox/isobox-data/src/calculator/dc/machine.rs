@@ -24,8 +24,8 @@ struct Register {
 struct Frame {
     text: Rc<[u8]>,
     at: usize,
-    /// How many texts this one stands for: those that had nothing left to do when the next one
-    /// began are gone, but `Q` counts them.
+    /// The number of texts that this one stands for: those that had nothing left to do when the
+    /// next one began are gone, but `Q` counts them.
     levels: usize,
 }
 
