@@ -6,7 +6,7 @@ use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::policy::PodDisruptionBudget;
 use isopod_kube_types::storage::StorageClass;
-use isopod_kube_types::{DecodeError, Json, Key, Kind, Meta, Time, message};
+use isopod_kube_types::{ConditionType, DecodeError, Json, Key, Kind, Meta, Time, message};
 use serde_json::Value;
 
 use crate::POD_GROUP_LABEL;
@@ -88,7 +88,7 @@ impl Observed {
 impl ObjectState {
     fn decode(kind: &str, object: &Value) -> Result<Option<Self>, DecodeError> {
         Ok(Some(match kind {
-            Pod::KIND => Self::Pod(Json::from_json(object)?),
+            Pod::KIND => Self::Pod(Option::from_json(object)?.map(without_unread_status)),
             Node::KIND => Self::Node(Json::from_json(object)?),
             Namespace::KIND => Self::Namespace(Json::from_json(object)?),
             PersistentVolumeClaim::KIND => Self::Claim(Json::from_json(object)?),
@@ -99,4 +99,21 @@ impl ObjectState {
             _ => return Ok(None),
         }))
     }
+}
+
+/// Drops the part of a pod's status that placement does not depend on. A scheduler that starts
+/// holds the list of all pods at once, and this part is a quarter of it.
+fn without_unread_status(mut pod: Box<Pod>) -> Box<Pod> {
+    let status = &mut pod.status;
+    status.pod_ips = Vec::new();
+
+    // Only a resize makes conditions and container statuses count: see `Resources::of_container`.
+    if status.conditions.get(ConditionType::PodResizePending).is_none() {
+        status.conditions = Default::default();
+    }
+    for statuses in [&mut status.init_container_statuses, &mut status.container_statuses] {
+        statuses.retain(|container| container.resources.is_some());
+        statuses.shrink_to_fit();
+    }
+    pod
 }

@@ -15,6 +15,9 @@ use isopod_kube_storage::{Remote, RemoteOptions, RemoteTls};
 
 /// Parsers and merges recurse as deep as an object nests. Only touched pages take memory.
 const STACK_BYTES: usize = 16 << 20;
+/// The store keeps its records in blocks of 256 KiB. Mapped on their own, those that a compaction
+/// frees go back to the system, and leave no holes between the cached objects.
+const MAPPED_FROM_BYTES: u32 = 256 << 10;
 const START_ATTEMPTS: u32 = 3;
 const DATASTORE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -25,6 +28,8 @@ pub(crate) fn run(is_verbose: bool, server: impl Future<Output = Result<()>>) ->
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).ok();
+    isopod_sys::allocator::map_allocations_from(MAPPED_FROM_BYTES).ok();
+
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.thread_stack_size(STACK_BYTES).enable_all().build()?.block_on(server)
 }

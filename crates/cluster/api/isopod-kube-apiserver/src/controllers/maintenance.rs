@@ -14,6 +14,8 @@ use crate::shutdown::Shutdown;
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 /// The revisions that an early compaction keeps.
 const KEPT_REVISIONS: Revision = 32_768;
+/// The revisions between two early compactions. They stay in memory on top of those kept.
+const COMPACTION_STEP: Revision = 4096;
 
 /// Restores deleted system objects, and deletes old Events.
 pub(crate) struct Maintenance {
@@ -87,7 +89,7 @@ impl Compactor {
         let mut compacted = 0;
         while !self.interval.is_zero() && shutdown.pause(MAINTENANCE_INTERVAL).await {
             let target = self.storage.revision() - KEPT_REVISIONS;
-            if target - compacted >= KEPT_REVISIONS {
+            if target - compacted >= COMPACTION_STEP {
                 match self.storage.backend().compact(target).await {
                     Ok(()) | Err(StorageError::Compacted) => compacted = target,
                     Err(error) => tracing::warn!(%error, "compaction failed"),
