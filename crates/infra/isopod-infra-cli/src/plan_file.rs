@@ -14,7 +14,13 @@ use serde::{Deserialize, Serialize};
 use crate::providers::Installed;
 use crate::{Outcome, Session, fail};
 
-const HEADER: &[u8] = b"isopod infra plan 1\n";
+/// The start of the header, which the version and a newline follow.
+const MAGIC: &[u8] = b"isopod infra plan ";
+/// A plan of which every change is to be applied.
+const VERSION_1: &[u8] = b"1\n";
+/// The same fields, but the apply selects among the changes by `-target` and `-exclude`. A release
+/// that knows only version 1 would apply them all, and so destroy objects that the options spare.
+const VERSION_2: &[u8] = b"2\n";
 const MAX_BYTES: u64 = 4 << 30;
 
 #[derive(Serialize, Deserialize)]
@@ -112,8 +118,11 @@ impl PlanFile {
         let failed = |error: std::io::Error| {
             Diagnostic::error("Failed to write plan file", format!("{path}: {error}."))
         };
-        let mut encoder =
-            flate2::write::GzEncoder::new(HEADER.to_vec(), flate2::Compression::fast());
+        let options = &self.plan.options;
+        let is_whole = options.targets.is_empty() && options.excludes.is_empty();
+        let header = [MAGIC, if is_whole { VERSION_1 } else { VERSION_2 }].concat();
+
+        let mut encoder = flate2::write::GzEncoder::new(header, flate2::Compression::fast());
         let bytes = serde_json::to_vec(self)
             .map_err(Into::into)
             .and_then(|json| encoder.write_all(&json))
@@ -148,14 +157,19 @@ impl PlanFile {
         }
         // The settings of the working directory count: a plan must not vouch for its own encryption.
         let root = session.root()?;
-        let may_be_plan = bytes.starts_with(HEADER)
+        let may_be_plan = bytes.starts_with(MAGIC)
             || serde_json::from_slice::<Envelope>(&bytes).is_ok_and(|envelope| envelope.is_plan());
         if !may_be_plan {
             return Ok(None);
         }
         bytes = session.encryption(&root, "plan")?.open(bytes)?.0;
 
-        let Some(compressed) = bytes.strip_prefix(HEADER) else { return Ok(None) };
+        let Some(rest) = bytes.strip_prefix(MAGIC) else { return Ok(None) };
+        let compressed = rest.strip_prefix(VERSION_1).or_else(|| rest.strip_prefix(VERSION_2));
+        let compressed = compressed.ok_or_else(|| {
+            failed(&"It was saved by a newer release of isopod. Use that release, or plan again")
+        })?;
+
         let mut json = Vec::new();
         flate2::read::GzDecoder::new(compressed)
             .take(MAX_BYTES)

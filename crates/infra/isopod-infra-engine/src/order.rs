@@ -143,8 +143,8 @@ impl ApplyGraph {
             })?;
         let warning = first_cycle.map(|cycle| {
             let detail = format!(
-                "The dependencies in the state allow no order for {}. OpenTofu refuses such a plan. \
-                 isopod applies it, and keeps the recorded order of deletions where it can.",
+                "The dependencies in the state allow no order for {}. OpenTofu refuses most such \
+                 plans. isopod applies this one, and keeps the recorded order of deletions where it can.",
                 builder.names(&cycle)
             );
             Diagnostic::warning("Recorded dependencies form a cycle", detail)

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
-use isopod_infra_config::Repetition;
+use isopod_infra_config::{Repetition, ResourceBlock};
 use isopod_infra_language::{Cache, CallError, Result, Scope, Traversal};
-use isopod_infra_model::{Address, ModulePath};
+use isopod_infra_model::{Address, Mode, ModulePath};
 use isopod_infra_values::{Value, convert};
 
 use crate::graph::{Graph, Item, Referent, instance_key};
@@ -100,25 +100,41 @@ impl ModuleInstance {
 pub(crate) struct ModuleScope<'a>(pub &'a Walk<'a>, pub &'a ModuleInstance);
 
 impl ModuleScope<'_> {
-    /// Returns the instance that a reference names, if its block has no value yet. An apply lets
-    /// such a reference wait only for that instance, whose result is then in the state.
-    fn unfinished_instance(
+    /// Returns the value of a reference to a node, and the number of its steps that this has used.
+    ///
+    /// An apply lets a reference by a constant key wait only for the writes to that instance, so its
+    /// block may have no value yet. The state then has the answer.
+    fn node_value(
         &self,
         node: usize,
         reference: &Traversal,
         steps: usize,
-    ) -> Option<Address> {
+    ) -> Result<(Value, usize)> {
+        let Self(walk, module) = self;
+        let (Some(block), Some(key)) =
+            (self.unfinished_block(node), instance_key(reference, steps))
+        else {
+            return Ok((module.get(node), steps));
+        };
+
+        let address =
+            Address { module: module.path.clone(), resource: block.resource.clone(), key };
+        if walk.remains(&address.clone().into()) {
+            return Ok((walk.stored_value(&address)?, steps + 1));
+        }
+        // Only other instances of the module have this key. The index must fail, for `try` and `can`.
+        Ok((walk.stored_block_value(&module.path, block)?, steps))
+    }
+
+    /// Returns the block of a node whose objects are stored, if the apply has not given it a value.
+    fn unfinished_block(&self, node: usize) -> Option<&ResourceBlock> {
         let Self(walk, module) = self;
         let Item::Resource(block) = walk.graph.nodes[node].item else { return None };
         let is_unfinished = walk.phase == Phase::Apply
+            && block.resource.mode != Mode::Ephemeral
             && module.values[node - module.first_node].get().is_none()
             && !walk.deferred[node].load(Ordering::Relaxed);
-        if !is_unfinished {
-            return None;
-        }
-
-        let key = instance_key(reference, steps)?;
-        Some(Address { module: module.path.clone(), resource: block.resource.clone(), key })
+        is_unfinished.then_some(block)
     }
 }
 
@@ -127,10 +143,7 @@ impl Scope for ModuleScope<'_> {
         let Self(walk, instance) = self;
         let invalid = |summary: &str, detail: &str| Err(traversal.span.error(summary, detail));
         match walk.graph.resolve(instance.module, traversal)? {
-            Referent::Node(node, steps) => match self.unfinished_instance(node, traversal, steps) {
-                Some(address) => Ok((walk.stored_value(&address)?, steps + 1)),
-                None => Ok((instance.get(node), steps)),
-            },
+            Referent::Node(node, steps) => self.node_value(node, traversal, steps),
             Referent::Module(child) => {
                 Ok((instance.call_value(walk, child, &walk.outputs_done[child]), 1))
             }

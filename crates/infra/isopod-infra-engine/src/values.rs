@@ -80,6 +80,17 @@ impl Walk<'_> {
         schema.map_or(Ok(Value::UNKNOWN), |schema| object.value(&schema))
     }
 
+    /// Tells whether the state has a current object that the plan neither deletes nor forgets.
+    pub(crate) fn remains(&self, id: &ObjectId) -> bool {
+        let is_removed = match self.phase {
+            Phase::Plan => self.is_orphan(id),
+            _ => lock(&self.changes)
+                .get(id)
+                .is_some_and(|change| matches!(change.action, Action::Delete | Action::Forget)),
+        };
+        !is_removed && id.deposed.is_none() && self.stored(id).is_some()
+    }
+
     /// Returns the stored instances of a block that the plan does not delete.
     fn remaining_instances(
         &self,
@@ -91,11 +102,7 @@ impl Walk<'_> {
         let mut ids: Vec<ObjectId> =
             lock(&self.state).instances(&first).map(|(id, _)| id.clone()).collect();
 
-        let is_deleted = |id: &ObjectId| match self.phase {
-            Phase::Plan => self.is_orphan(id),
-            _ => lock(&self.changes).get(id).is_some_and(|it| it.action == Action::Delete),
-        };
-        ids.retain(|id| id.deposed.is_none() && !is_deleted(id));
+        ids.retain(|id| self.remains(id));
         ids.into_iter()
             .map(|id| Ok((id.address.key.clone(), self.stored_value(&id.address)?)))
             .collect()

@@ -192,6 +192,30 @@ fn a_saved_plan_applies_only_to_its_own_state_and_variables() {
     assert_eq!(server.state("/staging"), "");
 }
 
+/// Earlier releases read only version 1, and apply every change in it.
+#[test]
+fn a_narrowed_plan_is_saved_in_a_version_that_earlier_releases_refuse() {
+    let project = Project::with("resource \"terraform_data\" \"a\" { count = 2 }\n");
+    let header = |version: u8| format!("isopod infra plan {version}\n").into_bytes();
+    let save = |flags: &str, version: u8| {
+        project.ok(&format!("plan -out=saved{flags}"));
+        let saved = std::fs::read(project.path("saved")).unwrap();
+        saved.strip_prefix(&*header(version)).expect("the header has this version").to_vec()
+    };
+    save("", 1);
+    save(" -exclude=terraform_data.a[1]", 2);
+
+    // Earlier releases saved narrowed plans as version 1.
+    let body = save(" -target=terraform_data.a[0]", 2);
+    project.write("older", [header(1), body.clone()].concat());
+    project.write("newer", [header(3), body].concat());
+    project.fails("apply newer", "saved by a newer release");
+    assert!(project.ok("apply older").contains("1 added"));
+
+    save(" -target=terraform_data.a[1]", 2);
+    assert!(project.ok("apply saved").contains("1 added"));
+}
+
 #[test]
 fn the_history_of_one_backend_is_not_offered_for_another() {
     let project = Project::with(&format!("{COUNTED}terraform {{\nbackend \"local\" {{}}\n}}\n"));

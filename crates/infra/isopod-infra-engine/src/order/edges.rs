@@ -3,8 +3,6 @@
 //! Dependencies recorded by different runs can contradict each other or the configuration. OpenTofu
 //! then reports a cycle, and the user has to edit the state. Here each cycle loses its weakest edge.
 
-use crate::schedule::sorted;
-
 /// The harm of dropping an edge, from least to most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Strength {
@@ -70,23 +68,54 @@ impl Edges {
     }
 
     /// Drops the weakest edge of each cycle. Fails with a cycle whose edges are all required.
+    ///
+    /// One depth-first search finds them all. After dropping an edge it backs up to that edge's start,
+    /// and keeps what it has finished, so a cycle in each of n module instances does not cost n².
     pub(super) fn without_cycles(&self) -> Result<Acyclic, Vec<usize>> {
         let mut dependencies = self.all();
         let mut first_cycle = None;
-        while let (_, Some(cycle)) = sorted(&dependencies) {
-            let edges = cycle.iter().copied().zip(cycle.iter().copied().cycle().skip(1));
-            let weakest = edges.map(|edge| (self.strength(edge), edge)).min();
-            match weakest {
-                Some((strength, (later, earlier))) if strength != Strength::Required => {
-                    dependencies[later].retain(|task| *task != earlier);
-                    if strength != Strength::Inferred {
-                        first_cycle.get_or_insert(cycle);
+        let mut is_finished = vec![false; dependencies.len()];
+        let mut is_on_path = vec![false; dependencies.len()];
+        // For each task, how many of its first edges are known to lead to finished tasks.
+        let mut checked = vec![0; dependencies.len()];
+
+        for root in 0..dependencies.len() {
+            let mut path = vec![root];
+            while let Some(&task) = path.last() {
+                is_on_path[task] = true;
+                match dependencies[task].get(checked[task]).copied() {
+                    None => {
+                        is_finished[task] = true;
+                        is_on_path[task] = false;
+                        path.pop();
+                    }
+                    Some(next) if is_finished[next] => checked[task] += 1,
+                    Some(next) if !is_on_path[next] => path.push(next),
+                    Some(next) => {
+                        let cycle =
+                            Vec::from_iter(path.iter().copied().skip_while(|it| *it != next));
+                        let Some((strength, (later, earlier))) = self.weakest_edge(&cycle) else {
+                            return Err(cycle);
+                        };
+                        dependencies[later].retain(|task| *task != earlier);
+                        if strength != Strength::Inferred {
+                            first_cycle.get_or_insert(cycle);
+                        }
+                        while let Some(left) = path.pop_if(|task| *task != later) {
+                            is_on_path[left] = false;
+                        }
                     }
                 }
-                _ => return Err(cycle),
             }
         }
         Ok(Acyclic { dependencies, first_cycle })
+    }
+
+    /// Returns the edge that a cycle loses, unless all are required.
+    fn weakest_edge(&self, cycle: &[usize]) -> Option<(Strength, (usize, usize))> {
+        let edges = cycle.iter().copied().zip(cycle.iter().copied().cycle().skip(1));
+        let weakest = edges.map(|edge| (self.strength(edge), edge)).min();
+        weakest.filter(|(strength, _)| *strength != Strength::Required)
     }
 
     fn strength(&self, (later, earlier): (usize, usize)) -> Strength {

@@ -2,12 +2,16 @@
 //!
 //! The root module calls one child module any number of times. A block refers only to earlier
 //! blocks of its module, so each configuration is free of cycles, but its history is not.
-//! Any change to this file changes the histories, so `histories.golden` must be recorded again.
+//! A change to the histories of existing seeds means that `histories.golden` must be recorded again.
 
 use std::ops::Range;
 
 /// The command of a provisioner that fails.
 pub(crate) const FAILING_COMMAND: &str = "\"false\"";
+
+/// From this seed on, the instances of the child module differ in which instances their blocks have,
+/// and refer to single ones with `try`. Lower seeds keep their histories, and so their recordings.
+pub(crate) const FIRST_UNEVEN_SEED: u64 = 1 << 32;
 
 const ROUNDS: usize = 5;
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -36,10 +40,19 @@ pub(crate) fn histories(seeds: Range<u64>) -> String {
 
 pub(crate) fn history(seed: u64) -> Vec<Round> {
     let mut generator = Generator { random: Random(seed), names: 0, is_settled: true };
-    let mut root = Body { is_root: true, ..Body::default() };
-    let mut child = Body::default();
+    let is_uneven = seed >= FIRST_UNEVEN_SEED;
+    let mut root = Body { is_root: true, is_uneven, ..Body::default() };
+    let mut child = Body { is_uneven, ..Body::default() };
     (0..4).for_each(|_| generator.add_block(&mut root));
     (0..2).for_each(|_| generator.add_block(&mut child));
+    if is_uneven {
+        generator.add_block(&mut child);
+        root.blocks[1].kind = Kind::Module;
+        root.blocks[1].repetition = match generator.random.one_in(2) {
+            true => Repetition::Count(2),
+            false => Repetition::ForEach(KEYS[..2].into()),
+        };
+    }
 
     let round = |index| {
         let flags = if index == 0 { String::new() } else { generator.round(&mut root, &mut child) };
@@ -81,6 +94,10 @@ enum Repetition {
     Single,
     Count(usize),
     ForEach(Vec<&'static str>),
+    /// A `count` of the module instance's `size`.
+    SizedCount,
+    /// A `for_each` over as many keys as the module instance's `size`.
+    SizedForEach,
 }
 
 /// The way in which a block depends on another.
@@ -113,6 +130,8 @@ struct Block {
 #[derive(Default)]
 struct Body {
     is_root: bool,
+    /// Calls pass a `size`, from 0 to 2, that differs between their instances.
+    is_uneven: bool,
     blocks: Vec<Block>,
     moved: Vec<(String, String)>,
     removed: Vec<(String, bool)>,
@@ -138,7 +157,7 @@ impl Generator {
         // With instances missing, OpenTofu's refresh writes nulls into outputs, and isopod's does not.
         if self.is_settled && self.random.one_in(16) {
             let index = self.random.below(root.blocks.len());
-            root.blocks[index].links = self.links(&root.blocks[..index]);
+            root.blocks[index].links = self.links(&root.blocks[..index], false);
             return " -refresh-only".into();
         }
         for _ in 0..=self.random.below(4) {
@@ -185,7 +204,8 @@ impl Generator {
 
     fn edit(&mut self, body: &mut Body) {
         let index = self.random.below(body.blocks.len());
-        let links = self.links(&body.blocks[..index]);
+        let has_size = body.has_size();
+        let links = self.links(&body.blocks[..index], has_size);
         let can_shrink = body.blocks.len() > 1;
         let block = &mut body.blocks[index];
         match self.random.below(14) {
@@ -193,7 +213,7 @@ impl Generator {
             2 => block.version += 1,
             3 | 4 => block.generation += 1,
             5 => block.links = links,
-            6 => block.repetition = self.repetition(),
+            6 => block.repetition = self.repetition(has_size),
             7 => block.create_before_destroy ^= true,
             8 => block.ignores_input ^= true,
             9 if block.kind != Kind::Data => {
@@ -203,13 +223,13 @@ impl Generator {
             }
             10 if block.kind != Kind::Data => {
                 let from = block.address() + &self.key(&block.repetition);
-                block.repetition = self.repetition();
+                block.repetition = self.repetition(has_size);
                 body.moved.push((from, block.address() + &self.key(&block.repetition)));
             }
             // The first block becomes the last, which can turn a dependency around.
             11 => {
                 let mut first = body.blocks.remove(0);
-                first.links = self.links(&body.blocks);
+                first.links = self.links(&body.blocks, has_size);
                 body.blocks.push(first);
             }
             _ if can_shrink => {
@@ -232,8 +252,8 @@ impl Generator {
             name: self.name(),
             id: self.names,
             kind,
-            repetition: self.repetition(),
-            links: self.links(&body.blocks),
+            repetition: self.repetition(body.has_size()),
+            links: self.links(&body.blocks, body.has_size()),
             version: 0,
             generation: 0,
             create_before_destroy: self.random.one_in(5),
@@ -247,8 +267,10 @@ impl Generator {
         format!("b{}", self.names)
     }
 
-    fn repetition(&mut self) -> Repetition {
+    fn repetition(&mut self, has_size: bool) -> Repetition {
         match self.random.below(5) {
+            2 | 3 if has_size => Repetition::SizedCount,
+            1 if has_size => Repetition::SizedForEach,
             0 => Repetition::Count(self.random.below(3)),
             1 => Repetition::ForEach(KEYS.into_iter().filter(|_| self.random.one_in(2)).collect()),
             _ => Repetition::Single,
@@ -261,14 +283,18 @@ impl Generator {
             Repetition::Single => String::new(),
             Repetition::Count(count) => format!("[{}]", self.random.below(*count.max(&1))),
             Repetition::ForEach(keys) => format!("[{:?}]", keys.last().unwrap_or(&KEYS[0])),
+            Repetition::SizedCount => "[0]".into(),
+            Repetition::SizedForEach => format!("[{:?}]", KEYS[0]),
         }
     }
 
-    fn links(&mut self, earlier: &[Block]) -> Vec<(usize, Link)> {
+    fn links(&mut self, earlier: &[Block], has_size: bool) -> Vec<(usize, Link)> {
         let kinds =
             [Link::Input, Link::Instance, Link::Trigger, Link::DependsOn, Link::ReplaceTriggeredBy];
-        let link =
-            |block: &Block| Some((block.id, *kinds.get(self.random.below(2 * kinds.len()))?));
+        let link = |block: &Block| match has_size && self.random.one_in(3) {
+            true => Some((block.id, Link::Instance)),
+            false => Some((block.id, *kinds.get(self.random.below(2 * kinds.len()))?)),
+        };
         earlier.iter().filter_map(link).collect()
     }
 }
@@ -295,7 +321,8 @@ impl Block {
     fn first_key(&self) -> Option<String> {
         match &self.repetition {
             Repetition::Single | Repetition::Count(0) => None,
-            Repetition::Count(_) => Some("0".into()),
+            Repetition::Count(_) | Repetition::SizedCount => Some("0".into()),
+            Repetition::SizedForEach => Some(format!("{:?}", KEYS[0])),
             Repetition::ForEach(keys) => Some(format!("{:?}", keys.first()?)),
         }
     }
@@ -303,21 +330,37 @@ impl Block {
     /// Returns an expression for the `id` of the first instance.
     fn first_id(&self) -> String {
         let name = if self.kind == Kind::Data { "outputs.id" } else { "id" };
+        let is_sized = matches!(self.repetition, Repetition::SizedCount | Repetition::SizedForEach);
         match self.first_key() {
+            Some(key) if is_sized => format!("try({}[{key}].{name}, \"none\")", self.address()),
             Some(key) => format!("{}[{key}].{name}", self.address()),
             None => self.attribute("id"),
         }
     }
 
+    /// Returns the `size` that a call passes. A new generation gives each instance another.
+    fn size(&self) -> String {
+        let position = match self.repetition {
+            Repetition::Count(_) => "count.index".into(),
+            Repetition::ForEach(_) => format!("index({KEYS:?}, each.key)"),
+            _ => "1".into(),
+        };
+        format!("({position} + {}) % 3", self.generation)
+    }
+
     fn failing_command(&self) -> String {
         let Some(first) = self.first_key() else { return FAILING_COMMAND.into() };
-        let is_counted = matches!(self.repetition, Repetition::Count(_));
+        let is_counted = matches!(self.repetition, Repetition::Count(_) | Repetition::SizedCount);
         let key = if is_counted { "count.index" } else { "each.key" };
         format!("{key} == {first} ? {FAILING_COMMAND} : \"true\"")
     }
 }
 
 impl Body {
+    fn has_size(&self) -> bool {
+        self.is_uneven && !self.is_root
+    }
+
     fn render(&self) -> String {
         let mut text: String =
             (0..self.blocks.len()).map(|index| self.render_block(index)).collect();
@@ -336,7 +379,11 @@ impl Body {
                 resources.take(2).map(|block| block.attribute("output[0]")).collect();
             text + &format!("output \"versions\" {{ value = [{}] }}\n", versions.join(", "))
         } else {
-            let id = self.blocks[self.blocks.len() - 1].attribute("id");
+            let last = &self.blocks[self.blocks.len() - 1];
+            let id = if self.is_uneven { last.first_id() } else { last.attribute("id") };
+            if self.is_uneven {
+                text += "variable \"size\" {}\n";
+            }
             text + &format!("variable \"input\" {{}}\noutput \"id\" {{ value = {id} }}\n")
         }
     }
@@ -397,6 +444,13 @@ impl Body {
             Repetition::Single => {}
             Repetition::Count(count) => lines.push(format!("count = {count}")),
             Repetition::ForEach(keys) => lines.push(format!("for_each = toset({keys:?})")),
+            Repetition::SizedCount => lines.push("count = var.size".into()),
+            Repetition::SizedForEach => {
+                lines.push(format!("for_each = toset(slice({KEYS:?}, 0, var.size))"));
+            }
+        }
+        if self.is_uneven && block.kind == Kind::Module {
+            lines.push(format!("size = {}", block.size()));
         }
         if let Some(when) = block.fails {
             let command = block.failing_command();

@@ -49,7 +49,7 @@ fn generated_histories_end_as_in_opentofu() {
     check(&generator::histories(0..RECORDED_HISTORIES), "histories.golden");
 }
 
-/// OpenTofu has no answer to these, so `deviations.golden` holds the intended ones.
+/// OpenTofu has no answer to these, or loses a dependency, so `deviations.golden` holds the intended ones.
 #[test]
 fn deliberate_deviations_hold() {
     let actual =

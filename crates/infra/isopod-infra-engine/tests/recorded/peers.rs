@@ -82,9 +82,12 @@ fn the_trace_of_opentofu_gives_the_recorded_histories() {
 fn fresh_histories_agree_on_each_engine_and_on_both_in_turn() {
     let Some(program) = program() else { return };
     let setting = |name| std::env::var(name).ok();
-    let drawn = || u32::from_le_bytes(isopod_base::id::random_bytes()).to_string();
+    let drawn = || {
+        let seed = u64::from(u32::from_le_bytes(isopod_base::id::random_bytes()));
+        format!("{seed},{}", generator::FIRST_UNEVEN_SEED + seed)
+    };
     let firsts = setting("HISTORY_SEED").unwrap_or_else(drawn);
-    let count: u64 = setting("HISTORIES").map_or(60, |count| count.parse().unwrap());
+    let count: u64 = setting("HISTORIES").map_or(30, |count| count.parse().unwrap());
     let recordings = setting("HISTORY_RECORDINGS").map(PathBuf::from);
     // The test runner does not capture this, so the seeds of a run that passes are known too.
     writeln!(std::io::stderr(), "HISTORY_SEED={firsts} HISTORIES={count}").unwrap();

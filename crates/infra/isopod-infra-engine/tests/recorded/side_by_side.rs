@@ -1,8 +1,19 @@
 //! Runs a generated history on OpenTofu and isopod together, and compares them after each step.
 //!
-//! The plans, the order of operations in both directions, the errors and every field of the states
-//! must be equal. There are two exceptions, both listed in the manual and counted in [`Tally`]:
-//! OpenTofu refuses a plan with a cycle, and it loses some dependencies that isopod still follows.
+//! These must be equal: each change's action, reason and previous address, the order of operations in
+//! both directions, the summary of the first error, and every field of the stored objects and outputs.
+//! Not compared are the values in a plan, its changes to outputs, and `check_results`.
+//!
+//! [`Tally`] counts the exceptions:
+//!
+//! - OpenTofu refuses a plan with a cycle. isopod must apply it, and nothing else is checked.
+//! - OpenTofu loses a dependency of a destroyed object. Any further wait of isopod in that step is
+//!   accepted. If a provisioner fails too, the states may differ, but isopod must keep every object
+//!   that OpenTofu keeps, and create none that OpenTofu does not.
+//! - OpenTofu stores no dependency for a reference by key, if only another instance of the module
+//!   writes that key. isopod stores it, and goes on without it here.
+//! - The errors in [`WRONG_KEY`] count as a failed provisioner, on either side.
+//! - The deletions of an address with both a current and a deposed object are left out of the order.
 //!
 //! With an even seed each engine keeps its own state. With an odd one they start from isopod's and
 //! trade states after every step, so both states are written by the two in turn.
@@ -11,6 +22,7 @@
 //! so only one engine is killed, and both go on from the state that it left.
 #![allow(clippy::print_stdout, reason = "a long series reports each difference at once")]
 
+use std::collections::HashSet;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -48,16 +60,28 @@ pub(crate) struct Tally {
     longer_waits: usize,
     /// Those of them in which a failure then held back more, so that the states differ.
     held_back: usize,
+    /// The steps after which isopod stored a dependency by key that OpenTofu overlooks.
+    further_dependencies: usize,
+    /// The steps in which either engine gave an error in [`WRONG_KEY`].
+    reworded: usize,
+    /// The steps that delete two objects of one address, whose order is not compared.
+    double_deletions: usize,
     pub differing_seeds: Vec<u64>,
 }
 
 struct Pair<'a> {
     tofu: TracedTofu<'a>,
     library: Library,
+    /// The instances of the module differ in the keys of their blocks.
+    is_uneven: bool,
 }
 
 pub(crate) fn run(program: &Path, seed: u64, recording: Recording, tally: &mut Tally) {
-    let pair = Pair { tofu: TracedTofu::new(program, recording), library: Library::new() };
+    let pair = Pair {
+        tofu: TracedTofu::new(program, recording),
+        library: Library::new(),
+        is_uneven: seed >= generator::FIRST_UNEVEN_SEED,
+    };
     let trades_states = seed % 2 == 1;
     tally.histories += 1;
 
@@ -101,11 +125,12 @@ impl Pair<'_> {
     /// Runs a step on both engines, and describes their differences.
     fn compare_step(&self, flags: &str, tally: &mut Tally) -> Option<String> {
         let before = self.library.read(STATE);
-        let reworded =
-            |text: String| WRONG_KEY.iter().fold(text, |text, error| text.replace(error, FAILURE));
-        let transcript = reworded(step::step(&self.tofu, flags));
-        let own_transcript = reworded(step::step(&self.library, flags));
-        let after = self.library.read(STATE);
+        let transcripts = [step::step(&self.tofu, flags), step::step(&self.library, flags)];
+        let has_wrong_key = |text: &String| WRONG_KEY.iter().any(|error| text.contains(error));
+        tally.reworded += usize::from(transcripts.iter().any(has_wrong_key));
+        let [transcript, own_transcript] = transcripts
+            .map(|text| WRONG_KEY.iter().fold(text, |text, error| text.replace(error, FAILURE)));
+        let mut after = self.library.read(STATE);
 
         if transcript.contains("exit 1 Cycle") {
             tally.cycles += 1;
@@ -115,11 +140,27 @@ impl Pair<'_> {
         }
         tally.compared_steps += 1;
         tally.failed_applies += usize::from(transcript.contains(FAILURE));
+        tally.double_deletions += usize::from(deletes_an_address_twice(&transcript));
+
+        let trimmed = snapshot::without_further_dependencies(&after, &self.tofu.read(STATE));
+        let trimmed = trimmed.filter(|_| self.is_uneven);
+        if let Some(trimmed) = &trimmed {
+            tally.further_dependencies += 1;
+            after.clone_from(trimmed);
+            fs::write(self.library.path(STATE), trimmed).unwrap();
+        }
 
         let mut expected = snapshot::lines(&self.tofu.read(STATE), &self.tofu.earlier_state());
+        expected.extend(snapshot::fates(&self.tofu.read(STATE), &self.tofu.earlier_state()));
         expected.extend(transcript.lines().map(str::to_owned));
         let mut actual = snapshot::lines(&after, &before);
+        actual.extend(snapshot::fates(&after, &before));
         actual.extend(own_transcript.lines().map(str::to_owned));
+        if trimmed.is_some() {
+            // These lines have the untrimmed dependencies. The `object` lines hold all their facts.
+            expected.retain(|line| !line.starts_with("state "));
+            actual.retain(|line| !line.starts_with("state "));
+        }
         let mut missing = only_in(&expected, &actual);
         let mut extra = only_in(&actual, &expected);
 
@@ -133,8 +174,8 @@ impl Pair<'_> {
             };
             if transcript.contains(FAILURE) && missing.iter().chain(&extra).any(is_state) {
                 tally.held_back += 1;
-                missing.retain(|line| !is_state(line));
-                extra.retain(|line| !is_state(line));
+                missing.retain(|line| !is_state(line) && !line.starts_with("created "));
+                extra.retain(|line| !is_state(line) && !line.starts_with("kept "));
                 self.set_both_states(&self.tofu.read(STATE));
             }
         }
@@ -229,6 +270,14 @@ fn opentofu_loses_a_dependency(plan: &Json, state: &str) -> bool {
             || renamed.iter().any(records)
             || needed.any(|other| !other.dependencies.iter().all(records))
     })
+}
+
+fn deletes_an_address_twice(transcript: &str) -> bool {
+    let mut deleted = HashSet::new();
+    let changes = transcript.lines().filter_map(|line| line.strip_prefix("plan ")?.split_once(' '));
+    changes
+        .filter(|(_, rest)| rest.split([' ', '+']).any(|word| word == "delete"))
+        .any(|(address, _)| !deleted.insert(address))
 }
 
 /// Returns the lines that `lines` has more often than `others`.

@@ -19,6 +19,12 @@ pub(crate) struct StoredObject {
     fields: Json,
 }
 
+impl StoredObject {
+    fn id(&self) -> Option<&str> {
+        self.fields["attributes"]["id"].as_str()
+    }
+}
+
 pub(crate) fn objects(state: &str) -> Vec<StoredObject> {
     let state: Json = serde_json::from_str(state).unwrap_or_default();
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
@@ -52,6 +58,47 @@ pub(crate) fn objects(state: &str) -> Vec<StoredObject> {
     objects
 }
 
+/// Gives each object the dependencies that it has in `other`, if it has all of those and more.
+/// Returns `None` unless that changes an object in a module with `count` or `for_each`.
+pub(crate) fn without_further_dependencies(state: &str, other: &str) -> Option<String> {
+    let others = objects(other);
+    let mut document: Json = serde_json::from_str(state).ok()?;
+    let resources = document["resources"].as_array_mut()?.iter_mut();
+    let instances = resources.filter_map(|it| it["instances"].as_array_mut()).flatten();
+
+    let mut is_in_keyed_module = false;
+    for (instance, object) in instances.zip(objects(state)) {
+        let has_fewer = |other: &&StoredObject| {
+            (&other.address, other.is_deposed) == (&object.address, object.is_deposed)
+                && other.dependencies.len() < object.dependencies.len()
+                && other.dependencies.iter().all(|name| object.dependencies.contains(name))
+        };
+        let Some(other) = others.iter().find(has_fewer) else { continue };
+
+        is_in_keyed_module |= object.address.contains("].");
+        instance["dependencies"] = other.dependencies.clone().into();
+        if other.dependencies.is_empty() {
+            instance.as_object_mut()?.remove("dependencies");
+        }
+    }
+    is_in_keyed_module.then(|| document.to_string())
+}
+
+/// Returns a line for each object of the `earlier` state that is still there, under its earlier
+/// address, and one for each new object.
+pub(crate) fn fates(state: &str, earlier: &str) -> Vec<String> {
+    let new = objects(state);
+    let old = objects(earlier);
+    let is_among = |object: &StoredObject, others: &[StoredObject]| {
+        others.iter().any(|other| other.id() == object.id())
+    };
+
+    let kept = old.iter().filter(|it| it.id().is_some() && is_among(it, &new));
+    let created = new.iter().filter(|it| it.id().is_some() && !is_among(it, &old));
+    let kept = kept.map(|object| format!("kept {}", object.address));
+    kept.chain(created.map(|object| format!("created {}", object.address))).collect()
+}
+
 /// Returns a line for each object and output. An `id` is replaced by the address of its object, and
 /// marked if the `earlier` state had it too.
 pub(crate) fn lines(state: &str, earlier: &str) -> Vec<String> {
@@ -67,10 +114,8 @@ pub(crate) fn lines(state: &str, earlier: &str) -> Vec<String> {
     let outputs = state["outputs"].as_object().into_iter().flatten();
     lines.extend(outputs.map(|(name, output)| format!("output {name} {output}")));
 
-    let owners: HashMap<&str, String> = objects
-        .iter()
-        .filter_map(|object| Some((object.fields["attributes"]["id"].as_str()?, name(object))))
-        .collect();
+    let owners: HashMap<&str, String> =
+        objects.iter().filter_map(|object| Some((object.id()?, name(object)))).collect();
     let describe = |found: &Captures<'_>| {
         let owner = owners.get(&found[0]).map_or("a destroyed object", String::as_str);
         format!("<{} id of {owner}>", if earlier.contains(&found[0]) { "old" } else { "new" })
