@@ -68,7 +68,7 @@ print_memory() {
         echo "$(tr '\0' '\n' <"/proc/$pid/cmdline" | sed -n 2p) $(awk '/^Vm(HWM|RSS)/ { printf "%d ", $2 / 1024 }' "/proc/$pid/status")"
     done | awk '
         { printf "  %-14s %6d MiB, at its peak %6d MiB\n", $1, $3, $2; peak += $2 }
-        END { printf "  the sum of the peaks is %d MiB (under 4096: %s)\n", peak, peak < 4096 ? "held" : "NOT held" }'
+        END { printf "  the sum of the peaks is %d MiB (under 2048: %s)\n", peak, peak < 2048 ? "held" : "NOT held" }'
 }
 
 began=$(now_ms)

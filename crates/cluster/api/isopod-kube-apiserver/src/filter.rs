@@ -1,10 +1,9 @@
 //! The namespace, label selector and field selector of a list or a watch.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use isopod_kube_kinds::{FieldSelector, FieldTerm, LabelSelector};
-use isopod_kube_storage::Object;
+use isopod_kube_storage::{Object, Pairs};
 
 use crate::call::Call;
 use crate::registry::Served;
@@ -76,12 +75,12 @@ impl Filter {
     fn matches_fields(&self, object: &Object) -> bool {
         let read = || self.served.strategy.selectable_fields(&object.parse());
         // A CRD's selectable fields can change, so only those of built-in kinds are kept.
-        let values = match self.served.builtin {
-            Some(_) => Cow::Borrowed(object.fields.get_or_init(read)),
-            None => Cow::Owned(read()),
-        };
-        self.fields.matches(|field| {
-            values.iter().find(|(name, _)| name == field).map(|(_, value)| value.as_str())
-        })
+        if self.served.builtin.is_some() {
+            let values = object.selectable_fields(read);
+            return self.fields.matches(|field| values.get(field));
+        }
+
+        let values: Pairs = read().into_iter().collect();
+        self.fields.matches(|field| values.get(field))
     }
 }

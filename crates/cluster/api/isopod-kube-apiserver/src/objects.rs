@@ -83,8 +83,8 @@ impl Cluster for Objects {
     fn pods_on(&self, node: &str, namespace: &str) -> Vec<Stored<'_>> {
         let served = self.registry.builtin("Pod");
         let is_on_node = |pod: &Arc<Object>| {
-            let fields = pod.fields.get_or_init(|| served.strategy.selectable_fields(&pod.parse()));
-            fields.iter().any(|(field, value)| field == "spec.nodeName" && value == node)
+            let fields = pod.selectable_fields(|| served.strategy.selectable_fields(&pod.parse()));
+            fields.get("spec.nodeName") == Some(node)
         };
         let pods = self.storage.all(&served.collection, namespace).into_iter();
         pods.filter(is_on_node).map(|pod| share("Pod", pod)).collect()

@@ -25,6 +25,7 @@ mod cache;
 mod embedded;
 mod history;
 mod object;
+mod pairs;
 mod record;
 mod remote;
 mod storage;
@@ -35,6 +36,8 @@ pub use embedded::Embedded;
 pub use history::{History, Version};
 pub use isopod_etcd_client::{Options as RemoteOptions, TlsOptions as RemoteTls};
 pub use object::{Key, Object};
+#[doc(hidden)]
+pub use pairs::Pairs;
 pub use record::{EncryptionKey, write_time_s};
 pub use remote::Remote;
 pub use storage::{Storage, Write};

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::Revision;
+use crate::{Pairs, Revision};
 
 /// The prefix of every object's key in the backend.
 pub(crate) const PREFIX: &str = "/isopod/objects/";
@@ -48,12 +48,13 @@ pub struct Object {
     pub written_s: i64,
     /// A slot for the protobuf encoding.
     pub protobuf: OnceLock<Bytes>,
-    /// A slot for the values of the selectable fields.
+    /// A slot for the values of the selectable fields. The API server uses a smaller form.
     pub fields: OnceLock<Vec<(String, String)>>,
     path: Box<str>,
     json: Bytes,
     metadata_offset: usize,
-    labels: OnceLock<BTreeMap<String, String>>,
+    labels: OnceLock<Pairs>,
+    selectable: OnceLock<Pairs>,
     value: OnceLock<Value>,
 }
 
@@ -86,6 +87,7 @@ impl Object {
             json: [head, version.as_bytes(), tail].concat().into(),
             metadata_offset,
             labels: OnceLock::new(),
+            selectable: OnceLock::new(),
             value: OnceLock::new(),
         })
     }
@@ -142,7 +144,13 @@ impl Object {
             labels: BTreeMap<String, String>,
         }
         let read = || serde_json::from_slice::<Document>(&self.json).map(|d| d.metadata.labels);
-        self.labels.get_or_init(|| read().unwrap_or_default()).get(key).map(String::as_str)
+        self.labels.get_or_init(|| read().unwrap_or_default().into_iter().collect()).get(key)
+    }
+
+    /// Returns the selectable fields. Only the first call reads them.
+    #[doc(hidden)]
+    pub fn selectable_fields(&self, read: impl FnOnce() -> Vec<(String, String)>) -> &Pairs {
+        self.selectable.get_or_init(|| read().into_iter().collect())
     }
 }
 
