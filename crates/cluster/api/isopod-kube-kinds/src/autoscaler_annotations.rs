@@ -103,4 +103,28 @@ mod tests {
         assert_eq!(object["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"], 7);
         assert!(object["metadata"]["annotations"].is_null());
     }
+
+    #[test]
+    fn a_stale_or_malformed_annotation_does_not_replace_the_metrics() {
+        let v1 = Resource::of_kind("autoscaling/v1", "HorizontalPodAutoscaler").expect("built in");
+        let target = json!({"type": "Utilization", "averageUtilization": 90});
+        let metrics =
+            json!([{"type": "Resource", "resource": {"name": "memory", "target": target}}]);
+        let stale =
+            r#"[{"type":"Resource","resource":{"name":"memory","targetAverageUtilization":10}}]"#;
+        let malformed =
+            r#"[{"type":"Resource","resource":{"name":"memory","targetAverageValue":"lots"}}]"#;
+        let key = format!("{PREFIX}metrics");
+        let mut object =
+            json!({"metadata": {"annotations": {&key: stale}}, "spec": {"metrics": metrics}});
+
+        v1.from_storage(&mut object);
+        v1.to_storage(&mut object);
+        assert_eq!(object["spec"]["metrics"], metrics);
+
+        v1.from_storage(&mut object);
+        object["metadata"]["annotations"][&key] = malformed.into();
+        v1.to_storage(&mut object);
+        assert_eq!(object["spec"]["metrics"], metrics);
+    }
 }

@@ -102,6 +102,9 @@ const CPU_FIELDS: [(&str, &str, &str, &str); 2] = [
 ];
 
 fn autoscaler_to_v1(object: &mut Value) {
+    // A stored copy of Kubernetes' annotations is stale, and would replace the fields on a write.
+    crate::autoscaler_annotations::take(object);
+
     for (half, list, side, field) in CPU_FIELDS {
         let Value::Array(metrics) = &mut object[half][list] else { continue };
         if let Some(index) = metrics.iter().position(|metric| is_cpu_utilization(metric, side)) {
@@ -125,13 +128,14 @@ fn autoscaler_to_v2(object: &mut Value) {
         let text = remove(&mut object["metadata"]["annotations"], &annotation(field));
         let value = text.as_str().and_then(|text| serde_json::from_str(text).ok());
         // Kubernetes' annotation can only have been sent by the client, so it is the newer one.
-        let value = Some(remove(&mut exported, field)).filter(|it| !it.is_null()).or(value);
-        // A client may have edited the annotation, so it is taken only if it fits the schema.
-        let mut part = json!({half: {field: value}});
-        if message.is_some_and(|message| isopod_kube_schema::normalize(message, &mut part).is_ok())
-        {
-            object[half][field] = part[half][field].take();
-        }
+        let sent = Some(remove(&mut exported, field)).filter(|it| !it.is_null());
+        // A client may have edited either annotation, so the first that fits the schema is taken.
+        let fitting = [sent, value].into_iter().flatten().find_map(|value: Value| {
+            let mut part = json!({half: {field: value}});
+            isopod_kube_schema::normalize(message?, &mut part).ok()?;
+            Some(part[half][field].take())
+        });
+        object[half][field] = fitting.unwrap_or_default();
     }
     for (half, list, side, field) in CPU_FIELDS {
         let percent = remove(&mut object[half], field);

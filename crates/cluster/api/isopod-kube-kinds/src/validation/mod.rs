@@ -50,8 +50,8 @@ impl Resource {
     /// added could otherwise never be scaled, nor lose its finalizers.
     pub fn validate(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let mut errors = self.faults(subresource, new, old);
-        if let Some(old) = old.filter(|_| !errors.is_empty() && subresource.is_empty()) {
-            let stored = self.faults("", old, Some(old));
+        if let Some(old) = old.filter(|_| !errors.is_empty()) {
+            let stored = self.faults(subresource, old, Some(old));
             errors.retain(|error| !stored.contains(error));
         }
         errors
@@ -196,5 +196,29 @@ mod tests {
         assert_eq!(resource.validate("", &stored, None).len(), 1);
         assert_eq!(resource.validate("", &cron_job("@every 1d", true), Some(&stored)), []);
         assert_eq!(resource.validate("", &cron_job("@every 2d", false), Some(&stored)).len(), 1);
+    }
+
+    #[test]
+    fn a_workload_with_a_stored_fault_can_be_scaled() {
+        let resource = Resource::of_kind("apps/v1", "Deployment").unwrap();
+        let deployment = |replicas: i64| {
+            let container =
+                json!({"name": "c", "image": "i", "securityContext": {"procMount": "Unmasked"}});
+            let labels = json!({"app": "a"});
+            let template =
+                json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
+            let mut object = json!({
+                "metadata": {"name": "a", "namespace": "n", "resourceVersion": "1"},
+                "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
+            });
+            resource.renormalize(&mut object);
+            resource.set_defaults(&mut object);
+            object
+        };
+        let stored = deployment(1);
+
+        assert_eq!(resource.validate("", &stored, None).len(), 1);
+        assert_eq!(resource.validate("scale", &deployment(0), Some(&stored)), []);
+        assert_eq!(resource.validate("scale", &deployment(-1), Some(&stored)).len(), 1);
     }
 }

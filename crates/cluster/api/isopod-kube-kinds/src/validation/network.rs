@@ -118,7 +118,7 @@ pub(super) fn network_policy(spec: &Cursor<'_>) {
 }
 
 fn policy_port(port: &Cursor<'_>) {
-    port.get("protocol").one_of("TCP UDP SCTP");
+    port.get("protocol").required_one_of("TCP UDP SCTP");
     port.find("port").inspect(port_or_name);
     let Some(end) = port.find("endPort") else { return };
     match &port.value["port"] {

@@ -21,6 +21,8 @@ use super::{HelmOptions, SYSTEM_NAMESPACE};
 const CHART_LABEL: &str = "helmcharts.helm.cattle.io/chart";
 const HOME: &str = "/home/klipper-helm";
 const DEFAULT_BACKOFF_LIMIT: i64 = 1000;
+/// A Job's name becomes a label value, which has at most 63 characters.
+const MAX_NAME_LENGTH: usize = 63 - "helm-install-".len();
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -47,6 +49,8 @@ impl Action {
 pub(super) enum InvalidChart {
     #[error("set spec.chart or spec.chartContent")]
     NoChart,
+    #[error("the name is too long for helm's Job: use at most {MAX_NAME_LENGTH} characters")]
+    LongName,
     #[error("spec.helmVersion is {0:?}, but only v3 charts are supported")]
     HelmVersion(String),
     #[error("in spec.{0}, {1}")]
@@ -120,6 +124,9 @@ pub(super) fn translate(
         security_context,
     } = &chart.spec;
     let name = chart.name();
+    if action == Action::Install && name.len() > MAX_NAME_LENGTH {
+        return Err(InvalidChart::LongName);
+    }
     if action == Action::Install && source.is_empty() && chart_content.is_empty() {
         return Err(InvalidChart::NoChart);
     }

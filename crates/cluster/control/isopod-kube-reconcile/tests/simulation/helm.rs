@@ -7,6 +7,15 @@ use serde_json::json;
 
 /// Returns the kinds that are created. `config` is the server's answer about the HelmChartConfig.
 fn created(namespace: &str, definitions_owner: &str, config: &Answer) -> Vec<String> {
+    created_for("web", namespace, definitions_owner, config)
+}
+
+fn created_for(
+    name: &str,
+    namespace: &str,
+    definitions_owner: &str,
+    config: &Answer,
+) -> Vec<String> {
     let mut manager = Manager::new(Settings::default()).with_helm(Some(HelmOptions::default()));
     for kind in ["HelmChart", "HelmChartConfig"] {
         let plural = format!("{}s", kind.to_lowercase());
@@ -18,7 +27,7 @@ fn created(namespace: &str, definitions_owner: &str, config: &Answer) -> Vec<Str
         manager.observe(Arc::new(definition), false);
     }
     let chart = json!({"apiVersion": "helm.cattle.io/v1", "kind": "HelmChart", "spec": {"chart": "web"},
-        "metadata": {"namespace": namespace, "name": "web", "uid": "1", "finalizers": ["wrangler.cattle.io/on-helm-chart-remove"]}});
+        "metadata": {"namespace": namespace, "name": name, "uid": "1", "finalizers": ["wrangler.cattle.io/on-helm-chart-remove"]}});
     manager.observe(Arc::new(chart), false);
 
     let mut kinds = Vec::new();
@@ -56,4 +65,14 @@ fn a_chart_waits_for_a_config_that_the_cache_lacks() {
 #[test]
 fn the_charts_of_another_controller_are_left_alone() {
     assert!(created("kube-system", "Helm", &missing()).is_empty());
+}
+
+#[test]
+fn a_chart_whose_job_cannot_be_named_is_not_installed() {
+    let has_job = |length: usize| {
+        let kinds = created_for(&"a".repeat(length), "shop", "isopod", &missing());
+        kinds.iter().any(|kind| kind == "Job")
+    };
+    assert!(has_job(50));
+    assert!(!has_job(51));
 }
