@@ -168,6 +168,30 @@ impl Walk<'_> {
             self.selected[output] &=
                 graph.ancestors(output).iter().any(|node| graph.mode(*node).is_some());
         }
+        self.deselect_unused_module_outputs();
+    }
+
+    /// Leaves out the outputs of child modules that no selected node uses, as OpenTofu's
+    /// `TargetingTransformer` does. One that names an excluded instance would fail the plan.
+    fn deselect_unused_module_outputs(&mut self) {
+        let graph = self.graph;
+        let is_module_output = |node: usize| {
+            graph.nodes[node].module != 0 && matches!(graph.nodes[node].item, Item::Output(..))
+        };
+        let only_passes_on = |node: usize| {
+            is_module_output(node)
+                || matches!(
+                    graph.nodes[node].item,
+                    Item::Close | Item::Local(..) | Item::Variable(..)
+                )
+        };
+
+        let nodes = 0..graph.nodes.len();
+        let users = nodes.clone().filter(|node| self.selected[*node] && !only_passes_on(*node));
+        let is_used = reachable(&graph.dependencies, users);
+        for output in nodes.filter(|node| is_module_output(*node)) {
+            self.selected[output] &= is_used[output];
+        }
     }
 
     /// Selects the nodes for planning a destroy. Any stored object may turn out to be affected, so
