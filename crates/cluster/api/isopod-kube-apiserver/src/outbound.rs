@@ -1,6 +1,8 @@
 //! HTTPS requests to webhooks, extension servers and identity providers. Each has a CA of its own,
 //! and a Service is reached at another address than its name, so the shared client does not fit.
 
+mod pool;
+
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
+use self::pool::{Destination, Pool};
 use crate::objects::Objects;
 
 const ANSWER_BYTES_MAX: usize = 32 << 20;
@@ -93,6 +96,13 @@ impl Target {
         &self,
         mut request: http::Request<Full<Bytes>>,
     ) -> Result<http::Response<Incoming>> {
+        let stream = self.connect(request.method()).await?;
+        self.set_host(&mut request)?;
+        Ok(isopod_http::http1::exchange(stream, request).await?)
+    }
+
+    /// Opens a connection. `method` is only for the error.
+    async fn connect(&self, method: &http::Method) -> Result<isopod_streams::Connection> {
         let (host, port) = &self.address;
         let addresses: Vec<_> = isopod_http::lookup(host)
             .await?
@@ -101,7 +111,7 @@ impl Target {
             .collect();
         let stream = TcpStream::connect(&addresses[..]).await;
         let stream = stream.map_err(|source| OutboundError::Connect {
-            method: request.method().clone(),
+            method: method.clone(),
             url: self.url.to_string(),
             source,
         })?;
@@ -112,35 +122,53 @@ impl Target {
             let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
             stream = Box::new(connector.connect(name, stream).await?);
         }
+        Ok(stream)
+    }
 
+    fn set_host(&self, request: &mut http::Request<Full<Bytes>>) -> Result<()> {
         let host = self.url[Position::BeforeHost..Position::AfterPort].parse();
         request.headers_mut().insert("host", host.map_err(http::Error::from)?);
-        Ok(isopod_http::http1::exchange(stream, request).await?)
+        Ok(())
     }
 
     /// Sends a request, and returns the JSON of a successful answer.
     pub(crate) async fn json(&self, request: http::request::Builder, body: Bytes) -> Result<Value> {
-        let request =
-            request.header("content-type", "application/json").header("accept", "application/json");
-        let response = self.send(request.body(Full::new(body))?).await?;
-        if !response.status().is_success() {
-            return Err(OutboundError::Status(response.status()));
-        }
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(OutboundError::Body)?;
-        Ok(serde_json::from_slice(&body.to_bytes())?)
+        read_json(self.send(json_request(request, body)?).await?).await
     }
+}
+
+fn json_request(
+    request: http::request::Builder,
+    body: Bytes,
+) -> Result<http::Request<Full<Bytes>>> {
+    let request =
+        request.header("content-type", "application/json").header("accept", "application/json");
+    Ok(request.body(Full::new(body))?)
+}
+
+async fn read_json(response: http::Response<Incoming>) -> Result<Value> {
+    if !response.status().is_success() {
+        return Err(OutboundError::Status(response.status()));
+    }
+    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+    let body = body.map_err(OutboundError::Body)?;
+    Ok(serde_json::from_slice(&body.to_bytes())?)
 }
 
 /// Finds the addresses behind Services, and calls webhooks there.
 #[derive(Clone)]
 pub(crate) struct ServiceResolver {
-    pub(crate) objects: Objects,
+    objects: Objects,
     /// This server's address, whose endpoints are preferred.
-    pub(crate) own_address: IpAddr,
+    own_address: IpAddr,
+    connections: Arc<Pool>,
 }
 
 impl ServiceResolver {
+    pub(crate) fn new(objects: Objects, own_address: IpAddr) -> Self {
+        Self { objects, own_address, connections: Arc::default() }
+    }
+
     /// Posts JSON to the webhook of a `clientConfig`, and returns the JSON of the answer.
     pub(crate) async fn post_to_webhook(
         &self,
@@ -155,8 +183,44 @@ impl ServiceResolver {
         };
 
         let path = format!("{}?timeout={}s", target.url.path(), limit.as_secs());
-        let answer = target.json(http::Request::post(path), body.to_string().into());
-        tokio::time::timeout(limit, answer).await?
+        let request = json_request(http::Request::post(path), body.to_string().into())?;
+        let destination = Destination {
+            address: target.address.clone(),
+            server_name: bare_host(&target.url),
+            ca_bundle: text(&config["caBundle"]).to_owned(),
+        };
+        tokio::time::timeout(limit, self.call(&target, destination, request)).await?
+    }
+
+    /// Sends a request on an idle connection, or else on a new one, and keeps that for the next.
+    async fn call(
+        &self,
+        target: &Target,
+        destination: Destination,
+        mut request: http::Request<Full<Bytes>>,
+    ) -> Result<Value> {
+        target.set_host(&mut request)?;
+
+        // A server may close an idle connection just as a request arrives. Repeating the request is
+        // safe, since a webhook is also called again whenever a write meets a conflict.
+        let mut exchange = None;
+        if let Some(mut sender) = self.connections.take(&destination) {
+            let response = sender.send_request(request.clone()).await;
+            exchange = response.ok().map(|response| (sender, response));
+        }
+        let (sender, response) = match exchange {
+            Some(exchange) => exchange,
+            None => {
+                let stream = target.connect(request.method()).await?;
+                let mut sender = isopod_http::http1::handshake(stream).await?;
+                let response = sender.send_request(request).await?;
+                (sender, response)
+            }
+        };
+
+        let answer = read_json(response).await?;
+        self.connections.put(destination, sender);
+        Ok(answer)
     }
 
     /// Returns the target for a ServiceReference: a ready endpoint, which needs no Service proxy

@@ -64,8 +64,7 @@ impl Wiring {
         let authorizer =
             Authorizer::new(&config.authorization_modes, objects.clone(), epochs.clone())?;
 
-        let resolver =
-            ServiceResolver { objects: objects.clone(), own_address: config.advertise_address };
+        let resolver = ServiceResolver::new(objects.clone(), config.advertise_address);
         let definitions = Arc::new(Definitions::new(objects.clone()));
         let converter = Arc::new(Converter {
             registry: Arc::clone(&objects.registry),

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result};
 use base64::Engine;
@@ -23,6 +24,7 @@ pub(crate) struct Mock {
     pub(crate) port: u16,
     /// Its certificate in PEM, for 127.0.0.1, an API server, and the Service `hook` in `default`.
     pub(crate) certificate: String,
+    connections: Arc<AtomicUsize>,
 }
 
 impl Mock {
@@ -43,8 +45,11 @@ impl Mock {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let answer = Arc::new(answer);
         let address = listener.local_addr()?;
+        let connections = Arc::<AtomicUsize>::default();
+        let accepted = Arc::clone(&connections);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
+                accepted.fetch_add(1, Ordering::Relaxed);
                 stream.set_nodelay(true).ok();
                 let connection = ServerConnection::new(tls.clone()).expect("valid settings");
                 let answer = answer.clone();
@@ -55,7 +60,13 @@ impl Mock {
             url: format!("https://{address}"),
             port: address.port(),
             certificate: identity.cert.pem(),
+            connections,
         })
+    }
+
+    /// Returns the number of connections so far.
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.load(Ordering::Relaxed)
     }
 
     pub(crate) fn ca_bundle(&self) -> String {
@@ -63,7 +74,7 @@ impl Mock {
     }
 }
 
-/// Answers a connection's requests until the client closes it.
+/// Answers a connection's requests until the client closes it. A null answer closes it too.
 fn serve(stream: impl Read + Write, answer: &dyn Fn(Received) -> Value) -> Result<()> {
     let mut stream = BufReader::new(stream);
     loop {
@@ -78,7 +89,11 @@ fn serve(stream: impl Read + Write, answer: &dyn Fn(Received) -> Value) -> Resul
         stream.read_exact(&mut body)?;
 
         let body = serde_json::from_slice(&body).unwrap_or_default();
-        let body = answer(Received { path, headers, body }).to_string();
+        let body = answer(Received { path, headers, body });
+        if body.is_null() {
+            return Ok(());
+        }
+        let body = body.to_string();
         let response = format!(
             "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()

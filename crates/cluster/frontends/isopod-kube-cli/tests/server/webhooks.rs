@@ -2,6 +2,8 @@
 
 mod versions;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -214,5 +216,32 @@ fn a_webhook_receives_the_members_and_options_that_upstream_sends() -> Result<()
     ] {
         assert_eq!(received(line, Value::Null)?.pointer(pointer), Some(&expected), "{line}");
     }
+    Ok(())
+}
+
+#[test]
+fn calls_share_connections_and_survive_the_loss_of_one() -> Result<()> {
+    const WRITES: usize = 20;
+    let calls = AtomicUsize::new(0);
+    let mock = Mock::start(move |received| {
+        let hangs_up = calls.fetch_add(1, Ordering::Relaxed) == WRITES / 2;
+        if hangs_up { Value::Null } else { admit(received) }
+    })?;
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    let mut config = json!({"url": mock.url, "caBundle": mock.ca_bundle()});
+    configure(&api, &config, "mutating", &[("label", json!({}))])?;
+
+    for index in 0..WRITES {
+        let stored = api.create_config_map(&format!("m{index}"), json!({}))?;
+        assert_eq!(stored["metadata"]["labels"]["seen"], "yes");
+    }
+    assert!((2..WRITES / 2).contains(&mock.connections()), "{}", mock.connections());
+
+    // An open connection does not spare a webhook with another CA the check of the certificate.
+    config["caBundle"] = Mock::start(admit)?.ca_bundle().into();
+    configure(&api, &config, "mutating", &[("label", json!({}))])?;
+    let error = api.create_config_map("untrusted", json!({})).expect_err("is not trusted");
+    assert!(error.to_string().contains("certificate"), "{error}");
     Ok(())
 }
