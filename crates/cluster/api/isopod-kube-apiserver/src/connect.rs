@@ -51,6 +51,11 @@ impl Connector {
         parts: &Parts,
         body: Bytes,
     ) -> Result<Response> {
+        // A command or a proxied request would run for real.
+        if call.dry_run && call.subresource != "log" {
+            return Err(ApiError::bad_request("dryRun is not supported"));
+        }
+
         self.admission.admit_connection(call, info).await?;
         match call.subresource.as_str() {
             "proxy" => self.proxy(call, parts, body).await,

@@ -76,6 +76,11 @@ pub(crate) trait Strategy: Send + Sync {
     /// Returns the `autoscaling/v1` Scale of an object with that subresource.
     fn scale(&self, object: &Value) -> Result<Value>;
 
+    /// Returns the path of the field that a Scale's `spec.replicas` stands for, if the object lacks it.
+    fn missing_replicas(&self, _object: &Value) -> Option<&str> {
+        None
+    }
+
     /// Sets the field that a Scale's `spec.replicas` stands for.
     fn set_replicas(&self, object: &mut Value, replicas: i64);
 }
@@ -115,6 +120,16 @@ impl Strategy for Builtin {
     }
 
     fn validate(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        // The annotations of this version hold metrics, which only the stored version can check.
+        if self.0.api_version == "autoscaling/v1" {
+            let stored = |object: &Value| {
+                let mut object = object.clone();
+                self.0.to_storage(&mut object);
+                object
+            };
+            return self.0.storage().validate(subresource, &stored(new), old.map(stored).as_ref());
+        }
+
         let mut errors = self.0.validate(subresource, new, old);
         if self.0.kind == DEFINITION {
             errors.extend(validate_definition(new, old));
@@ -123,7 +138,10 @@ impl Strategy for Builtin {
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        if self.0.kind == DEFINITION { definition_warnings(new) } else { self.0.warnings(new, old) }
+        if self.0.kind == DEFINITION {
+            return definition_warnings(new);
+        }
+        [self.0.warnings(new, old), self.0.conversion_warnings(new)].concat()
     }
 
     fn serves_stored_form(&self) -> bool {

@@ -22,6 +22,12 @@ impl Version {
         scale
     }
 
+    /// Returns the `specReplicasPath`, if an object has no value there.
+    #[doc(hidden)]
+    pub fn missing_replicas(&self, object: &Value) -> Option<&str> {
+        self.scale_path("specReplicasPath").filter(|path| field(object, path).is_null())
+    }
+
     /// Sets the field that `specReplicasPath` names.
     pub fn set_replicas(&self, object: &mut Value, replicas: i64) {
         let Some(path) = self.scale_path("specReplicasPath") else { return };

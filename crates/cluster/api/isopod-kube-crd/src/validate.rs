@@ -1,6 +1,6 @@
 //! Validation of a value against a schema.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use isopod_kube_kinds::{validate_annotations, validate_labels};
 use isopod_kube_schema::{FieldError, FieldPath, Reason};
@@ -152,17 +152,22 @@ impl Validator<'_> {
             _ => None,
         };
 
-        let old_elements = old.map_or(&[][..], items).iter();
+        let old_elements = old.map_or(&[][..], items);
         let previous: HashMap<_, _> =
-            old_elements.filter_map(|element| Some((identity(element)?, element))).collect();
-        let mut seen = HashSet::new();
+            old_elements.iter().filter_map(|element| Some((identity(element)?, element))).collect();
+        // A list that has duplicates from before its schema forbade them stays writable.
+        let was_unique = previous.len() == old_elements.len();
+
+        let mut counts: HashMap<Value, usize> = HashMap::new();
         for (index, element) in elements.iter().enumerate() {
             let key = identity(element);
             let old = key.as_ref().and_then(|key| previous.get(key).copied());
             self.value(&schema["items"], element, old, &path.at(index));
-            if let Some(key) =
-                key.filter(|key| !seen.insert(key.clone()) && self.errors.len() < ERRORS_MAX)
-            {
+
+            let Some(key) = key.filter(|_| was_unique) else { continue };
+            let count = counts.entry(key.clone()).or_default();
+            *count += 1;
+            if *count == 2 && self.errors.len() < ERRORS_MAX {
                 self.errors.push(path.at(index).duplicate(key));
             }
         }

@@ -8,21 +8,31 @@ use serde_json::{Value, json};
 
 const PREFIX: &str = "autoscaling.alpha.kubernetes.io/";
 
-/// Removes the annotations, and returns the spec's `metrics` and `behavior` in their `v2` form.
-/// As in Kubernetes, an annotation that is no JSON is dropped.
-pub(crate) fn take(object: &mut Value) -> Value {
-    let mut take = |name: &str| -> Option<Value> {
-        let annotations = object.get_mut("metadata")?.get_mut("annotations")?.as_object_mut()?;
-        serde_json::from_str(annotations.remove(&format!("{PREFIX}{name}"))?.text()).ok()
-    };
-    take("conditions");
-    take("current-metrics");
-    let metrics = take("metrics").map(|list| Vec::from_iter(list.items().iter().map(metric)));
-    json!({"metrics": metrics, "behavior": take("behavior").map(lower_first_letters)})
+/// Returns the key of the annotation for a field of the spec: `metrics` or `behavior`.
+pub(crate) fn key(field: &str) -> String {
+    format!("{PREFIX}{field}")
 }
 
-pub(crate) fn has_metrics(object: &Value) -> bool {
-    object.annotation(&format!("{PREFIX}metrics")).is_some()
+/// Returns an annotation's JSON in the form of `v2`, or `None` if it has another shape.
+pub(crate) fn to_v2(field: &str, value: Value) -> Option<Value> {
+    match (field, value) {
+        (_, Value::Null) => Some(Value::Null),
+        ("metrics", Value::Array(metrics)) => {
+            metrics.iter().map(|old| old.is_object().then(|| metric(old))).collect()
+        }
+        ("behavior", behavior) => Some(lower_first_letters(behavior)),
+        _ => None,
+    }
+}
+
+/// Removes the annotations, with those that carry the status.
+pub(crate) fn remove(object: &mut Value) {
+    let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations") else {
+        return;
+    };
+    for field in ["metrics", "behavior", "conditions", "current-metrics"] {
+        annotations.remove(&key(field));
+    }
 }
 
 fn metric(old: &Value) -> Value {

@@ -1,8 +1,9 @@
 //! Conversion between the served and the stored version of events and autoscalers.
 
+use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
-use crate::Resource;
+use crate::{Resource, autoscaler_annotations};
 
 /// The fields of `events.k8s.io/v1` and their names in the core group.
 const EVENT_FIELDS: [(&str, &str); 7] = [
@@ -55,6 +56,23 @@ impl Resource {
         self.renormalize(object);
     }
 
+    /// Returns a warning for each part of an object that [`Self::to_storage`] cannot read, and drops.
+    #[doc(hidden)]
+    pub fn conversion_warnings(&self, object: &Value) -> Vec<String> {
+        if self.api_version != "autoscaling/v1" {
+            return Vec::new();
+        }
+
+        let all = V2_ONLY.into_iter().flat_map(|(half, field)| annotated(object, half, field));
+        let warn = |Malformed { key }| {
+            format!(
+                "metadata.annotations[{key}]: ignored, because it is not the JSON of that field; \
+                 an autoscaler without any metric targets 80% CPU, so use autoscaling/v2 instead"
+            )
+        };
+        all.filter_map(Result::err).map(warn).collect()
+    }
+
     /// Returns whether [`Self::from_storage`] leaves every object as it is.
     #[doc(hidden)]
     pub fn is_stored_as_served(&self) -> bool {
@@ -82,10 +100,40 @@ fn annotation(field: &str) -> String {
     format!("autoscaling.isopod.io/{field}")
 }
 
+/// An annotation that does not hold a value of its field.
+struct Malformed {
+    key: String,
+}
+
+/// Reads each annotation of a `v1` autoscaler that stands for a field of `v2`. Kubernetes' comes
+/// first: only the client can have sent it, so it is the newer one.
+fn annotated(object: &Value, half: &str, field: &str) -> Vec<Result<Value, Malformed>> {
+    let v2 = Resource::of_kind("autoscaling/v2", "HorizontalPodAutoscaler").expect("built in");
+    let normalized = |value: Value| {
+        let mut part = json!({half: {field: value}});
+        isopod_kube_schema::normalize(v2.message(), &mut part).ok()?;
+        Some(part[half][field].take())
+    };
+    let read = |key: String, to_v2: &dyn Fn(Value) -> Option<Value>| {
+        let value = serde_json::from_str(object.annotation(&key)?).ok();
+        Some(value.and_then(to_v2).and_then(normalized).ok_or(Malformed { key }))
+    };
+
+    let exported = read(autoscaler_annotations::key(field), &|value| {
+        autoscaler_annotations::to_v2(field, value)
+    });
+    let own = read(annotation(field), &Some);
+    exported.filter(|_| half == "spec").into_iter().chain(own).collect()
+}
+
+/// Returns the first value of [`annotated`], or null.
+fn annotated_value(object: &Value, half: &str, field: &str) -> Value {
+    annotated(object, half, field).into_iter().find_map(Result::ok).unwrap_or_default()
+}
+
 /// Gives a `v1` autoscaler without any metric the default CPU target.
 pub(crate) fn default_cpu_target(object: &mut Value) {
-    let has_own = !object["metadata"]["annotations"][annotation("metrics")].is_null();
-    if !has_own && !crate::autoscaler_annotations::has_metrics(object) {
+    if annotated_value(object, "spec", "metrics").items().is_empty() {
         crate::defaults::fill(&mut object["spec"], "targetCPUUtilizationPercentage", 80);
     }
 }
@@ -103,14 +151,18 @@ const CPU_FIELDS: [(&str, &str, &str, &str); 2] = [
 
 fn autoscaler_to_v1(object: &mut Value) {
     // A stored copy of Kubernetes' annotations is stale, and would replace the fields on a write.
-    crate::autoscaler_annotations::take(object);
+    autoscaler_annotations::remove(object);
 
     for (half, list, side, field) in CPU_FIELDS {
         let Value::Array(metrics) = &mut object[half][list] else { continue };
-        if let Some(index) = metrics.iter().position(|metric| is_cpu_utilization(metric, side)) {
-            object[half][field] =
-                metrics.remove(index)["resource"][side]["averageUtilization"].take();
-        }
+        let Some(first) = metrics.iter().find(|metric| is_cpu_utilization(metric, side)) else {
+            continue;
+        };
+
+        // As in Kubernetes, `v1` has no place for a second CPU target.
+        let percent = first["resource"][side]["averageUtilization"].clone();
+        metrics.retain(|metric| !is_cpu_utilization(metric, side));
+        object[half][field] = percent;
     }
     for (half, field) in V2_ONLY {
         let value = remove(&mut object[half], field);
@@ -121,22 +173,12 @@ fn autoscaler_to_v1(object: &mut Value) {
 }
 
 fn autoscaler_to_v2(object: &mut Value) {
-    let message =
-        Resource::of_kind("autoscaling/v2", "HorizontalPodAutoscaler").map(Resource::message);
-    let mut exported = crate::autoscaler_annotations::take(object);
     for (half, field) in V2_ONLY {
-        let text = remove(&mut object["metadata"]["annotations"], &annotation(field));
-        let value = text.as_str().and_then(|text| serde_json::from_str(text).ok());
-        // Kubernetes' annotation can only have been sent by the client, so it is the newer one.
-        let sent = Some(remove(&mut exported, field)).filter(|it| !it.is_null());
-        // A client may have edited either annotation, so the first that fits the schema is taken.
-        let fitting = [sent, value].into_iter().flatten().find_map(|value: Value| {
-            let mut part = json!({half: {field: value}});
-            isopod_kube_schema::normalize(message?, &mut part).ok()?;
-            Some(part[half][field].take())
-        });
-        object[half][field] = fitting.unwrap_or_default();
+        object[half][field] = annotated_value(object, half, field);
+        remove(&mut object["metadata"]["annotations"], &annotation(field));
     }
+    autoscaler_annotations::remove(object);
+
     for (half, list, side, field) in CPU_FIELDS {
         let percent = remove(&mut object[half], field);
         let mut metrics = object[half][list].as_array().cloned().unwrap_or_default();

@@ -110,7 +110,10 @@ impl FieldManager<'_> {
             let others = self.changes_elsewhere(versions, &entries, live, new).await;
             let write = Write { own: self.changes(live, new), others: others.unwrap_or_default() };
             write.release(&mut entries);
-            if !write.own.written.is_empty() {
+            if write.own.written.list_without_key().is_some() {
+                // No path names such an element. Kubernetes then stops tracking the object.
+                entries.clear();
+            } else if !write.own.written.is_empty() {
                 let mut own = self.take_own(&mut entries, Operation::Update);
                 own.fields.extend(&write.own.written);
                 own.time = Some(self.now.to_owned());
@@ -150,7 +153,7 @@ impl FieldManager<'_> {
     ) -> Result<Value, V::Error> {
         let node = Node::from(self.schema);
         check_configuration(self.schema, config)?;
-        let mut entries = self.owners_of(live);
+        let mut entries = self.owners_of(live)?;
         follow_schemas(versions, &mut entries);
 
         let before = self.take_own(&mut entries, Operation::Apply);
@@ -186,7 +189,7 @@ impl FieldManager<'_> {
     }
 
     /// Returns an object's managers. If it was not tracked so far, one stands for all earlier writes.
-    fn owners_of(&self, live: &Value) -> Vec<Entry> {
+    fn owners_of(&self, live: &Value) -> Result<Vec<Entry>, PatchError> {
         let mut entries = managers::read(live).unwrap_or_default();
         if entries.is_empty() && !live["metadata"]["uid"].is_null() {
             let mut empty = json!({"metadata": {}});
@@ -197,10 +200,16 @@ impl FieldManager<'_> {
             let first = Self { name: "before-first-apply", ..*self };
             let mut entry = first.take_own(&mut entries, Operation::Update);
             entry.fields = first.changes(&empty, live).written;
+            if let Some(list) = entry.fields.list_without_key() {
+                return Err(PatchError::Failed(format!(
+                    "failed to create manager for existing fields: {list}: an element omits all \
+                     key fields; repair it with an update or another kind of patch"
+                )));
+            }
             entry.time = Some(self.now.to_owned());
             entries.push(entry);
         }
-        entries
+        Ok(entries)
     }
 
     /// Compares two objects in each version, other than the request's, that one of `entries` has.

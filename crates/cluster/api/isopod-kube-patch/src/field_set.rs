@@ -150,6 +150,16 @@ impl FieldSet {
         }
     }
 
+    /// Returns the path of a list with an element that has none of its key fields.
+    pub(crate) fn list_without_key(&self) -> Option<String> {
+        if self.children.contains_key("k:{}") {
+            return Some(String::new());
+        }
+        let mut children = self.children.iter();
+        children
+            .find_map(|(step, child)| child.list_without_key().map(|rest| describe(step) + &rest))
+    }
+
     /// Returns the members as conflict messages spell them: `.spec.containers[name="web"].image`.
     pub(crate) fn paths(&self) -> Vec<String> {
         let mut paths: Vec<String> = self.is_member.then(String::new).into_iter().collect();

@@ -1,5 +1,7 @@
 //! The entries of `metadata.managedFields`.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 
 use crate::field_set::FieldSet;
@@ -8,7 +10,7 @@ use crate::field_set::FieldSet;
 const UPDATERS_MAX: usize = 10;
 const MERGED_UPDATERS: &str = "ancient-changes";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Operation {
     Apply,
     Update,
@@ -27,10 +29,13 @@ pub(crate) struct Entry {
 
 impl Entry {
     /// An applier is the same manager in every API version, an updater is not.
+    fn identity(&self) -> (Operation, &str, &str, Option<&str>) {
+        let version = (self.operation == Operation::Update).then_some(self.api_version.as_str());
+        (self.operation, &self.manager, &self.subresource, version)
+    }
+
     pub(crate) fn is_same_manager(&self, other: &Self) -> bool {
-        (self.operation, &self.manager, &self.subresource)
-            == (other.operation, &other.manager, &other.subresource)
-            && (self.operation == Operation::Apply || self.api_version == other.api_version)
+        self.identity() == other.identity()
     }
 
     /// Names the manager as conflict messages do.
@@ -81,10 +86,18 @@ impl Entry {
     }
 }
 
-/// Returns an object's entries, or `None` if one is malformed.
+/// Returns an object's entries, or `None` if one is malformed. Of several entries of one manager,
+/// the last counts.
 pub(crate) fn read(object: &Value) -> Option<Vec<Entry>> {
-    let entries = object["metadata"]["managedFields"].as_array();
-    entries.into_iter().flatten().map(Entry::from_json).collect()
+    let entries = object["metadata"]["managedFields"].as_array().into_iter().flatten();
+    let mut entries: Vec<Entry> = entries.rev().map(Entry::from_json).collect::<Option<_>>()?;
+
+    let mut seen = HashSet::new();
+    let is_last: Vec<bool> = entries.iter().map(|entry| seen.insert(entry.identity())).collect();
+    let mut is_last = is_last.into_iter();
+    entries.retain(|_| is_last.next() == Some(true));
+    entries.reverse();
+    Some(entries)
 }
 
 /// Stores the entries that still own something, in Kubernetes' order.

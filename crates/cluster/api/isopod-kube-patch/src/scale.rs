@@ -42,30 +42,22 @@ impl ScaleOwnership {
         let mut entries = managers::read(parent).unwrap_or_default();
 
         for entry in entries.iter_mut().filter(|entry| self.owns_replicas(entry)) {
-            let is_same = |owner: &Entry| {
-                (owner.operation, &owner.manager, &owner.subresource)
-                    == (entry.operation, &entry.manager, &entry.subresource)
-            };
-            match owners.iter().position(is_same) {
+            // As upstream, an updater is another manager in the Scale's version. One that keeps the
+            // count therefore gets a second entry.
+            match owners.iter().position(|owner| owner.is_same_manager(entry)) {
                 Some(index) => drop(owners.remove(index)),
                 None => entry.fields.subtract(&self.path(&entry.api_version)),
             }
         }
 
         let version = parent["apiVersion"].as_str().unwrap_or_default();
-        for owner in owners {
-            // As upstream, an entry that comes from a Scale has no time.
-            let owner = Entry {
-                api_version: version.into(),
-                fields: self.path(version),
-                time: None,
-                ..owner
-            };
-            match entries.iter_mut().find(|entry| entry.is_same_manager(&owner)) {
-                Some(entry) => entry.fields.extend(&self.path(&entry.api_version)),
-                None => entries.push(owner),
-            }
-        }
+        // As upstream, an entry that comes from a Scale has no time.
+        entries.extend(owners.into_iter().map(|owner| Entry {
+            api_version: version.into(),
+            fields: self.path(version),
+            time: None,
+            ..owner
+        }));
         managers::write(parent, entries);
     }
 

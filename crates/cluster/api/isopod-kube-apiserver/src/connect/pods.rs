@@ -34,7 +34,10 @@ impl Connector {
                     call.name
                 )));
             }
-            name => self.stored("Node", "", name)?,
+            // Kubernetes reports any missing object under the request's own resource.
+            name => {
+                self.stored("Node", "", name).map_err(|_| ApiError::not_found("", "pods", name))?
+            }
         };
 
         if !is_log && !parts.headers.contains_key("upgrade") {

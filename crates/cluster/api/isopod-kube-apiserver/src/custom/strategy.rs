@@ -131,6 +131,10 @@ impl Strategy for Custom {
         Ok(self.version.scale(object))
     }
 
+    fn missing_replicas(&self, object: &Value) -> Option<&str> {
+        self.version.missing_replicas(object)
+    }
+
     fn set_replicas(&self, object: &mut Value, replicas: i64) {
         self.version.set_replicas(object, replicas);
     }

@@ -342,11 +342,11 @@ impl Allocator<'_> {
         {
             for index in 0..ports.len() {
                 if ports[index]["nodePort"].is_null() {
-                    // The TCP and the UDP entry of one port share a node port.
+                    // The TCP and the UDP entry of one port share a node port, in a new Service.
                     let twin = ports.iter().find(|other| {
                         other["port"] == ports[index]["port"] && !other["nodePort"].is_null()
                     });
-                    ports[index]["nodePort"] = match twin {
+                    ports[index]["nodePort"] = match twin.filter(|_| old.is_null()) {
                         Some(twin) => twin["nodePort"].clone(),
                         None => self.next_port()?.into(),
                     };

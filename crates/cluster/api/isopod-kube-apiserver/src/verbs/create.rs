@@ -9,6 +9,7 @@ use isopod_kube_storage::Object;
 use serde_json::Value;
 
 use super::Writer;
+use super::owners::{self, Stage};
 use crate::admission::Operation;
 use crate::call::Call;
 use crate::decode::{metadata_text, set_metadata};
@@ -26,6 +27,7 @@ impl Writer {
     /// Creates a decoded and defaulted object.
     pub(crate) async fn create(&self, call: &Call, mut object: Value) -> Result<Arc<Object>> {
         SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
+        owners::drop_duplicates(call, &mut object, Stage::Received);
         self.converter.record_ownership(call, &call.empty_object(), &mut object).await;
         self.create_owned(call, object).await
     }
@@ -33,6 +35,7 @@ impl Writer {
     /// Creates an object whose `managedFields` are set.
     pub(super) async fn create_owned(&self, call: &Call, mut object: Value) -> Result<Arc<Object>> {
         self.admission.mutate(call, Operation::Create, &mut object, None).await?;
+        owners::drop_duplicates(call, &mut object, Stage::Mutated);
         call.check_identity(&mut object)?;
         SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
         set_metadata(&mut object, "uid", uuid::random());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use isopod_kube_schema::{FieldPath, Message, format_time, normalize, parse_time};
 use isopod_kube_storage::Object;
+use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
 
 use super::Writer;
@@ -85,6 +86,11 @@ impl DeleteOptions {
         Err(ApiError::invalid_option("DeleteOptions", error))
     }
 
+    /// Returns the requested grace period. A negative one counts as one second.
+    fn requested_grace_s(&self) -> Option<i64> {
+        self.grace_period_s.map(|grace_s| if grace_s < 0 { 1 } else { grace_s })
+    }
+
     /// Warns that a Job's default policy, unlike that of other workloads, keeps its pods.
     pub(super) fn warn_of_orphans(&self, call: &Call) {
         if call.served.is("Job")
@@ -162,6 +168,10 @@ impl Writer {
             };
             let old = call.served.view(&stored);
             options.check_preconditions(call, &old)?;
+            if is_pending(call, &old, options) {
+                return Ok((stored, false));
+            }
+
             if needs_admission {
                 let call = &with_effective_options(call, options, &old);
                 self.admission
@@ -224,6 +234,21 @@ impl Writer {
     }
 }
 
+/// Returns whether a deletion is under way that this request cannot change. Admission does not see
+/// such a request, and its propagation policy has no effect.
+fn is_pending(call: &Call, old: &Value, options: &DeleteOptions) -> bool {
+    if metadata_text(old, "deletionTimestamp").is_empty() {
+        return false;
+    }
+    if call.served.is("Namespace") {
+        return !items(&old["spec"]["finalizers"]).is_empty();
+    }
+
+    let current_s = old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0);
+    let is_shorter = options.requested_grace_s().is_some_and(|grace_s| grace_s < current_s);
+    call.served.is("Pod") && current_s > 0 && !is_shorter
+}
+
 /// Returns the call with the options that admission sees. Kubernetes has by then filled in a pod's
 /// grace period, and tied the deletion of a Namespace to its UID. For a collection it does that to
 /// a copy.
@@ -262,7 +287,7 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
     }
 
     let is_graceful = grace_s.is_some();
-    let grace_s = grace_s.unwrap_or(0);
+    let mut grace_s = grace_s.unwrap_or(0);
     let deadline_s = match parse_time(metadata_text(old, "deletionTimestamp")) {
         None => {
             if let Some(generation) = old["metadata"]["generation"].as_i64() {
@@ -271,16 +296,14 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
             call.now_s.saturating_add(grace_s)
         }
         // A later request may only shorten the grace period.
-        Some((deadline_s, _)) => match old["metadata"]["deletionGracePeriodSeconds"].as_i64() {
-            Some(current_s)
-                if is_graceful
-                    && grace_s < current_s
-                    && (grace_s == 0 || options.grace_period_s.is_some()) =>
-            {
-                deadline_s.saturating_sub(current_s - grace_s)
+        Some((deadline_s, _)) => {
+            let current_s = old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0);
+            match options.requested_grace_s() {
+                Some(shorter_s) if is_graceful && shorter_s < current_s => grace_s = shorter_s,
+                _ => return Some(object),
             }
-            _ => return Some(object),
-        },
+            deadline_s.saturating_sub(current_s - grace_s)
+        }
     };
 
     set_metadata(
@@ -307,11 +330,7 @@ fn set_policy_finalizer(call: &Call, object: &mut Value, options: &DeleteOptions
         (Some(true), _) | (_, Some("Orphan")) => Some(ORPHAN),
         (_, Some("Foreground")) => Some(FOREGROUND),
         (None, None) if finalizers.iter().any(is_policy) => return,
-        (None, None)
-            if orphans_by_default && metadata_text(object, "deletionTimestamp").is_empty() =>
-        {
-            Some(ORPHAN)
-        }
+        (None, None) if orphans_by_default => Some(ORPHAN),
         _ => None,
     };
 

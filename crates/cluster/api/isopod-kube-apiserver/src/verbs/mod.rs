@@ -4,6 +4,7 @@
 mod create;
 mod delete;
 mod list;
+mod owners;
 mod patch;
 mod pods;
 mod scale;
@@ -23,6 +24,7 @@ use crate::call::Call;
 use crate::decode::Input;
 use crate::encode::{Encoder, Response};
 use crate::request::RequestInfo;
+use crate::store::has_finalizers;
 use crate::{ApiError, Result, notices};
 
 /// The handlers of all verbs.
@@ -53,9 +55,7 @@ impl Verbs {
             ("get", subresource) => {
                 let object = self.reader.get(&call, query).await?;
                 match subresource {
-                    "scale" => {
-                        encoder.value(200, &call.served.strategy.scale(&call.served.view(&object))?)
-                    }
+                    "scale" => encoder.value(200, &scale::read(&call, &object)?),
                     _ => encoder.object(200, &object),
                 }
             }
@@ -75,7 +75,11 @@ impl Verbs {
             }
             ("update" | "patch", subresource) => {
                 let change = match info.verb {
-                    "update" => Change::Replace(call.decode(input)?),
+                    "update" => {
+                        let mut object = call.decode(input)?;
+                        owners::drop_duplicates(&call, &mut object, owners::Stage::Received);
+                        Change::Replace(object)
+                    }
                     _ => Change::from_patch(&call, query, input)?,
                 };
                 if subresource == "scale" {
@@ -88,6 +92,10 @@ impl Verbs {
                 let (call, options) = DeleteOptions::from_request(call, query, input)?;
                 options.warn_of_orphans(&call);
                 let (object, is_gone) = self.writer.delete(&call, &options).await?;
+                // Kubernetes answers with the result of the update that it would have skipped.
+                if is_gone && call.dry_run && has_finalizers(&call, &object.parse()) {
+                    return Ok(encoder.value(200, &call.empty_object()));
+                }
                 if is_gone
                     && !call.served.builtin.is_some_and(|resource| resource.returns_deleted_object)
                 {

@@ -1,13 +1,28 @@
-//! Writes to the scale subresource. Admission sees Scales, and the parent object is stored.
+//! The scale subresource. Admission sees Scales, and the parent object is stored.
 
 use isopod_kube_patch::ScaleOwnership;
 use isopod_kube_schema::FieldPath;
+use isopod_kube_storage::Object;
 use serde_json::{Value, json};
 
 use super::{Change, Writer, update};
 use crate::admission::Operation;
 use crate::call::Call;
 use crate::{ApiError, Result};
+
+/// The count in the Scale of a custom object that has none, which a write must replace.
+const UNSET_REPLICAS: i64 = i32::MIN as i64;
+
+/// Returns an object's Scale. Without a count it has none, since a zero would read as "stopped".
+pub(super) fn read(call: &Call, stored: &Object) -> Result<Value> {
+    let object = call.served.view(stored);
+    match call.served.strategy.missing_replicas(&object) {
+        Some(path) => {
+            Err(ApiError::internal(format!("the spec replicas field {path:?} does not exist")))
+        }
+        None => call.served.strategy.scale(&object),
+    }
+}
 
 impl Writer {
     /// Changes an object's Scale and returns the new one.
@@ -26,6 +41,10 @@ impl Writer {
             let old = call.served.view(&stored);
             let old_scale = strategy.scale(&old)?;
             let mut owned_scale = old_scale.clone();
+            let missing = strategy.missing_replicas(&old);
+            if missing.is_some() {
+                owned_scale["spec"]["replicas"] = UNSET_REPLICAS.into();
+            }
             ownership.lend(&old, &mut owned_scale);
 
             let mut scale = self.changed(call, change, &owned_scale).await?;
@@ -36,7 +55,12 @@ impl Writer {
 
             update::check_preconditions(call, &scale, &old, false)?;
             let replicas = scale["spec"]["replicas"].as_i64().unwrap_or(0);
-            if replicas < 0 {
+            if let Some(path) = missing.filter(|_| replicas == UNSET_REPLICAS) {
+                let message = format!("the spec replicas field {path:?} cannot be empty");
+                return Err(ApiError::bad_request(message));
+            }
+            // A custom object's own validation refuses this, under the path of its field.
+            if replicas < 0 && call.served.builtin.is_some() {
                 let error = FieldPath::new("spec.replicas")
                     .invalid(replicas, "must be greater than or equal to 0");
                 return Err(ApiError::invalid("autoscaling", "Scale", &call.name, &[error]));

@@ -6,6 +6,7 @@ use isopod_kube_schema::FieldPath;
 use isopod_kube_storage::Object;
 use serde_json::Value;
 
+use super::owners::{self, Stage};
 use super::{Change, Writer};
 use crate::admission::Operation;
 use crate::call::Call;
@@ -38,6 +39,7 @@ impl Writer {
                 check_preconditions(call, &new, &old, false)?;
                 return Err(refusal);
             }
+            owners::drop_duplicates(call, &mut new, Stage::Mutated);
             call.check_identity(&mut new)?;
             let needs_version = matches!(change, Change::Replace(_))
                 && !call.served.builtin.is_some_and(|resource| resource.unconditional_update);

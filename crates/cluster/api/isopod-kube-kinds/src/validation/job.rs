@@ -90,21 +90,8 @@ pub(super) fn job(job: &Cursor<'_>, old: Option<&Value>) {
     job_spec(spec);
     selector.clone().required().inspect(Cursor::selector);
     workloads::selects_template(spec);
-    if old.is_none() && spec.value["manualSelector"] != true {
-        let name = job.get("metadata.name").value;
-        let uid = job.get("metadata.uid").value;
-        let generated = json!({"job-name": name, "batch.kubernetes.io/job-name": name,
-            "controller-uid": uid, "batch.kubernetes.io/controller-uid": uid});
-        let labels = spec.get("template.metadata.labels");
-        for (key, expected) in generated.as_object().into_iter().flatten() {
-            if labels.value[key] != *expected && !expected.is_null() {
-                let detail = format!("must be '{}'", expected.as_str().unwrap_or_default());
-                labels.entry(key).invalid_as(labels.value.clone(), &detail);
-            }
-        }
-        if LabelSelector::from_json(selector.value).is_ok_and(|own| !own.matches_json(&generated)) {
-            selector.invalid("`selector` not auto-generated");
-        }
+    if spec.value["manualSelector"] != true && !selector.value.is_null() {
+        generated_selector(job, old);
     }
     let Some(old) = old else { return };
     spec.immutable(
@@ -121,15 +108,57 @@ pub(super) fn job(job: &Cursor<'_>, old: Option<&Value>) {
     if spec.get("completionMode").text() != "Indexed" {
         spec.immutable(&old["spec"], &["completions"]);
     }
+
     // A queue controller may steer a suspended job that has never started.
-    if old["spec"]["suspend"] == true && old["status"]["startTime"].is_null() {
-        spec.immutable(
-            &old["spec"],
-            &["template.spec.containers", "template.spec.initContainers", "template.spec.volumes"],
-        );
-    } else {
+    let may_steer = old["spec"]["suspend"] == true && old["status"]["startTime"].is_null();
+    let template = spec.get("template");
+    if !may_steer || fixed_parts(template.value) != fixed_parts(&old["spec"]["template"]) {
         spec.immutable(&old["spec"], &["template"]);
     }
+}
+
+/// Checks that a Job selects only its own pods, by the labels that the server gave them.
+fn generated_selector(job: &Cursor<'_>, old: Option<&Value>) {
+    let name = job.get("metadata.name").value;
+    let uid = job.get("metadata.uid").value;
+    let mut generated = json!({"job-name": name, "controller-uid": uid});
+
+    // A Job from before Kubernetes 1.27 lacks these.
+    let prefixed =
+        [("batch.kubernetes.io/job-name", name), ("batch.kubernetes.io/controller-uid", uid)];
+    let old_labels = old.map(|old| &old["spec"]["template"]["metadata"]["labels"]);
+    if old_labels.is_none_or(|labels| prefixed.iter().all(|(key, _)| labels.get(key).is_some())) {
+        prefixed.into_iter().for_each(|(key, value)| generated[key] = value.clone());
+    }
+
+    let labels = job.get("spec.template.metadata.labels");
+    for (key, expected) in generated.as_object().into_iter().flatten() {
+        let Some(expected) = expected.as_str() else { continue };
+        let detail = format!("must be '{expected}'");
+        match labels.value[key].as_str() {
+            None => labels.entry(key).missing(&detail),
+            Some(found) if found == expected => {}
+            Some(_) => labels.entry(key).invalid_as(labels.value.clone(), &detail),
+        }
+    }
+
+    let selector = job.get("spec.selector");
+    if LabelSelector::from_json(selector.value).is_ok_and(|own| !own.matches_json(&generated)) {
+        selector.invalid("`selector` not auto-generated");
+    }
+}
+
+/// Returns a pod template without its labels, annotations and scheduling directives.
+fn fixed_parts(template: &Value) -> Value {
+    let mut template = template.clone();
+    for name in ["labels", "annotations"] {
+        template["metadata"][name] = Value::Null;
+    }
+    for name in ["nodeSelector", "tolerations", "schedulingGates"] {
+        template["spec"][name] = Value::Null;
+    }
+    template["spec"]["affinity"]["nodeAffinity"] = Value::Null;
+    template
 }
 
 pub(super) fn cron_job(cron_job: &Cursor<'_>, old: Option<&Value>) {

@@ -53,7 +53,7 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
     });
     spec.get("externalIPs").items().for_each(|address| address.check(routable_ip));
     spec.get("type").one_of("ClusterIP ExternalName LoadBalancer NodePort");
-    traffic_policies(spec);
+    traffic_policies(spec, old);
     load_balancer(spec, old);
 }
 
@@ -71,7 +71,7 @@ fn ports(ports: &Cursor<'_>) {
     }
 }
 
-fn traffic_policies(spec: &Cursor<'_>) {
+fn traffic_policies(spec: &Cursor<'_>, old: Option<&Value>) {
     let kind = spec.get("type").text();
     let external = spec.get("externalTrafficPolicy");
     let is_internal =
@@ -87,6 +87,11 @@ fn traffic_policies(spec: &Cursor<'_>) {
             "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'",
         );
     });
+    let old_port = old.and_then(|old| old["spec"].get("healthCheckNodePort"));
+    let port = spec.get("healthCheckNodePort");
+    if has_health_check && old_port.is_some_and(|old| old != port.value) {
+        port.forbidden("field is immutable");
+    }
     spec.get("internalTrafficPolicy").one_of("Cluster Local");
     spec.get("trafficDistribution").one_of("PreferClose PreferSameZone PreferSameNode");
 }

@@ -65,10 +65,13 @@ fn long_running_template(spec: &Cursor<'_>, kind: &str) {
 /// the host name, which the controller sets.
 fn stateful_template(spec: &Value) -> Value {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let names: Vec<_> = list(&spec["volumeClaimTemplates"])
+    let mut names: Vec<_> = list(&spec["volumeClaimTemplates"])
         .iter()
         .map(|claim| claim["metadata"]["name"].clone())
         .collect();
+    // Claim templates of the same name give one volume.
+    names.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+    names.dedup();
     let claims = names
         .iter()
         .map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
@@ -169,6 +172,7 @@ pub(super) fn stateful_set(spec: &Cursor<'_>, old: Option<&Value>) {
     spec.get("serviceName").name(names::dns_label);
     spec.get("volumeClaimTemplates")
         .items()
+        .filter(|_| old.is_none())
         .for_each(|claim| storage::claim(&claim.get("spec"), None));
     controller(spec, "StatefulSet", old);
     let fixed = ["selector", "serviceName", "volumeClaimTemplates", "podManagementPolicy"];

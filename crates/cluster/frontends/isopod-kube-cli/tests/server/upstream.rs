@@ -1,5 +1,7 @@
 //! Details in which the API server follows kube-apiserver.
 
+mod updates;
+
 use anyhow::{Context, Result};
 use base64::Engine;
 use serde_json::{Value, json};
