@@ -11,10 +11,10 @@ use super::template::{Density, Random, draw, pointers};
 /// The namespaces. Only the second has webhooks.
 pub(super) const NAMESPACES: [&str; 2] = ["plain", "hooked"];
 
-const APPLY: &str = "application/apply-patch+yaml";
+pub(super) const APPLY: &str = "application/apply-patch+yaml";
 const JSON: &str = "application/json";
 const JSON_PATCH: &str = "application/json-patch+json";
-const MERGE: &str = "application/merge-patch+json";
+pub(super) const MERGE: &str = "application/merge-patch+json";
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 
 /// The content of `subjects.yaml`.
@@ -27,6 +27,7 @@ pub(super) struct Sequence {
 }
 
 /// One request.
+#[derive(Clone)]
 pub(super) struct Step {
     pub(super) method: String,
     /// The path with its query.
@@ -37,12 +38,24 @@ pub(super) struct Step {
     pub(super) object_path: String,
 }
 
+#[derive(Clone)]
 pub(super) enum Body {
     Literal(Value),
     /// An object that gets the current `resourceVersion`.
     Replacement(Value),
     /// A merge patch that the client applies to the current content of the URL.
     Edit(Value),
+}
+
+impl Step {
+    /// Returns the same request as a dry run.
+    pub(super) fn dry_run(&self) -> Self {
+        let mut step = self.clone();
+        if !step.url.contains("dryRun") {
+            step.url += if step.url.contains('?') { "&dryRun=All" } else { "?dryRun=All" };
+        }
+        step
+    }
 }
 
 impl fmt::Display for Step {
@@ -137,19 +150,13 @@ impl<'a> Generator<'a> {
         format!("{}/{}", self.collection(version), self.name)
     }
 
-    fn step(
-        &mut self,
-        method: &str,
-        mut url: String,
-        media_type: &'static str,
-        body: Body,
-    ) -> Step {
+    fn step(&mut self, method: &str, url: String, media_type: &'static str, body: Body) -> Step {
         // With DeleteOptions in the body, kube-apiserver ignores the query and does delete.
-        if method != "DELETE" && self.random.percent(5) {
-            url += if url.contains('?') { "&dryRun=All" } else { "?dryRun=All" };
-        }
+        let is_dry_run = method != "DELETE" && self.random.percent(5);
         let version = self.version();
-        Step { method: method.into(), url, media_type, body, object_path: self.path(version) }
+        let step =
+            Step { method: method.into(), url, media_type, body, object_path: self.path(version) };
+        if is_dry_run { step.dry_run() } else { step }
     }
 
     /// Draws the content of an object, without its type and its name.

@@ -3,59 +3,155 @@
 use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use super::generator::Step;
+use super::generator::{APPLY, Body, MERGE, Step};
 
-/// Names the known difference, if any, that explains why two outcomes are not the same. The
-/// objects differ from then on.
-pub(super) fn divergence(step: &Step, ours: &Value, theirs: &Value) -> Option<&'static str> {
-    let failure = text(&theirs["answer"]["message"]);
-    if failure.contains("missing metadata") || failure.contains("returned invalid metadata") {
-        return Some("kube-apiserver sends a conversion webhook missing or null metadata");
-    }
-    if failure.contains("convert CR to an invalid group/version: autoscaling/v1") {
-        return Some("kube-apiserver cannot apply the Scale of a custom resource");
-    }
+pub(super) const EMPTIED: &str = "a webhook repaired a null that kube-apiserver made";
 
-    if step.media_type.contains("apply") && failure.contains(r#"Invalid value: "null""#) {
-        return Some("kube-apiserver turns an emptied map or list into a null, and refuses that");
-    }
+/// The maps and lists of the custom kinds whose parts have separate owners.
+const GRANULAR: [&str; 10] = [
+    "/spec",
+    "/spec/capacity",
+    "/spec/extra",
+    "/spec/limits",
+    "/spec/options",
+    "/spec/ports",
+    "/spec/tags",
+    "/spec/tuning",
+    "/status",
+    "/status/conditions",
+];
 
-    let request = step.to_string();
-    let has_empty_map =
-        [r#""data":{}"#, r#""binaryData":{}"#].iter().any(|map| request.contains(map));
-    if failure.contains("when `immutable` is set") && ours["code"] == 200 && has_empty_map {
-        return Some("kube-apiserver counts an empty map as a change to an immutable object");
-    }
-
-    // The others concern only ownership.
-    if without_owners(&ours["object"]) != without_owners(&theirs["object"])
-        || ours["code"] != theirs["code"]
-    {
-        return None;
-    }
-    let is_split_off = |entry: &Value| {
-        entry["operation"] == "Update"
-            && entry["time"].is_null()
-            && entry["fieldsV1"] == json!({"f:spec": {"f:replicas": {}}})
-            && !items(&ours["object"]["metadata"]["managedFields"]).contains(entry)
+/// Returns the JSON patch that makes each map or list empty which an apply has emptied.
+/// kube-apiserver makes it null and then refuses that. With the patch, it must store what isopod does.
+pub(super) fn repair_emptied(new: &Value, old: &Value) -> Vec<Value> {
+    let repair = |path: &str| {
+        let empty = match old.pointer(path).filter(|_| new.pointer(path) == Some(&Value::Null))? {
+            Value::Object(members) if !members.is_empty() => json!({}),
+            Value::Array(elements) if !elements.is_empty() => json!([]),
+            _ => return None,
+        };
+        Some(json!({"op": "add", "path": path, "value": empty}))
     };
-    let entries = items(&theirs["object"]["metadata"]["managedFields"]);
-    let has_inherited_labels = theirs["object"]["metadata"]["labels"]["job-name"].is_string();
-    let is_update = !step.media_type.contains("apply");
-    match () {
-        () if step.url.contains("/scale") && entries.iter().any(is_split_off) => {
-            Some("kube-apiserver splits a manager in two for an unchanged Scale")
+    GRANULAR.into_iter().filter_map(repair).collect()
+}
+
+/// A request that kube-apiserver accepts, in place of one that only isopod accepts. Both are sent as
+/// dry runs, so the objects stay equal, and they must have the same outcome.
+pub(super) struct Substitute {
+    pub(super) reason: &'static str,
+    pub(super) equivalent: Step,
+}
+
+/// Returns the substitute for a step, if kube-apiserver refused it for a known reason.
+pub(super) fn substitute(step: &Step, theirs: &Value) -> Option<Substitute> {
+    let failure = text(&theirs["answer"]["message"]);
+    let mut equivalent = step.clone();
+
+    if failure.contains("convert CR to an invalid group/version: autoscaling/v1") {
+        equivalent.media_type = MERGE;
+        equivalent.url = step.url.replace("&force=true", "");
+        let reason = "kube-apiserver got a merge patch in place of an apply of a custom Scale";
+        return Some(Substitute { reason, equivalent });
+    }
+
+    if failure.contains("when `immutable` is set") {
+        let (Body::Literal(body) | Body::Replacement(body) | Body::Edit(body)) =
+            &mut equivalent.body;
+        let reason = "kube-apiserver got a write to an immutable object without its empty map";
+        let is_changed = drop_empty_data(body, &theirs["object"]);
+        return is_changed.then_some(Substitute { reason, equivalent });
+    }
+    None
+}
+
+/// Removes what would add an empty map of data to `stored`. Returns whether there was any.
+fn drop_empty_data(body: &mut Value, stored: &Value) -> bool {
+    let is_empty_data = |name: &str, value: &Value| {
+        ["data", "binaryData"].contains(&name)
+            && stored[name].is_null()
+            && value.as_object().is_some_and(|entries| entries.values().all(Value::is_null))
+    };
+
+    let before = body.clone();
+    match body {
+        Value::Object(members) => members.retain(|name, value| !is_empty_data(name, value)),
+        Value::Array(patch) => patch.retain(|operation| {
+            !is_empty_data(text(&operation["path"]).trim_start_matches('/'), &operation["value"])
+        }),
+        _ => {}
+    }
+    *body != before
+}
+
+/// Removes the managers of the written object, which the two requests of a substitute may not share.
+pub(super) fn excuse_substitute(step: &Step, ours: &mut Value, theirs: &mut Value) {
+    if meets_unowned_count(step, theirs) {
+        let message = r#"Apply failed with 1 conflict: conflict with "before-first-apply" with subresource "scale" using autoscaling/v1: .spec.replicas"#;
+        match ours["code"] == 409 && ours["answer"]["message"] == message {
+            true => adopt(ours, theirs, &["code", "answer", "reviews"]),
+            false => theirs["code"] = 409.into(),
         }
-        () if is_update && step.url.contains("/statefulsets") && request.contains("1024Mi") => {
-            Some("kube-apiserver counts a respelled quantity in an atomic list as a change")
+    }
+
+    for outcome in [ours, theirs] {
+        outcome["answer"] = without_owners(&outcome["answer"]);
+        for record in outcome["reviews"].as_array_mut().into_iter().flatten() {
+            let object = &mut record["review"]["request"]["object"];
+            *object = without_owners(object);
         }
-        () if is_update && step.url.contains("/roles") && request.contains("[]") => {
-            Some("kube-apiserver lets an update own an empty list")
+    }
+}
+
+/// Returns whether a step applies another count to a Scale whose count has no owner, without force.
+/// That is a conflict, as it is for a built-in workload on both servers.
+fn meets_unowned_count(step: &Step, theirs: &Value) -> bool {
+    let Body::Literal(scale) = &step.body else { return false };
+    let object = &theirs["object"];
+    let mut entries = items(&object["metadata"]["managedFields"]).iter();
+
+    step.url.contains("/scale")
+        && !step.url.contains("force=true")
+        && scale["spec"]["replicas"] != object["spec"]["replicas"]
+        && entries.all(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_null())
+}
+
+/// Names the known difference, if the outcomes of an update differ only in the owner of one field.
+/// That ends the sequence, since later applies may conflict on one server only.
+pub(super) fn divergence(step: &Step, mut ours: Value, mut theirs: Value) -> Option<&'static str> {
+    let request = step.to_string();
+    let (field, reason) = match () {
+        () if step.media_type == APPLY => return None,
+        () if step.url.contains("/statefulsets") && request.contains("1024Mi") => {
+            ("f:volumeClaimTemplates", "a sequence ended at a respelled quantity in an atomic list")
         }
-        () if is_update && step.url.contains("/jobs") && has_inherited_labels => {
-            Some("kube-apiserver lets an update own the labels that a Job inherits")
+        () if step.url.contains("/roles") && request.contains("[]") => {
+            ("f:rules", "a sequence ended at an update that owns an empty list")
         }
-        () => None,
+        () => return None,
+    };
+
+    for outcome in [&mut ours, &mut theirs] {
+        disown(outcome, field);
+        outcome["isWritten"].take();
+    }
+    (ours == theirs).then_some(reason)
+}
+
+/// Removes a field from every `managedFields` within a value, and the managers that had no other.
+fn disown(value: &mut Value, field: &str) {
+    match value {
+        Value::Array(elements) => elements.iter_mut().for_each(|element| disown(element, field)),
+        Value::Object(members) => {
+            members.remove(field);
+            members.values_mut().for_each(|member| disown(member, field));
+            members.retain(|name, member| name != "f:spec" || *member != json!({}));
+
+            if let Some(Value::Array(entries)) = members.get_mut("managedFields") {
+                entries.retain(|entry| entry["fieldsV1"] != json!({}));
+            }
+            members.retain(|name, member| name != "managedFields" || *member != json!([]));
+        }
+        _ => {}
     }
 }
 
@@ -76,8 +172,12 @@ pub(super) fn excuse(step: &Step, ours: &mut Value, theirs: &mut Value) {
             excuse_refusals(&mut ours["answer"], &mut theirs["answer"])
         }
         // Both refuse these. kube-apiserver tries to create a missing Service for its status.
-        (Some(422), Some(500)) if is_repeated_port => ours.clone_from(theirs),
-        (Some(404), Some(422)) if is_service_status => ours.clone_from(theirs),
+        (Some(422), Some(500)) if is_repeated_port && names_repeated_port(&ours["answer"]) => {
+            adopt(ours, theirs, &["code", "answer"]);
+        }
+        (Some(404), Some(422)) if is_service_status && theirs["object"].is_null() => {
+            adopt(ours, theirs, &["code", "answer", "reviews"]);
+        }
         _ => {}
     }
 
@@ -104,6 +204,16 @@ pub(super) fn excuse(step: &Step, ours: &mut Value, theirs: &mut Value) {
     if ours["isWritten"] == false {
         theirs["isWritten"] = false.into();
     }
+}
+
+fn names_repeated_port(status: &Value) -> bool {
+    items(&status["details"]["causes"]).iter().any(|cause| {
+        cause["reason"] == "FieldValueDuplicate" && text(&cause["field"]).ends_with(".nodePort")
+    })
+}
+
+fn adopt(ours: &mut Value, theirs: &Value, parts: &[&str]) {
+    parts.iter().for_each(|part| ours[part] = theirs[part].clone());
 }
 
 fn excuse_refusals(ours: &mut Value, theirs: &mut Value) {

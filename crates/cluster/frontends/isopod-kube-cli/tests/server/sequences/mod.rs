@@ -16,13 +16,13 @@ mod peers {
     use std::ops::Range;
     use std::sync::Mutex;
 
-    use anyhow::{Context, Result, ensure};
+    use anyhow::{Context, Result, bail, ensure};
     use isopod_base::lock;
     use isopod_testkit::{peer, skip};
 
     use super::compare::differences;
     use super::generator::{Sequence, Subjects};
-    use super::known;
+    use super::known::{self, Substitute};
     use super::server::{Server, Session};
 
     const USUAL_SEEDS: Range<u64> = 0..300;
@@ -38,29 +38,30 @@ mod peers {
         let ours = Server::isopod()?;
         let theirs = Server::kubernetes(&program, &etcd)?;
         ours.install(&subjects)?;
+        theirs.install_repair()?;
         theirs.install(&subjects)?;
 
         let seeds = seeds()?;
         let pending = Mutex::new(seeds.clone());
         let failures = Mutex::new(Vec::new());
-        let diverged = Mutex::new(BTreeMap::<_, usize>::new());
+        let met = Mutex::new(BTreeMap::<_, usize>::new());
+        let count = |difference| *lock(&met).entry(difference).or_default() += 1;
         let next = || lock(&pending).next();
         std::thread::scope(|scope| {
             for _ in 0..THREADS {
                 scope.spawn(|| {
                     while let Some(seed) = next() {
-                        match run(&subjects.sequence(seed), &ours, &theirs) {
-                            Ok(None) => {}
-                            Ok(Some(reason)) => *lock(&diverged).entry(reason).or_default() += 1,
-                            Err(error) => lock(&failures).push(format!("seed {seed}: {error:#}")),
+                        if let Err(error) = run(&subjects.sequence(seed), &ours, &theirs, count) {
+                            lock(&failures).push(format!("seed {seed}: {error:#}"));
                         }
                     }
                 });
             }
         });
 
-        for (reason, count) in lock(&diverged).iter() {
-            writeln!(std::io::stderr(), "{count} sequences ended early: {reason}")?;
+        let repairs = (known::EMPTIED, theirs.webhooks.repairs());
+        for (difference, count) in lock(&met).clone().into_iter().chain([repairs]) {
+            writeln!(std::io::stderr(), "{count} times: {difference}")?;
         }
         let failures = lock(&failures);
         let summary = format!("{} of {} sequences differ", failures.len(), seeds.count());
@@ -77,26 +78,44 @@ mod peers {
         Ok(first.parse()?..end.parse()?)
     }
 
-    /// Runs a sequence up to its first difference, which the error describes. Returns the known
-    /// difference, if any, after which the objects could no longer be compared.
-    fn run(sequence: &Sequence, ours: &Server, theirs: &Server) -> Result<Option<&'static str>> {
+    /// Runs a sequence up to its first difference, which the error describes. `count` is told of
+    /// the known differences that replace a step or end the sequence.
+    fn run(
+        sequence: &Sequence,
+        ours: &Server,
+        theirs: &Server,
+        count: impl Fn(&'static str),
+    ) -> Result<()> {
         let mut ours = Session::new(ours, sequence);
         let mut theirs = Session::new(theirs, sequence);
         let mut history = String::new();
 
         for step in &sequence.steps {
-            let mut found = ours.run(step)?;
             let mut expected = theirs.run(step)?;
             history += &format!("\n  {} {step}", expected["code"]);
 
-            let reason = known::divergence(step, &found, &expected);
+            let mut found;
+            if let Some(Substitute { reason, equivalent }) = known::substitute(step, &expected) {
+                count(reason);
+                found = ours.run(&step.dry_run())?;
+                expected = theirs.run(&equivalent.dry_run())?;
+                history += &format!("\n  {} in its place: {equivalent}", expected["code"]);
+                known::excuse_substitute(step, &mut found, &mut expected);
+            } else {
+                found = ours.run(step)?;
+            }
+
             known::excuse(step, &mut found, &mut expected);
             let differences = differences(&found, &expected);
-            if !differences.is_empty() {
-                ensure!(reason.is_some(), "{history}\n    {}", differences.join("\n    "));
-                return Ok(reason);
+            if differences.is_empty() {
+                continue;
             }
+            match known::divergence(step, found, expected) {
+                Some(reason) => count(reason),
+                None => bail!("{history}\n    {}", differences.join("\n    ")),
+            }
+            break;
         }
-        Ok(None)
+        Ok(())
     }
 }

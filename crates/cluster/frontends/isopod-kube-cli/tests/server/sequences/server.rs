@@ -110,6 +110,22 @@ impl Server {
         self.await_webhooks()
     }
 
+    /// Adds the webhook that turns kube-apiserver's nulls into what isopod stores. Its name makes it
+    /// the first, and [`Self::install`] waits for a later configuration.
+    pub(super) fn install_repair(&self) -> Result<()> {
+        let rule = json!({"operations": ["UPDATE"], "apiGroups": ["test.example"], "apiVersions": ["*"], "resources": ["*/*"]});
+        let hook = json!({
+            "name": "repair.test.example",
+            "clientConfig": self.webhooks.client_config("repair"),
+            "rules": [rule],
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+            "timeoutSeconds": 30,
+        });
+        let line = "POST /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
+        self.api.ok(line, json!({"metadata": {"name": "repair"}, "webhooks": [hook]})).map(drop)
+    }
+
     fn define(&self, subject: &Value) -> Result<()> {
         let plural = text(&subject["plural"]);
         let mut spec = subject["definition"].clone();

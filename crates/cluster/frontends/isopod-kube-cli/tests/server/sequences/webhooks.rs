@@ -10,6 +10,7 @@ use isopod_base::lock;
 use isopod_yaml::lenient::{members, text};
 use serde_json::{Value, json};
 
+use super::known;
 use crate::mock::{Mock, Received};
 
 pub(super) struct Webhooks {
@@ -23,6 +24,8 @@ struct Log {
     reviews: HashMap<String, Vec<Value>>,
     /// The URL, the type and the members of each ConversionReview.
     conversion_forms: BTreeSet<String>,
+    /// The number of objects that the webhook `repair` changed.
+    repairs: usize,
 }
 
 impl Webhooks {
@@ -41,6 +44,10 @@ impl Webhooks {
         lock(&self.log).reviews.remove(name).unwrap_or_default()
     }
 
+    pub(super) fn repairs(&self) -> usize {
+        lock(&self.log).repairs
+    }
+
     pub(super) fn conversion_forms(&self) -> BTreeSet<String> {
         lock(&self.log).conversion_forms.clone()
     }
@@ -55,6 +62,10 @@ fn answer(log: &Mutex<Log>, Received { path, body: review, .. }: Received) -> Va
         let form = format!("{path} {} {} {names:?}", review["apiVersion"], review["kind"]);
         lock(log).conversion_forms.insert(form);
         convert_all(request)
+    } else if hook == "/repair" {
+        let patch = known::repair_emptied(&request["object"], &request["oldObject"]);
+        lock(log).repairs += usize::from(!patch.is_empty());
+        allow_with(&patch.into())
     } else {
         // The deletion of a collection has no name of its own.
         let name = request.get("name").unwrap_or(&request["oldObject"]["metadata"]["name"]);
@@ -94,15 +105,32 @@ fn admit(hook: &str, request: &Value) -> Value {
         }
         _ => return json!({"allowed": true}),
     };
+    allow_with(&patch)
+}
+
+fn allow_with(patch: &Value) -> Value {
     json!({"allowed": true, "patchType": "JSONPatch", "patch": BASE64_STANDARD.encode(patch.to_string())})
 }
 
 fn convert_all(request: &Value) -> Value {
     let mut objects = request["objects"].clone();
     for object in objects.as_array_mut().into_iter().flatten() {
+        decode_metadata(object);
         convert(object, text(&request["desiredAPIVersion"]));
     }
     json!({"result": {"status": "Success"}, "convertedObjects": objects})
+}
+
+/// Treats metadata as a webhook in Go does: it is never missing, and a null string is empty.
+/// kube-apiserver sends both during an apply, and fails if they come back as they are.
+fn decode_metadata(object: &mut Value) {
+    if object["metadata"].is_null() {
+        object["metadata"] = json!({});
+    }
+    for pointer in ["/metadata/labels", "/metadata/annotations"] {
+        let Some(Value::Object(entries)) = object.pointer_mut(pointer) else { continue };
+        entries.values_mut().filter(|value| value.is_null()).for_each(|value| *value = "".into());
+    }
 }
 
 /// In v2, `tuning` is called `options`, and `size` has moved to `capacity.gigabytes`.
