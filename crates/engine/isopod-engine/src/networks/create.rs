@@ -233,13 +233,14 @@ impl Networks {
                             subnet.network()
                         )));
                     }
-                    let enabled = if subnet.is_v6() { network.ipv6 } else { network.ipv4 };
-                    if !enabled {
-                        let family = if subnet.is_v6() { "IPv6" } else { "IPv4" };
+                    if !subnet.is_v6() && !network.ipv4 {
                         return Err(Error::invalid(format_args!(
-                            "invalid subnet {subnet}: the network has no {family} (--{}=true enables it)",
-                            family.to_lowercase()
+                            "invalid subnet {subnet}: the network has no IPv4 (--ipv4=true enables it)"
                         )));
+                    }
+                    // Docker accepts this, and compose files and docker-py rely on it.
+                    if subnet.is_v6() && !network.ipv6 {
+                        tracing::warn!(network = network.name, %subnet, "the subnet is unused without --ipv6");
                     }
                     let others = own.iter().chain(subnets.iter().map(|other| &other.subnet));
                     for other in others {

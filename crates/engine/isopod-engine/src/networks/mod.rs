@@ -222,7 +222,9 @@ pub(crate) fn bridge_name(network: &Network, options: &BridgeOptions) -> String 
 /// A network's bridge as it shall be.
 pub(crate) fn bridge_of(network: &Network) -> Result<Bridge> {
     let options = BridgeOptions::parse(&network.options)?;
-    let gateways = network.subnets.iter().filter_map(|subnet| {
+    // An IPv6 subnet of a network without IPv6 is only recorded.
+    let subnets = || network.subnets.iter().filter(|it| network.ipv6 || !it.subnet.is_v6());
+    let gateways = subnets().filter_map(|subnet| {
         let gateway = subnet.gateway?;
         let hidden = options.inhibit_ipv4 && gateway.is_ipv4();
         (!hidden).then(|| subnet.subnet.with_address(gateway))
@@ -234,7 +236,7 @@ pub(crate) fn bridge_of(network: &Network) -> Result<Bridge> {
         icc: options.icc,
         zone: Zone {
             bridge: bridge_name(network, &options),
-            subnets: network.subnets.iter().map(|subnet| subnet.subnet).collect(),
+            subnets: subnets().map(|subnet| subnet.subnet).collect(),
             internal: network.internal,
             masquerade: options.masquerade,
             source_v4: options.host_ipv4.map(IpAddr::from),
