@@ -43,7 +43,7 @@ pub use event::{Event, Stream, Teller};
 pub use execute::{
     Builder, Contexts, Outcome, OutcomeImage, PlatformBuild, clean, import_cache, is_cache_image,
 };
-pub use export::{CacheExport, Export, OptionError, Origin, Provenance, boolean_option};
+pub use export::{CacheExport, Export, OptionError, Origin, Provenance, Sbom, boolean_option};
 pub use git::{Fetch, GitError, Repository};
 pub use lint::{Finding, LintInput, LintReport, Rule, lint};
 pub use plan::{

@@ -23,7 +23,6 @@ const fn no(name: &'static str, reason: &'static str) -> Field {
 
 const SWARM: &str = "it applies only to Swarm";
 const MODELS: &str = "it needs Docker Model Runner";
-const ATTESTATIONS: &str = "the builder does not generate attestations";
 const WINDOWS: &str = "it applies only to Windows";
 
 /// A whole file.
@@ -192,9 +191,9 @@ const BUILD: Shape = Shape::Object(&[
     field("no_cache_filter", WordOrWords),
     field("platforms", Words),
     field("privileged", Bool),
-    warn("provenance", Text, ATTESTATIONS),
+    field("provenance", Text),
     field("pull", Bool),
-    warn("sbom", Text, ATTESTATIONS),
+    field("sbom", Text),
     field("secrets", Shape::Items(&GRANTS)),
     field("shm_size", Bytes),
     field("ssh", Pairs),

@@ -3,6 +3,7 @@
 use super::cache_image::{StepKeys, forget_mounts, import_mounts, told};
 use super::index::PlatformBuild;
 use super::layer_limit;
+use super::scans;
 use super::squash::squash;
 use super::stage::{Finished, Work};
 use super::state::State;
@@ -12,7 +13,7 @@ use crate::cache::{Cache, CacheEntry};
 use crate::cancel::Cancel;
 use crate::error::BuildError;
 use crate::event::{Event, Teller};
-use crate::export::Export;
+use crate::export::{Export, Scan};
 use crate::plan::{Plan, Wanted};
 use crate::request::Request;
 use isopod_base::lock;
@@ -118,13 +119,14 @@ impl Builder {
 
         let transaction = self.images.begin("build")?;
         let mut steps = StepKeys::default();
-        let state = self.run(&transaction, &build, &mut steps, contexts, teller, cancel)?;
+        let (state, _) = self.run(&transaction, &build, &mut steps, contexts, teller, cancel)?;
         let image = self.publish(&transaction, &state, request)?;
         self.publish_caches(&transaction, &build, &steps)?;
         Ok(Outcome { image })
     }
 
-    /// Runs the stages and returns the target. Adds the keys of their steps to `steps`.
+    /// Runs the stages and returns the target, with its SBOMs if any were asked for. Adds the keys
+    /// of their steps to `steps`.
     pub(super) fn run(
         &self,
         transaction: &Transaction,
@@ -133,7 +135,7 @@ impl Builder {
         contexts: &Contexts,
         teller: &Teller,
         cancel: &Cancel,
-    ) -> Result<State, BuildError> {
+    ) -> Result<(State, Vec<Scan>), BuildError> {
         let PlatformBuild { plan, request, images } = build;
         layer_limit::check_plan(plan, self.images.limits().image_layers)?;
         teller(Event::Planned(Arc::clone(plan)));
@@ -179,7 +181,11 @@ impl Builder {
             steps.all_stages.extend(stage.keys.iter().map(|(key, _)| key.clone()));
         }
         steps.result.extend(state.keys.iter().map(|(key, _)| key.clone()));
-        Ok(state)
+
+        let Some(sbom) = &self.export.sbom else { return Ok((state, Vec::new())) };
+        let scanner = job.result(plan.stages.len() - 1)?;
+        steps.result.extend(scanner.keys.iter().map(|(key, _)| key.clone()));
+        Ok((state, scans::read(&self.images, sbom, &scanner)?))
     }
 
     /// Encodes the configuration of the resulting image.

@@ -49,11 +49,12 @@ impl Builder {
     ) -> Result<Outcome, BuildError> {
         let first = builds.first().expect("the caller names at least one platform");
         let transaction = self.images.begin("build")?;
-        let mut package = Package::new(&transaction, &self.export);
+        let mut package = Package::new(&self.images, &transaction, &self.export);
         let mut steps = StepKeys::default();
         for build in builds {
-            let state = self.run(&transaction, build, &mut steps, contexts, teller, cancel)?;
-            package.add(build, &state, &self.encode(&state, &build.request))?;
+            let (state, scans) =
+                self.run(&transaction, build, &mut steps, contexts, teller, cancel)?;
+            package.add(build, &state, &self.encode(&state, &build.request), scans)?;
         }
 
         let (target, shown) = package.finish(is_index, &first.request.build_platform)?;

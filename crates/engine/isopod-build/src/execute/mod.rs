@@ -13,6 +13,7 @@ mod mode;
 mod mounts;
 mod package;
 mod run;
+mod scans;
 mod source;
 mod squash;
 mod stage;

@@ -1,13 +1,15 @@
 //! Writes the manifests, attestations and index of a build's result, as its [`Export`] asks.
 
 use super::index::PlatformBuild;
+use super::scans;
 use super::state::State;
-use crate::export::{Export, Level, Provenance, Subject};
+use crate::error::BuildError;
+use crate::export::{Export, Level, Sbom, Scan, Subject};
 use isopod_base::Digest;
 use isopod_base::times::Timestamp;
 use isopod_images::{ImageError, Images, LayerEncoding, Transaction};
 use isopod_oci::image::{Descriptor, Index, Manifest, Platform, media_type};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const IN_TOTO: &str = "application/vnd.in-toto+json";
@@ -23,6 +25,7 @@ const EQUIVALENTS: [(&str, &str); 5] = [
 
 /// Collects the platforms of one image.
 pub(super) struct Package<'a> {
+    images: &'a Images,
     transaction: &'a Transaction,
     export: &'a Export,
     started: Timestamp,
@@ -33,8 +36,13 @@ pub(super) struct Package<'a> {
 }
 
 impl<'a> Package<'a> {
-    pub(super) fn new(transaction: &'a Transaction, export: &'a Export) -> Self {
+    pub(super) fn new(
+        images: &'a Images,
+        transaction: &'a Transaction,
+        export: &'a Export,
+    ) -> Self {
         Self {
+            images,
             transaction,
             export,
             started: Timestamp::now(),
@@ -50,17 +58,31 @@ impl<'a> Package<'a> {
         build: &PlatformBuild,
         state: &State,
         config: &[u8],
-    ) -> Result<(), ImageError> {
+        mut scans: Vec<Scan>,
+    ) -> Result<(), BuildError> {
         let platform = &build.request.platform;
         let layers = self.layers(state)?;
+        // A squashed layer has no snapshot yet.
+        if !scans.is_empty() && !build.request.squash {
+            scans::add_layers(self.images, state, &layers, &mut scans)?;
+        }
         let annotations = self.export.annotations(Level::Manifest, platform);
         let mut descriptor = self.put_manifest(config, layers, annotations)?;
         descriptor.platform = Some(platform.clone());
         descriptor.annotations = self.export.annotations(Level::ManifestDescriptor, platform);
 
+        let subject = Subject { build, manifest: &descriptor.digest, started: self.started };
+        let mut statements = Vec::new();
+        for scan in scans {
+            statements
+                .push(self.put_statement(Sbom::PREDICATE_TYPE, &scan.into_statement(&subject))?);
+        }
         if let Some(provenance) = &self.export.provenance {
-            let subject = Subject { build, manifest: &descriptor.digest, started: self.started };
-            self.attestations.push(self.attest(provenance, &subject)?);
+            let statement = provenance.statement(&subject);
+            statements.push(self.put_statement(provenance.predicate_type(), &statement)?);
+        }
+        if !statements.is_empty() {
+            self.attestations.push(self.attest(statements, &subject)?);
         }
         self.manifests.push(descriptor);
         Ok(())
@@ -123,25 +145,31 @@ impl<'a> Package<'a> {
         is_due && kind != encoding.media_type()
     }
 
-    /// Writes the provenance as an attestation manifest, in Docker's layout for indexes.
+    fn put_statement(
+        &self,
+        predicate_type: &str,
+        statement: &Value,
+    ) -> Result<Descriptor, ImageError> {
+        let mut layer = self.put(IN_TOTO, statement.to_string().as_bytes())?;
+        layer.annotations.insert("in-toto.io/predicate-type".to_owned(), predicate_type.to_owned());
+        Ok(layer)
+    }
+
+    /// Writes an attestation manifest, in Docker's layout for indexes.
     fn attest(
         &self,
-        provenance: &Provenance,
+        statements: Vec<Descriptor>,
         subject: &Subject<'_>,
     ) -> Result<Descriptor, ImageError> {
-        let statement = provenance.statement(subject).to_string();
-        let mut layer = self.put(IN_TOTO, statement.as_bytes())?;
-        let predicate_type = provenance.predicate_type().to_owned();
-        layer.annotations.insert("in-toto.io/predicate-type".to_owned(), predicate_type);
-
+        let digests: Vec<&Digest> = statements.iter().map(|layer| &layer.digest).collect();
         let config = json!({
             "architecture": "unknown",
             "os": "unknown",
             "config": {},
-            "rootfs": { "type": "layers", "diff_ids": [layer.digest] },
+            "rootfs": { "type": "layers", "diff_ids": digests },
         });
         let mut descriptor =
-            self.put_manifest(config.to_string().as_bytes(), vec![layer], BTreeMap::new())?;
+            self.put_manifest(config.to_string().as_bytes(), statements, BTreeMap::new())?;
         let unknown = || "unknown".to_owned();
         descriptor.platform =
             Some(Platform { os: unknown(), architecture: unknown(), ..Platform::default() });

@@ -1,11 +1,14 @@
-//! Options of BuildKit's image exporter: compression, media types, annotations and provenance.
+//! Options of BuildKit's image exporter: compression, media types, annotations and attestations.
 
 mod annotation;
 mod provenance;
+mod sbom;
 
 pub(crate) use annotation::{Annotation, Level};
 pub(crate) use provenance::Subject;
 pub use provenance::{Origin, Provenance};
+pub use sbom::Sbom;
+pub(crate) use sbom::Scan;
 
 use isopod_images::LayerEncoding;
 
@@ -24,6 +27,8 @@ pub struct Export {
     pub forces_index: bool,
     /// The provenance to attach to each platform.
     pub provenance: Option<Provenance>,
+    /// The SBOM to attach to each platform. Each plan must end in the stage of [`Sbom::add_stage`].
+    pub sbom: Option<Sbom>,
     /// Images to make of the cache, without the contents of cache mounts.
     pub caches: Vec<CacheExport>,
 }
@@ -131,10 +136,14 @@ impl Export {
         warnings
     }
 
+    fn has_attestations(&self) -> bool {
+        self.provenance.is_some() || self.sbom.is_some()
+    }
+
     /// Reports whether even a single platform needs an index.
     pub(crate) fn needs_index(&self) -> bool {
         self.forces_index
-            || self.provenance.is_some()
+            || self.has_attestations()
             || self.annotations.iter().any(|annotation| annotation.level.is_index())
     }
 
@@ -142,14 +151,14 @@ impl Export {
     /// digest, and a Docker manifest list has no annotation to defer it by, so neither can wait for
     /// the push.
     pub(crate) fn layer_encoding(&self) -> Option<LayerEncoding> {
-        let is_due = self.forces_encoding || self.has_docker_types || self.provenance.is_some();
+        let is_due = self.forces_encoding || self.has_docker_types || self.has_attestations();
         self.encoding.or(is_due.then_some(LayerEncoding::GZIP))
     }
 
     pub(crate) fn uses_docker_types(&self) -> bool {
         self.has_docker_types
             && self.annotations.is_empty()
-            && self.provenance.is_none()
+            && !self.has_attestations()
             && !matches!(self.encoding, Some(LayerEncoding::Zstd(_)))
     }
 }
@@ -187,6 +196,18 @@ mod tests {
             ("oci-mediatypes=false", Some(LayerEncoding::GZIP)),
         ] {
             assert_eq!(read(text).expect(text).0.layer_encoding(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn sbom_options_are_checked() {
+        let sbom = Sbom::parse(r#"generator=a,"B=c,""d""""#).expect("valid").expect("enabled");
+        assert_eq!((sbom.generator.as_str(), sbom.parameters["B"].as_str()), ("a", r#"c,"d""#));
+        for text in ["false", "type=sbom,disabled=true"] {
+            assert_eq!(Sbom::parse(text).expect(text), None);
+        }
+        for text in ["maybe", "generator=", "disabled=maybe", "\"a=b"] {
+            assert!(Sbom::parse(text).is_err(), "{text}");
         }
     }
 

@@ -10,6 +10,7 @@ use isopod_oci::image::Platform;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+pub(super) const STATEMENT_TYPE: &str = "https://in-toto.io/Statement/v0.1";
 const PREDICATE_V02: &str = "https://slsa.dev/provenance/v0.2";
 const PREDICATE_V1: &str = "https://slsa.dev/provenance/v1";
 const BUILD_TYPE_V02: &str = "https://mobyproject.org/buildkit@v1";
@@ -52,6 +53,20 @@ pub(crate) struct Subject<'a> {
     pub(crate) started: Timestamp,
 }
 
+impl Subject<'_> {
+    /// Returns a statement's `subject`: the manifest under each of the image's names.
+    pub(super) fn descriptors(&self) -> Vec<Value> {
+        let request = &self.build.request;
+        let mut names: Vec<String> =
+            request.names.iter().map(|name| package_url(name, &request.platform)).collect();
+        if names.is_empty() {
+            names.push("_".to_owned());
+        }
+        let digest = digest_set(self.manifest);
+        names.iter().map(|name| json!({ "name": name, "digest": digest })).collect()
+    }
+}
+
 impl Provenance {
     /// Parses `mode=max,builder-id=…`. Returns `None` if the options disable it.
     pub fn parse(options: &str) -> Result<Option<Self>, OptionError> {
@@ -83,20 +98,10 @@ impl Provenance {
 
     /// Returns the in-toto statement.
     pub(crate) fn statement(&self, subject: &Subject<'_>) -> Value {
-        let request = &subject.build.request;
-        let mut names: Vec<String> =
-            request.names.iter().map(|name| package_url(name, &request.platform)).collect();
-        if names.is_empty() {
-            names.push("_".to_owned());
-        }
-        let digest = digest_set(subject.manifest);
-        let subjects: Vec<Value> =
-            names.iter().map(|name| json!({ "name": name, "digest": digest })).collect();
-
         json!({
-            "_type": "https://in-toto.io/Statement/v0.1",
+            "_type": STATEMENT_TYPE,
             "predicateType": self.predicate_type(),
-            "subject": subjects,
+            "subject": subject.descriptors(),
             "predicate": self.predicate(subject),
         })
     }
@@ -216,7 +221,7 @@ fn package_url(name: &str, target: &Platform) -> String {
     let tagged = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
     let (repository, tag) = tagged.unwrap_or((name, if digest.is_empty() { "latest" } else { "" }));
 
-    let mut url = format!("pkg:docker/{}", repository.replace(':', "%3A"));
+    let mut url = format!("pkg:docker/{repository}");
     if !tag.is_empty() {
         url += &format!("@{tag}");
     }
@@ -250,7 +255,7 @@ mod tests {
         for (name, expected) in [
             ("debian", "debian@latest?"),
             ("docker.io/library/debian:12", "debian@12?"),
-            ("host:5000/app", "host%3A5000/app@latest?"),
+            ("host:5000/app", "host:5000/app@latest?"),
             ("app@sha256:00", "app?digest=sha256:00&"),
         ] {
             let expected = format!("pkg:docker/{expected}platform=linux%2Famd64");

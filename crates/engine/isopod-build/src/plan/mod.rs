@@ -7,6 +7,7 @@ mod error;
 mod history;
 mod planner;
 mod run;
+mod scan;
 mod scope;
 mod select;
 mod stage;

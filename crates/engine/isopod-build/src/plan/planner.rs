@@ -1,5 +1,6 @@
 //! The planner: stages in order, names to inputs, `ONBUILD`, labels of the request.
 
+use super::scan::{Extras, SCAN_CONTEXT, SCAN_STAGE, covers};
 use super::scope::{Arguments, Scope, text};
 use super::select::NamedContext;
 use super::stage::{self, Context};
@@ -13,10 +14,20 @@ use isopod_oci::image::{ImageConfig, Platform};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The `PATH` of a stage whose base sets none.
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(super) const DEFAULT_PATH: &str =
+    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Makes a plan, or says which images must be known for it.
 pub fn plan(file: &Dockerfile, request: &Request, bases: &Bases) -> Result<Planned, PlanError> {
+    plan_with_extras(file, request, bases).map(|(planned, _)| planned)
+}
+
+/// Like [`plan`], and also returns the inputs that an SBOM is to cover besides the result.
+pub(super) fn plan_with_extras(
+    file: &Dockerfile,
+    request: &Request,
+    bases: &Bases,
+) -> Result<(Planned, Extras), PlanError> {
     check_syntax(file)?;
     let target = select::target(file, request.target.as_deref())?;
     let mut roots = BTreeSet::from([target]);
@@ -36,7 +47,7 @@ fn attempt(
     bases: &Bases,
     target: usize,
     roots: &mut BTreeSet<usize>,
-) -> Result<Option<Planned>, PlanError> {
+) -> Result<Option<(Planned, Extras)>, PlanError> {
     let target_name = file.stages[target].name.as_deref().unwrap_or("default");
     let mut arguments = Arguments::new(request, target_name);
     let globals = globals(file, &mut arguments)?;
@@ -61,9 +72,11 @@ fn attempt(
         return Ok(None);
     }
     if !planner.missing.images.is_empty() {
-        return Ok(Some(Planned::Needs(planner.missing.images.into_iter().collect())));
+        let needs = Planned::Needs(planner.missing.images.into_iter().collect());
+        return Ok(Some((needs, Extras::new())));
     }
-    Ok(Some(Planned::Ready(Box::new(planner.finish(target)?))))
+    let extras = planner.scan_extras(target);
+    Ok(Some((Planned::Ready(Box::new(planner.finish(target)?)), extras)))
 }
 
 /// Front ends in images cannot be run; docker's own language is ours.
@@ -330,6 +343,27 @@ impl Planner<'_> {
                 Ok(None)
             }
         }
+    }
+
+    /// Returns the stages, and the context, that the scan arguments select.
+    fn scan_extras(&self, target: usize) -> Extras {
+        let mut extras = Extras::new();
+        for (&number, &index) in &self.numbers {
+            let name = self.file.stages[number].name.clone();
+            let name = name.unwrap_or_else(|| format!("stage-{number}"));
+            let is_selected_by = |argument: &str| {
+                let own = self.scopes[&index].get(&[], argument);
+                let value = own.as_ref().or_else(|| self.globals.get(argument));
+                value.is_some_and(|value| covers(value, &name))
+            };
+            if number == target && is_selected_by(SCAN_CONTEXT) {
+                extras.insert("context".to_owned(), Input::Context(None));
+            }
+            if number != target && is_selected_by(SCAN_STAGE) {
+                extras.insert(name, Input::Stage(index));
+            }
+        }
+        extras
     }
 
     fn finish(mut self, target: usize) -> Result<Plan, PlanError> {

@@ -1,5 +1,6 @@
 //! Variables: build arguments, those of the platform, and the environment.
 
+use super::scan::{SCAN_CONTEXT, SCAN_STAGE};
 use crate::request::Request;
 use isopod_images::{get_env, set_env};
 use isopod_oci::image::Platform;
@@ -142,6 +143,9 @@ impl Scope {
         let mut whole = env.to_vec();
         let mut arguments = Vec::new();
         for (name, value) in &self.args {
+            if [SCAN_CONTEXT, SCAN_STAGE].contains(&name.as_str()) {
+                continue;
+            }
             if self.overriding.contains(name) || get_env(env, name).is_none() {
                 set_env(&mut whole, name, value);
                 arguments.push(format!("{name}={value}"));

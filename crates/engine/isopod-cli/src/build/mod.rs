@@ -20,6 +20,11 @@ static FLAGS: &[Flag] = &[
     list("add-host", ' ', "Add a host-to-IP mapping for RUN (HOST:IP)").check(check::extra_host),
     list("allow", ' ', "Allow an entitlement: security.insecure or network.host"),
     list("annotation", ' ', "Add an annotation to the image ([LEVEL[,LEVEL]:]NAME=VALUE)"),
+    list(
+        "attest",
+        ' ',
+        "Attach an attestation (type=sbom[,generator=IMAGE] or type=provenance[,mode=max])",
+    ),
     list("build-arg", ' ', "Set a build argument (NAME=VALUE, or NAME to read the environment)"),
     list(
         "build-context",
@@ -58,6 +63,7 @@ static FLAGS: &[Flag] = &[
     boolean("push", ' ', "Push the image after building it"),
     boolean("quiet", 'q', "Print only the image ID"),
     boolean("rm", ' ', "Ignored: intermediate containers are always removed"),
+    text("sbom", ' ', "Attach an SBOM attestation (true, or generator=IMAGE)"),
     list("secret", ' ', "Secret for RUN --mount=type=secret (id=ID[,src=FILE|,env=NAME])"),
     list("security-opt", ' ', "Security options for RUN"),
     typed("shm-size", ' ', "bytes", "Size of /dev/shm for RUN"),

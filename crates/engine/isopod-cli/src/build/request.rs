@@ -29,7 +29,6 @@ pub(super) fn path(
     }
     for (parameter, flag) in [
         ("target", "target"),
-        ("provenance", "provenance"),
         ("cgroupparent", "cgroup-parent"),
         ("cpusetcpus", "cpuset-cpus"),
         ("cpusetmems", "cpuset-mems"),
@@ -57,6 +56,7 @@ pub(super) fn path(
             pairs.push((parameter, "1".to_owned()));
         }
     }
+    pairs.extend(attestations(flags)?);
     let network = flags.text("network");
     if network != "default" {
         pairs.push(("networkmode", network));
@@ -110,6 +110,24 @@ pub(super) fn path(
     let pairs: Vec<(&str, &str)> =
         pairs.iter().map(|(key, value)| (*key, value.as_str())).collect();
     Ok(format!("/build{}", query(&pairs)))
+}
+
+/// Returns the options of each type of attestation, from `--attest` and its shorthands.
+pub(super) fn attestations(flags: &Parsed) -> Result<BTreeMap<&'static str, String>> {
+    const TYPES: [&str; 2] = ["provenance", "sbom"];
+    let shorthands = TYPES.into_iter().map(|kind| (kind, flags.text(kind)));
+    let mut attestations: BTreeMap<_, _> =
+        shorthands.filter(|(_, text)| !text.is_empty()).collect();
+    for text in flags.list("attest") {
+        let named = text.split(',').find_map(|field| field.strip_prefix("type="));
+        let Some(kind) = TYPES.into_iter().find(|kind| named == Some(kind)) else {
+            bail!("--attest {text}: expected type=sbom or type=provenance");
+        };
+        if attestations.insert(kind, text.clone()).is_some() {
+            bail!("--attest {text}: the {kind} attestation is given twice");
+        }
+    }
+    Ok(attestations)
 }
 
 /// `NAME=VALUE`; a bare name takes the environment's value, if there is one.

@@ -38,6 +38,11 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if platforms.len() > 1 && outputs.iter().any(|output| output.kind == Kind::Tar) {
         bail!("--output type=tar holds one platform: use type=local or type=oci");
     }
+    let is_files = |output: &Output| matches!(output.kind, Kind::Tar | Kind::Local);
+    let is_attested = request::attestations(&flags)?.values().any(|options| options != "false");
+    if is_attested && outputs.iter().any(is_files) {
+        writeln!(stderr(), "WARNING: attestations are attached only to image outputs")?;
+    }
     let from = places(&flags, "cache-from")?;
     let to = places(&flags, "cache-to")?;
     let mode = mode(&flags)?;

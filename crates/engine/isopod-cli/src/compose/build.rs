@@ -29,11 +29,11 @@ static BUILD_FLAGS: &[Flag] = &[
     boolean("force-rm", ' ', "Ignored: intermediate containers are always removed"),
     boolean("no-cache", ' ', "Do not use the build cache"),
     boolean("parallel", ' ', "Ignored: images are built one after another"),
-    text("provenance", ' ', "Ignored: the builder generates no attestations"),
+    text("provenance", ' ', "Attach a provenance attestation (true, or mode=max)"),
     boolean("pull", ' ', "Always pull newer base images"),
     boolean("quiet", 'q', "Hide the build output"),
     boolean("push", ' ', "Push the images of services that name one"),
-    text("sbom", ' ', "Ignored: the builder generates no attestations"),
+    text("sbom", ' ', "Attach an SBOM attestation (true, or generator=IMAGE)"),
     list("ssh", ' ', "SSH agent for RUN --mount=type=ssh: default, or ID=SOCKET"),
     typed("memory", 'm', "bytes", "Memory limit of RUN"),
     boolean("with-dependencies", ' ', "Build dependencies too"),
@@ -60,17 +60,13 @@ pub(super) static BUILD: Command = Command {
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (project, services) = load_without_env(&flags, &flags.operands)?;
-    for flag in ["provenance", "sbom"]
-        .into_iter()
-        .filter(|flag| flags.get(flag).is_some_and(|value| value != "false"))
-    {
-        warn(format!("--{flag} is ignored: the builder generates no attestations"));
-    }
     let mut images = Images::new(&session, &project, &flags);
     images.options.extend(
         ["no-cache", "pull"].iter().filter(|flag| flags.on(flag)).map(|flag| format!("--{flag}")),
     );
-    images.options.extend(flags.get("memory").map(|limit| format!("--memory={limit}")));
+    for flag in ["memory", "provenance", "sbom"] {
+        images.options.extend(flags.get(flag).map(|value| format!("--{flag}={value}")));
+    }
     images.options.extend(flags.list("ssh").iter().map(|agent| format!("--ssh={agent}")));
     for argument in flags.list("build-arg") {
         let inherited =
@@ -320,6 +316,8 @@ impl BuildLine {
                 format!("{}={}", labels::SERVICE, service.name),
             ],
         );
+        self.add("provenance", service.text("build.provenance"));
+        self.add("sbom", service.text("build.sbom"));
         self.add("target", service.text("build.target"));
         self.add("network", service.text("build.network"));
         self.add("shm-size", service.at("build.shm_size").and_then(Node::as_int));

@@ -49,6 +49,10 @@ impl Outputs {
                     if export.attributes.get("mode").is_some_and(|mode| mode != "min") {
                         self.warnings.push("an inline cache always has mode=min".to_owned());
                     }
+                    for key in export.attributes.keys().filter(|key| *key != "mode") {
+                        self.warnings
+                            .push(format!("the option {key} of an inline cache has no effect"));
+                    }
                 }
                 // buildx itself skips these two for a builder that lacks them.
                 kind @ ("gha" | "s3") => self.warnings.push(format!(

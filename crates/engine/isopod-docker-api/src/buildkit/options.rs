@@ -7,7 +7,7 @@ use crate::convert::host;
 use crate::error::{ApiError, ApiResult};
 use crate::routes::build::special_arguments;
 use crate::version::ApiVersion;
-use isopod_build::{Provenance, boolean_option};
+use isopod_build::{Provenance, Sbom, boolean_option};
 use isopod_docker_types as wire;
 use isopod_engine::{BuildImage, BuildOptions, ByteStream, NetworkMode};
 use serde::Deserialize;
@@ -43,6 +43,7 @@ pub(super) struct Options {
     /// Caches in directories of the client.
     pub(super) layout_caches: Vec<LayoutImage>,
     provenance: Option<Provenance>,
+    sbom: Option<Sbom>,
     /// The client's metadata about the working tree's repository.
     vcs: BTreeMap<String, String>,
     /// Whether a single platform is treated like several.
@@ -103,13 +104,15 @@ impl Options {
         extra.warnings.extend_from_slice(&outputs.warnings);
 
         let Some(export) = &outputs.export else {
-            if self.provenance.is_some() && !outputs.sent.is_empty() {
-                extra.warnings.push("provenance is attached only to image outputs".to_owned());
+            let is_attested = self.provenance.is_some() || self.sbom.is_some();
+            if is_attested && !outputs.sent.is_empty() {
+                extra.warnings.push("attestations are attached only to image outputs".to_owned());
             }
             return;
         };
         extra.export = export.clone();
         extra.export.forces_index = self.is_multi_platform;
+        extra.export.sbom = self.sbom.take();
         extra.export.provenance = self.provenance.take();
         if let Some(provenance) = &mut extra.export.provenance {
             provenance.origin.vcs = std::mem::take(&mut self.vcs);
@@ -160,10 +163,11 @@ impl Options {
         match kind {
             "provenance" if options == IMPLICIT_PROVENANCE => {}
             "provenance" => self.provenance = Provenance::parse(options).map_err(invalid)?,
+            "sbom" => self.sbom = Sbom::parse(options).map_err(invalid)?,
             _ if options.split(',').any(|option| option == "disabled=true") => {}
             _ => {
                 return Err(ApiError::not_implemented(format!(
-                    "{kind} attestations are not supported: expected provenance"
+                    "{kind} attestations are not supported: expected provenance or sbom"
                 )));
             }
         }
@@ -180,6 +184,14 @@ impl Options {
             _ => self.extra.warnings.push(format!(
                 "the cache of type={kind} is not imported: expected registry with ref=, or local with src="
             )),
+        }
+        if matches!(kind.as_str(), "registry" | "local") {
+            // The client has turned a tag into the digest.
+            for key in attrs.keys().filter(|key| !matches!(key.as_str(), "digest" | "tag")) {
+                self.extra
+                    .warnings
+                    .push(format!("the option {key} of a cache import has no effect"));
+            }
         }
     }
 
@@ -319,6 +331,10 @@ mod tests {
             (("hostname", "a"), "the frontend option hostname has"),
             (("color:sky", "blue"), "the frontend option color:sky has"),
             (("cache-imports", r#"[{"Type":"gha"}]"#), "the cache of type=gha is not"),
+            (
+                ("cache-imports", r#"[{"Type":"registry","Attrs":{"ref":"a","b":"c"}}]"#),
+                "the option b of a cache import",
+            ),
         ] {
             let warnings = read(&[attribute]).expect(said).extra.warnings;
             assert!(matches!(&warnings[..], [one] if one.starts_with(said)), "{warnings:?}");
@@ -330,7 +346,7 @@ mod tests {
         for (attribute, said) in [
             (("shm-size", "much"), "invalid shm-size: \"much\": expected an integer"),
             (("context:a", "oci-layout://b"), "context a: oci-layout://b has no digest"),
-            (("attest:sbom", "type=sbom"), "sbom attestations are not supported"),
+            (("attest:vex", "type=vex"), "vex attestations are not supported"),
             (("attest:provenance", "mode=all"), "invalid option mode=all"),
             (("force-network-mode", "x"), "invalid network mode \"x\""),
             (("cache-imports", "x"), "cache-imports: "),

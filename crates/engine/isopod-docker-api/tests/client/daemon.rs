@@ -81,7 +81,38 @@ impl Daemon {
         Some(daemon)
     }
 
+    /// Starts a dockerd that can export caches and attestations, beside the engine under test.
+    pub(crate) fn start_current_dockerd(network: &NetworkSandbox) -> Option<Self> {
+        let version = Command::new("dockerd").arg("--version").output();
+        let version = version.map(|output| outcome(output).stdout).unwrap_or_default();
+        let major = version.split([' ', '.']).find_map(|word| word.parse::<u32>().ok());
+        if major.is_none_or(|major| major < 28) {
+            skip("dockerd 28 or later is not installed");
+            return None;
+        }
+        // A bridge of its own keeps it off that of the other engine.
+        let script = "ip link add peer0 type bridge && ip addr add 10.250.0.1/24 dev peer0";
+        assert!(network.command("sh").args(["-c", script]).status().expect("sh runs").success());
+        let config = r#"{"features": {"containerd-snapshotter": true}, "bridge": "peer0",
+            "iptables": false, "ip6tables": false}"#;
+        let configure = |directory: &Path| {
+            fs::write(directory.join("daemon.json"), config).expect("writable");
+        };
+        let daemon = Self::launch(true, Some(network), configure)?;
+        daemon.import("bb");
+        Some(daemon)
+    }
+
     fn start_with(network: Option<&NetworkSandbox>, configure: impl FnOnce(&Path)) -> Option<Self> {
+        let peer = std::env::var("ISOPOD_CLIENT_PEER").is_ok_and(|name| name == "dockerd");
+        Self::launch(peer, network, configure)
+    }
+
+    fn launch(
+        peer: bool,
+        network: Option<&NetworkSandbox>,
+        configure: impl FnOnce(&Path),
+    ) -> Option<Self> {
         let missing =
             ["docker", "busybox", "unshare", "tar"].into_iter().find(|tool| find(tool).is_none());
         if let Some(tool) = missing {
@@ -96,7 +127,6 @@ impl Daemon {
             .prefix("isopod-client")
             .tempdir()
             .expect("temporary directory");
-        let peer = std::env::var("ISOPOD_CLIENT_PEER").is_ok_and(|name| name == "dockerd");
         configure(directory.path());
         let process = spawn(directory.path(), peer, network)?;
         let mut daemon = Self { process, directory, peer };
@@ -381,9 +411,13 @@ fn dockerd(directory: &Path, network: Option<&NetworkSandbox>) -> Option<Command
         skip("dockerd is not installed");
         return None;
     }
-    fs::write(directory.join("daemon.json"), "{}").expect("writable");
+    let config = directory.join("daemon.json");
+    if !config.exists() {
+        fs::write(config, "{}").expect("writable");
+    }
     let mut command = unshare(network);
-    command.arg("dockerd");
+    // With the host's /run, it would use the host's containerd.
+    command.args(["sh", "-c", "mount -t tmpfs tmpfs /run && exec dockerd \"$@\"", "sh"]);
     if network.is_none() {
         command.args(["--iptables=false", "--bridge=none"]);
     }

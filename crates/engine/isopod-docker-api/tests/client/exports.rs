@@ -1,4 +1,6 @@
-//! A build's exports besides its files: compression, annotations, provenance, caches and checks.
+//! A build's exports besides its files: compression, annotations, attestations, caches and checks.
+
+mod sbom;
 
 use crate::daemon::{Daemon, Outcome, outcome};
 use isopod_testkit::NetworkSandbox;
@@ -44,14 +46,24 @@ impl Fixture {
 
     /// Runs a shell command in the scratch directory. `$ISOPOD` is the binary under test.
     fn run(&self, line: &str) -> Outcome {
-        let mut command = self.daemon.command_of("sh", &["-ec", line]);
+        self.run_on(&self.daemon, line)
+    }
+
+    /// Likewise, as a client of another engine.
+    fn run_on(&self, daemon: &Daemon, line: &str) -> Outcome {
+        let mut command = daemon.command_of("sh", &["-ec", line]);
         command.env("ISOPOD", isopod_testkit::isopod()).current_dir(self.daemon.scratch());
         outcome(command.output().expect("the shell runs"))
     }
 
     #[track_caller]
     fn ok(&self, line: &str) -> Outcome {
-        let outcome = self.run(line);
+        self.ok_on(&self.daemon, line)
+    }
+
+    #[track_caller]
+    fn ok_on(&self, daemon: &Daemon, line: &str) -> Outcome {
+        let outcome = self.run_on(daemon, line);
         assert_eq!(outcome.code, 0, "{line}: {}", outcome.stderr);
         outcome
     }
@@ -193,6 +205,18 @@ fn an_exported_cache_replaces_every_step() {
 }
 
 #[test]
+fn a_classic_build_from_a_missing_cache_runs_every_step() {
+    let Some(fixture) = Fixture::start() else { return };
+    let build = |options: &str| {
+        fixture.ok(&format!("DOCKER_BUILDKIT=0 docker build --network none -t made {options} ."));
+        fixture.random_of("made")
+    };
+    let first = build("");
+    assert_eq!(build("--cache-from made"), first);
+    assert_ne!(build("--cache-from 127.0.0.1:5000/app:absent"), first);
+}
+
+#[test]
 fn checks_warn_or_fail() {
     let Some(fixture) = Fixture::start() else { return };
     check_lint(&fixture, "$ISOPOD build");
@@ -250,6 +274,58 @@ mod peers {
         Some(fixture)
     }
 
+    /// Gives another engine's clients the fixture's buildx.
+    fn share_buildx(fixture: &Fixture, daemon: &Daemon) {
+        let plugins = fixture.daemon.path("cli-plugins");
+        std::os::unix::fs::symlink(plugins, daemon.path("cli-plugins")).expect("writable");
+    }
+
+    #[test]
+    fn sboms_are_attached_as_by_dockerd() {
+        let Some(fixture) = with_buildx() else { return };
+        let Some(dockerd) = Daemon::start_current_dockerd(&fixture.network) else { return };
+        share_buildx(&fixture, &dockerd);
+        let theirs = sbom::check_attestation(&fixture, &dockerd, BUILD);
+        assert_eq!(sbom::check_attestation(&fixture, &fixture.daemon, BUILD), theirs);
+    }
+
+    #[test]
+    fn caches_share_a_place_with_dockerds() {
+        let Some(fixture) = with_buildx() else { return };
+        let Some(dockerd) = Daemon::start_current_dockerd(&fixture.network) else { return };
+        share_buildx(&fixture, &dockerd);
+        // Each engine has the same base image, as after a pull.
+        fixture.ok("docker tag bb 127.0.0.1:5000/bb; docker push 127.0.0.1:5000/bb");
+        fixture.write("Dockerfile", &STAGES.replace("FROM bb", "FROM 127.0.0.1:5000/bb"));
+        // Returns the result's random bytes, and the progress.
+        let build = |daemon: &Daemon, options: &str| {
+            let line = format!("{BUILD} --network none --progress plain -o out {options} .");
+            let built = fixture.ok_on(daemon, &format!("rm -rf out; {line}; cat out/random"));
+            fixture.ok_on(daemon, "docker builder prune -af");
+            (built.stdout, built.stderr)
+        };
+
+        let registry = "type=registry,ref=127.0.0.1:5000/app:cache";
+        for (to, from) in [(registry, registry), ("type=local,dest=cache", "type=local,src=cache")]
+        {
+            let (export, import) =
+                (format!("--cache-to {to},mode=max"), format!("--cache-from {from}"));
+            let (theirs, _) = build(&dockerd, &export);
+            assert_eq!(build(&dockerd, &import).0, theirs, "{from}: dockerd's cache is complete");
+
+            let (ours, progress) = build(&fixture.daemon, &format!("{import} {export}"));
+            assert!(progress.contains("exported by BuildKit"), "{progress}");
+            assert_ne!(ours, theirs, "{from}: the step ran");
+
+            let fresh = Daemon::start_in(&fixture.network).expect("the first one started");
+            share_buildx(&fixture, &fresh);
+            let (again, progress) = build(&fresh, &import);
+            assert_eq!(again, ours, "{from}: {progress}");
+            assert_eq!(progress.matches(" CACHED").count(), 2, "{progress}");
+            assert_ne!(build(&dockerd, &import).0, ours, "{from}: dockerd builds without ours");
+        }
+    }
+
     #[test]
     fn buildx_packages_images() {
         let Some(fixture) = with_buildx() else { return };
@@ -301,9 +377,10 @@ mod peers {
         assert!(!fixture.ok(&format!("{BUILD} -t plain .")).stderr.contains("WARN"));
         let warned = fixture.ok(&format!("{BUILD} -o type=image,name-canonical=true ."));
         assert!(warned.stderr.contains("name-canonical"), "{}", warned.stderr);
+        let caches = "--cache-to type=inline,a=1 --cache-from type=registry,ref=plain,b=2";
+        let warned = fixture.ok(&format!("{BUILD} {caches} .")).stderr;
+        assert!(warned.contains("a of an inline") && warned.contains("b of a cache"), "{warned}");
 
-        let refused = fixture.run(&format!("{BUILD} --sbom=true ."));
-        assert!(refused.stderr.contains("sbom attestations are not"), "{}", refused.stderr);
         fixture.write("Dockerfile.rego", "package docker\ndecision := {\"allow\": false}\n");
         let refused = fixture.run(&format!("{BUILD} ."));
         assert!(refused.stderr.contains("policies are not supported"), "{}", refused.stderr);

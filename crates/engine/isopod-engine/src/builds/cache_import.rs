@@ -25,6 +25,12 @@ pub(super) struct ImportedCaches {
     pulled: Vec<String>,
 }
 
+impl ImportedCaches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.holds.is_empty()
+    }
+}
+
 impl Engine {
     /// Imports the request's caches. One that cannot be used is a warning.
     pub(super) async fn import_caches(

@@ -1,13 +1,15 @@
 //! A build whose context has arrived: it is planned, checked, and carried out.
 
 use super::context::Prepared;
-use super::{BuildImage, BuildOptions, BuildProgress, emulation, failed, remote, sandbox, warn};
+use super::{
+    BuildImage, BuildOptions, BuildProgress, emulation, failed, refused, remote, sandbox, warn,
+};
 use crate::Engine;
 use crate::engine::blocking;
 use crate::error::{Error, Result};
 use isopod_build::{
     BuildError, Builder, Cancel, Contexts, LintInput, LintReport, Plan, PlatformBuild, Rule,
-    Teller, lint,
+    Teller, Wanted, lint,
 };
 use isopod_dockerfile::IgnoreList;
 use isopod_images::{Image, Images, platform};
@@ -36,6 +38,10 @@ impl Job {
         }
 
         let caches = self.engine.import_caches(&self.request, &self.sender).await;
+        // The classic builder's `--cache-from` replaces the local cache.
+        if self.options.is_classic && !self.request.cache_from.is_empty() && caches.is_empty() {
+            self.request.build.no_cache = true;
+        }
         let built = self.build().await;
         self.engine.release_caches(caches).await;
         let image = built?;
@@ -71,10 +77,11 @@ impl Job {
     }
 
     async fn build(&mut self) -> Result<Image> {
-        let builds = self.plan().await?;
+        let mut builds = self.plan().await?;
         if !self.options.is_classic {
             self.lint(&builds).await?;
         }
+        self.add_scanner(&mut builds).await?;
         let contexts = self.fetch_contexts(&builds).await?;
 
         let builder = self.builder();
@@ -116,6 +123,27 @@ impl Job {
             builds.push(PlatformBuild { plan: Arc::new(plan), request, images });
         }
         Ok(builds)
+    }
+
+    /// Pulls the SBOM scanner, if an SBOM is wanted, and adds its stage to each platform's plan.
+    async fn add_scanner(&self, builds: &mut [PlatformBuild]) -> Result<()> {
+        let Some(sbom) = &self.options.export.sbom else { return Ok(()) };
+        // The scanner only reads files, so the host's serves every platform.
+        let platform = platform::format(&self.request.build.build_platform);
+        let wanted = Wanted { name: sbom.generator.clone(), platform };
+        let scanner =
+            self.engine.base(&self.request, &wanted, &self.sender).await.map_err(|error| {
+                let message = format!(
+                    "cannot get the SBOM scanner {}: {}",
+                    wanted.name,
+                    error.full_message()
+                );
+                Error::new(error.kind(), message)
+            })?;
+        for build in builds {
+            sbom.add_stage(build, &self.prepared.file, &wanted, &scanner).map_err(refused)?;
+        }
+        Ok(())
     }
 
     /// Runs the build checks. Their findings are warnings, unless they are to fail the build.

@@ -56,6 +56,9 @@ pub(super) fn options(call: &Call) -> ApiResult<domain::BuildOptions> {
     if let Some(text) = call.query.text("provenance") {
         options.export.provenance = isopod_build::Provenance::parse(&text).map_err(invalid)?;
     }
+    if let Some(text) = call.query.text("sbom") {
+        options.export.sbom = isopod_build::Sbom::parse(&text).map_err(invalid)?;
+    }
     options.warnings = options.export.warnings(call.query.switch("willpush"));
     Ok(options)
 }
