@@ -32,6 +32,9 @@ pub(crate) fn convert(
     host.oom_score_adj = resources::oom_score_adj(limits.oom_score_adj);
     host.mounts = with_sandbox_files(&mounts, sandbox, directory, security.readonly_rootfs);
     host.resources.devices = config.devices.iter().map(device).collect();
+    for requested in &config.cdi_devices {
+        host.resources.devices.push(cdi_device(&requested.name)?);
+    }
     let process = process_config(&config, &security, sandbox)?;
     let metadata = config.metadata.unwrap_or_default();
     let image = config.image.unwrap_or_default();
@@ -69,8 +72,6 @@ fn check(config: &v1::ContainerConfig, security: &Security, sandbox: &Sandbox) -
         "the container has no metadata"
     } else if security.privileged && !sandbox.config.privileged {
         "no privileged container allowed in sandbox"
-    } else if !config.cdi_devices.is_empty() {
-        "CDI devices are not supported"
     } else if config.mounts.iter().any(|mount| !mount.uid_mappings.is_empty()) {
         "id-mapped mounts are not supported"
     } else if config.mounts.iter().any(|mount| mount.recursive_read_only && !mount.readonly) {
@@ -250,6 +251,20 @@ fn with_sandbox_files(
         mounts.push(mount);
     }
     mounts
+}
+
+/// The engine takes a CDI name in the place of a device's path.
+fn cdi_device(name: &str) -> Result<DeviceMapping> {
+    let mapping = DeviceMapping {
+        path_on_host: name.to_owned(),
+        path_in_container: String::new(),
+        cgroup_permissions: String::new(),
+    };
+    if mapping.cdi_name().is_none() {
+        let problem = format!("CDI device {name:?} is not of the form VENDOR/CLASS=NAME");
+        return Err(Status::invalid_argument(problem));
+    }
+    Ok(mapping)
 }
 
 fn device(device: &v1::Device) -> DeviceMapping {

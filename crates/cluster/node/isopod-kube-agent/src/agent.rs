@@ -13,6 +13,7 @@ use isopod_kube_types::{Json, Meta, PartialObject};
 use tokio::sync::Notify;
 
 use crate::cgroups::Cgroups;
+use crate::devices::Devices;
 use crate::images::Images;
 use crate::node::Machine;
 use crate::peers::Peers;
@@ -35,6 +36,7 @@ pub(crate) struct Agent {
     pub(crate) peers: Option<Peers>,
     pub(crate) sources: Sources,
     pub(crate) drivers: Drivers,
+    pub(crate) devices: Devices,
     pub(crate) host_ips: Vec<String>,
     /// The port of the node's API.
     pub(crate) port: u16,
@@ -83,6 +85,7 @@ impl Agent {
             peers: options.peer_kubeconfig.as_deref().map(Peers::start).transpose()?,
             sources: Sources::default(),
             drivers: Drivers::default(),
+            devices: Devices::open(&options.root_directory),
             host_ips: options.node_ips.iter().map(ToString::to_string).collect(),
             pods: TypedInformer::start(&client, &Resource::PODS, on_node, |it| Pod::decode(&it)),
             services: TypedInformer::start(

@@ -137,6 +137,7 @@ fn with_admission(
     let node = node::known_or_initial(agent);
     let mut allocatable = to_amounts(&node.status.capacity);
     allocatable.extend(agent.machine.allocatable.clone());
+    agent.devices.adjust(&mut allocatable);
 
     let others = agent.all_workers().into_iter().filter(|worker| worker.uid() != pod.uid());
     let others: Vec<_> = others.filter_map(|worker| worker.allocation()).collect();

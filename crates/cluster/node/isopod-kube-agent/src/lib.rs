@@ -17,6 +17,7 @@ mod api;
 mod cgroups;
 mod compat;
 mod config;
+mod devices;
 mod directory_watch;
 mod dispatch;
 mod handlers;
@@ -97,6 +98,8 @@ pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Err
     tokio::spawn(static_pods::follow(agent.clone()));
     tokio::spawn(volumes::register_plugins(agent.clone()));
     tokio::spawn(volumes::expand_volumes(agent.clone()));
+    tokio::spawn(devices::serve(agent.clone()));
+    tokio::spawn(devices::report(agent.clone()));
     Ok(dispatch::run(agent).await)
 }
 

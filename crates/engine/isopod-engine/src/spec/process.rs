@@ -92,13 +92,22 @@ pub(crate) fn exec_process(
     request: &CreateExec,
     console: Option<[u32; 2]>,
 ) -> Result<Process> {
-    let user = exec_user(record, root, request)?;
+    let mut user = exec_user(record, root, request)?;
     let security = Security::of(&engine.config, &record.host)?;
     let mut host = record.host.clone();
     host.privileged |= request.privileged;
     let capabilities = super::capabilities::of(&host)?;
     // Whether there is a terminal is the session's matter.
     let mut env = environment(engine, record, request.tty);
+    // As in containerd, a pod's probes and sessions get the variables and groups of its CDI devices.
+    let has_cdi_devices = record.host.resources.devices.iter().any(|it| it.cdi_name().is_some());
+    if record.pod.is_some() && has_cdi_devices {
+        let first = first_process(engine, record)?;
+        first.env.iter().for_each(|entry| set(&mut env, entry));
+        if request.user.is_empty() {
+            user.additional_gids = first.user.additional_gids;
+        }
+    }
     for entry in &request.env {
         set(&mut env, entry);
     }
@@ -123,6 +132,16 @@ pub(crate) fn exec_process(
         oom_score_adj: Some(oom_score_adj(record.host.oom_score_adj)),
         ..Process::default()
     })
+}
+
+/// Returns the process with which a running container was started.
+fn first_process(engine: &Engine, record: &Record) -> Result<Process> {
+    let path = engine.exec_dir(&record.id).join(isopod_supervisor::file::SPEC);
+    let read = || -> std::io::Result<isopod_oci::runtime::Spec> {
+        Ok(serde_json::from_slice(&std::fs::read(&path)?)?)
+    };
+    let spec = read().map_err(Error::io(format_args!("read {}", path.display())))?;
+    spec.process.ok_or_else(|| Error::internal(format_args!("{} has no process", path.display())))
 }
 
 /// The environment of a container's processes.

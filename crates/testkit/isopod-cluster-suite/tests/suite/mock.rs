@@ -1,4 +1,6 @@
-//! A CSI driver with its registrar, and a gRPC health service.
+//! A CSI driver with its registrar, a device plugin, and a gRPC health service.
+
+mod device_plugin;
 
 use std::convert::Infallible;
 use std::fs;
@@ -23,6 +25,7 @@ pub(crate) fn serve() {
 
 #[tokio::main(flavor = "current_thread")]
 async fn listen() -> Result<()> {
+    tokio::spawn(device_plugin::run());
     fs::create_dir_all(REGISTRY)?;
     let driver = UnixListener::bind(format!("{REGISTRY}/mock.sock"))?;
     let health = TcpListener::bind("192.0.2.1:50051").await?;

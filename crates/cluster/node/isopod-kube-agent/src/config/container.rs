@@ -18,6 +18,7 @@ use isopod_kube_volumes::bind_subpath;
 use super::{
     Error, annotations, container_resources, log_path, pod_labels, security, termination_log,
 };
+use crate::devices::ContainerEdits;
 use crate::volumes::Volumes;
 use crate::worker::Worker;
 use crate::{blocking, sources};
@@ -31,6 +32,7 @@ pub(crate) struct ContainerRequest<'a> {
     pub(crate) spec: &'a ContainerSpec,
     pub(crate) observed: &'a Observation,
     pub(crate) volumes: &'a Volumes,
+    pub(crate) devices: &'a [ContainerEdits],
     pub(crate) image: &'a v1::Image,
     pub(crate) attempt: u32,
     pub(crate) crashes: u32,
@@ -114,6 +116,7 @@ impl ContainerRequest<'_> {
             }),
             ..Default::default()
         };
+        self.devices.iter().for_each(|edits| edits.apply(&mut config));
         super::docker::apply(pod, spec, &mut config)?;
         Ok(config)
     }
@@ -172,7 +175,15 @@ impl ContainerRequest<'_> {
             host_ips: &agent.host_ips,
             allocatable: &agent.machine.allocatable,
         };
-        Ok(downward.environment(self.spec, &data, linked)?)
+        let mut environment = downward.environment(self.spec, &data, linked)?;
+
+        // As with the kubelet, the container's own variables replace those of device plugins.
+        for (name, value) in self.devices.iter().flat_map(|edits| &edits.envs) {
+            if environment.0.iter().all(|(own, _)| own != name) {
+                environment.0.push((name.clone(), value.clone()));
+            }
+        }
+        Ok(environment)
     }
 
     async fn volume_mount(

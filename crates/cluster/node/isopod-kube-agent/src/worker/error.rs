@@ -4,7 +4,7 @@ use isopod_base::files::FileError;
 use isopod_kube_pods::Reason;
 
 use crate::runtime::CallError;
-use crate::{FileWorkError, api, config, handlers, volumes};
+use crate::{FileWorkError, api, config, devices, handlers, volumes};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StepError {
@@ -29,6 +29,8 @@ pub(super) enum StepError {
     Api(#[from] api::Error),
     #[error(transparent)]
     Config(#[from] config::Error),
+    #[error(transparent)]
+    Devices(#[from] devices::Error),
     #[error(transparent)]
     Hook(#[from] handlers::Error),
     #[error(transparent)]

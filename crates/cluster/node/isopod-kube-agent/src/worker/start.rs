@@ -16,7 +16,7 @@ use crate::config::{self, ContainerRequest};
 use crate::images::{self, PullFailures};
 use crate::runtime::call;
 use crate::volumes::Volumes;
-use crate::{api, describe, handlers, logs};
+use crate::{api, describe, devices, handlers, logs};
 
 /// The time that a pod waits for the runtime's network before that is reported.
 const NETWORK_PATIENCE: Duration = Duration::from_secs(5);
@@ -116,9 +116,24 @@ impl<'a> Starter<'a> {
         };
 
         let image = &self.image(pod, spec, &sandbox_config).await?;
+        let allocation = Box::pin(devices::allocate(&worker.agent.devices, pod, spec));
+        let allocated = worker.termination.interrupts(allocation).await;
+        let devices = &allocated
+            .ok_or(StepError::Terminating)?
+            .map_err(|error| self.refuse(name, "CreateContainerConfigError", error))?;
+
         let volumes = &self.volumes;
-        let request =
-            ContainerRequest { worker, pod, spec, observed, volumes, image, attempt, crashes };
+        let request = ContainerRequest {
+            worker,
+            pod,
+            spec,
+            observed,
+            volumes,
+            devices,
+            image,
+            attempt,
+            crashes,
+        };
         let built = Box::pin(request.build()).await;
         let config =
             built.map_err(|error| self.refuse(name, "CreateContainerConfigError", error))?;

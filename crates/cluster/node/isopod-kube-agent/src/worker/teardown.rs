@@ -34,6 +34,7 @@ impl<'a> Teardown<'a> {
         worker.subscriptions.clear();
         self.persist(Some("FailedKillPod"), || Box::pin(self.stop_pod())).await;
 
+        worker.agent.devices.release(worker.uid());
         worker.state().progress.stopped = true;
         worker.publish();
         worker.agent.pods_changed.notify_one();
