@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub use crate::compat::detach;
+use crate::document::Home;
 use crate::json::{edit, parse, read_object, view};
 use crate::labels::{self, ATTACHMENT, NAMESPACE};
 use crate::{Error, Record, Result, network};
@@ -103,7 +104,9 @@ pub fn mark_endpoint(
     node_id: &str,
 ) -> Result<()> {
     check_endpoint(network, term, settings)?;
-    if let Some(home) = network::home(network).filter(|home| *home != node_id) {
+    if let Some(Home::Node(home)) = network::home(network)
+        && home != node_id
+    {
         let message = format!(
             "Could not attach to network {term}: it is encrypted, and traffic between nodes is \
              not, so only node {home} can use it"

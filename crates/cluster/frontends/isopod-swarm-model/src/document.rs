@@ -3,6 +3,7 @@
 //! Each field is read and written by itself. One that a newer version has added or changed
 //! therefore survives an update, and hides no other.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::service::{HAS_CREDENTIALS, UpdateStatus};
-use crate::spec::{Pairs, Role};
+use crate::spec::Role;
 
 // Of every record.
 pub const ID: Field<String> = Field::new("ID");
@@ -32,11 +33,11 @@ pub const CREDENTIALS: Field<bool> = Field::new(HAS_CREDENTIALS);
 /// The IDs of the secrets and configs that are templates.
 pub const TEMPLATES: Field<Vec<String>> = Field::new("Templates");
 /// The [`HOME`] of each of its encrypted networks, by the network's ID.
-pub const HOMES: Field<Pairs> = Field::new("Homes");
+pub const HOMES: Field<BTreeMap<String, Home>> = Field::new("Homes");
 
 // Of a network.
-/// The ID of the only node that may use an encrypted network.
-pub const HOME: Field<String> = Field::new("Home");
+/// The nodes that may use an encrypted network.
+pub const HOME: Field<Home> = Field::new("Home");
 /// It is only shown.
 pub const CONTAINERS: Field<Value> = Field::new("Containers");
 
@@ -57,6 +58,17 @@ pub const SUBNET_SIZE: Field<u64> = Field::new("SubnetSize");
 pub const DATA_PATH_PORT: Field<u64> = Field::new("DataPathPort");
 /// The range of pod addresses.
 pub const POD_RANGE: Field<String> = Field::new("PodRange");
+
+/// The nodes that may use an encrypted network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Home {
+    /// All that encrypt their traffic. An earlier release reads this as the ID of a node that does
+    /// not exist, and so runs nothing on the network.
+    WireGuard,
+    /// The one with this ID.
+    #[serde(untagged)]
+    Node(String),
+}
 
 /// A field whose value is a `T`.
 pub struct Field<T>(&'static str, PhantomData<T>);

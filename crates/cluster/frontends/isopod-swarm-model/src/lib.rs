@@ -49,7 +49,7 @@ pub use error::{Error, Result};
 pub use filters::Filters;
 pub use node::{Node, node_id};
 #[doc(hidden)]
-pub use node::{NodeView, registration_labels};
+pub use node::{NodeView, has_wireguard, registration_labels};
 pub use record::{Kind, Record, derive_id, select};
 pub use schema::decode;
 pub use service::{Mode, Service};

@@ -9,13 +9,16 @@ use isopod_kube_workload::Object;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::document::{CREATED_AT, HOME};
+use crate::document::{CREATED_AT, HOME, Home};
 use crate::json::{parse, view};
+use crate::node::has_wireguard;
 use crate::spec::{ConfigFrom, Ipam, IpamConfig, NetworkSpec, Pairs};
 use crate::validation::check_name;
 use crate::{Error, Kind, Node, Record, Result, derive_id, labels, select};
 
 const SHARED: &str = "all tasks share the cluster's pod network";
+const ADVICE: &str = "Set `flannel-backend: wireguard-native` in /etc/isopod/server.yaml on every \
+    manager, and restart the managers and then the workers";
 
 /// The parts of a spec that clients read back as they sent them. A predefined network has none.
 #[derive(Default, Deserialize)]
@@ -33,25 +36,50 @@ pub fn spec_of(network: &Record) -> NetworkSpec {
     view(network.spec())
 }
 
-/// Returns the ID of the only node that may use a network, if there is such a limit.
-pub(crate) fn home(network: &Record) -> Option<String> {
+/// Returns the nodes that may use an encrypted network.
+pub(crate) fn home(network: &Record) -> Option<Home> {
     HOME.get(&network.document)
 }
 
+/// Returns whether a network relies on the cluster's WireGuard.
+#[doc(hidden)]
+pub fn needs_wireguard(network: &Record) -> bool {
+    home(network) == Some(Home::WireGuard)
+}
+
 /// Keeps the promise of the option `encrypted`, that nobody between the nodes can read the traffic.
-/// The pod network has no encryption, so such a network must never leave its one node.
+/// Such a network spans only nodes with WireGuard, or else never leaves its one node.
 #[doc(hidden)]
 pub fn confine(network: &mut Record, nodes: &[Node]) -> Result<()> {
     if !spec_of(network).is_encrypted() {
         return Ok(());
     }
-    let [node] = nodes else {
-        let reason = "traffic between nodes is not encrypted, so it needs a swarm of one node. \
-            Connect the nodes by a VPN, join them with its --data-path-addr, and omit the option";
-        return Err(Error::unsupported("The option encrypted", reason));
+
+    let plain = Vec::from_iter(nodes.iter().filter(|node| !has_wireguard(&node.object)));
+    let home = match nodes {
+        [_, ..] if plain.is_empty() => Home::WireGuard,
+        [node] => Home::Node(node.id().to_owned()),
+        _ => {
+            let names = Vec::from_iter(plain.iter().map(|node| node.hostname())).join(", ");
+            let reason = format!("these nodes do not encrypt their traffic: {names}. {ADVICE}");
+            return Err(Error::unsupported("The option encrypted", reason));
+        }
     };
-    HOME.set(&mut network.document, node.id());
+    HOME.set(&mut network.document, home);
     Ok(())
+}
+
+/// Checks that a container on a Kubernetes Node may join a network that needs WireGuard.
+#[doc(hidden)]
+pub fn check_wireguard(network: &Record, node: &Value) -> Result<()> {
+    if has_wireguard(node) {
+        return Ok(());
+    }
+    let message = format!(
+        "Could not attach to network {}: it is encrypted, and this node's traffic is not. {ADVICE}",
+        network.name()
+    );
+    Err(Error::new(403, message))
 }
 
 /// Returns the warnings for a service or container that joins a network.
@@ -63,7 +91,7 @@ pub fn warnings(network: &Record) -> Vec<String> {
     if spec.ipam.config.iter().any(|range| !range.subnet.is_empty()) {
         warnings.push(format!("addresses on network {name} are not from its subnet: {SHARED}"));
     }
-    if let Some(node) = home(network) {
+    if let Some(Home::Node(node)) = home(network) {
         warnings.push(format!(
             "network {name} is encrypted, and traffic between nodes is not, so only node {node} \
              runs its tasks"

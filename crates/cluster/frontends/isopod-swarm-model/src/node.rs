@@ -17,9 +17,12 @@ use serde_json::{Value, json};
 use crate::document::{DESCRIPTION, NODE_STATUS, NodeDescription, NodeStatus, REMOVED};
 use crate::json::{read_object, view};
 use crate::labels::{ATTRIBUTE_PREFIX, AVAILABILITY, ENGINE_PREFIX, HOSTNAME, PORT};
-use crate::placement::{attribute_label, attribute_value};
+use crate::placement::{WIREGUARD_ATTRIBUTE, attribute_label, attribute_value};
 use crate::spec::{Availability, NodeSpec, Pairs, Platform, Role};
 use crate::{Kind, Record, derive_id, status};
+
+/// The annotation of a Node that exchanges pod traffic only through WireGuard.
+const WIREGUARD_KEY: &str = "isopod.io/wireguard-public-key";
 
 /// A member of the swarm.
 #[derive(Debug, Clone)]
@@ -78,6 +81,11 @@ impl NodeView {
 /// Returns the ID of the node with this Kubernetes name. A node cannot claim another's.
 pub fn node_id(name: &str) -> String {
     derive_id(format!("node/{name}").as_bytes())
+}
+
+/// Returns whether a Kubernetes Node encrypts the traffic of its pods.
+pub fn has_wireguard(node: &Value) -> bool {
+    node.annotation(WIREGUARD_KEY).is_some_and(|key| !key.is_empty())
 }
 
 /// Returns the labels, as `KEY=VALUE`, with which a member registers its Node.
@@ -234,6 +242,9 @@ impl Node {
         new.metadata.labels.retain(|key, _| !key.starts_with(ATTRIBUTE_PREFIX));
         for (attribute, value) in fixed.into_iter().chain(given) {
             new.metadata.labels.insert(attribute_label(&attribute), attribute_value(value));
+        }
+        if has_wireguard(&self.object) {
+            new.metadata.labels.insert(attribute_label(WIREGUARD_ATTRIBUTE), "true");
         }
         set_taint(&mut new.spec.taints, availability.unwrap_or_default());
         if new == old {

@@ -2,9 +2,13 @@
 
 use isopod_kube_workload::{Constraint, Placement, label_value};
 
+use crate::document::Home;
 use crate::labels::{ATTRIBUTE_PREFIX, ENGINE_PREFIX};
 use crate::spec::{self, Platform, Preference, Spread, TaskSpec};
 use crate::{Error, Result};
+
+/// The attribute of the nodes that encrypt their traffic.
+pub(crate) const WIREGUARD_ATTRIBUTE: &str = "node.wireguard";
 
 /// Returns the key of the Node label for an attribute such as `node.id` or `node.labels.zone`.
 pub(crate) fn attribute_label(attribute: &str) -> String {
@@ -19,11 +23,15 @@ pub(crate) fn attribute_value(value: &str) -> String {
     label_value(&value.to_lowercase())
 }
 
-/// Returns the constraint that admits only the node with an ID.
-pub(crate) fn on_node(id: &str) -> Constraint {
+/// Returns the constraint that admits only the nodes that may use an encrypted network.
+pub(crate) fn at_home(home: &Home) -> Constraint {
+    let (attribute, value) = match home {
+        Home::WireGuard => (WIREGUARD_ATTRIBUTE, "true"),
+        Home::Node(id) => ("node.id", id.as_str()),
+    };
     Constraint {
-        label: attribute_label("node.id"),
-        values: vec![attribute_value(id)],
+        label: attribute_label(attribute),
+        values: vec![attribute_value(value)],
         negated: false,
     }
 }

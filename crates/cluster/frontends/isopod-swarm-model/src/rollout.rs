@@ -82,21 +82,40 @@ impl<'a> Update<'a> {
         outdated.map(|pod| self.observed.slot_of(&pod).map(str::to_owned)).collect()
     }
 
+    /// Returns the slots that had a task of this revision from the start, as after a rollback or
+    /// when a paused update resumes. The update neither monitors them nor waits for them.
+    fn clean_slots(&self) -> BTreeSet<&'a str> {
+        let was_there = |task: &&Task| match task.ended {
+            Some(ended) => task.is_over() && ended >= self.began,
+            None => task.desired != "shutdown",
+        };
+        let earlier = self.current_tasks().filter(|task| task.created < self.began);
+        let mut slots = BTreeSet::from_iter(earlier.filter(was_there).map(|task| &*task.slot));
+
+        // After a paused start-first update, a slot still has its old task beside the new one.
+        let is_old = |task: &&Task| task.revision != self.revision && task.desired == "running";
+        for task in self.observed.live.iter().filter(is_old) {
+            slots.remove(&*task.slot);
+        }
+        slots
+    }
+
+    /// Returns the tasks of this revision that were created, or ended by themselves, in the update.
+    fn recent_tasks(&self) -> impl Iterator<Item = &'a Task> {
+        self.current_tasks().filter(|task| {
+            task.created >= self.began || task.is_over() && task.ended >= Some(self.began)
+        })
+    }
+
     /// Returns the task whose failure calls for the failure action.
     fn culprit(&self) -> Option<&'a Task> {
         if self.config.failure_action == FailureAction::Continue {
             return None;
         }
 
-        // A slot that had the right task from the start, as after a rollback, is not updated.
-        let was_there = |task: &&Task| {
-            task.created < self.began && task.ended.is_none_or(|ended| ended >= self.began)
-        };
-        let clean = self.current_tasks().filter(was_there).filter(|task| task.started.is_some());
-        let clean = BTreeSet::from_iter(clean.map(|task| &task.slot));
-
+        let clean = self.clean_slots();
         let mut monitored = BTreeMap::<&String, &Task>::new();
-        for task in self.current_tasks().filter(|task| task.created >= self.began) {
+        for task in self.recent_tasks().filter(|task| !clean.contains(&*task.slot)) {
             let first = monitored.entry(&task.slot).or_insert(task);
             if task.created < first.created {
                 *first = task;
@@ -139,9 +158,9 @@ impl<'a> Update<'a> {
         let is_running = |task: &&Task| task.is(State::Running) && task.desired == "running";
         let running = Vec::from_iter(self.current_tasks().filter(is_running));
         let up = BTreeSet::from_iter(running.iter().map(|task| task.slot.as_str()));
-        let ended =
-            self.current_tasks().filter(|task| task.created >= self.began && task.is_over());
+        let ended = self.recent_tasks().filter(|task| task.is_over());
         let mut down = BTreeSet::from_iter(ended.map(|task| task.slot.as_str()));
+        down.extend(self.clean_slots());
         down.retain(|slot| !up.contains(slot));
 
         // With `start-first`, an old task stays for as long as its successor does not run.

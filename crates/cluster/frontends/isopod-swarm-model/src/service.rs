@@ -1,6 +1,6 @@
 //! A service's document, and its changes by create, update and rollback.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_base::times::Timestamp;
 use isopod_kube_workload::digest;
@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::document::{
-    CREDENTIALS, ENDPOINT, Endpoint, HOMES, JOB_STATUS, JobStatus, PREVIOUS_SPEC, SPEC, TEMPLATES,
-    UPDATE_STATUS, Version,
+    CREDENTIALS, ENDPOINT, Endpoint, HOMES, Home, JOB_STATUS, JobStatus, PREVIOUS_SPEC, SPEC,
+    TEMPLATES, UPDATE_STATUS, Version,
 };
 use crate::json::{edit, fill, parse, view};
 use crate::spec::{
-    EndpointMode, FIVE_SECONDS_NS, Pairs, Port, PublishMode, ReplicatedJob, ServiceMode,
-    ServiceSpec, UpdateConfig,
+    EndpointMode, FIVE_SECONDS_NS, Port, PublishMode, ReplicatedJob, ServiceMode, ServiceSpec,
+    UpdateConfig,
 };
 use crate::{Error, Record, Result};
 
@@ -206,8 +206,8 @@ impl Service<'_> {
         TEMPLATES.get(&self.0.document).unwrap_or_default()
     }
 
-    /// Returns the IDs of the nodes to which its networks confine it.
-    pub(crate) fn homes(self) -> Vec<String> {
+    /// Returns the nodes to which its networks confine it.
+    pub(crate) fn homes(self) -> Vec<Home> {
         let homes = HOMES.get(&self.0.document).unwrap_or_default();
         self.spec().attachments().iter().filter_map(|it| homes.get(&it.target).cloned()).collect()
     }
@@ -291,7 +291,7 @@ pub fn note_references(service: &mut Record, files: &[Record], networks: &[Recor
         networks.iter().filter(|network| targets.iter().any(|it| it.target == network.id()));
     let home = |network: &Record| Some((network.id().to_owned(), crate::network::home(network)?));
 
-    HOMES.set(&mut service.document, Pairs::from_iter(joined.filter_map(home)));
+    HOMES.set(&mut service.document, BTreeMap::from_iter(joined.filter_map(home)));
     TEMPLATES.set(&mut service.document, Vec::from_iter(templates));
 }
 

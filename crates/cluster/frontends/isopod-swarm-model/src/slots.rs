@@ -250,6 +250,7 @@ impl<'a> Planner<'a> {
     fn restart(&self, pod: &TaskPod, slot: &str) -> Restart {
         let is_same = |task: &&Task| pod.label(labels::REVISION) == Some(&task.revision);
         let last = self.last_task(slot).filter(is_same).filter(|task| task.is_over());
+        let last = last.filter(|task| !self.is_tried_again(task));
         let Some((last, ended)) = last.and_then(|task| Some((task, task.ended?))) else {
             return Restart::At(self.now, Vec::new());
         };
@@ -272,6 +273,16 @@ impl<'a> Planner<'a> {
         restarts.extend((max_attempts > 0).then_some(ended));
         let delay = policy.delay().as_nanos().cast_signed();
         Restart::At(Timestamp::from_nanos(ended.nanos() + delay), restarts)
+    }
+
+    /// Returns whether a new update brings an ended task's revision back to a slot that runs
+    /// another. The next task then belongs to that update, and is not a restart.
+    fn is_tried_again(&self, task: &Task) -> bool {
+        let began = self.observed.service.update_status().began();
+        let is_other = |pod: &TaskPod| !pod.is_gated() && !self.is_current(pod);
+        task.revision == self.revision
+            && began.is_some_and(|began| task.ended < Some(began))
+            && self.holders(&task.slot).any(is_other)
     }
 
     /// Returns the IDs of the tasks beyond the limit, and of those whose slot no longer exists.

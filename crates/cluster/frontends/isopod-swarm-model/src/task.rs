@@ -113,7 +113,7 @@ impl<'a> Observed<'a> {
     /// Returns the nodes on which a global service should have a task.
     pub fn eligible_nodes(&self) -> Vec<&Node> {
         let mut placement = placement::of(&self.service.spec().task_template).unwrap_or_default();
-        placement.constraints.extend(self.service.homes().iter().map(|id| placement::on_node(id)));
+        placement.constraints.extend(self.service.homes().iter().map(placement::at_home));
 
         let is_usable =
             |node: &&Node| !node.is_down() && node.spec().availability != Some(Availability::Drain);

@@ -288,7 +288,7 @@ fn attach(
         workload
             .placement
             .constraints
-            .extend(network::home(&record).map(|id| placement::on_node(&id)));
+            .extend(network::home(&record).as_ref().map(placement::at_home));
         match network.driver.as_str() {
             "host" => workload.host_network = true,
             "overlay" => workload.networks.push(workload::Attachment {

@@ -28,7 +28,7 @@ use crate::engine::{self, encode};
 use crate::grants::{Readers, allow_reading};
 use crate::http::{Call, Response, empty, respond};
 use crate::member::Paths;
-use crate::store::Store;
+use crate::store::{Store, failure};
 
 /// The ConfigMap from which workers learn the networks, and its Role and RoleBinding.
 const DIRECTORY: &str = "networks";
@@ -119,6 +119,10 @@ pub(crate) async fn create_container(call: &Call) -> Result<Response> {
         return engine::forward(call).await;
     }
 
+    for network in &joined {
+        overlays.check_encryption(network).await?;
+    }
+
     // The container comes first, so that the sweep never finds a pod without one.
     let uri = call.head.uri.to_string();
     let created = engine::request(overlays.paths, Method::POST, &uri, &request).await?;
@@ -145,6 +149,7 @@ pub(crate) async fn connect(call: &Call, term: &str) -> Result<Response> {
     edit(&mut request, |request: &mut ConnectRequest| {
         attachment::mark_endpoint(&mut request.endpoint_config, &network, term, overlays.node_id())
     })?;
+    overlays.check_encryption(&network).await?;
 
     let _attaching = call.daemon.attaching.read().await;
     let route = |action| format!("/networks/{}/{action}", network.name());
@@ -201,6 +206,16 @@ impl<'a> Overlays<'a> {
     fn find(&self, term: &str) -> Option<Record> {
         let all = self.networks.clone();
         isopod_swarm_model::select(Kind::Network, all, term, |it| (it.id(), it.name())).ok()
+    }
+
+    /// Refuses a network that needs WireGuard, if this node lacks it.
+    async fn check_encryption(&self, network: &Record) -> Result<()> {
+        if !network::needs_wireguard(network) {
+            return Ok(());
+        }
+        let key = Key::new("", &self.session.member.node_name);
+        let node = self.store.client.get(&Resource::NODES, &key).await.map_err(failure)?;
+        network::check_wireguard(network, &node)
     }
 
     fn node_id(&self) -> &str {

@@ -16,6 +16,7 @@ mod autolock;
 mod cgroups;
 mod cleanup;
 mod daemon;
+mod encryption;
 mod engine;
 mod events;
 mod grants;

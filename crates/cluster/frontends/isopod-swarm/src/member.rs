@@ -179,6 +179,9 @@ impl Member {
                 ("write-kubeconfig", paths.kubeconfig(true).display().to_string()),
             ]);
             flags.extend(self.pod_range.clone().map(|range| ("cluster-cidr", range)));
+            if crate::encryption::is_required(paths) {
+                flags.push(("flannel-backend", "wireguard-native".to_owned()));
+            }
         }
         let flags = flags.into_iter().map(|(name, value)| format!("--{name}={value}"));
         [command.to_owned()].into_iter().chain(flags).collect()

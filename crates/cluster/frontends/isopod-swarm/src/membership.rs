@@ -33,7 +33,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const DEFAULT_POD_RANGE: &str = "10.42.0.0/16";
 const KUBELET_PORT: u16 = 10250;
-const VXLAN_PORT: u16 = 8472;
 
 /// The settings for this node in a request to create or join a swarm.
 struct NodeSettings {
@@ -81,8 +80,8 @@ pub(crate) async fn init(call: &Call) -> Result<Response> {
         pools.push("10.0.0.0/8".to_owned());
     }
     DEFAULT_ADDR_POOL.set(document, pools);
-    SUBNET_SIZE.set(document, subnet_size.unwrap_or(24));
-    DATA_PATH_PORT.set(document, data_path_port.unwrap_or(VXLAN_PORT.into()));
+    SUBNET_SIZE.set(document, subnet_size.unwrap_or(cluster::NODE_PREFIX));
+    DATA_PATH_PORT.set(document, data_path_port.unwrap_or(cluster::VXLAN_PORT));
 
     let id = member.node_id.clone();
     let populate = async |store: &Store| populate(store, swarm).await;

@@ -15,7 +15,7 @@ use isopod_swarm_model::labels::{self, NAMESPACE};
 use isopod_swarm_model::slots::{self, Step};
 use isopod_swarm_model::{
     Error, Kind, Node, NodeView, Observed, Record, Result, Service, assignment, attachment,
-    cluster, rollout, translate,
+    cluster, has_wireguard, rollout, translate,
 };
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -111,9 +111,10 @@ async fn lead(store: Store) {
     enqueue(&this.nodes, |change| {
         // A heartbeat changes none of these.
         let essence = |node: &Arc<Value>| {
+            let is_encrypted = has_wireguard(node);
             let node: NodeView = read_object(node);
             let ready = node.ready().map(|ready| ready.status.clone());
-            (node.metadata.labels, node.spec, ready)
+            (node.metadata.labels, node.spec, ready, is_encrypted)
         };
         (change.old.as_ref().map(essence) != change.new.as_ref().map(essence))
             .then_some(Work::Nodes)

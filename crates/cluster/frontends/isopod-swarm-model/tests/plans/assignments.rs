@@ -144,6 +144,34 @@ fn an_encrypted_network_never_spans_nodes() {
 }
 
 #[test]
+fn an_encrypted_network_spans_only_nodes_with_wireguard() {
+    let mut world =
+        world(&json!({"ContainerSpec": {"Image": "a"}, "Networks": [{"Target": "id-n"}]}));
+    let mut nodes = world.observe(|observed| observed.nodes.to_vec());
+    let mut network = overlay("n", json!({"Options": {"encrypted": ""}}));
+    let key = json!({"isopod.io/wireguard-public-key": "key"});
+
+    nodes[0].object["metadata"]["annotations"] = key.clone();
+    let refusal = network::confine(&mut network, &nodes).unwrap_err().message;
+    assert!(refusal.contains(&format!("traffic: {}. ", nodes[1].hostname())), "{refusal}");
+    let plain = nodes[1].clone();
+    nodes[1].object["metadata"]["annotations"] = key;
+    network::confine(&mut network, &nodes).unwrap();
+    assert_eq!(network.document["Home"], "WireGuard");
+
+    let networks = [network];
+    service::note_references(&mut world.service, &[], &networks);
+    let objects = translate(Service(&world.service), &networks, &nodes, 0).unwrap();
+    let affinity = objects.last().unwrap()["spec"]["template"]["spec"]["affinity"].to_string();
+    assert!(affinity.contains("/node.wireguard"), "{affinity}");
+    for (node, is_admitted) in [(&nodes[1], true), (&plain, false)] {
+        let patch = node.patch().unwrap_or_default().to_string();
+        assert_eq!(patch.contains("/node.wireguard"), is_admitted);
+        assert_eq!(network::check_wireguard(&networks[0], &node.object).is_ok(), is_admitted);
+    }
+}
+
+#[test]
 fn ranges_of_a_network_are_checked() {
     let unused = "IPAM.Config has no effect";
     for (range, expected) in [

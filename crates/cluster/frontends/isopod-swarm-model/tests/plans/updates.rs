@@ -105,6 +105,28 @@ fn the_failure_ratio_counts_only_the_slots_to_update() {
 }
 
 #[test]
+fn a_resumed_update_passes_the_slot_that_had_failed() {
+    let mut world = World::updating(&json!({}));
+    world.failed("2", -50..5, &[]);
+    world.failed("2", 10..11, &[]);
+    assert_eq!(world.rollout(), "updating, 1 tolerated, wake None");
+}
+
+#[test]
+fn a_release_that_failed_in_an_earlier_update_is_tried_again() {
+    for (began, expected) in [(50, "start new in 2"), (0, "hold new in 2")] {
+        let mut world = World::new(&json!({"Condition": "none"}), &json!({"Order": "start-first"}));
+        world.service.document["UpdateStatus"] =
+            json!({"State": "updating", "StartedAt": at(began).rfc3339()});
+        world.outdated("one", "1");
+        world.outdated("two", "2");
+        world.failed("2", 10..11, &[]);
+        world.gated("new");
+        assert_eq!(world.plan(), expected, "{began}");
+    }
+}
+
+#[test]
 fn a_failed_rollback_pauses() {
     let mut world = World::updating(&json!({}));
     world.service.document["Spec"]["RollbackConfig"] = json!({"FailureAction": "rollback"});

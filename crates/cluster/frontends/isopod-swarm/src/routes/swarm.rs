@@ -28,6 +28,7 @@ const INFO_TIMEOUT: Duration = Duration::from_secs(5);
 struct Info {
     plugins: Plugins,
     swarm: SwarmInfo,
+    warnings: Option<Vec<String>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -70,16 +71,21 @@ pub(super) async fn ping(call: &Call) -> Result<Response> {
 pub(super) async fn info(call: &Call) -> Result<Response> {
     let mut info = engine::json(engine::forward(call).await?).await?;
     let mut swarm = view::<Info>(&info).swarm;
-    add_membership(&call.daemon, &mut swarm).await;
+    let mut warnings = Vec::new();
+    add_membership(&call.daemon, &mut swarm, &mut warnings).await;
 
     edit(&mut info, |info: &mut Info| {
         info.plugins.network.iter_mut().for_each(|drivers| drivers.push("overlay".to_owned()));
         info.swarm = swarm;
+        // The answers to `init` and `update` have no place for a warning.
+        for warning in warnings {
+            info.warnings.get_or_insert_default().push(format!("WARNING: {warning}"));
+        }
     });
     ok(info)
 }
 
-async fn add_membership(daemon: &Daemon, swarm: &mut SwarmInfo) {
+async fn add_membership(daemon: &Daemon, swarm: &mut SwarmInfo, warnings: &mut Vec<String>) {
     let session = match daemon.state() {
         State::Inactive => return,
         State::Locked(_) => return "locked".clone_into(&mut swarm.local_node_state),
@@ -100,7 +106,8 @@ async fn add_membership(daemon: &Daemon, swarm: &mut SwarmInfo) {
         Some(addresses.map(|addr| SwarmPeer { node_id: String::new(), addr }).collect());
 
     if member.is_manager {
-        let outcome = tokio::time::timeout(INFO_TIMEOUT, add_cluster(daemon, swarm)).await;
+        let outcome =
+            tokio::time::timeout(INFO_TIMEOUT, add_cluster(daemon, swarm, warnings)).await;
         let late = |_| Err(Error::new(503, "The swarm does not have a leader."));
         if let Err(error) = outcome.unwrap_or_else(late) {
             swarm.error = error.message;
@@ -108,7 +115,11 @@ async fn add_membership(daemon: &Daemon, swarm: &mut SwarmInfo) {
     }
 }
 
-async fn add_cluster(daemon: &Daemon, swarm: &mut SwarmInfo) -> Result<()> {
+async fn add_cluster(
+    daemon: &Daemon,
+    swarm: &mut SwarmInfo,
+    warnings: &mut Vec<String>,
+) -> Result<()> {
     let store = daemon.manager().await?;
     let nodes = store.nodes().await?;
     let peer =
@@ -118,7 +129,10 @@ async fn add_cluster(daemon: &Daemon, swarm: &mut SwarmInfo) -> Result<()> {
     swarm.nodes = Some(nodes.len());
     swarm.managers = Some(managers.len());
     swarm.remote_managers = Some(managers);
-    swarm.cluster = Some(describe(daemon, &store.cluster().await?));
+
+    let record = store.cluster().await?;
+    swarm.cluster = Some(describe(daemon, &record));
+    warnings.extend(cluster::warnings(&record));
     Ok(())
 }
 
