@@ -2,10 +2,13 @@
 
 use serde_json::Value;
 
-/// Paths below a pod's spec. `*` stands for each element of a list.
+/// Paths below a pod's spec. `*` stands for each element of a list or a map.
 const POD: &str = "hostnameOverride volumes.*.projected.sources.*.clusterTrustBundle volumes.*.projected.sources.*.podCertificate";
 const CONTAINER: &str = "restartPolicyRules lifecycle.stopSignal env.*.valueFrom.fileKeyRef";
 const DEVICE_CLAIM: &str = "requests.*.exactly.capacity requests.*.firstAvailable.*.capacity constraints.*.distinctAttribute";
+const DEVICE_SLICE: &str = "sharedCounters perDeviceNodeSelection devices.*.taints devices.*.consumesCounters \
+    devices.*.nodeName devices.*.nodeSelector devices.*.allNodes devices.*.bindsToNode devices.*.bindingConditions \
+    devices.*.bindingFailureConditions devices.*.allowMultipleAllocations devices.*.capacity.*.requestPolicy";
 
 pub(crate) fn drop_disabled(kind: &str, object: &mut Value) {
     let (pointer, paths) = match kind {
@@ -22,10 +25,7 @@ pub(crate) fn drop_disabled(kind: &str, object: &mut Value) {
         "Node" => ("/spec", "configSource"),
         "EndpointSlice" => ("", "endpoints.*.deprecatedTopology"),
         "DeviceClass" => ("/spec", "extendedResourceName"),
-        "ResourceSlice" => (
-            "/spec",
-            "sharedCounters perDeviceNodeSelection devices.*.taints devices.*.consumesCounters",
-        ),
+        "ResourceSlice" => ("/spec", DEVICE_SLICE),
         "ResourceClaim" => ("/spec/devices", DEVICE_CLAIM),
         "ResourceClaimTemplate" => ("/spec/spec/devices", DEVICE_CLAIM),
         _ => return,
@@ -43,6 +43,9 @@ fn remove(value: &mut Value, path: &str) {
     match (path.split_once('.'), value) {
         (Some(("*", rest)), Value::Array(items)) => {
             items.iter_mut().for_each(|item| remove(item, rest))
+        }
+        (Some(("*", rest)), Value::Object(entries)) => {
+            entries.values_mut().for_each(|entry| remove(entry, rest))
         }
         (Some((name, rest)), Value::Object(members)) => {
             members.get_mut(name).into_iter().for_each(|member| remove(member, rest))

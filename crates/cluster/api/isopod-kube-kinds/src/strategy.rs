@@ -71,6 +71,9 @@ impl Resource {
             fill(&mut object["metadata"]["annotations"], TEMPLATE_GENERATION, "0");
         } else if self.kind == "HorizontalPodAutoscaler" && self.api_version == "autoscaling/v1" {
             crate::convert::default_cpu_target(object);
+        } else if self.kind == "Job" && !object["spec"]["selector"].is_null() {
+            // Without a selector the Job is new, and its template has yet to get its labels.
+            inherit_template_labels(object);
         }
     }
 
@@ -81,10 +84,7 @@ impl Resource {
             "ServiceAccount" => items(object, "secrets")
                 .for_each(|secret| *secret = json!({"name": secret["name"]})),
             // This follows the generated labels, which a job without labels of its own gets too.
-            "Job" => {
-                let labels = object["spec"]["template"]["metadata"]["labels"].clone();
-                fill(&mut object["metadata"], "labels", labels);
-            }
+            "Job" => inherit_template_labels(object),
             _ => {}
         }
     }
@@ -183,6 +183,12 @@ impl Resource {
     pub(crate) fn renormalize(&self, object: &mut Value) {
         let result = isopod_kube_schema::normalize(self.message(), object);
         debug_assert_eq!(result, Ok(Vec::new()), "an edit of a {} broke its schema", self.kind);
+    }
+}
+
+fn inherit_template_labels(job: &mut Value) {
+    if let Some(labels) = job.pointer("/spec/template/metadata/labels").cloned() {
+        fill(&mut job["metadata"], "labels", labels);
     }
 }
 

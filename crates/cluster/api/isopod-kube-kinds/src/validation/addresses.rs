@@ -43,6 +43,22 @@ pub(super) fn cidr(text: &str) -> Vec<String> {
     parse_range(text).is_none().then(|| message.to_owned()).into_iter().collect()
 }
 
+/// Checks an interface's address with its prefix length, which must be in canonical form.
+pub(super) fn interface_address(text: &str) -> Vec<String> {
+    let address = text.split_once('/').and_then(|(address, _)| parse(address));
+    let (Some(address), Some((_, length))) = (address, parse_range(text)) else {
+        let rule = "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)";
+        return vec![rule.to_owned()];
+    };
+    let address = address.to_canonical();
+    // The length of an IPv4-mapped address counts the 96 bits before it.
+    let length = length.checked_sub(96).filter(|_| address.is_ipv4()).unwrap_or(length);
+    let canonical = format!("{address}/{length}");
+    Vec::from_iter(
+        (canonical != text).then(|| format!("must be in canonical form ({canonical:?})")),
+    )
+}
+
 /// Checks an address to which other hosts send traffic.
 pub(super) fn routable_ip(text: &str) -> Vec<String> {
     let Some(address) = parse(text).map(|address| address.to_canonical()) else { return ip(text) };

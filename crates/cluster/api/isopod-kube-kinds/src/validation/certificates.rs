@@ -5,8 +5,34 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::cursor::Cursor;
+use crate::{NameCheck, names};
 
 const DECISIONS: [&str; 2] = ["Approved", "Denied"];
+const USAGES: [&str; 23] = [
+    "any",
+    "cert sign",
+    "client auth",
+    "code signing",
+    "content commitment",
+    "crl sign",
+    "data encipherment",
+    "decipher only",
+    "digital signature",
+    "email protection",
+    "encipher only",
+    "ipsec end system",
+    "ipsec tunnel",
+    "ipsec user",
+    "key agreement",
+    "key encipherment",
+    "microsoft sgc",
+    "netscape sgc",
+    "ocsp signing",
+    "s/mime",
+    "server auth",
+    "signing",
+    "timestamping",
+];
 
 pub(super) fn request(spec: &Cursor<'_>) {
     let request = spec.get("request");
@@ -15,17 +41,43 @@ pub(super) fn request(spec: &Cursor<'_>) {
     }
     spec.require_all(&["usages"]);
     let mut seen = HashSet::new();
-    spec.get("usages").items().for_each(|usage| usage.unique(&mut seen));
-    if let Some(signer) =
-        spec.get("signerName").required().filter(|signer| signer.text().split('/').count() != 2)
-    {
-        signer.invalid(
-            "must be a fully qualified domain and path of the form 'example.com/signer-name'",
-        );
+    for usage in spec.get("usages").items() {
+        if !USAGES.contains(&usage.text()) {
+            usage.report([usage.path.not_supported(usage.text(), &USAGES)]);
+        }
+        usage.unique(&mut seen);
     }
+    spec.get("signerName").required().inspect(signer_name);
     spec.find("expirationSeconds").inspect(|seconds| {
         seconds.within(600.., "may not specify a duration less than 600 seconds (10 minutes)");
     });
+}
+
+fn signer_name(signer: &Cursor<'_>) {
+    if signer.text() == "kubernetes.io/legacy-unknown" {
+        return signer.invalid("the legacy signerName is not allowed via this API version");
+    }
+    let [domain, path] = Vec::from_iter(signer.text().split('/'))[..] else {
+        return signer.invalid(
+            "must be a fully qualified domain and path of the form 'example.com/signer-name'",
+        );
+    };
+    let check_labels = |part: &str, check: NameCheck| {
+        let Some(label) = part.split('.').find(|label| !check(label).is_empty()) else { return };
+        for message in check(label) {
+            signer.invalid_as(part, &format!("validating label {label:?}: {message}"));
+        }
+    };
+
+    signer.with_value(&domain.into()).no_longer_than(253);
+    check_labels(domain, names::dns_label);
+    if !domain.contains('.') {
+        signer
+            .invalid_as(domain, "should be a domain with at least two segments separated by dots");
+    }
+    check_labels(path, names::dns_subdomain);
+    // The path has room for a namespace and a name.
+    signer.no_longer_than(571);
 }
 
 /// Checks that only `approval` decides on a request, and that no decision is taken back.

@@ -143,8 +143,8 @@ impl Resource {
             "ValidatingAdmissionPolicy" => admission::policy(spec),
             "ValidatingAdmissionPolicyBinding" => admission::binding(spec),
             "DeviceClass" => devices::class(spec),
-            "ResourceClaim" => devices::claim(object, spec, old),
-            "ResourceClaimTemplate" => devices::claim(object, &spec.get("spec"), old),
+            "ResourceClaim" => devices::claim(object, old),
+            "ResourceClaimTemplate" => devices::template(object, old),
             "ResourceSlice" => devices::slice(spec, old),
             _ => {}
         }
@@ -196,6 +196,33 @@ mod tests {
         assert_eq!(resource.validate("", &stored, None).len(), 1);
         assert_eq!(resource.validate("", &cron_job("@every 1d", true), Some(&stored)), []);
         assert_eq!(resource.validate("", &cron_job("@every 2d", false), Some(&stored)).len(), 1);
+    }
+
+    #[test]
+    fn a_claim_with_stored_faults_can_be_released() {
+        let resource = Resource::of_kind("resource.k8s.io/v1", "ResourceClaim").unwrap();
+        let exactly = json!({"deviceClassName": "c", "tolerations": [{"operator": "Unknown"}]});
+        let mut stored = json!({
+            "metadata": {"name": "a", "namespace": "n", "resourceVersion": "1", "finalizers": ["a.b/c"]},
+            "spec": {"devices": {"requests": [{"name": "r", "exactly": exactly}]}},
+            "status": {
+                "allocation": {"devices": {"results": [{"request": "absent"}]}},
+                "reservedFor": [{"name": "p"}],
+                "devices": [{}],
+            },
+        });
+        resource.renormalize(&mut stored);
+        resource.set_defaults(&mut stored);
+        assert_eq!(resource.validate("", &stored, None).len(), 1);
+
+        let mut new = stored.clone();
+        new["metadata"]["finalizers"].take();
+        assert_eq!(resource.validate("", &new, Some(&stored)), []);
+        assert_eq!(resource.validate("status", &new, Some(&stored)), []);
+        for field in ["reservedFor", "allocation"] {
+            new["status"][field].take();
+            assert_eq!(resource.validate("status", &new, Some(&stored)), []);
+        }
     }
 
     #[test]

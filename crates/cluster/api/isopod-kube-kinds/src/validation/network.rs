@@ -42,17 +42,18 @@ pub(super) fn ingress(ingress: &Cursor<'_>, old: Option<&Value>) {
         for route in rule.get("http.paths").items() {
             let kind = route.get("pathType");
             let path = route.get("path");
-            if !kind.is_set() {
+            if kind.value.is_null() {
                 kind.missing("pathType must be specified");
                 continue;
             }
-            kind.one_of("Exact ImplementationSpecific Prefix");
-            if (path.is_set() || kind.text() != "ImplementationSpecific")
-                && !path.text().starts_with('/')
-            {
+            kind.required_one_of("Exact ImplementationSpecific Prefix");
+            // The path of an unknown type has no rules.
+            let is_portable = ["Exact", "Prefix"].contains(&kind.text());
+            let is_specific = kind.text() == "ImplementationSpecific" && path.is_set();
+            if (is_portable || is_specific) && !path.text().starts_with('/') {
                 path.invalid("must be an absolute path");
             }
-            if kind.text() != "ImplementationSpecific" {
+            if is_portable {
                 for part in ["//", "/./", "/../", "%2f", "%2F"]
                     .iter()
                     .filter(|part| path.text().contains(**part))

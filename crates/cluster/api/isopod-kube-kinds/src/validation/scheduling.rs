@@ -34,10 +34,24 @@ pub(super) fn validate(spec: &Cursor<'_>) {
     }
 }
 
-pub(super) fn node_selector(selector: &Cursor<'_>) {
+fn node_selector(selector: &Cursor<'_>) {
     let terms = selector.get("nodeSelectorTerms");
     terms.need("must have at least one node selector term");
     terms.items().for_each(|term| node_term(&term));
+}
+
+/// Checks a node selector, and also the form of its values.
+pub(super) fn strict_node_selector(selector: &Cursor<'_>) {
+    node_selector(selector);
+    for term in selector.get("nodeSelectorTerms").items() {
+        for expression in term.get("matchExpressions").items() {
+            expression.get("values").items().for_each(|value| value.check(names::label_value));
+        }
+        let fields = term.get("matchFields").items();
+        for field in fields.filter(|field| field.value["key"] == "metadata.name") {
+            field.get("values").items().for_each(|value| value.check(names::dns_subdomain));
+        }
+    }
 }
 
 fn node_term(term: &Cursor<'_>) {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::cursor::Cursor;
-use super::{addresses, certificates};
+use super::{addresses, certificates, devices};
 use crate::names;
 
 pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: &Value) {
@@ -41,6 +41,12 @@ pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: 
             if phase.text() != expected {
                 phase
                     .invalid(&format!("may only be '{expected}' if `deletionTimestamp` is {when}"));
+            }
+        }
+        "ResourceClaim" => devices::claim_status(object, &old["status"]),
+        "APIService" => {
+            for condition in status.get("conditions").items() {
+                condition.get("status").required_one_of("True False Unknown");
             }
         }
         "CertificateSigningRequest" => certificates::status(&status, subresource, &old["status"]),

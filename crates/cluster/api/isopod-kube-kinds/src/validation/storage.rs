@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::cursor::Cursor;
-use super::scheduling;
+use super::{scheduling, volume_drivers};
 use crate::names;
 
 const DATA_BYTES_MAX: usize = 1 << 20;
@@ -174,21 +174,48 @@ pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
     if source == "csi" {
         spec.require_all(&["csi.volumeHandle"]);
     }
-    spec.get("volumeAttributesClassName").name(names::dns_subdomain);
+    if source == "iscsi" {
+        let portal = spec.get("iscsi.targetPortal").moved(spec.path.child("iscsi.targetportal"));
+        let name = volume.get("metadata.name");
+        volume_drivers::iscsi_interface(&spec.get("iscsi"), name.text(), &portal);
+    }
+    let class = spec.get("volumeAttributesClassName");
+    if !class.value.is_null() {
+        class.need("an empty string is disallowed");
+        class.name(names::dns_subdomain);
+        spec.get("csi").need("has to be specified when using volumeAttributesClassName");
+    }
     if let Some(affinity) = spec.find("nodeAffinity") {
         affinity.get("required").need("must specify required node constraints");
-        affinity.find("required").inspect(scheduling::node_selector);
+        affinity.find("required").inspect(scheduling::strict_node_selector);
     } else if source == "local" {
         spec.get("nodeAffinity").missing("Local volume requires node affinity");
     }
-    if old.is_some_and(|old| old["spec"]["volumeMode"] != spec.value["volumeMode"]) {
-        volume.get("volumeMode").invalid_as(spec.get("volumeMode").text(), "field is immutable");
-    }
     spec.get("storageClassName").name(names::dns_subdomain);
-    spec.get("volumeMode").one_of("Block Filesystem");
-    if old.is_some_and(|old| spec.value[source] != old["spec"][source]) {
+    spec.get("volumeMode").required_one_of("Block Filesystem");
+    old.inspect(|old| volume_update(volume, &old["spec"]));
+}
+
+fn volume_update(volume: &Cursor<'_>, old: &Value) {
+    const EXPAND_SECRET: &str = "controllerExpandSecretRef";
+    let spec = volume.get("spec");
+
+    // A volume from before its driver could expand it may gain the secret for that.
+    let mut new = spec.value.clone();
+    if old["csi"][EXPAND_SECRET].is_null() {
+        new["csi"].as_object_mut().and_then(|csi| csi.remove(EXPAND_SECRET));
+    }
+    if super::volume::PERSISTENT_SOURCES.split_whitespace().any(|kind| new[kind] != old[kind]) {
         spec.get("persistentvolumesource")
             .forbidden("spec.persistentvolumesource is immutable after creation");
+    }
+
+    if old["volumeMode"] != new["volumeMode"] {
+        volume.get("volumeMode").invalid_as(spec.get("volumeMode").text(), "field is immutable");
+    }
+    let class = spec.get("volumeAttributesClassName");
+    if class.value.is_null() && !old["volumeAttributesClassName"].is_null() {
+        class.forbidden("update from non-nil value to nil is forbidden");
     }
 }
 

@@ -49,7 +49,15 @@ pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> &'static str {
         volume.missing("must specify a volume type");
         return "";
     };
+    let holder = if order == POD_SOURCES { Holder::Pod } else { Holder::PersistentVolume };
     for extra in kinds {
+        // Kubernetes does not count this one as a second source.
+        if holder == Holder::PersistentVolume && extra == "flexVolume" {
+            let source = volume.get(extra);
+            source.require_all(required_fields(extra));
+            volume_drivers::validate(extra, &source, holder);
+            continue;
+        }
         // The misspelled paths are Kubernetes' own.
         let reported = extra.replace("cephfs", "cephFS").replace("downwardAPI", "downwarAPI");
         volume.get(&reported).forbidden("may not specify more than 1 volume type");
@@ -61,8 +69,11 @@ pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> &'static str {
     }));
     source.require_all(required_fields(kind));
     settings(kind, &source);
-    let holder = if order == POD_SOURCES { Holder::Pod } else { Holder::PersistentVolume };
     volume_drivers::validate(kind, &source, holder);
+    if holder == Holder::Pod && kind == "iscsi" {
+        let name = volume.get("name");
+        volume_drivers::iscsi_interface(&source, name.text(), &name);
+    }
     kind
 }
 
@@ -100,7 +111,12 @@ fn settings(kind: &str, source: &Cursor<'_>) {
 }
 
 fn claim_template(template: &Cursor<'_>) {
-    let metadata = template.get("metadata");
+    template_metadata(&template.get("metadata"));
+    storage::claim(&template.get("spec"), None);
+}
+
+/// Checks the metadata of a claim's template, which may hold only labels and annotations.
+pub(super) fn template_metadata(metadata: &Cursor<'_>) {
     metadata.get("labels").labels();
     metadata.get("annotations").annotations();
     for name in metadata
@@ -110,7 +126,6 @@ fn claim_template(template: &Cursor<'_>) {
     {
         metadata.get(if name == "uid" { "uID" } else { name }).forbidden("cannot be set");
     }
-    storage::claim(&template.get("spec"), None);
 }
 
 fn mode(mode: &Cursor<'_>) {
@@ -141,9 +156,9 @@ fn projection(volume: &Cursor<'_>, projection: &Cursor<'_>) {
     }
     downward_files(&projection.get("downwardAPI"));
     if let Some(token) = projection.find("serviceAccountToken") {
-        token
-            .get("expirationSeconds")
-            .within(600.., "may not specify a duration less than 10 minutes");
+        let lifetime = token.get("expirationSeconds");
+        lifetime.within(600.., "may not specify a duration less than 10 minutes");
+        lifetime.within(..=1 << 32, "may not specify a duration larger than 2^32 seconds");
         token.get("path").moved(volume.path.child("path")).required().inspect(descending_path);
     }
     if projection.set_fields(&[]).len() > 1 {

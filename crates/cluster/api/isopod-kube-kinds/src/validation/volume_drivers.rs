@@ -25,6 +25,9 @@ pub(super) fn validate(driver: &str, source: &Cursor<'_>, holder: Holder) {
             source.get("volumeNamespace").name(names::dns_label);
             secret_reference(source, holder);
         }
+        "glusterfs" if source.value["endpointsNamespace"] == "" => source
+            .get("endpointsNamespace")
+            .invalid("if the endpointnamespace is set, it must be a valid namespace name"),
         "glusterfs" => source.get("endpointsNamespace").name(names::dns_label),
         "azureFile" if source.value["secretNamespace"] == "" => {
             source.get("secretNamespace").missing("");
@@ -59,7 +62,8 @@ fn csi_secrets(source: &Cursor<'_>, holder: Holder) {
 
 fn iscsi(source: &Cursor<'_>, holder: Holder) {
     let initiator = source.get("initiatorName").moved(source.path.child("initiatorname"));
-    for name in [source.get("iqn"), initiator].iter().filter(|name| name.is_set()) {
+    let initiator = Some(initiator).filter(|name| !name.value.is_null());
+    for name in source.find("iqn").into_iter().chain(initiator) {
         match is_iscsi_name(name.text()) {
             Some(true) => {}
             None if holder == Holder::Pod => {
@@ -75,6 +79,16 @@ fn iscsi(source: &Cursor<'_>, holder: Holder) {
     }
     if let Some(secret) = source.find("secretRef").filter(|_| holder == Holder::PersistentVolume) {
         secret.require_all(&["name"]);
+    }
+}
+
+/// Checks the length of `VOLUME:PORTAL`, which names the interface of a custom initiator.
+pub(super) fn iscsi_interface(source: &Cursor<'_>, volume: &str, reported: &Cursor<'_>) {
+    let length = volume.len() + 1 + source.get("targetPortal").text().len();
+    if !source.value["initiatorName"].is_null() && length > 64 {
+        reported.invalid(
+            "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.",
+        );
     }
 }
 
@@ -134,7 +148,12 @@ fn flocker(source: &Cursor<'_>) {
 fn quobyte(source: &Cursor<'_>) {
     const RULE: &str = "must be a host:port pair or multiple pairs separated by commas";
     let registry = source.get("registry");
-    if registry.need(RULE) && !registry.text().split(',').all(|pair| pair.contains(':')) {
+    let tenant = source.get("tenant");
+    if !registry.is_set() {
+        registry.missing(RULE);
+    } else if tenant.text().len() > 64 {
+        tenant.missing("must be a UUID and may not exceed a length of 64 characters");
+    } else if !registry.text().split(',').all(|pair| pair.contains(':')) {
         registry.invalid(RULE);
     }
     source.require_all(&["volume"]);
@@ -150,8 +169,8 @@ fn flex_options(source: &Cursor<'_>) {
 }
 
 fn azure_disk(source: &Cursor<'_>) {
-    source.get("cachingMode").one_of("None ReadOnly ReadWrite");
-    source.get("kind").one_of("Dedicated Managed Shared");
+    source.get("cachingMode").required_one_of("None ReadOnly ReadWrite");
+    source.get("kind").required_one_of("Dedicated Managed Shared");
 
     let (start, form) = match source.get("kind").text() {
         "Managed" => (

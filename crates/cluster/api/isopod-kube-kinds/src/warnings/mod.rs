@@ -157,11 +157,14 @@ impl Resource {
                 }
                 let terms = root.all("spec.nodeAffinity.required.nodeSelectorTerms.*");
                 terms.iter().for_each(|term| node_selector_term(term, &mut out));
-                root.all("spec").iter().for_each(|spec| drivers(spec, &mut out));
+                drivers(&Place("spec".into(), spec), &["flocker", "quobyte"], &mut out);
             }
-            "Node" if !spec["externalID"].is_null() => out.push(
-                "spec.externalID: this field is deprecated, and is unused by Kubernetes".into(),
-            ),
+            "Node" => {
+                if !spec["externalID"].is_null() {
+                    out.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".into());
+                }
+                out.extend(root.all("spec.podCIDRs.*").iter().filter_map(addresses::cidr));
+            }
             "Ingress"
                 if old.is_none()
                     && spec["ingressClassName"].is_null()
@@ -261,8 +264,10 @@ fn key_pair(data: &Value) -> Option<String> {
     Some(format!("tls: failed to find any PEM data in {input} input"))
 }
 
-fn drivers(volume: &Place<'_>, out: &mut Vec<String>) {
-    let used = DRIVERS.iter().filter(|(field, ..)| !volume.1[field].is_null());
+/// Warns of removed drivers, apart from those about which Kubernetes is `silent` in this place.
+fn drivers(volume: &Place<'_>, silent: &[&str], out: &mut Vec<String>) {
+    let used =
+        DRIVERS.iter().filter(|(field, ..)| !volume.1[field].is_null() && !silent.contains(field));
     out.extend(
         used.map(|(_, name, history)| format!("{}.{name}: deprecated in {history}", volume.0)),
     );
@@ -308,6 +313,26 @@ mod tests {
                 "{spec: {resources: {requests: {storage: 100m}}}}",
                 &["spec.resources.requests[storage]: fractional byte value \"100m\""],
             ),
+            (
+                "v1",
+                "Node",
+                "{spec: {podCIDRs: [10.0.0.1/24, '2001:DB8::/64']}}",
+                &[
+                    "spec.podCIDRs[0]: CIDR value \"10.0.0.1/24\" is ambiguous",
+                    "spec.podCIDRs[1]: IPv6 CIDR value \"2001:DB8::/64\" should be in RFC 5952",
+                ],
+            ),
+            (
+                "v1",
+                "Pod",
+                "{spec: {volumes: [{name: v, projected: {sources: [{},
+                  {secret: {name: s, items: [{key: k, path: a}]}}, {serviceAccountToken: {path: a/b}}]}}]}}",
+                &[
+                    r#"volume "v" (Projected) has no sources provided"#,
+                    r#"volume "v" (Projected): overlapping paths: "a/b" (ServiceAccountToken) with "a" (Secret "s")"#,
+                ],
+            ),
+            ("v1", "PersistentVolume", "{spec: {flocker: {datasetName: d}}}", &[]),
             ("v1", "Secret", "{type: kubernetes.io/tls}", &["tls: failed to find any PEM data in cert"]),
         ] {
             let resource = Resource::of_kind(api_version, kind).expect("built in");

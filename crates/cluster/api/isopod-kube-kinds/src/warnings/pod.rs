@@ -28,7 +28,7 @@ pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
 
     let volumes = template.all("spec.volumes.*");
     for volume in &volumes {
-        drivers(volume, out);
+        drivers(volume, &[], out);
         volume.all("ephemeral.volumeClaimTemplate.spec").iter().for_each(|spec| claim(spec, out));
     }
     volumes.iter().for_each(|volume| overlapping_paths(volume.1, out));
@@ -102,26 +102,57 @@ fn null_selector(Place(path, term): &Place<'_>) -> Option<String> {
 
 /// Warns of files of one volume that replace each other.
 fn overlapping_paths(volume: &Value, out: &mut Vec<String>) {
-    let sources = [
-        (&volume["configMap"], format!("ConfigMap {}", volume["configMap"]["name"])),
-        (&volume["secret"], format!("Secret {}", volume["secret"]["secretName"])),
-        (&volume["downwardAPI"], "DownwardAPI".to_owned()),
-    ];
+    for (source, description) in item_sources(volume, "secretName") {
+        let files = source["items"].items().iter().map(|item| (item["path"].text(), String::new()));
+        overlaps(volume, &description, files, out);
+    }
+
+    let mut files = Vec::new();
+    for projection in volume["projected"]["sources"].items().iter().take(COMPARED_MAX) {
+        if projection.as_object().is_some_and(|fields| fields.is_empty()) {
+            out.push(format!("volume {} (Projected) has no sources provided", volume["name"]));
+        }
+        for (source, description) in item_sources(projection, "name") {
+            let items = source["items"].items().iter().take(COMPARED_MAX);
+            files.extend(items.map(|item| (item["path"].text(), format!(" ({description})"))));
+        }
+        let token = projection["serviceAccountToken"]["path"].as_str();
+        files.extend(token.map(|path| (path, " (ServiceAccountToken)".to_owned())));
+    }
+    overlaps(volume, "Projected", files.into_iter(), out);
+}
+
+/// Returns the sources that have `items`, each with its description.
+fn item_sources<'a>(parent: &'a Value, secret_field: &str) -> [(&'a Value, String); 3] {
+    [
+        (&parent["configMap"], format!("ConfigMap {}", parent["configMap"]["name"])),
+        (&parent["secret"], format!("Secret {}", parent["secret"][secret_field])),
+        (&parent["downwardAPI"], "DownwardAPI".to_owned()),
+    ]
+}
+
+/// Warns of each file that lies within another. A file is a path and the text that follows it.
+fn overlaps<'a>(
+    volume: &Value,
+    description: &str,
+    files: impl Iterator<Item = (&'a str, String)>,
+    out: &mut Vec<String>,
+) {
     let is_within = |path: &str, directory: &str| {
         path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    for (source, description) in sources {
-        let items = source["items"].items().iter().take(COMPARED_MAX);
-        let paths = Vec::from_iter(items.map(|item| item["path"].text().trim_end_matches('/')));
-        for (index, path) in paths.iter().enumerate() {
-            let earlier = paths[..index].iter();
-            for other in earlier.filter(|it| is_within(path, it) || is_within(it, path)) {
-                let name = &volume["name"];
+    let name = &volume["name"];
+    let mut earlier: Vec<(&str, String)> = Vec::new();
+    for (path, origin) in files.take(COMPARED_MAX) {
+        let path = path.trim_end_matches('/');
+        for (other, other_origin) in &earlier {
+            if is_within(path, other) || is_within(other, path) {
                 out.push(format!(
-                    "volume {name} ({description}): overlapping paths: {path:?} with {other:?}"
+                    "volume {name} ({description}): overlapping paths: {path:?}{origin} with {other:?}{other_origin}"
                 ));
             }
         }
+        earlier.push((path, origin));
     }
 }
 
