@@ -65,7 +65,11 @@ fn merge_object(message: Option<&Message>, object: &mut Object, mut patch: Objec
         let has = |strategy| field.is_some_and(|field| field.patch_strategies.contains(&strategy));
         match (object.get_mut(&name), value, field) {
             (_, Value::Null, _) => drop(object.remove(&name)),
-            (Some(Value::Object(inner)), Value::Object(patch), _) if !has("replace") => {
+            // As upstream, such a replacement keeps its nulls, which then decode as empty values.
+            (Some(Value::Object(inner)), Value::Object(patch), _) if has("replace") => {
+                *inner = patch;
+            }
+            (Some(Value::Object(inner)), Value::Object(patch), _) => {
                 let message = field.filter(|field| field.shape != Shape::Map).and_then(message_of);
                 merge_object(message, inner, patch)?;
             }

@@ -44,6 +44,12 @@ fn strategic_patches_merge_by_key_and_follow_directives() {
     strategic_patch(message("core.v1.PodSpec"), &mut pod, patch.clone()).expect("fits");
     assert_eq!(pod, patch);
 
+    let mut budget = json!({"selector": {"matchLabels": {"a": "1"}}});
+    let patch = json!({"selector": {"matchLabels": {"b": null}}});
+    strategic_patch(message("policy.v1.PodDisruptionBudgetSpec"), &mut budget, patch.clone())
+        .expect("fits");
+    assert_eq!(budget, patch);
+
     let keyless = json!({"env": [{"value": "1"}]});
     assert!(
         strategic_patch(message("core.v1.Container"), &mut json!({"env": []}), keyless).is_err()

@@ -4,6 +4,7 @@ use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
 use super::generator::{APPLY, Body, MERGE, Step};
+use super::webhooks::convert;
 
 pub(super) const EMPTIED: &str = "a webhook repaired a null that kube-apiserver made";
 
@@ -54,6 +55,18 @@ pub(super) fn substitute(step: &Step, theirs: &Value) -> Option<Substitute> {
         return Some(Substitute { reason, equivalent });
     }
 
+    if failure.contains("invalid metadata of type <nil> in input object")
+        && let Body::Literal(config) = &mut equivalent.body
+    {
+        let sent = text(&config["apiVersion"]).to_owned();
+        let last = if sent.ends_with("/v1") { "test.example/v2" } else { "test.example/v1" };
+        convert(config, last);
+        equivalent.url = step.url.replace(&sent, last);
+        let reason =
+            "kube-apiserver got an apply in the manager's last version in place of another";
+        return Some(Substitute { reason, equivalent });
+    }
+
     if failure.contains("when `immutable` is set") {
         let (Body::Literal(body) | Body::Replacement(body) | Body::Edit(body)) =
             &mut equivalent.body;
@@ -93,6 +106,16 @@ pub(super) fn excuse_substitute(step: &Step, ours: &mut Value, theirs: &mut Valu
         }
     }
 
+    // Webhooks see the version of a request, and one of them writes it into a label.
+    let version = text(&ours["answer"]["apiVersion"]).to_owned();
+    if ours["code"] == 200 && theirs["code"] == 200 && theirs["answer"]["apiVersion"] != version {
+        convert(&mut theirs["answer"], &version);
+        adopt(ours, theirs, &["reviews"]);
+        for outcome in [&mut *ours, &mut *theirs] {
+            outcome["answer"].pointer_mut("/metadata/labels/stamp").map(Value::take);
+        }
+    }
+
     for outcome in [ours, theirs] {
         outcome["answer"] = without_owners(&outcome["answer"]);
         for record in outcome["reviews"].as_array_mut().into_iter().flatten() {
@@ -111,6 +134,8 @@ fn meets_unowned_count(step: &Step, theirs: &Value) -> bool {
 
     step.url.contains("/scale")
         && !step.url.contains("force=true")
+        // A Scale leaves a zero out, and what is absent has no owner.
+        && object["spec"]["replicas"] != 0
         && scale["spec"]["replicas"] != object["spec"]["replicas"]
         && entries.all(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_null())
 }

@@ -134,7 +134,7 @@ fn decode_metadata(object: &mut Value) {
 }
 
 /// In v2, `tuning` is called `options`, and `size` has moved to `capacity.gigabytes`.
-fn convert(object: &mut Value, version: &str) {
+pub(super) fn convert(object: &mut Value, version: &str) {
     object["apiVersion"] = version.into();
     let Some(Value::Object(spec)) = object.get_mut("spec") else { return };
     let mut take = |name: &str| spec.remove(name).filter(|value| !value.is_null());
