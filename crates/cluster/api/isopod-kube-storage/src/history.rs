@@ -41,6 +41,8 @@ pub(crate) async fn read(mirror: &Mirror, key: &Key, limit: usize) -> Result<His
     let mut history = History::default();
     match walk(mirror, key.encode(), limit, &mut history).await {
         Ok(()) | Err(StorageError::Compacted) => Ok(history),
+        // The versions of a Secret from before a rotation have a key that is gone.
+        Err(StorageError::Unreadable { .. }) if mirror.has_rotated_keys() => Ok(history),
         Err(error) => Err(error),
     }
 }
@@ -55,7 +57,7 @@ async fn walk(mirror: &Mirror, key: Bytes, limit: usize, history: &mut History) 
         }
         let (revision, record, object) = match entry {
             Some(entry) => {
-                let record = Record::decode(&key, &entry.value, mirror.cipher.as_ref())?;
+                let record = Record::decode(&key, &entry.value, &mirror.keys())?;
                 let object = serde_json::from_slice(&record.payload).ok();
                 (entry.revision, record, object)
             }
@@ -83,7 +85,7 @@ async fn last_deletion(
 ) -> Result<Option<(Revision, Record)>> {
     let log = deletion_log(key);
     while let Some(entry) = mirror.backend.get(log.clone(), cursor).await? {
-        let record = Record::decode(&log, &entry.value, None)?;
+        let record = Record::decode(&log, &entry.value, &[])?;
         if record.payload == key {
             return Ok(Some((entry.revision, record)));
         }

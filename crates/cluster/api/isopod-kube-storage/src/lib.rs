@@ -24,6 +24,7 @@ mod backend;
 mod cache;
 mod embedded;
 mod history;
+mod keys;
 mod object;
 mod pairs;
 mod record;
@@ -35,6 +36,8 @@ pub use cache::{Event, Page, Range, Watch};
 pub use embedded::Embedded;
 pub use history::{History, Version};
 pub use isopod_etcd_client::{Options as RemoteOptions, TlsOptions as RemoteTls};
+#[doc(hidden)]
+pub use keys::{KeyRotation, KeyStage};
 pub use object::{Key, Object};
 #[doc(hidden)]
 pub use pairs::Pairs;

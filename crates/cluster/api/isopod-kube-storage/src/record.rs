@@ -10,15 +10,26 @@ const MAGIC: &[u8; 3] = b"ipk";
 const VERSION: u8 = 1;
 const PLAIN: u8 = 0;
 const AES_GCM: u8 = 1;
+const ID_LENGTH: usize = 16;
 
 /// The AES-256-GCM key that encrypts Secrets.
-#[derive(Debug)]
-pub struct EncryptionKey(LessSafeKey);
+#[derive(Debug, Clone)]
+pub struct EncryptionKey {
+    cipher: LessSafeKey,
+    id: String,
+}
 
 impl EncryptionKey {
     /// Wraps 32 random bytes.
     pub fn new(bytes: &[u8; 32]) -> Self {
-        Self(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes).expect("the length is right")))
+        let key = UnboundKey::new(&AES_256_GCM, bytes).expect("the length is right");
+        let digest = isopod_base::Digest::sha256(&[b"isopod key id ".as_slice(), bytes].concat());
+        Self { cipher: LessSafeKey::new(key), id: digest.hex()[..ID_LENGTH].to_owned() }
+    }
+
+    /// Returns a name of the key, which reveals nothing about it.
+    pub fn id(&self) -> &str {
+        &self.id
     }
 }
 
@@ -42,7 +53,7 @@ impl Record {
         out.extend(user);
         match cipher {
             None => out.extend_from_slice(&self.payload),
-            Some(EncryptionKey(cipher)) => {
+            Some(EncryptionKey { cipher, .. }) => {
                 let nonce: [u8; NONCE_LEN] = isopod_base::id::random_bytes();
                 let mut sealed = self.payload.to_vec();
                 cipher
@@ -59,11 +70,14 @@ impl Record {
         out.into()
     }
 
-    pub(crate) fn decode(
-        key: &[u8],
-        value: &Bytes,
-        cipher: Option<&EncryptionKey>,
-    ) -> Result<Self> {
+    /// Returns whether a stored value is encrypted, and with this key.
+    pub(crate) fn is_encrypted_with(key: &[u8], value: &Bytes, cipher: &EncryptionKey) -> bool {
+        matches!(value.strip_prefix(MAGIC), Some([VERSION, AES_GCM, ..]))
+            && Self::decode(key, value, std::slice::from_ref(cipher)).is_ok()
+    }
+
+    /// Decodes a value. It does not name its key, but only the right one authenticates it.
+    pub(crate) fn decode(key: &[u8], value: &Bytes, ciphers: &[EncryptionKey]) -> Result<Self> {
         let fail = |reason| unreadable(key, reason);
         let damaged = || fail("the value was not written by isopod, or is damaged");
         let Some(&[version, encoding, ref rest @ ..]) = value.strip_prefix(MAGIC) else {
@@ -77,7 +91,7 @@ impl Record {
         let (user, rest) = rest.split_at_checked((*length).into()).ok_or_else(damaged)?;
         let payload = match encoding {
             PLAIN => value.slice_ref(rest),
-            _ => cipher.and_then(|cipher| decrypt(cipher, key, rest)).ok_or_else(|| {
+            _ => ciphers.iter().find_map(|cipher| decrypt(cipher, key, rest)).ok_or_else(|| {
                 fail("it is encrypted with a key that this server lacks; restore server/cred/encryption.key")
             })?,
         };
@@ -99,7 +113,7 @@ fn decrypt(cipher: &EncryptionKey, key: &[u8], sealed: &[u8]) -> Option<Bytes> {
     let (nonce, sealed) = sealed.split_first_chunk()?;
     let mut buffer = sealed.to_vec();
     let nonce = Nonce::assume_unique_for_key(*nonce);
-    let length = cipher.0.open_in_place(nonce, Aad::from(key), &mut buffer).ok()?.len();
+    let length = cipher.cipher.open_in_place(nonce, Aad::from(key), &mut buffer).ok()?.len();
     buffer.truncate(length);
     Some(buffer.into())
 }
@@ -120,8 +134,8 @@ mod tests {
     fn version_1_keeps_its_layout() {
         let bytes = Bytes::from_static(b"ipk\x01\0\0\0\0\0\0\0\x01\x02\x02bohunter2");
         assert_eq!(record().encode(b"k", None), bytes);
-        assert_eq!(Record::decode(b"k", &bytes, None), Ok(record()));
-        assert!(Record::decode(b"k", &Bytes::from_static(b"ipk\x02\0"), None).is_err());
+        assert_eq!(Record::decode(b"k", &bytes, &[]), Ok(record()));
+        assert!(Record::decode(b"k", &Bytes::from_static(b"ipk\x02\0"), &[]).is_err());
     }
 
     #[test]
@@ -130,13 +144,13 @@ mod tests {
         let wrong = EncryptionKey::new(&[2; 32]);
         let sealed = record().encode(b"k", Some(&right));
         assert!(!sealed.windows(7).any(|window| window == b"hunter2"));
-        assert_eq!(Record::decode(b"k", &sealed, Some(&right)), Ok(record()));
-        assert!(Record::decode(b"other", &sealed, Some(&right)).is_err());
-        assert!(Record::decode(b"k", &sealed, Some(&wrong)).is_err());
-        assert!(Record::decode(b"k", &sealed, None).is_err());
+        let both = [wrong.clone(), right];
+        assert_eq!(Record::decode(b"k", &sealed, &both), Ok(record()));
+        assert!(Record::decode(b"other", &sealed, &both).is_err());
+        assert!(Record::decode(b"k", &sealed, &[wrong]).is_err());
+        assert!(Record::decode(b"k", &sealed, &[]).is_err());
         assert!(
-            (0..sealed.len())
-                .all(|end| Record::decode(b"k", &sealed.slice(..end), Some(&right)).is_err())
+            (0..sealed.len()).all(|end| Record::decode(b"k", &sealed.slice(..end), &both).is_err())
         );
     }
 }

@@ -1,7 +1,7 @@
 //! Joins a backend and the cache: writes go to the one, and a task copies them to the other.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use crate::{
 const REPLAY_REVISIONS: Revision = 16_384;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-const ENCRYPTED_COLLECTION: &str = "secrets";
+pub(crate) const ENCRYPTED_COLLECTION: &str = "secrets";
 
 /// The conditions and the author of a write.
 #[derive(Debug, Clone, Copy)]
@@ -49,20 +49,30 @@ impl<'a> Write<'a> {
 /// The objects of a cluster. Reads come from the cache, which holds every write that this value
 /// has acknowledged. Call [`Self::sync`] first to see those of other servers too.
 pub struct Storage {
-    mirror: Arc<Mirror>,
+    pub(crate) mirror: Arc<Mirror>,
     follower: JoinHandle<()>,
 }
 
 pub(crate) struct Mirror {
     pub(crate) backend: Box<dyn Backend>,
-    pub(crate) cipher: Option<EncryptionKey>,
-    cache: Arc<Cache>,
+    pub(crate) keys: RwLock<Arc<[EncryptionKey]>>,
+    pub(crate) cache: Arc<Cache>,
 }
 
 impl Storage {
     /// Loads the cache and starts to follow the backend. With a key, Secrets are encrypted.
     pub async fn open(backend: Box<dyn Backend>, cipher: Option<EncryptionKey>) -> Result<Self> {
-        let mirror = Arc::new(Mirror { backend, cipher, cache: Arc::default() });
+        Self::open_with_keys(backend, Vec::from_iter(cipher)).await
+    }
+
+    /// Like [`Self::open`], with all the keys that a server holds during a rotation.
+    #[doc(hidden)]
+    pub async fn open_with_keys(
+        backend: Box<dyn Backend>,
+        keys: Vec<EncryptionKey>,
+    ) -> Result<Self> {
+        let keys = RwLock::new(keys.into());
+        let mirror = Arc::new(Mirror { backend, keys, cache: Arc::default() });
         // Loading the present first reports unreadable data, which a replay would only log.
         let current = mirror.load(0).await?;
         mirror.load(REPLAY_REVISIONS).await?;
@@ -136,12 +146,34 @@ impl Storage {
     /// Creates or replaces an object durably.
     pub async fn put(&self, write: Write<'_>, object: &Value) -> Result<Arc<Object>> {
         let record = record(write.user, payload(object).into());
-        let cipher =
-            self.mirror.cipher.as_ref().filter(|_| write.key.collection == ENCRYPTED_COLLECTION);
-        let revision =
-            self.commit(write, Some(record.encode(&write.key.encode(), cipher)), None).await?;
+        let revision = if write.key.collection == ENCRYPTED_COLLECTION {
+            self.put_encrypted(write, &record).await?
+        } else {
+            self.commit(transaction(write, Some(record.encode(&write.key.encode(), None)))).await?
+        };
         let cached = self.get(write.key).filter(|cached| cached.revision == revision);
         Ok(cached.unwrap_or_else(|| Arc::new(Object::detached(&write.key.path, revision, object))))
+    }
+
+    async fn put_encrypted(&self, write: Write<'_>, record: &Record) -> Result<Revision> {
+        loop {
+            let used = self.write_key()?;
+            let value = record.encode(&write.key.encode(), used.as_ref().map(|used| &used.key));
+            let mut transaction = transaction(write, Some(value));
+            let Some(used) = used else { return self.commit(transaction).await };
+            // A transaction has one such condition, and nothing allocates from all Secrets.
+            transaction.unchanged.get_or_insert_with(|| used.condition());
+
+            match self.commit(transaction).await {
+                Err(StorageError::Conflict) => self.sync().await?,
+                outcome => return outcome,
+            }
+            // The conflict is the caller's unless a rotation has moved on.
+            let revision = self.key_rotation()?.map_or(0, |(_, revision)| revision);
+            if revision == used.record_revision {
+                return Err(StorageError::Conflict);
+            }
+        }
     }
 
     /// Deletes an object durably and returns the deletion's revision.
@@ -149,24 +181,10 @@ impl Storage {
         let key = write.key.encode();
         let log = history::deletion_log(&key);
         let entry = record(write.user, key).encode(&log, None);
-        self.commit(write, None, Some((log, entry))).await
+        self.commit(Transaction { companion: Some((log, entry)), ..transaction(write, None) }).await
     }
 
-    async fn commit(
-        &self,
-        write: Write<'_>,
-        value: Option<Bytes>,
-        companion: Option<(Bytes, Bytes)>,
-    ) -> Result<Revision> {
-        let prefix = || Bytes::from(format!("{PREFIX}{}/", write.key.collection));
-        let unchanged = write.collection_unchanged_since.map(|revision| (prefix(), revision));
-        let transaction = Transaction {
-            key: write.key.encode(),
-            expected: write.expected,
-            value,
-            companion,
-            unchanged,
-        };
+    async fn commit(&self, transaction: Transaction) -> Result<Revision> {
         let revision = self.mirror.backend.commit(transaction).await?;
         self.wait_for(revision).await?;
         Ok(revision)
@@ -193,13 +211,25 @@ impl Drop for Storage {
     }
 }
 
+fn transaction(write: Write<'_>, value: Option<Bytes>) -> Transaction {
+    let prefix = || Bytes::from(format!("{PREFIX}{}/", write.key.collection));
+    let unchanged = write.collection_unchanged_since.map(|revision| (prefix(), revision));
+    Transaction {
+        key: write.key.encode(),
+        expected: write.expected,
+        value,
+        companion: None,
+        unchanged,
+    }
+}
+
 fn record(user: &str, payload: Bytes) -> Record {
     Record { time_s: Timestamp::now().seconds(), user: user.to_owned(), payload }
 }
 
 impl Mirror {
     fn decode(&self, key: &[u8], path: &str, revision: Revision, value: &Bytes) -> Result<Object> {
-        let record = Record::decode(key, value, self.cipher.as_ref())?;
+        let record = Record::decode(key, value, &self.keys())?;
         Object::new(path, revision, record.time_s, &record.payload)
             .ok_or_else(|| unreadable(key, "the object has no metadata"))
     }

@@ -109,6 +109,14 @@ pub(crate) fn kubelet_names(
     Ok(names)
 }
 
+/// Returns the start of every client certificate's validity: the year 2020.
+///
+/// One that was issued while the clock was ahead then still works, so the node can renew it. Nor
+/// does it pass for one that was issued after a deletion of the Node.
+fn client_start() -> Timestamp {
+    Timestamp::from_nanos(1_577_840_400 * 1_000_000_000)
+}
+
 /// Signs a node's three certificates. Those for clients get `mark` as an alternative name.
 pub(crate) fn certify(
     ca: &Authority,
@@ -118,9 +126,12 @@ pub(crate) fn certify(
     lifetime: Duration,
 ) -> Result<NodeCertificates, ApiError> {
     let sign = |text: &str, name: String, group: Option<&str>, purpose, names| {
+        let now = Timestamp::now();
+        let start = if purpose == Purpose::Client { client_start().min(now) } else { now };
+        let lifetime = start.elapsed_at(now) + lifetime;
         let organization = group.map(str::to_owned);
         let profile = Profile { name, organization, purposes: vec![purpose], names, lifetime };
-        let signed = ca.certify(&profile, text, Timestamp::now());
+        let signed = ca.certify(&profile, text, start);
         signed.map_err(|error| ApiError::bad_request(isopod_base::chain(&error)))
     };
     let client = |text, name, group| {

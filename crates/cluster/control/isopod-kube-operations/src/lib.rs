@@ -1,7 +1,9 @@
-//! Operating a cluster: status, snapshots, recovery, upgrades and simulated nodes.
+//! Operating a cluster: status, snapshots, recovery, key rotations, upgrades and simulated nodes.
 //!
 //! This crate reads no flags and prints nothing. The commands are in `isopod-kube-cli`.
 
+#[doc(hidden)]
+pub mod rotation;
 pub mod routes;
 pub mod simulate;
 pub mod snapshot;

@@ -26,7 +26,7 @@ pub const PREFIX: &str = "/v1-isopod/";
 pub const MACHINE_ROUTES: &str = "machine/";
 pub(crate) const MEMBERS: &str = "members";
 
-const LEASES: &str = "leases.coordination.k8s.io";
+pub(crate) const LEASES: &str = "leases.coordination.k8s.io";
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size of one part of a snapshot's download.
 const PART_BYTES: usize = 8 << 20;
@@ -211,7 +211,7 @@ impl From<snapshot::Error> for Refusal {
     }
 }
 
-fn refusal(code: u16, message: String) -> Refusal {
+pub(crate) fn refusal(code: u16, message: String) -> Refusal {
     Refusal { code, message }
 }
 
@@ -219,7 +219,7 @@ fn unavailable(error: StorageError) -> Refusal {
     refusal(503, error.to_string())
 }
 
-fn no_route() -> Refusal {
+pub(crate) fn no_route() -> Refusal {
     refusal(404, "the server could not find the requested resource".into())
 }
 
@@ -227,10 +227,10 @@ fn parse<T: std::str::FromStr>(segment: &str) -> Result<T, Refusal> {
     segment.parse().map_err(|_| refusal(400, format!("{segment:?} is not valid in this path")))
 }
 
-fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|error| refusal(400, format!("invalid body: {error}")))
 }
 
-fn encode(value: &impl Serialize) -> Reply {
+pub(crate) fn encode(value: &impl Serialize) -> Reply {
     serde_json::to_vec(value).map(Bytes::from).map_err(|error| refusal(500, error.to_string()))
 }

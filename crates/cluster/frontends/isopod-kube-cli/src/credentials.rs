@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Error, Result, ensure};
-use isopod_base::times::Timestamp;
 use isopod_command::Parsed;
 use isopod_kube_apiserver::{Config, Server, Tls};
 use isopod_kube_join::{Enrollment, EnrollmentOptions, Member};
@@ -13,9 +12,11 @@ use crate::access_flags::{AccessFlags, PROXY_NAME};
 use crate::children::{self, Parent};
 use crate::kubeconfig::Access;
 use crate::membership::Membership;
+use crate::operations::service::Admission;
 use crate::pki::{MASTERS, Pki};
+use crate::renewal::Renewal;
 use crate::supervisor::Child;
-use crate::{component, join, machine, process};
+use crate::{component, join, process};
 
 /// The kubeconfig of the server's supervisor, in its directory.
 pub(crate) const OWN_KUBECONFIG: &str = "cred/supervisor.kubeconfig";
@@ -71,7 +72,7 @@ impl Credentials<'_> {
             process::patiently(async || enrollment.claim_own_name(server, &name, &password).await)
                 .await?;
         }
-        server.add_routes(Arc::new(enrollment));
+        server.add_routes(Arc::new(Admission(enrollment)));
         Ok(())
     }
 
@@ -97,19 +98,19 @@ impl Credentials<'_> {
     /// Renews all certificates before they expire, and keeps the kubeconfigs' servers current.
     /// Everything that uses them follows their files. It does not return.
     pub(crate) async fn maintain(&self, server: &Server) -> Error {
-        let (mut urls, mut renew_at_s) =
-            (server.server_urls(), machine::renewal_time_s(self.pki.lifetime));
+        let (mut urls, mut renewal) =
+            (server.server_urls(), Renewal::of_new_certificates(self.pki.lifetime));
         loop {
             tokio::select! {
                 Ok(()) = urls.changed() => {}
-                () = machine::sleep_until(renew_at_s) => {}
+                () = renewal.due() => {}
             }
             let servers = urls.borrow_and_update().clone();
-            renew_at_s = match self.renew(&servers) {
-                Ok(()) => machine::renewal_time_s(self.pki.lifetime),
+            renewal = match self.renew(&servers) {
+                Ok(()) => Renewal::of_new_certificates(self.pki.lifetime),
                 Err(error) => {
                     tracing::error!("cannot renew the certificates; retrying: {error:#}");
-                    Timestamp::now().seconds() + RETRY_S
+                    Renewal::in_seconds(RETRY_S)
                 }
             };
         }

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::children::{self, NodeProcesses};
 use crate::kubeconfig::Access;
 use crate::machine::{self, Machine};
+use crate::renewal::Renewal;
 use crate::supervisor::{self, Supervisor};
 use crate::{agent, component, join, pki, process};
 
@@ -93,12 +94,12 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     let node = Node { data: &data, name, url, token, password, addresses };
 
     // With valid credentials, pods come back after a reboot even while no server can be reached.
-    let (credentials, renew_at_s) = match saved {
-        Some(saved) if node.can_use(&saved) => (saved, 0),
+    let (credentials, renewal) = match saved {
+        Some(saved) if node.can_use(&saved) => (saved, Renewal::in_seconds(0)),
         saved => {
             let joined = node.join(saved).await.context("cannot join the cluster")?;
-            let renew_at_s = joined.renewal_time_s();
-            (joined, renew_at_s)
+            let renewal = joined.renewal();
+            (joined, renewal)
         }
     };
     node.install(&credentials)?;
@@ -117,7 +118,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
         Machine { client: &client, flags, data: &data, role: Role::Agent, store: None, addresses };
     let work = process::until_signal(async {
         tokio::select! {
-            error = node.maintain(credentials, renew_at_s, &client) => error,
+            error = node.maintain(credentials, renewal, &client) => error,
             error = machine.run() => error,
         }
     })?;
@@ -129,8 +130,8 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
 }
 
 impl Credentials {
-    fn renewal_time_s(&self) -> i64 {
-        machine::renewal_time_s(Duration::from_secs(self.grant.lifetime_s))
+    fn renewal(&self) -> Renewal {
+        Renewal::of_new_certificates(Duration::from_secs(self.grant.lifetime_s))
     }
 
     /// Returns the servers to use. Each node prefers another, which spreads the load. The given
@@ -256,7 +257,7 @@ impl Node<'_> {
     async fn maintain(
         &self,
         mut credentials: Credentials,
-        mut renew_at_s: i64,
+        mut renewal: Renewal,
         client: &Client,
     ) -> Error {
         let (settings, mut reported) = (credentials.grant.settings.clone(), String::new());
@@ -266,17 +267,17 @@ impl Node<'_> {
                     tracing::info!("the servers are now {}", servers.join(", "));
                     credentials.grant.servers = servers;
                 }
-                () = machine::sleep_until(renew_at_s) => match self.renew(&credentials).await {
+                () = renewal.due() => match self.renew(&credentials).await {
                     Ok(renewed) => {
                         tracing::info!("renewed the node's certificates");
-                        (renew_at_s, credentials, reported) = (renewed.renewal_time_s(), renewed, String::new());
+                        (renewal, credentials, reported) = (renewed.renewal(), renewed, String::new());
                     }
                     Err(error) => {
                         let cause = format!("{error:#}");
                         if std::mem::replace(&mut reported, cause.clone()) != cause {
                             tracing::warn!("cannot renew the node's certificates; retrying: {cause}");
                         }
-                        renew_at_s = Timestamp::now().seconds() + RENEWAL_RETRY_S;
+                        renewal = Renewal::in_seconds(RENEWAL_RETRY_S);
                         continue;
                     }
                 },
@@ -289,7 +290,7 @@ impl Node<'_> {
                 }
                 Err(error) => {
                     tracing::error!("cannot store the node's credentials; retrying: {error:#}");
-                    renew_at_s = Timestamp::now().seconds() + RENEWAL_RETRY_S;
+                    renewal = Renewal::in_seconds(RENEWAL_RETRY_S);
                 }
             }
         }

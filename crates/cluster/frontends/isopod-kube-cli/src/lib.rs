@@ -36,6 +36,7 @@ mod operations;
 mod pki;
 mod process;
 mod raft_timing;
+mod renewal;
 mod server;
 mod supervisor;
 mod tokens;
@@ -56,6 +57,9 @@ pub use up::names_manifests;
 type Action = Command<(), anyhow::Result<()>>;
 
 const USAGE_CODE: i32 = 2;
+/// The groups of `isopod cluster`'s commands.
+const GROUPS: &[isopod_command::Group] =
+    &[operations::secrets_encrypt::GROUP, operations::SNAPSHOT_GROUP, tokens::GROUP];
 
 /// The exit code of a child process, which has printed its own message.
 #[derive(Debug, thiserror::Error)]
@@ -129,7 +133,7 @@ fn run(name: &str, prefix: &[&str], commands: &[&Action], arguments: Vec<OsStrin
     };
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),
-        groups: if prefix.is_empty() { &[operations::SNAPSHOT_GROUP, tokens::GROUP] } else { &[] },
+        groups: if prefix.is_empty() { GROUPS } else { &[] },
         usage_code: USAGE_CODE,
         ..Program::new(name, "Operate a Kubernetes cluster")
     };

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Error, Result};
-use isopod_base::times::Timestamp;
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Informer, Key, Patch, Query, Resource};
 use isopod_kube_join::Role;
@@ -21,8 +20,6 @@ use crate::component;
 
 const ADDRESS_POLL: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The wall clock is read again this often, because it can jump, and runs on during a suspend.
-const CLOCK_POLL_S: i64 = 60;
 
 /// A machine of the cluster.
 pub(crate) struct Machine<'a> {
@@ -125,16 +122,4 @@ pub(crate) fn restart() -> Error {
     let mut command = Command::new("/proc/self/exe");
     Error::new(command.arg0(words.next().unwrap_or_default()).args(words).exec())
         .context("cannot restart")
-}
-
-/// Returns the time at which certificates issued now are renewed: after two thirds of their life.
-pub(crate) fn renewal_time_s(lifetime: Duration) -> i64 {
-    Timestamp::now().seconds() + lifetime.as_secs() as i64 * 2 / 3
-}
-
-/// Sleeps until the wall clock has reached a time.
-pub(crate) async fn sleep_until(time_s: i64) {
-    while let left_s @ 1.. = time_s - Timestamp::now().seconds() {
-        sleep(Duration::from_secs(left_s.min(CLOCK_POLL_S).unsigned_abs())).await;
-    }
 }

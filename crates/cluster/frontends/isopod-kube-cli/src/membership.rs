@@ -15,6 +15,7 @@ use isopod_kube_join::{
 use serde::{Deserialize, Serialize};
 
 use crate::pki::{self, Pki};
+use crate::renewal::Renewal;
 use crate::{children, component, join, machine, process};
 
 /// Exists on a server that joined, in its directory.
@@ -229,7 +230,7 @@ impl Membership<'_> {
         member.promote().await?;
         let renew = async || -> Result<()> {
             loop {
-                machine::sleep_until(machine::renewal_time_s(self.issue_peer_certificate()?)).await;
+                Renewal::of_new_certificates(self.issue_peer_certificate()?).due().await;
             }
         };
         let work = process::until_signal(async {

@@ -5,11 +5,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_base::files;
 use isopod_base::times::Timestamp;
 use isopod_certificates::{Authority, Issued, Profile, Purpose};
 use isopod_command::Parsed;
+use isopod_kube_operations::rotation::key_file;
 use isopod_kube_storage::EncryptionKey;
 
 /// The group that may do anything.
@@ -134,18 +135,14 @@ pub(crate) fn write_pair(directory: &Path, name: &str, issued: &Issued) -> Resul
     Ok(files::replace_volatile(&path("crt"), issued.certificate.as_bytes(), 0o644)?)
 }
 
-/// Reads the key that encrypts Secrets, which it creates once.
-pub(crate) fn encryption_key(directory: &Path) -> Result<EncryptionKey> {
-    create_private_directory(directory)?;
-    let path = directory.join("encryption.key");
+/// Reads the keys of Secrets from a server's directory. It creates the first one.
+pub(crate) fn encryption_keys(directory: &Path) -> Result<Vec<EncryptionKey>> {
+    let path = directory.join(key_file::PATH);
+    create_private_directory(path.parent().unwrap_or(directory))?;
     if !path.exists() {
-        files::replace(&path, &isopod_base::id::random_bytes::<32>(), PRIVATE)?;
+        key_file::write(&path, &[isopod_base::id::random_bytes()])?;
     }
-    let bytes = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let bytes = bytes
-        .try_into()
-        .map_err(|_| anyhow!("{} must hold 32 bytes; restore it from a backup", path.display()))?;
-    Ok(EncryptionKey::new(&bytes))
+    Ok(key_file::ciphers(&key_file::read(&path)?))
 }
 
 /// Creates a directory durably, for its owner only.

@@ -188,18 +188,19 @@ async fn start(flags: &Parsed) -> Result<()> {
 /// Joins the cluster if that is asked for, and loads its objects.
 async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Arc<Member>>)> {
     let directory = membership.data.join("server");
-    let key = || pki::encryption_key(&directory.join("cred")).map(Some);
+    let keys = || pki::encryption_keys(&directory);
     let endpoints = split(membership.flags, "datastore-endpoint");
     if endpoints.is_empty() {
         let member = membership.open_member().await?;
         let backend = Embedded::new(member.store().clone());
-        let open = async || anyhow::Ok(Storage::open(Box::new(backend.clone()), key()?).await?);
+        let open =
+            async || anyhow::Ok(Storage::open_with_keys(Box::new(backend.clone()), keys()?).await?);
         return Ok((process::patiently(open).await?, Some(Arc::new(member))));
     }
     let backend = process::connect(membership.flags, "datastore", endpoints).await?;
     membership.join_external().await?;
     let own_ca = std::fs::read_to_string(directory.join(CA)).ok();
-    let storage = match Storage::open(Box::new(backend), key()?).await {
+    let storage = match Storage::open_with_keys(Box::new(backend), keys()?).await {
         Err(StorageError::Unreadable { .. }) if own_ca.is_none() => {
             bail!(FOREIGN_DATASTORE)
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use isopod_base::files::{self, FileError};
 use isopod_base::times::Timestamp;
-use isopod_kube_storage::{Backend, StorageError};
+use isopod_kube_storage::{Backend, Entry, Revision, StorageError};
 use serde::{Deserialize, Serialize};
 
 use self::format::{Content, FormatError, Header};
@@ -26,6 +26,10 @@ pub const TOKEN_FILE: &str = "token";
 const OBJECTS_PREFIX: &str = "/isopod/objects/";
 /// The file that is being written. A crash leaves it, and the next snapshot overwrites it.
 const UNFINISHED: &str = ".unfinished";
+const READ_ATTEMPTS: usize = 5;
+
+/// Contents by their paths below the server's directory.
+type Files = Vec<(String, bytes::Bytes)>;
 
 /// A failure to save, find or restore a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -109,8 +113,7 @@ impl Snapshots {
     pub async fn save(&self, backend: &dyn Backend, prefix: &str) -> Result<Summary, Error> {
         check_name(prefix)?;
         let _saving = self.saving.lock().await;
-        let revision = backend.revision().await?;
-        let mut entries = backend.range(OBJECTS_PREFIX.into(), revision).await?;
+        let (revision, mut entries, files) = self.read_state(backend).await?;
         entries.retain(|entry| !upgrade::is_own_key(&entry.key));
         entries.sort_by_key(|entry| entry.revision);
 
@@ -124,7 +127,7 @@ impl Snapshots {
             salt: isopod_base::id::full(),
         };
         let keys = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
-        let content = Content { files: self.read_shared_files()?, keys };
+        let content = Content { files, keys };
         let token = self.server_directory.join(TOKEN_FILE);
         let token = fs::read_to_string(&token).map_err(FileError::at("read", &token))?;
         let path = (now.seconds()..)
@@ -172,7 +175,27 @@ impl Snapshots {
         all.iter().rev().skip(retention).try_for_each(|old| delete(&self.directory, &old.name))
     }
 
-    fn read_shared_files(&self) -> Result<Vec<(String, bytes::Bytes)>, Error> {
+    /// Reads the objects at one revision, and the keys that belong to them. A rotation may change
+    /// the keys meanwhile, and compacts the store.
+    async fn read_state(
+        &self,
+        backend: &dyn Backend,
+    ) -> Result<(Revision, Vec<Entry>, Files), Error> {
+        for _ in 0..READ_ATTEMPTS {
+            let files = self.read_shared_files()?;
+            let revision = backend.revision().await?;
+            let entries = match backend.range(OBJECTS_PREFIX.into(), revision).await {
+                Err(StorageError::Compacted) => continue,
+                entries => entries?,
+            };
+            if files == self.read_shared_files()? {
+                return Ok((revision, entries, files));
+            }
+        }
+        Err(StorageError::Unavailable("its keys keep changing; try again".into()).into())
+    }
+
+    fn read_shared_files(&self) -> Result<Files, Error> {
         let mut files = Vec::new();
         for name in self.shared_files {
             let path = self.server_directory.join(name);

@@ -1,6 +1,7 @@
 //! The commands of `isopod cluster` that operate a whole cluster.
 
 mod restore;
+pub(crate) mod secrets_encrypt;
 pub(crate) mod service;
 mod simulate;
 mod snapshot;
@@ -23,6 +24,8 @@ use crate::Action;
 pub(crate) static COMMANDS: &[&Action] = &[
     &restore::RECOVER,
     &restore::RESTORE,
+    &secrets_encrypt::ROTATE_KEYS,
+    &secrets_encrypt::STATUS,
     &simulate::COMMAND,
     &snapshot::DELETE,
     &snapshot::LIST,

@@ -5,13 +5,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use bytes::Bytes;
 use isopod_base::times::Timestamp;
 use isopod_command::{Flag, Parsed, boolean, text, typed};
 use isopod_kube_apiserver::{ApiError, RouteRequest, RouteResult, Server};
+use isopod_kube_client::Config;
 use isopod_kube_controllers::next_time;
-use isopod_kube_join::{SERVER_NAME, SHARED_FILES};
+use isopod_kube_join::{Enrollment, SERVER_NAME, SHARED_FILES};
+use isopod_kube_operations::rotation::{self, Rotations};
 use isopod_kube_operations::routes::{MACHINE_ROUTES, Refusal, Request, Routes};
 use isopod_kube_operations::snapshot::{DEFAULT_DIRECTORY, Snapshots, check_name};
+use isopod_kube_storage::Storage;
 use isopod_store::Store;
 
 const DEFAULT_SCHEDULE: &str = "0 */12 * * *";
@@ -56,9 +60,8 @@ pub(crate) fn serve(
         "--etcd-snapshot-dir: {} is not a directory",
         directory.display()
     );
-    let pki = own.join("pki");
-    let snapshots =
-        Arc::new(Snapshots::new(std::path::absolute(directory)?, own, name.clone(), SHARED_FILES));
+    let directory = std::path::absolute(directory)?;
+    let snapshots = Arc::new(Snapshots::new(directory, own.clone(), name.clone(), SHARED_FILES));
 
     // An external datastore has backups of its own, as with k3s.
     if store.is_some() && !flags.on("etcd-disable-snapshots") {
@@ -75,20 +78,73 @@ pub(crate) fn serve(
             }
         });
     }
-    let access = Box::new(move || {
+    let rotations = Rotations {
+        name: name.clone(),
+        directory: own.clone(),
+        store: store.cloned(),
+        access: access(&own),
+        files: Default::default(),
+    };
+    let routes = Routes { name, store: store.cloned(), snapshots, access: access(&own) };
+    server.add_routes(Arc::new(Added { routes, rotations }));
+    Ok(())
+}
+
+/// Returns a reader of the credentials with which a server calls the others.
+fn access(server_directory: &Path) -> Box<dyn Fn() -> Config + Send + Sync> {
+    let pki = server_directory.join("pki");
+    Box::new(move || {
         let read = |name: &str| std::fs::read(pki.join(name)).ok();
-        isopod_kube_client::Config {
+        Config {
             ca: read("ca.crt"),
             identity: read("kubelet-client.crt").zip(read("kubelet-client.key")),
             tls_server_name: Some(SERVER_NAME.into()),
             ..Default::default()
         }
-    });
-    server.add_routes(Arc::new(Added(Routes { name, store: store.cloned(), snapshots, access })));
-    Ok(())
+    })
 }
 
-struct Added(Routes);
+/// The routes of joining, which make a new server wait while keys are being handed out.
+pub(crate) struct Admission(pub(crate) Enrollment);
+
+impl isopod_kube_apiserver::Routes for Admission {
+    fn checks_caller(&self, path: &str) -> bool {
+        self.0.checks_caller(path)
+    }
+
+    fn respond<'a>(
+        &'a self,
+        server: &'a Server,
+        request: &'a RouteRequest,
+    ) -> Pin<Box<dyn Future<Output = Option<RouteResult>> + Send + 'a>> {
+        Box::pin(async move {
+            if request.path == "join/server"
+                && let Err(refusal) = rotation::check_server_may_join(server.storage()).await
+            {
+                return Some(Err(api_error(refusal)));
+            }
+            self.0.respond(server, request).await
+        })
+    }
+}
+
+struct Added {
+    routes: Routes,
+    rotations: Rotations,
+}
+
+impl Added {
+    async fn reply(
+        &self,
+        storage: &Storage,
+        request: Request<'_>,
+    ) -> Option<Result<Bytes, Refusal>> {
+        match self.rotations.respond(storage, request).await {
+            None => self.routes.respond(storage, request).await,
+            reply => reply,
+        }
+    }
+}
 
 impl isopod_kube_apiserver::Routes for Added {
     fn checks_caller(&self, path: &str) -> bool {
@@ -107,7 +163,7 @@ impl isopod_kube_apiserver::Routes for Added {
         Box::pin(async move {
             let reply = tokio::select! {
                 biased;
-                reply = self.0.respond(server.storage(), request) => reply?,
+                reply = self.reply(server.storage(), request) => reply?,
                 // A machine's request for its step would otherwise delay the shutdown.
                 () = server.stopped() => Err(Refusal { code: 503, message: "the server is shutting down".into() }),
             };

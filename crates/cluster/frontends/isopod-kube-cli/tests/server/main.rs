@@ -1,6 +1,7 @@
 //! `isopod server` and `isopod cluster`, from outside.
 
 mod access;
+mod clock;
 mod crash;
 mod custom;
 mod extensions;
@@ -14,6 +15,7 @@ mod machines;
 mod mock;
 mod peers;
 mod reads;
+mod rotation;
 mod sequences;
 mod startup;
 mod upstream;
