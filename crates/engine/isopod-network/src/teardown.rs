@@ -18,7 +18,8 @@ const POD_OWNER: &str = "pods";
 const POD_TABLE: &str = "isopod-pods";
 /// The start of the names of a node's other tables: Services, policies and the overlay.
 const NODE_TABLES: &str = "isopod-kube";
-const NODE_TUNNEL: &str = "isopod-vxlan";
+/// The kinds and names of a node's tunnels.
+const NODE_TUNNELS: [(&str, &str); 2] = [("vxlan", "isopod-vxlan"), ("wireguard", "isopod-wg")];
 /// The protocol of a node's routes.
 const RTPROT_ISOPOD: u8 = 105;
 /// The kinds of interface that show other software which may rely on forwarding.
@@ -96,7 +97,7 @@ impl Owner {
 
     fn owns(&self, link: &Link) -> bool {
         let is_of = |owner: &str| link.alias.starts_with(&format!("isopod {owner} "));
-        let is_tunnel = link.kind == "vxlan" && link.name == NODE_TUNNEL;
+        let is_tunnel = NODE_TUNNELS.contains(&(link.kind.as_str(), link.name.as_str()));
 
         self.engine.as_ref().is_some_and(|(owner, _)| is_of(owner))
             || (self.node.is_some() && (is_of(POD_OWNER) || is_tunnel))

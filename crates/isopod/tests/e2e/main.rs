@@ -17,6 +17,7 @@ mod stored_cluster;
 mod stored_data;
 mod upgrade;
 mod users;
+mod wireguard;
 
 use std::path::PathBuf;
 

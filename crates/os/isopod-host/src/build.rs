@@ -16,7 +16,7 @@ use crate::{Action, image, preload, say, vagrant_box};
 
 /// The modules for container and pod networks, and for synced folders.
 const NETWORK_MODULES: &str = "nf_tables nft_* nf_nat nf_conntrack_netlink br_netfilter vxlan \
-    macvlan virtiofs";
+    wireguard macvlan virtiofs";
 /// The drivers of common disks, keyboards and network cards. Cloud kernels lack most of them.
 const HARDWARE_MODULES: &str = "ahci ata_piix megaraid_sas mpt3sas xhci_pci ehci_pci usb_storage \
     uas usbhid hid_generic e1000 e1000e igb igc ixgbe i40e r8169 tg3 vmxnet3";

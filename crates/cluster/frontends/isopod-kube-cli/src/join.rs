@@ -20,6 +20,7 @@ const CLUSTER_FLAGS: &[&str] = &[
     "disable-kube-proxy",
     "disable-network-policy",
     "flannel-backend",
+    "flannel-external-ip",
     "service-cidr",
     "service-node-port-range",
 ];

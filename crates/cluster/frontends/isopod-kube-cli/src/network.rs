@@ -29,9 +29,14 @@ pub(crate) const FLAGS: &[Flag] = &[
     text(
         "flannel-backend",
         ' ',
-        "Pod network between nodes: vxlan, host-gw, or none for a CNI plugin",
+        "Pod network between nodes: vxlan, wireguard-native, host-gw, or none for a CNI plugin",
     )
     .default("vxlan"),
+    boolean(
+        "flannel-external-ip",
+        ' ',
+        "Send WireGuard to each --node-external-ip, and reach kubelets through it",
+    ),
     boolean("ingress-access-log", ' ', "Log each request to an Ingress"),
     text("ingress-metrics-address", ' ', "IP:PORT on which the Ingress proxy serves /metrics")
         .check(|text| metrics_address(text).map(drop)),
@@ -96,6 +101,8 @@ pub(crate) fn edge_options(flags: &Parsed) -> Result<EdgeOptions> {
     edge.metrics_address =
         address.map_err(|error| anyhow!("--ingress-metrics-address: {error}"))?;
     edge.acme = AcmeOptions::from_flags(flags)?;
+    edge.wireguard = is_wireguard(flags);
+    edge.uses_external_ips = flags.on("flannel-external-ip");
     Ok(edge)
 }
 
@@ -143,7 +150,25 @@ fn server_options(flags: &Parsed, data: &Path) -> Result<Option<ServerOptions>> 
 
 pub(crate) fn backend(flags: &Parsed) -> Result<Backend> {
     let name = flags.get("flannel-backend").unwrap_or("vxlan");
-    name.parse().map_err(|error| anyhow!("invalid --flannel-backend {name:?}: {error}"))
+    // `Backend` is released and cannot grow, so WireGuard is an option of its tunnel.
+    if is_wireguard(flags) {
+        return Ok(Backend::Vxlan);
+    }
+    // A machine that joins may inherit the backend.
+    ensure!(
+        !flags.on("flannel-external-ip")
+            || flags.given("server") && !flags.given("flannel-backend"),
+        "--flannel-external-ip needs --flannel-backend wireguard-native"
+    );
+    name.parse().map_err(|_| {
+        anyhow!(
+            "invalid --flannel-backend {name:?}: expected vxlan, wireguard-native, host-gw or none"
+        )
+    })
+}
+
+pub(crate) fn is_wireguard(flags: &Parsed) -> bool {
+    flags.get("flannel-backend") == Some("wireguard-native")
 }
 
 /// Returns the node's addresses: those that were given, or else the interface's first.

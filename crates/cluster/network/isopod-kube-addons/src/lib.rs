@@ -31,6 +31,7 @@ mod services;
 mod status;
 mod storage;
 mod table;
+mod wireguard;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -110,6 +111,10 @@ pub struct EdgeOptions {
     pub metrics_address: Option<SocketAddr>,
     /// The CA from which a server gets the certificates of public names.
     pub acme: Option<AcmeOptions>,
+    /// Whether the tunnel of [`Backend::Vxlan`] is WireGuard instead.
+    pub wireguard: bool,
+    /// Whether WireGuard goes to the nodes' external addresses, and carries the kubelet API.
+    pub uses_external_ips: bool,
 }
 
 impl EdgeOptions {
@@ -157,9 +162,13 @@ pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Re
     let dns_sockets = dns::bind(&context);
     let dns_slices = dns_sockets.iter().flatten().flat_map(dns::Sockets::slice).collect();
     let (policy_sender, policies) = watch::channel(None);
+    let pod_network: Addon = match edge.wireguard {
+        true => Box::pin(wireguard::run(context.clone(), edge.uses_external_ips)),
+        false => Box::pin(overlay::run(context.clone())),
+    };
     let addons: [(&str, Addon); _] = [
         ("builtin", Box::pin(builtin::run(context.clone()))),
-        ("flannel", Box::pin(overlay::run(context.clone()))),
+        ("flannel", pod_network),
         ("kube-proxy", Box::pin(services::run(context.clone(), dns_slices))),
         ("kube-proxy", Box::pin(health::run(context.clone()))),
         ("network-policy", Box::pin(policy::run(context.clone(), policy_sender))),

@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
+use isopod_kube_client::WorkQueue;
 use isopod_kube_network::overlay::{self, Member, TABLE};
+use isopod_kube_network::wireguard::public_key;
 use isopod_kube_overlay::Backend;
 use isopod_kube_types::Kind;
 use isopod_kube_types::core::{Node, ObjectReference};
@@ -28,6 +30,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     let queue = started_queue();
     let on_node = queue.clone();
     context.on_node_change(move || on_node.add(()));
+    crate::wireguard::on_key_change(&context, &queue);
     // The routes of the previous process stay in force until all nodes are known.
     nodes.synced().await;
 
@@ -35,7 +38,10 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     loop {
         queue.next().await;
         let own = Member::of(&context.node_view());
-        let peers = |own| overlay::peers_among(own, &nodes.list(), &context.options.cluster_cidrs);
+        // A node that uses WireGuard must not be sent plaintext, as during a change of the backend.
+        let mut plain = nodes.list();
+        plain.retain(|node| public_key(node).is_none());
+        let peers = |own| overlay::peers_among(own, &plain, &context.options.cluster_cidrs);
         let peers = own.as_ref().map(peers).unwrap_or_default();
         let Some(own) = own.filter(|_| !peers.is_empty()) else {
             watches = None;
@@ -43,34 +49,42 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
             continue;
         };
 
-        watches.get_or_insert_with(|| {
-            let on_ruleset = queue.clone();
-            let on_link = queue.clone();
-            let open = isopod_kube_overlay::subscribe;
-            let is_relevant = isopod_kube_overlay::is_relevant_event;
-            [
-                Task::spawn(watch_ruleset(move || on_ruleset.add(()))),
-                Task::spawn(watch_netlink(open, is_relevant, move || on_link.add(()))),
-            ]
-        });
+        watches.get_or_insert_with(|| watch_kernel(&queue));
 
         let result;
         (result, table) =
             spawn_blocking(move || (connect(backend, &own, &peers, &mut table), table)).await?;
         if let Err(error) = &result {
-            // `kubectl describe` expects a node's name as the UID.
-            let name = context.node_name().to_owned();
-            let node = ObjectReference {
-                kind: Node::KIND.into(),
-                uid: name.clone(),
-                name,
-                ..ObjectReference::default()
-            };
-            let message = isopod_base::chain(error).to_string();
-            context.events.warning(&node, "PodNetworkFailed", &message);
+            report(&context, error);
         }
         settle(&queue, &(), "route pod traffic to other nodes", result);
     }
+}
+
+/// Starts a pass whenever another program changes rules, links or routes.
+pub(crate) fn watch_kernel(queue: &WorkQueue<()>) -> [Task; 2] {
+    let on_ruleset = queue.clone();
+    let on_link = queue.clone();
+    let open = isopod_kube_overlay::subscribe;
+    let is_relevant = isopod_kube_overlay::is_relevant_event;
+    [
+        Task::spawn(watch_ruleset(move || on_ruleset.add(()))),
+        Task::spawn(watch_netlink(open, is_relevant, move || on_link.add(()))),
+    ]
+}
+
+/// Records a failure as an Event of this node.
+pub(crate) fn report(context: &Context, error: &Error) {
+    // `kubectl describe` expects a node's name as the UID.
+    let name = context.node_name().to_owned();
+    let node = ObjectReference {
+        kind: Node::KIND.into(),
+        uid: name.clone(),
+        name,
+        ..ObjectReference::default()
+    };
+    let message = isopod_base::chain(error).to_string();
+    context.events.warning(&node, "PodNetworkFailed", &message);
 }
 
 fn connect(

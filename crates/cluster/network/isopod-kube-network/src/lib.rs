@@ -24,6 +24,8 @@ pub mod overlay;
 pub mod policy;
 pub mod services;
 mod table;
+#[doc(hidden)]
+pub mod wireguard;
 
 #[expect(deprecated, reason = "released names")]
 pub use compat::{

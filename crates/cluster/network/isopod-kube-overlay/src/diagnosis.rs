@@ -1,6 +1,7 @@
 //! Turns the results of probes into causes and advice.
 
 use isopod_kube_network::overlay::{DEVICE, VXLAN_PORT};
+use isopod_kube_network::wireguard;
 use serde::Serialize;
 
 use crate::probe::{Path, PodPath, Port};
@@ -50,11 +51,20 @@ fn pod_problem(pair: &str, pods: &PodPath, is_reachable: bool, all: &[PodPath]) 
     let answers_ping = pods.path_mtu > 0;
     let is_tunnel = pods.overhead > 0;
     let is_dead = |path: &PodPath| path.path_mtu == 0 && !path.passes_tcp;
+    let is_wireguard = pods.overhead == crate::wireguard::OVERHEAD;
     let version = if pods.v6 { 6 } else { 4 };
     let (message, advice) = if is_dead(pods) && !all.iter().all(is_dead) {
         (
             format!("IPv{version} pod traffic is dropped between {pair}"),
             format!("check the IPv{version} rules of both firewalls, and `kubectl describe node`"),
+        )
+    } else if is_dead(pods) && is_wireguard {
+        let port = wireguard::PORT;
+        (
+            format!("UDP port {port} (WireGuard) is blocked between {pair}"),
+            format!(
+                "one of the two must accept it: ufw allow {port}/udp. If it is open, see `kubectl describe node`"
+            ),
         )
     } else if is_dead(pods) && is_tunnel {
         (
@@ -75,6 +85,11 @@ fn pod_problem(pair: &str, pods: &PodPath, is_reachable: bool, all: &[PodPath]) 
         (
             format!("wrong MTU: the path between {pair} carries {carried} bytes, not {expected}"),
             format!("set the MTU of both nodes' interfaces to {carried}, then restart their pods"),
+        )
+    } else if is_wireguard && !pods.passes_tcp {
+        (
+            format!("WireGuard passes ICMP but not TCP between {pair}"),
+            format!("on both nodes, run: ufw allow in on {}", wireguard::DEVICE),
         )
     } else if is_tunnel && is_reachable && !pods.passes_tcp {
         (
@@ -102,6 +117,9 @@ mod tests {
             (Port::Blocked, 50, 1450, false, "TCP port 10250 is blocked from b to a"),
             (Port::Refused, 50, 1450, true, "a refuses connections from b to TCP port 10250"),
             (Port::Open, 50, 0, false, "UDP port 8472 (VXLAN) is blocked between a and b"),
+            (Port::Open, 80, 1420, true, ""),
+            (Port::Open, 80, 0, false, "UDP port 51820 (WireGuard) is blocked between a and b"),
+            (Port::Open, 80, 1420, false, "WireGuard passes ICMP but not TCP between a and b"),
             (Port::Open, 0, 0, false, "packets with pod addresses are dropped between a and b"),
             (
                 Port::Open,

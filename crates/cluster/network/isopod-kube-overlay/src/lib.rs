@@ -1,4 +1,4 @@
-//! The pod network between nodes: VXLAN or direct routes, and probes of its paths.
+//! The pod network between nodes: VXLAN, WireGuard or direct routes, and probes of its paths.
 //!
 //! Everything follows from the Node objects, so nodes exchange no other state. This crate talks to
 //! the kernel and never to the API. Every call blocks.
@@ -22,6 +22,8 @@ mod ping;
 pub mod probe;
 mod routes;
 mod routing;
+#[doc(hidden)]
+pub mod wireguard;
 
 use std::io;
 use std::net::IpAddr;

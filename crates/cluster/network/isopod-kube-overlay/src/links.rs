@@ -157,6 +157,23 @@ impl Links {
         })
     }
 
+    pub(crate) fn delete_address(&self, link: u32, address: IpAddr) -> io::Result<()> {
+        let prefix = if address.is_ipv6() { 128 } else { 32 };
+        self.execute(RTM_DELADDR, 0, &|w| {
+            w.raw(&[family(address), prefix, 0, RT_SCOPE_UNIVERSE]);
+            w.raw(&link.to_ne_bytes());
+            w.put(IFA_LOCAL, &octets(address));
+        })
+    }
+
+    pub(crate) fn add_wireguard(&self, name: &str) -> io::Result<()> {
+        self.execute(RTM_NEWLINK, CREATE | EXCLUSIVE, &|w| {
+            w.raw(&link_header(0, 0));
+            w.put_text(IFLA_IFNAME, name);
+            w.nest(IFLA_LINKINFO, |w| w.put(IFLA_INFO_KIND, b"wireguard"));
+        })
+    }
+
     /// Creates a VXLAN device that learns nothing from packets.
     pub(crate) fn add_vxlan(&self, name: &str, mac: Mac, source: IpAddr) -> io::Result<()> {
         let local = if source.is_ipv6() { IFLA_VXLAN_LOCAL6 } else { IFLA_VXLAN_LOCAL };

@@ -7,8 +7,8 @@ use std::time::Duration;
 use isopod_kube_network::overlay::{Member, gateway};
 use serde::{Deserialize, Serialize};
 
-use crate::Backend;
 use crate::ping::{Ping, SMALL};
+use crate::{Backend, wireguard};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,19 +59,29 @@ pub struct PodPath {
 
 /// Probes a peer's TCP `ports` and its pod network. The first port is tried in both.
 pub fn probe(backend: Backend, own: &Member, peer: &Member, ports: &[u16]) -> Path {
+    let overhead = (backend != Backend::None).then(|| backend.overhead(own.addresses[0]));
+    probe_with(overhead, own, peer, ports)
+}
+
+/// Like [`probe`], for the WireGuard backend.
+#[doc(hidden)]
+pub fn probe_wireguard(own: &Member, peer: &Member, ports: &[u16]) -> Path {
+    probe_with(Some(wireguard::OVERHEAD), own, peer, ports)
+}
+
+/// Probes the pod network only if the `overhead` of its packets is known.
+fn probe_with(overhead: Option<u32>, own: &Member, peer: &Member, ports: &[u16]) -> Path {
     let address = peer.address(own.addresses[0].is_ipv6()).unwrap_or(peer.addresses[0]);
-    let pairs = own.pod_cidrs.iter().filter(|_| backend != Backend::None).filter_map(|ours| {
+    let pairs = own.pod_cidrs.iter().filter(|_| overhead.is_some()).filter_map(|ours| {
         let theirs = peer.pod_cidrs.iter().find(|cidr| cidr.is_v6() == ours.is_v6())?;
         Some((gateway(ours), gateway(theirs)))
     });
     let pod_path = |(source, target): (IpAddr, IpAddr)| {
-        let mut path = PodPath {
-            v6: target.is_ipv6(),
-            overhead: backend.overhead(own.addresses[0]),
-            ..PodPath::default()
-        };
-        let measured = backend
+        let mut path =
+            PodPath { v6: target.is_ipv6(), overhead: overhead.unwrap_or(0), ..PodPath::default() };
+        let measured = Backend::HostGateway
             .pod_mtu(own.addresses[0])
+            .map(|link_mtu| link_mtu.saturating_sub(path.overhead))
             .and_then(|mtu| Ok((mtu, largest_packet(&Ping::open(source, target)?, mtu))));
         match measured {
             Ok(sizes) => (path.pod_mtu, path.path_mtu) = sizes,

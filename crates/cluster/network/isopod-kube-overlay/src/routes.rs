@@ -19,10 +19,15 @@ const RTM_GETNEIGH: u16 = 30;
 pub(crate) const RTPROT_ISOPOD: u8 = 105;
 const RT_TABLE_MAIN: u8 = 254;
 const RTN_UNICAST: u8 = 1;
+const RTN_UNREACHABLE: u8 = 7;
+const RT_SCOPE_LINK: u8 = 253;
 const RTNH_F_ONLINK: u32 = 4;
 const RTA_DST: u16 = 1;
 const RTA_OIF: u16 = 4;
 const RTA_GATEWAY: u16 = 5;
+const RTA_PRIORITY: u16 = 6;
+/// Loses against the route of the bridge, should one node have the whole range.
+const UNREACHABLE_METRIC: u32 = 50_000;
 const NDA_DST: u16 = 1;
 const NDA_LLADDR: u16 = 2;
 const NUD_PERMANENT: u16 = 0x80;
@@ -40,6 +45,10 @@ pub(crate) enum Entry {
     Neighbour { device: u32, mac: Mac, gateway: IpAddr },
     /// Leads to a node's pods. Without a device, the kernel finds the gateway's link.
     Route { device: Option<u32>, network: IpAddr, prefix: u8, gateway: IpAddr },
+    /// Leads to a node's pods through a device that needs no gateway.
+    Direct { device: u32, network: IpAddr, prefix: u8 },
+    /// Keeps packets for pods that have no route from taking the default route.
+    Unreachable { network: IpAddr, prefix: u8 },
 }
 
 impl Links {
@@ -56,35 +65,49 @@ impl Links {
         Ok(entries)
     }
 
+    /// Returns our routes through a device that needs no gateway.
+    pub(crate) fn direct_routes(&self, device: u32) -> io::Result<BTreeSet<Entry>> {
+        let read = |body: &Vec<u8>| {
+            let find = |kind| Attributes::find(body, HEADER, kind);
+            let network = parse_address(find(RTA_DST)?)?;
+            let is_ours = body[4..6] == [RT_TABLE_MAIN, RTPROT_ISOPOD];
+            let route = Entry::Direct { device, network, prefix: body[1] };
+            (is_ours && find(RTA_OIF).and_then(number) == Some(device)).then_some(route)
+        };
+        Ok(self.dump(RTM_GETROUTE, &[0; HEADER])?.iter().filter_map(read).collect())
+    }
+
     pub(crate) fn add_entry(&self, entry: Entry) -> io::Result<()> {
-        let kind = if matches!(entry, Entry::Route { .. }) { RTM_NEWROUTE } else { RTM_NEWNEIGH };
+        let kind = if entry.is_route() { RTM_NEWROUTE } else { RTM_NEWNEIGH };
         self.execute(kind, CREATE | REPLACE, &|w| entry.write(w))
     }
 
     pub(crate) fn delete_entry(&self, entry: Entry) -> io::Result<()> {
-        let kind = if matches!(entry, Entry::Route { .. }) { RTM_DELROUTE } else { RTM_DELNEIGH };
+        let kind = if entry.is_route() { RTM_DELROUTE } else { RTM_DELNEIGH };
         self.execute(kind, 0, &|w| entry.write(w))
     }
 }
 
 impl Entry {
+    fn is_route(self) -> bool {
+        !matches!(self, Self::Forwarding { .. } | Self::Neighbour { .. })
+    }
+
     fn write(self, w: &mut Writer) {
         let (family, flags, device, mac, address) = match self {
             Self::Forwarding { device, mac, node } => (AF_BRIDGE, NTF_SELF, device, mac, node),
             Self::Neighbour { device, mac, gateway } => (family(gateway), 0, device, mac, gateway),
+            Self::Direct { device, network, prefix } => {
+                write_route(w, (network, prefix), RT_SCOPE_LINK, RTN_UNICAST, 0);
+                return w.put_u32(RTA_OIF, device);
+            }
+            Self::Unreachable { network, prefix } => {
+                write_route(w, (network, prefix), 0, RTN_UNREACHABLE, 0);
+                return w.put_u32(RTA_PRIORITY, UNREACHABLE_METRIC);
+            }
             Self::Route { device, network, prefix, gateway } => {
-                w.raw(&[
-                    family(network),
-                    prefix,
-                    0,
-                    0,
-                    RT_TABLE_MAIN,
-                    RTPROT_ISOPOD,
-                    0,
-                    RTN_UNICAST,
-                ]);
-                w.raw(&device.map_or(0, |_| RTNH_F_ONLINK).to_ne_bytes());
-                w.put(RTA_DST, &octets(network));
+                let flags = device.map_or(0, |_| RTNH_F_ONLINK);
+                write_route(w, (network, prefix), 0, RTN_UNICAST, flags);
                 w.put(RTA_GATEWAY, &octets(gateway));
                 return device.into_iter().for_each(|device| w.put_u32(RTA_OIF, device));
             }
@@ -98,12 +121,26 @@ impl Entry {
     }
 }
 
+/// Writes a `struct rtmsg` and the destination.
+fn write_route(w: &mut Writer, (network, prefix): (IpAddr, u8), scope: u8, kind: u8, flags: u32) {
+    w.raw(&[family(network), prefix, 0, 0, RT_TABLE_MAIN, RTPROT_ISOPOD, scope, kind]);
+    w.raw(&flags.to_ne_bytes());
+    w.put(RTA_DST, &octets(network));
+}
+
 fn read_route(body: &[u8]) -> Option<Entry> {
     let find = |kind| Attributes::find(body, HEADER, kind);
     let is_on_link = number(body.get(8..)?)? & RTNH_F_ONLINK != 0;
-    (body[4..6] == [RT_TABLE_MAIN, RTPROT_ISOPOD]).then_some(Entry::Route {
+    if body[4..6] != [RT_TABLE_MAIN, RTPROT_ISOPOD] {
+        return None;
+    }
+    let network = parse_address(find(RTA_DST)?)?;
+    if body[7] == RTN_UNREACHABLE {
+        return Some(Entry::Unreachable { network, prefix: body[1] });
+    }
+    Some(Entry::Route {
         device: find(RTA_OIF).and_then(number).filter(|_| is_on_link),
-        network: parse_address(find(RTA_DST)?)?,
+        network,
         prefix: body[1],
         gateway: parse_address(find(RTA_GATEWAY)?)?,
     })

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use isopod_base::Digest;
 use isopod_kube_network::overlay::{DEVICE, Member};
+use isopod_kube_network::wireguard;
 use isopod_netfilter::Subnet;
 
 use crate::Backend;
@@ -30,9 +31,10 @@ pub fn connect(
     peers: &[Member],
 ) -> io::Result<BTreeMap<String, String>> {
     let links = Links::open()?;
+    remove_device(&links, wireguard::DEVICE)?;
     let device = match backend {
         Backend::Vxlan => Some(ensure_device(&links, own)?),
-        _ => remove_device(&links).map(|()| None)?,
+        _ => remove_device(&links, DEVICE).map(|()| None)?,
     };
     let mut desired = BTreeMap::new();
     let mut unreachable = BTreeMap::new();
@@ -55,10 +57,11 @@ pub fn connect(
     Ok(unreachable)
 }
 
-/// Removes the device and the routes, if there are any.
+/// Removes the devices and the routes, if there are any.
 pub fn disconnect() -> io::Result<()> {
     let links = Links::open()?;
-    remove_device(&links)?;
+    remove_device(&links, DEVICE)?;
+    remove_device(&links, wireguard::DEVICE)?;
     links.entries(None)?.into_iter().try_for_each(|entry| links.delete_entry(entry))
 }
 
@@ -102,13 +105,13 @@ fn ensure_device(links: &Links, own: &Member) -> io::Result<u32> {
         match current.filter(|it| it.vxlan_source == Some(source) && it.mac == Some(mac(own))) {
             Some(link) => link,
             None => {
-                remove_device(links)?;
+                remove_device(links, DEVICE)?;
                 links.add_vxlan(DEVICE, mac(own), source).map_err(explain)?;
                 links.named(DEVICE)?.ok_or(io::ErrorKind::NotFound)?
             }
         };
     if own.pod_cidrs.iter().any(Subnet::is_v6) {
-        enable_ipv6()?;
+        enable_ipv6(DEVICE)?;
     }
     let mtu = Backend::Vxlan.pod_mtu(source)?;
     if !link.is_up || link.mtu != mtu {
@@ -122,12 +125,12 @@ fn ensure_device(links: &Links, own: &Member) -> io::Result<u32> {
     Ok(link.index)
 }
 
-fn remove_device(links: &Links) -> io::Result<()> {
-    links.named(DEVICE)?.map_or(Ok(()), |link| links.delete(link.index))
+pub(crate) fn remove_device(links: &Links, name: &str) -> io::Result<()> {
+    links.named(name)?.map_or(Ok(()), |link| links.delete(link.index))
 }
 
-fn enable_ipv6() -> io::Result<()> {
-    let path = format!("/proc/sys/net/ipv6/conf/{DEVICE}/disable_ipv6");
+pub(crate) fn enable_ipv6(device: &str) -> io::Result<()> {
+    let path = format!("/proc/sys/net/ipv6/conf/{device}/disable_ipv6");
     if std::fs::read_to_string(&path).is_ok_and(|current| current.trim() == "0") {
         return Ok(());
     }

@@ -6,6 +6,7 @@ mod replaced;
 mod revocation;
 mod shutdown;
 mod status;
+mod wireguard;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

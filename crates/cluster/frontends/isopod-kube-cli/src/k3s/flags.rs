@@ -96,7 +96,6 @@ const SERVER: &[Entry] = &[
     value("etcd-s3-session-token", Any, NO_S3),
     switch("etcd-s3-skip-ssl-verify", Any, NO_S3),
     value("etcd-s3-timeout", Any, NO_S3),
-    switch("flannel-external-ip", Accepts::None, "pod traffic goes to each node's --node-ip"),
     switch("flannel-ipv6-masq", Any, "traffic that leaves the cluster is always masqueraded"),
     value("secrets-encryption-provider", Any, "Secrets are always encrypted with AES-256-GCM"),
     value("servicelb-namespace", Any, "the load balancer runs no pods"),

@@ -15,7 +15,7 @@ use isopod_kube_types::core::{
 use isopod_kube_types::{Condition, ConditionType, Map, Meta, Quantity};
 use tokio::time::Instant;
 
-use super::machine;
+use super::{machine, wireguard};
 use crate::agent::Agent;
 use crate::api;
 use crate::runtime::{CallError, call, call_within};
@@ -62,6 +62,13 @@ pub(super) struct Reporter {
 impl Reporter {
     /// Updates the status if necessary, and returns whether the node is ready.
     pub(super) async fn report(&mut self, agent: &Agent, node: &Node) -> Result<bool, Error> {
+        let key = wireguard::public_key(agent);
+        let published = key.as_ref().ok().and_then(Option::as_deref);
+        if wireguard::publish(agent, node, published).await? {
+            // `node` is stale now, so the status follows in the next round.
+            return Ok(false);
+        }
+
         let mut problem = match self.check_runtime(agent, node).await {
             Ok(problem) => problem,
             Err(_)
@@ -72,6 +79,9 @@ impl Reporter {
             }
             Err(_) => Some("container runtime is down".to_owned()),
         };
+        if let Err(error) = key {
+            problem = Some(error.to_string());
+        }
         if agent.is_shutting_down.load(Ordering::Relaxed) {
             problem = Some("node is shutting down".into());
         }
@@ -130,7 +140,13 @@ impl Reporter {
             runtime.network_problem.borrow().is_some() || self.runtime_down_since.is_some();
         let backend = agent.options.network_backend;
         let mtu =
-            backend.and_then(|backend| backend.pod_mtu(*agent.options.node_ips.first()?).ok());
+            backend.zip(agent.options.node_ips.first()).and_then(|(backend, &address)| match agent
+                .options
+                .wireguard
+            {
+                true => isopod_kube_overlay::wireguard::pod_mtu(address).ok(),
+                false => backend.pod_mtu(address).ok(),
+            });
 
         if !cidrs.is_empty() && (is_forgotten || (cidrs.clone(), mtu) != self.configured) {
             let network_config = Some(v1::NetworkConfig { pod_cidr: cidrs.clone() });

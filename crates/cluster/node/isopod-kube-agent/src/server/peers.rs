@@ -11,7 +11,7 @@ use hyper::body::Frame;
 use isopod_cri::{Code, Status, v1};
 use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
-use isopod_kube_overlay::probe::{Path, probe};
+use isopod_kube_overlay::probe::{Path, probe, probe_wireguard};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::Node;
 use prost::Message;
@@ -85,7 +85,11 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
         let mut ports = vec![kubelet_port(node)];
         ports.extend(api_port.filter(|_| is_server(node)));
         ports.extend((has_raft && is_server(node)).then_some(RAFT_PORT));
-        Some(tokio::task::spawn_blocking(move || probe(backend, &own, &peer, &ports)))
+        let is_wireguard = agent.options.wireguard;
+        Some(tokio::task::spawn_blocking(move || match is_wireguard {
+            true => probe_wireguard(&own, &peer, &ports),
+            false => probe(backend, &own, &peer, &ports),
+        }))
     };
     let probes = Vec::from_iter(nodes[1..].iter().take(PROBES_MAX).filter_map(start));
     let paths: Vec<_> =
