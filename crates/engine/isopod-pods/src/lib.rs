@@ -14,6 +14,7 @@
 //! ```
 
 mod cni;
+mod groups;
 mod init;
 mod namespaces;
 mod network;

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Read;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -26,17 +27,20 @@ const NETWORK_DEFAULTS: [(&str, &str); 2] =
     [("net/ipv4/ip_unprivileged_port_start", "0"), ("net/ipv4/ping_group_range", "0 2147483647")];
 
 /// Creates the directory, its files and the namespaces. Returns the network namespace, if any.
+/// `joined` is the network namespace of the sandbox's pod group, if that exists.
 pub(crate) fn create(
     directory: &Path,
     config: &SandboxConfig,
     program: &Path,
+    joined: Option<&Namespace>,
 ) -> Result<Option<Namespace>> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
     made.map_err(failed(format!("create {}", directory.display())))?;
     write_files(directory, config)?;
     // A thread keeps the namespaces that it unshares, so this one ends with the work.
-    let pinned =
-        std::thread::scope(|scope| scope.spawn(|| pin_all(directory, config, program)).join());
+    let pinned = std::thread::scope(|scope| {
+        scope.spawn(|| pin_all(directory, config, program, joined)).join()
+    });
     pinned.map_err(|_| Error::new(ErrorKind::Internal, "a thread of the engine failed"))??;
     let network = Namespace::mounted_at(&directory.join("net"))?;
     if let Some(network) = &network {
@@ -45,9 +49,19 @@ pub(crate) fn create(
     Ok(network)
 }
 
-fn pin_all(directory: &Path, config: &SandboxConfig, program: &Path) -> Result<()> {
+fn pin_all(
+    directory: &Path,
+    config: &SandboxConfig,
+    program: &Path,
+    joined: Option<&Namespace>,
+) -> Result<()> {
+    if let Some(network) = joined {
+        rustix::thread::move_into_link_name_space(network.as_fd(), None)
+            .map_err(failed("enter the network of the pod group"))?;
+        pin("/proc/thread-self/ns/net", &directory.join("net"))?;
+    }
     let own = [
-        ("net", clone::NEW_NETWORK, !config.host_network),
+        ("net", clone::NEW_NETWORK, !config.host_network && joined.is_none()),
         ("uts", clone::NEW_UTS, !config.host_network),
         ("ipc", clone::NEW_IPC, !config.host_ipc),
     ];
@@ -60,7 +74,7 @@ fn pin_all(directory: &Path, config: &SandboxConfig, program: &Path) -> Result<(
             rustix::system::sethostname(config.hostname.as_bytes())
                 .map_err(failed(format!("set the host name {:?}", config.hostname)))?;
         }
-        for (path, value) in NETWORK_DEFAULTS {
+        for (path, value) in NETWORK_DEFAULTS.iter().filter(|_| joined.is_none()) {
             // The second is refused in a user namespace that lacks some groups.
             let _ = fs::write(format!("/proc/sys/{path}"), value);
         }
@@ -146,7 +160,7 @@ fn stop_init(directory: &Path) -> Option<()> {
     // It exits only after the other processes of its namespace were reaped.
     std::thread::spawn(move || {
         use rustix::process::{WaitId, WaitIdOptions, waitid};
-        let _ = waitid(WaitId::PidFd(std::os::fd::AsFd::as_fd(&process)), WaitIdOptions::EXITED);
+        let _ = waitid(WaitId::PidFd(process.as_fd()), WaitIdOptions::EXITED);
     });
     Some(())
 }

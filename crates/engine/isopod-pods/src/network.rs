@@ -126,11 +126,13 @@ impl Network {
         Ok(self.fabric.ports.take(&requests.collect::<Vec<_>>())?)
     }
 
-    /// Gives the namespace its `eth0` and publishes the host ports.
+    /// Gives the namespace its `eth0`, unless its pod group has one, and publishes the host ports.
     pub(crate) fn attach(&self, sandbox: &Sandbox, namespace: &Namespace) -> Result<()> {
         let gateways = self.bridge.addresses.iter().map(Subnet::address).collect();
         let attachment = Attachment { gateways, ..attachment(sandbox, "eth0") };
-        self.fabric.attach(namespace, &self.bridge, &attachment)?;
+        if sandbox.founder.is_none() {
+            self.fabric.attach(namespace, &self.bridge, &attachment)?;
+        }
         Ok(self.fabric.publish(&sandbox.published)?)
     }
 
@@ -140,10 +142,15 @@ impl Network {
         Ok(self.fabric.attach(namespace, &self.bridge, &attachment(sandbox, name))?)
     }
 
-    /// Undoes [`Self::attach`] and [`Self::take_ports`], as far as they were done.
-    pub(crate) fn detach(&self, sandbox: &Sandbox) -> Result<()> {
+    /// Withdraws and frees the host ports, as far as they were taken.
+    pub(crate) fn release_ports(&self, sandbox: &Sandbox) -> Result<()> {
         self.fabric.withdraw(&sandbox.published)?;
         self.fabric.ports.release(&sandbox.published);
+        Ok(())
+    }
+
+    /// Removes the sandbox's interface, if it has one.
+    pub(crate) fn detach(&self, sandbox: &Sandbox) -> Result<()> {
         Ok(self.fabric.detach(&sandbox.host_interface())?)
     }
 }

@@ -12,7 +12,7 @@ use isopod_network::{Namespace, Subnet};
 
 use crate::network::{Network, NetworkConfig};
 use crate::resolver::Resolvers;
-use crate::{Sandbox, SandboxConfig, SwarmOptions, cni, failed, namespaces};
+use crate::{Sandbox, SandboxConfig, SwarmOptions, cni, failed, groups, namespaces};
 
 const PREFIX: &str = "sandbox/";
 const NETWORK_KEY: &str = "pod-network";
@@ -24,6 +24,8 @@ pub struct Pods {
     engine: Arc<Engine>,
     state: Mutex<State>,
     resolvers: Resolvers,
+    /// Held while a sandbox of a pod group starts or stops, so that each finds the others complete.
+    grouping: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +60,12 @@ impl Pods {
     pub fn open(engine: Arc<Engine>) -> Result<Self> {
         let journal = Arc::clone(engine.journal());
         journal.declare_formats(FORMATS)?;
-        let pods = Self { engine, state: Mutex::default(), resolvers: Resolvers::default() };
+        let pods = Self {
+            engine,
+            state: Mutex::default(),
+            resolvers: Resolvers::default(),
+            grouping: Mutex::default(),
+        };
         let mut state = pods.lock();
         if let Some(bytes) = journal.get(NETWORK_KEY) {
             state.config =
@@ -149,9 +156,10 @@ impl Pods {
         for name in config.sysctls.keys() {
             namespaces::sysctl_path(name, &config)?;
         }
-        let mut sandbox = self.reserve(config)?;
+        let _alone = groups::group_of(&config).map(|_| lock(&self.grouping));
+        let (mut sandbox, member) = self.reserve(config)?;
         sandbox.swarm = swarm;
-        let outcome = self.set_up(&mut sandbox);
+        let outcome = self.set_up(&mut sandbox, member.as_deref());
         // The record of a failed teardown stays, so that the client can stop and remove it.
         let undone = outcome.is_err()
             && self.tear_down(&sandbox).and_then(|()| self.delete_record(&sandbox.id)).is_ok();
@@ -164,8 +172,9 @@ impl Pods {
         outcome.map(|()| id)
     }
 
-    /// Takes the sandbox's name, addresses and host ports, in memory.
-    fn reserve(&self, config: SandboxConfig) -> Result<Sandbox> {
+    /// Takes the sandbox's name, addresses and host ports, in memory. Also returns the ID of the
+    /// sandbox whose network it joins.
+    fn reserve(&self, config: SandboxConfig) -> Result<(Sandbox, Option<String>)> {
         let mut sandbox = Sandbox {
             id: isopod_base::id::full(),
             created_at_ns: i64::try_from(Timestamp::now().nanos()).unwrap_or(i64::MAX),
@@ -183,25 +192,29 @@ impl Pods {
             let message = format!("sandbox name {own:?} is reserved for {:?}", other.id);
             return Err(Error::new(ErrorKind::Conflict, message));
         }
+        let member = groups::join(&mut sandbox, &all)?;
         if !sandbox.config.host_network && sandbox.cni.is_none() {
             let network = state.network(&self.engine)?;
-            sandbox.addresses = network.allocate(&all, &mut state.cursor)?;
+            if member.is_none() {
+                sandbox.addresses = network.allocate(&all, &mut state.cursor)?;
+            }
             sandbox.published = network.take_ports(&sandbox)?;
         }
         state.pending.insert(sandbox.id.clone(), Arc::new(sandbox.clone()));
-        Ok(sandbox)
+        Ok((sandbox, member))
     }
 
-    fn set_up(&self, sandbox: &mut Sandbox) -> Result<()> {
+    fn set_up(&self, sandbox: &mut Sandbox, member: Option<&str>) -> Result<()> {
         self.commit(sandbox)?;
         let directory = self.directory(&sandbox.id);
         let program = self.engine.sealed_program();
-        let namespace = namespaces::create(&directory, &sandbox.config, &program)?;
-        if let Some(mut attachment) = sandbox.cni.clone() {
+        let joined = member.map(|id| self.network_namespace(id)).transpose()?;
+        let namespace = namespaces::create(&directory, &sandbox.config, &program, joined.as_ref())?;
+        if let Some(mut attachment) = sandbox.cni.clone().filter(|_| joined.is_none()) {
             sandbox.addresses = attachment.add(sandbox, &directory.join("net"))?;
             sandbox.cni = Some(attachment);
             self.commit(sandbox)?;
-        } else if let Some(namespace) = namespace {
+        } else if let Some(namespace) = namespace.filter(|_| sandbox.cni.is_none()) {
             let network = self.lock().network(&self.engine)?;
             network.attach(sandbox, &namespace)?;
         }
@@ -212,12 +225,19 @@ impl Pods {
         Ok(())
     }
 
+    fn network_namespace(&self, id: &str) -> Result<Namespace> {
+        let namespace = Namespace::mounted_at(&self.directory(id).join("net"))?;
+        let message = || format!("the sandbox {id} has lost its network namespace");
+        namespace.ok_or_else(|| Error::new(ErrorKind::Conflict, message()))
+    }
+
     /// Releases a sandbox's network and namespaces. Its containers must have stopped.
     pub fn stop(&self, id: &str) -> Result<()> {
         let mut sandbox = Sandbox::clone(&*self.find(id)?);
         if sandbox.stopped {
             return Ok(());
         }
+        let _alone = groups::group_of(&sandbox.config).map(|_| lock(&self.grouping));
         sandbox.ready = false;
         self.lock().sandboxes.insert(sandbox.id.clone(), Arc::new(sandbox.clone()));
         self.tear_down(&sandbox)?;
@@ -242,12 +262,23 @@ impl Pods {
         let directory = self.directory(&sandbox.id);
         let network = self.lock().network.clone();
         self.resolvers.stop(sandbox);
-        if let Some(attachment) = &sandbox.cni {
-            let pin = directory.join("net");
-            let netns = Namespace::mounted_at(&pin)?.map(|_| pin).unwrap_or_default();
-            attachment.delete(sandbox, &netns)?;
-        } else if let Some(network) = network.filter(|_| !sandbox.config.host_network) {
-            network.detach(sandbox)?;
+        let is_shared = groups::group_of(&sandbox.config).is_some()
+            && groups::is_network_shared(sandbox, &self.lock().all());
+        match &sandbox.cni {
+            Some(_) if is_shared => {}
+            Some(attachment) => {
+                let pin = directory.join("net");
+                let netns = Namespace::mounted_at(&pin)?.map(|_| pin).unwrap_or_default();
+                attachment.delete(sandbox.network_owner(), &netns)?;
+            }
+            None => {
+                if let Some(network) = network.filter(|_| !sandbox.config.host_network) {
+                    network.release_ports(sandbox)?;
+                    if !is_shared {
+                        network.detach(sandbox)?;
+                    }
+                }
+            }
         }
         namespaces::remove(&directory)
     }

@@ -107,6 +107,9 @@ pub struct Sandbox {
     /// Present if CNI plugins made its network.
     pub(crate) cni: Option<crate::cni::Attachment>,
     pub(crate) swarm: crate::SwarmOptions,
+    /// The sandbox that created the network of this one's pod group, as it was then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) founder: Option<Box<Sandbox>>,
 }
 
 impl Sandbox {
@@ -123,8 +126,13 @@ impl Sandbox {
         &self.published
     }
 
+    /// Returns the sandbox under whose ID the network was created.
+    pub(crate) fn network_owner(&self) -> &Self {
+        self.founder.as_deref().unwrap_or(self)
+    }
+
     /// The name of the node's end of its veth pair.
     pub(crate) fn host_interface(&self) -> String {
-        format!("veth{}", &self.id[..11])
+        format!("veth{}", &self.network_owner().id[..11])
     }
 }

@@ -50,6 +50,8 @@ pub struct NodeFeatures {
     pub honours_annotations: bool,
     /// Whether the task image has the toolbox.
     pub has_toolbox: bool,
+    /// Whether the pods of a pod group share their network and a volume.
+    pub has_pod_groups: bool,
 }
 
 /// An authenticated Kubernetes user.

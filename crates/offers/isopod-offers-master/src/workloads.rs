@@ -27,6 +27,9 @@ pub(crate) struct Workload {
     pub(crate) executor: Option<Verbatim<ExecutorInfo>>,
     /// Whether the pod runs a custom executor, as opposed to one container for each task.
     pub(crate) is_custom: bool,
+    /// The pod group that the task groups of one default executor form, if the node has those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pod_group: Option<String>,
     /// The executor's own resources.
     pub(crate) resources: Resources,
     /// The objects to create, until the pod has been seen.

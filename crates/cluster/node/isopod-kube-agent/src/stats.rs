@@ -44,9 +44,10 @@ impl PodUsage {
             for volume in &pod.spec().volumes {
                 if volume.empty_dir.as_ref().is_some_and(|source| source.medium.is_empty()) {
                     let name = &volume.name;
-                    usage
-                        .volumes
-                        .insert(name.into(), disk_usage(&directory.volume("empty-dir", name)));
+                    let shared =
+                        directory.group_volume().filter(|_| name == crate::volumes::GROUP_VOLUME);
+                    let path = shared.unwrap_or_else(|| directory.volume("empty-dir", name));
+                    usage.volumes.insert(name.into(), disk_usage(&path));
                 }
             }
             for (_, container) in pod.containers() {

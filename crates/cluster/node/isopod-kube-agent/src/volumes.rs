@@ -33,6 +33,9 @@ use crate::{blocking, describe};
 
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(16);
+/// Pods of one namespace with the same value here share their `emptyDir` named [`GROUP_VOLUME`].
+const GROUP_ANNOTATION: &str = "isopod.io/pod-group";
+pub(crate) const GROUP_VOLUME: &str = "group";
 
 /// The volumes of one pod.
 #[derive(Default)]
@@ -79,7 +82,12 @@ impl Volumes {
         let consumer = Consumer { worker, pod };
         let used = Vec::from_iter(pod.spec().volumes.iter().filter(|it| consumer.uses(&it.name)));
 
+        // A member that does not mount the group's volume still keeps it for later members.
         let mut has_failed = false;
+        if let Err(error) = consumer.join_group().await {
+            has_failed = true;
+            worker.warning("", "FailedMount", &describe(&error));
+        }
         for volume in &used {
             if let Err(error) = self.set_up_one(&consumer, volume).await {
                 has_failed = true;
@@ -181,7 +189,9 @@ impl Consumer<'_> {
         // On disk, eviction enforces the limit.
         let EmptyDirVolumeSource { medium, size_limit, other: _ } = source;
         let limit_bytes = size_limit.map(|size| i64::try_from(size.units()).unwrap_or(i64::MAX));
-        let path = self.worker.directory.volume("empty-dir", name);
+        let shared =
+            if name == GROUP_VOLUME && medium.is_empty() { self.join_group().await? } else { None };
+        let path = shared.unwrap_or_else(|| self.worker.directory.volume("empty-dir", name));
         let medium = match medium.as_str() {
             "" => Medium::Disk,
             "Memory" => {
@@ -194,6 +204,14 @@ impl Consumer<'_> {
         let group = self.fs_group();
         let volume = Volume { path, is_owned: true, ..Volume::default() };
         Ok(blocking(move || create_volume(&volume.path, medium, group).map(|()| volume)).await?)
+    }
+
+    /// Joins the pod's group, if it has one, and returns the path of the group's volume.
+    async fn join_group(&self) -> Result<Option<PathBuf>, Error> {
+        let Some(name) = self.pod.annotation(GROUP_ANNOTATION) else { return Ok(None) };
+        let group = Key::new(self.pod.namespace(), name);
+        let directory = self.worker.directory.clone();
+        Ok(Some(blocking(move || directory.join_group(&group.namespace, &group.name)).await?))
     }
 
     /// Returns a tmpfs no larger than the pod's memory limit or the node's allocatable memory.

@@ -63,6 +63,7 @@ impl PodDirectory {
         if self.0.join("volumes").exists() {
             mounts::unmount_below(&self.0)?;
         }
+        self.leave_group()?;
         ["volume-subpaths", "volumes"].iter().try_for_each(|name| remove_tree(&self.0.join(name)))
     }
 

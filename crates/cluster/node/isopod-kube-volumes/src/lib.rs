@@ -15,6 +15,7 @@
 mod atomic_writer;
 pub mod csi;
 mod directory;
+mod group;
 mod host_path;
 mod mounts;
 mod subpath;

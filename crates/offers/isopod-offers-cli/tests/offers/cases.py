@@ -106,6 +106,37 @@ def case_a_group_shares_a_pod_and_its_fate():
         framework.reach("writer", "KILLED")
 
 
+def case_groups_on_one_executor_share_its_network_and_sandbox():
+    shared = {"container_path": "s", "mode": "RW", "source": {"sandbox_path": {"type": "PARENT", "path": "s"}}}
+    port = {"name": "ports", "type": "RANGES", "ranges": {"range": [{"begin": 31008, "end": 31008}]}}
+    fetch = "/.isopod/bin/wget -q -O - http://127.0.0.1:31008/"
+    address = lambda status: status["container_status"]["network_infos"][0]["ip_addresses"][0]["ip_address"]
+    with Framework() as framework:
+
+        def launch(executor_id, name, command, **fields):
+            offer = framework.offer()
+            executor = {"type": "DEFAULT", "executor_id": {"value": executor_id}, "resources": EXECUTOR["resources"]}
+            container = {"type": "MESOS", "volumes": [shared]}
+            tasks = [task(name, command, agent_id=offer["agent_id"], container=container, **fields)]
+            framework.accept(offer, ("LAUNCH_GROUP", {"executor": executor, "task_group": {"tasks": tasks}}))
+
+        launch("one", "first", "echo shared >s/index.html; sleep 999")
+        first = framework.reach("first", "RUNNING")
+        launch("one", "web", "exec /.isopod/bin/httpd -f -p 31008 -h s", more=[port])
+        assert address(framework.reach("web", "RUNNING")) == address(first)
+
+        # The network and the files outlive the group that created them.
+        framework.call("KILL", {"task_id": {"value": "first"}})
+        framework.reach("first", "KILLED")
+        until(lambda: pod_of(first)[1] not in kubectl("get", "pods", "-oname"))
+        launch("one", "client", f"until {fetch} 2>/dev/null; do sleep 0.1; done; cat s/index.html")
+        assert logs(framework.reach("client", "FINISHED")) == "shared\nshared\n"
+        assert urllib.request.urlopen(f"http://{NODE}:31008/").read() == b"shared\n"
+
+        launch("other", "stranger", f"ls s; {fetch} 2>/dev/null || echo apart")
+        assert logs(framework.reach("stranger", "FINISHED")) == "apart\n"
+
+
 def case_a_custom_executor_grows_and_outlives_the_master():
     with Framework(failover_timeout=300) as framework:
         framework.launch(task("one", executor=EXECUTOR))

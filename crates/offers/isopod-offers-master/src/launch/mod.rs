@@ -108,7 +108,7 @@ impl Launcher<'_> {
         let name = match running {
             Some(name) if is_joining => check_joining(&resources).map(|()| name)?,
             _ if budget.slots == 0 => return Err(Rejection::NodeIsFull),
-            _ => self.create_workload(offer, unit, &resources, own, running.is_some())?,
+            _ => self.create_workload(offer, unit, &resources, own, running.as_deref())?,
         };
         budget.slots -= usize::from(!is_joining);
         offer.resources = left;
@@ -160,14 +160,15 @@ impl Launcher<'_> {
         Ok(Some(name.clone()))
     }
 
-    /// Translates a unit into a pod, and returns the pod's name. `own` belongs to the executor.
+    /// Translates a unit into a pod, and returns the pod's name. `own` belongs to the executor, and
+    /// `sibling` is the workload of an earlier group on it.
     fn create_workload(
         &mut self,
         offer: &Offer,
         unit: Unit<'_>,
         resources: &[Resources],
         own: Resources,
-        is_executor_running: bool,
+        sibling: Option<&str>,
     ) -> Checked<String> {
         let custom = unit.custom_executor();
         let title = custom.map_or(&unit.tasks[0].name, |executor| &executor.executor_id.value);
@@ -185,6 +186,11 @@ impl Launcher<'_> {
 
         let framework = &self.state.frameworks[self.framework];
         let agent = &self.state.agents[&offer.agent];
+        let can_share = unit.is_group && custom.is_none() && agent.node.features.has_pod_groups;
+        let pod_group = match sibling {
+            Some(sibling) => self.state.workloads[sibling].pod_group.clone(),
+            None => can_share.then(|| name.clone()),
+        };
         let site = Site {
             settings: self.settings,
             prefers_host_network: self.prefers_host_network,
@@ -195,7 +201,8 @@ impl Launcher<'_> {
             record: &agent.record,
             role: &offer.role,
             executor: unit.executor.map(|executor| &**executor),
-            is_executor_running,
+            is_executor_running: sibling.is_some(),
+            pod_group: pod_group.as_deref(),
             resources: &all,
         };
         let manifest = Manifest::new(&site, &name, &processes)?;
@@ -215,6 +222,7 @@ impl Launcher<'_> {
             role: offer.role.clone(),
             executor,
             is_custom: unit.is_custom(),
+            pod_group,
             resources: own,
             ignored: manifest.ignored.clone(),
             manifest: Some(manifest),

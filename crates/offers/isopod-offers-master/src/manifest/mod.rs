@@ -48,6 +48,8 @@ const ROLE_ANNOTATION: &str = "offers.isopod.io/role";
 const IGNORED_ANNOTATION: &str = "offers.isopod.io/ignored";
 /// isopod's engine sends the stop signal of such a pod to every process, as Mesos' `killtree` does.
 const STOP_ALL_ANNOTATION: &str = "isopod.io/stop-all-processes";
+/// On isopod's nodes, pods with the same value share their network and the volume `group`.
+const POD_GROUP_ANNOTATION: &str = "isopod.io/pod-group";
 /// The most settings that are reported as ignored.
 const IGNORED_MAX: usize = 32;
 

@@ -155,8 +155,10 @@ impl<'a> Translation<'a> {
         if command.is_some() {
             self.ignore("command", NO_PROCESS);
         }
-        if self.site.is_executor_running {
-            self.ignore("executor_id", "each group has its own pod, sandbox and pod network");
+        if let Some(name) = self.site.pod_group {
+            self.annotate(super::POD_GROUP_ANNOTATION, name);
+        } else if self.site.is_executor_running {
+            self.ignore("executor_id", "on this node, each group has its own sandbox and network");
         }
 
         let Some(container) = container else {
@@ -177,6 +179,11 @@ impl<'a> Translation<'a> {
         self.shared_mappings =
             self.add_networks(network_infos).map_err(|error| error.within("container"))?;
         self.shared_mappings.extend(docker.iter().flat_map(|docker| &docker.port_mappings));
+        if self.site.is_executor_running && !self.shared_mappings.is_empty() {
+            // The first group holds these ports, and a later one must repeat the ExecutorInfo.
+            self.shared_mappings.clear();
+            self.ignore("container.network_infos.port_mappings", "they end with the first group");
+        }
         for (field, is_given) in [
             ("container.volumes", !volumes.is_empty()),
             ("container.docker", docker.is_some()),

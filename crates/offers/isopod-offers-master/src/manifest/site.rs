@@ -25,6 +25,8 @@ pub(crate) struct Site<'a> {
     pub(crate) executor: Option<&'a ExecutorInfo>,
     /// Whether that executor already has a pod on the node.
     pub(crate) is_executor_running: bool,
+    /// The name under which the executor's pods share their network and its sandbox.
+    pub(crate) pod_group: Option<&'a str>,
     /// The resources of the executor and all tasks.
     pub(crate) resources: &'a Resources,
 }

@@ -26,8 +26,8 @@ const VOLUME_ANNOTATION: &str = "offers.isopod.io/docker-volume";
 const NAMED_PREFIX: &str = "offers-docker-";
 /// A Docker volume has no size, and a claim needs one.
 const NAMED_SIZE_MIB: u64 = 1024;
-/// The volume that stands for the sandbox of a group's executor.
-const PARENT_VOLUME: &str = "sandbox";
+/// The volume that stands for the sandbox of a group's executor. A pod group shares it by this name.
+const PARENT_VOLUME: &str = "group";
 
 /// The content of a pod's volume. Its JSON form names the volume, so equal ones are shared.
 #[derive(Serialize)]

@@ -95,8 +95,11 @@ pub async fn run_node_with(
                 Ok(None) => {}
                 Ok(Some(image)) => {
                     published.runtime.image = Some(image.name);
-                    published.features =
-                        NodeFeatures { honours_annotations: true, has_toolbox: image.has_toolbox };
+                    published.features = NodeFeatures {
+                        honours_annotations: true,
+                        has_toolbox: image.has_toolbox,
+                        has_pod_groups: true,
+                    };
                 }
                 Err(error) => tracing::warn!(
                     "cannot import the image for Mesos tasks: {}",
