@@ -2,6 +2,7 @@
 module Vagrant
   ROOTS = {}
   CALLBACKS = []
+  CHEF_FOLDERS = %w[cookbooks_path data_bags_path environments_path nodes_path roles_path]
 
   class << self
     attr_accessor :project_root
@@ -57,7 +58,11 @@ module Vagrant
 
     def networks(vms)
       all = {}.merge(*vms.map(&:__networks))
-      all[%w[forwarded_port ssh]] ||= { guest: 22, host: 2222, host_ip: '127.0.0.1', id: 'ssh', auto_correct: true, protocol: 'tcp' }
+      communicator = vms.filter_map { |vm| vm.__values['communicator'] }.last
+      defaults = communicator.to_s == 'winrm' ? [['winrm', 5985, 55985], ['winrm-ssl', 5986, 55986]] : []
+      (defaults + [['ssh', 22, 2222]]).each do |id, guest, host|
+        all[['forwarded_port', id]] ||= { guest: guest, host: host, host_ip: '127.0.0.1', id: id, auto_correct: true, protocol: 'tcp' }
+      end
       all.map do |(type), options|
         ports = type == 'forwarded_port' ? options.slice(:guest, :host).compact.transform_values(&:to_i) : {}
         { type: type, options: options.merge(ports) }
@@ -78,7 +83,20 @@ module Vagrant
         earlier = index ? list.delete_at(index) : { layers: [] }
         list.insert(index && entry[:preserve_order] ? index : -1, entry.merge(run: entry[:run] || earlier[:run], layers: earlier[:layers] + [entry[:settings]]))
       end
-      ordered(merged).map { |entry| entry.slice(:name, :type, :run, :location).merge(settings: plain(*entry[:layers])) }
+      ordered(merged).map do |entry|
+        settings = plain(*entry[:layers])
+        settings[:values] = settings[:values].to_h { |name, value| [name, located(entry[:type], name, value)] }
+        entry.slice(:name, :type, :run, :location).merge(settings: settings)
+      end
+    end
+
+    # Puppet's and Chef's folders are pairs of a side and a path. A bare path is on the host.
+    def located(type, name, value)
+      pair = proc { |path| path.is_a?(Array) ? path : [:host, path] }
+      return pair.call(value) if type == 'puppet' && %w[environment_path manifests_path].include?(name)
+      return value unless %w[chef_solo chef_zero].include?(type) && CHEF_FOLDERS.include?(name)
+      paths = value.is_a?(Array) && !value.first.is_a?(Symbol) ? value : [value]
+      paths.compact.map { |path| pair.call(path) }
     end
 
     # Applies `before` and `after`, which name another provisioner, `:each` or `:all`.

@@ -30,7 +30,9 @@ impl Machine {
         let mut problems = self.setting_problems();
         for folder in self.synced_folders.iter().filter(|folder| folder["disabled"] != true) {
             let host = host_path(root, &text(&folder["hostpath"]).unwrap_or_default());
-            if !host.is_dir() && folder["create"] != true {
+            // Vagrant creates these before it validates, and files share them to hand out keys.
+            let is_own = [".vagrant", ".vagrant/machines"].iter().any(|it| host == root.join(it));
+            if !host.is_dir() && !is_own && folder["create"] != true {
                 problems.push(format!(
                     "the synced folder {} does not exist: create it, or add `create: true`",
                     host.display()

@@ -1,5 +1,7 @@
 //! The names that each object of a Vagrantfile accepts, and those of them that have no effect here.
 
+use serde_json::Value;
+
 use crate::{Machine, Settings, text, texts};
 
 /// The settings of one object, as lists of names.
@@ -64,6 +66,15 @@ const LIBVIRT: Vocabulary = accepting("cpus driver loader memory storage");
 /// The `VBoxManage` options that are honoured.
 const CUSTOMIZATIONS: &str = "--cpus --filename --firmware --memory --size";
 
+// Networks and folders take hashes, in which Vagrant allows any key. So others are reported.
+const FORWARDED_PORT: &str = "auto_correct disabled guest host host_ip id protocol";
+const PRIVATE_NETWORK: &str = "auto_config id ip libvirt__forward_mode libvirt__network_name mac \
+    netmask protocol type virtualbox__intnet";
+const FOLDER: &str = "create disabled group guestpath hostpath id owner type";
+/// These may have the prefix `rsync__`.
+const RSYNC_FOLDER: &str = "args auto chown exclude rsync_path";
+const MOUNT_OPTIONS: &str = "dmask dmode fmask fmode gid ro rw uid umask";
+
 impl Vocabulary {
     pub(crate) fn of_provisioner(kind: &str) -> Option<Self> {
         Some(match kind {
@@ -115,6 +126,33 @@ pub(crate) fn lists(names: &str, name: &str) -> bool {
     names.split_whitespace().any(|known| known == name)
 }
 
+/// Returns the keys of a hash of options.
+fn keys(options: &Value) -> impl Iterator<Item = &String> {
+    options.as_object().into_iter().flat_map(|it| it.keys())
+}
+
+/// Returns the options of a synced folder that have no effect.
+fn ignored_folder_options(folder: &Value) -> Vec<String> {
+    let is_copied = folder["type"] == "rsync";
+    let is_honoured = |name: &str| {
+        if is_copied {
+            lists(RSYNC_FOLDER, name.trim_start_matches("rsync__"))
+        } else {
+            name == "mount_options"
+        }
+    };
+    let unread = keys(folder).filter(|name| !lists(FOLDER, name) && !is_honoured(name));
+    let mut ignored: Vec<_> = unread.map(|name| format!("synced_folder.{name}")).collect();
+
+    if !is_copied {
+        let options = texts(&folder["mount_options"]).join(",");
+        let names = options.split(',').filter_map(|option| option.trim().split('=').next());
+        let unread = names.filter(|name| !name.is_empty() && !lists(MOUNT_OPTIONS, name));
+        ignored.extend(unread.map(|name| format!("the mount option {name}")));
+    }
+    ignored
+}
+
 impl Machine {
     /// Returns the names of the valid settings that have no effect on this machine.
     pub fn ignored_settings(&self) -> Vec<String> {
@@ -158,10 +196,16 @@ impl Machine {
             if network.kind == "public_network" || network.kind == "private_network" && is_container
             {
                 ignored.push(network.kind.clone());
-            } else if !network.options["guest_ip"].is_null() {
-                ignored.push("guest_ip".to_owned());
+                continue;
             }
+            let honoured =
+                if network.kind == "forwarded_port" { FORWARDED_PORT } else { PRIVATE_NETWORK };
+            let unread = keys(&network.options).filter(|name| !lists(honoured, name));
+            ignored.extend(unread.map(|name| format!("{}.{name}", network.kind)));
         }
+        let folders = self.synced_folders.iter().filter(|folder| folder["disabled"] != true);
+        ignored.extend(folders.flat_map(ignored_folder_options));
+
         let internal =
             self.triggers.iter().filter(|it| it["type"] == "action" || it["type"] == "hook");
         ignored.extend(internal.map(|it| format!("the trigger on {}", it["command"])));

@@ -93,6 +93,39 @@ fn settings_without_effect_are_listed() {
 }
 
 #[test]
+fn unread_options_of_networks_and_folders_are_listed() {
+    let cases: [(&str, &[&str]); 7] = [
+        (
+            "network :forwarded_port, guest: 1, host: 2, auto_corect: true",
+            &["forwarded_port.auto_corect"],
+        ),
+        (
+            "network :private_network, ip: '10.0.0.2', netmask: 8, mtu: 9000",
+            &["private_network.mtu"],
+        ),
+        ("synced_folder '.', '/a', disable: true", &["synced_folder.disable"]),
+        ("synced_folder '.', '/a', disabled: true, nfs_udp: true", &[]),
+        (
+            "synced_folder '.', '/a', mount_options: ['ro,noexec', 'uid=1']",
+            &["the mount option noexec"],
+        ),
+        ("synced_folder '.', '/a', rsync__exclude: 'secret'", &["synced_folder.rsync__exclude"]),
+        ("synced_folder '.', '/a', type: 'rsync', rsync__exclude: 'secret', owner: 'a'", &[]),
+    ];
+    for (call, expected) in cases {
+        assert_eq!(machine(&format!("c.vm.{call}")).ignored_settings(), expected, "{call}");
+    }
+}
+
+#[test]
+fn the_folder_of_machines_may_be_shared_before_it_exists() {
+    for (path, count) in [("./.vagrant/machines", 0), (".vagrant/other", 1)] {
+        let machine = machine(&format!("c.vm.box = 'a'; c.vm.synced_folder '{path}', '/vagrant'"));
+        assert_eq!(machine.problems("/nonexistent".as_ref()).len(), count, "{path}");
+    }
+}
+
+#[test]
 fn version_1_is_translated() {
     let summary = machine(
         "Vagrant::Config.run do |old|

@@ -24,11 +24,15 @@ pub(crate) struct Project {
     directory: TempDir,
     /// Only for projects that start machines, which are destroyed on drop.
     pub(crate) network: Option<NetworkSandbox>,
+    /// Whether commands run as the user `nobody`.
+    is_unprivileged: bool,
+    isopod: PathBuf,
 }
 
 impl Project {
     pub(crate) fn new(vagrantfile: &str) -> Self {
-        let project = Self { directory: temp_dir("devbox").unwrap(), network: None };
+        let directory = temp_dir("devbox").unwrap();
+        let project = Self { directory, network: None, is_unprivileged: false, isopod: isopod() };
         fs::create_dir(project.path("")).unwrap();
         project.write("Vagrantfile", vagrantfile);
         project
@@ -44,6 +48,14 @@ impl Project {
         Some(self)
     }
 
+    /// Hands an isolated project to `nobody`, with a copy of isopod that this user can reach.
+    pub(crate) fn unprivileged(mut self) -> Self {
+        self.shell(r#"mkdir ../bin; cp "$ISOPOD" ../bin/isopod; chown -R nobody: "$HOME""#);
+        self.isopod = self.directory.path().join("bin/isopod");
+        self.is_unprivileged = true;
+        self
+    }
+
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join("project").join(name)
     }
@@ -55,8 +67,15 @@ impl Project {
     pub(crate) fn command(&self, program: impl AsRef<Path>) -> Command {
         let program = program.as_ref();
         let home = self.directory.path();
-        let mut command =
-            self.network.as_ref().map_or_else(|| Command::new(program), |it| it.command(program));
+        let mut command = match &self.network {
+            None => Command::new(program),
+            Some(network) if self.is_unprivileged => {
+                let mut command = network.command("setpriv");
+                command.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups"]).arg(program);
+                command
+            }
+            Some(network) => network.command(program),
+        };
         command
             .current_dir(self.path(""))
             .env("HOME", home)
@@ -76,7 +95,9 @@ impl Project {
     }
 
     pub(crate) fn devbox(&self, arguments: &[&str]) -> Output {
-        Limited::seconds(900).output(self.command(isopod()).arg("devbox").args(arguments)).unwrap()
+        Limited::seconds(900)
+            .output(self.command(&self.isopod).arg("devbox").args(arguments))
+            .unwrap()
     }
 
     /// Runs a command that must succeed, and returns its output.
@@ -118,7 +139,7 @@ impl Project {
     pub(crate) fn shell(&self, script: &str) -> String {
         succeeded(
             &Limited::seconds(900)
-                .output(self.command("sh").args(["-ec", script]).env("ISOPOD", isopod()))
+                .output(self.command("sh").args(["-ec", script]).env("ISOPOD", &self.isopod))
                 .unwrap(),
         )
     }

@@ -5,5 +5,6 @@ mod boxes;
 mod fixture;
 mod guests;
 mod machines;
+mod stock_box;
 mod storage;
 mod vagrantfiles;
