@@ -13,6 +13,31 @@ if [ "$(cat "$prefix/.packages" 2>/dev/null)" != "$packages" ]; then
 fi
 export PATH="$prefix/bin:$PATH"
 
+# A current dockerd, unpacked from Debian's suite forky. It runs on the host's C library and runc.
+# apt gets lists of its own for this, so the host never sees that suite's packages.
+dockerd=$target/dockerd
+if [ ! -e "$dockerd/.complete" ]; then
+    note "installing: dockerd and containerd of Debian forky"
+    rm -rf "$dockerd"
+    mkdir -p "$dockerd/apt/lists/partial" "$dockerd/apt/none"
+    # shellcheck disable=SC2016
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror forky main" \
+        >"$dockerd/apt/sources.list"
+    for step in update 'download docker.io containerd tini-static'; do
+        # shellcheck disable=SC2086
+        (cd "$dockerd/apt" && apt-get -qq -o APT::Sandbox::User=root -o Dir::Cache="$PWD" \
+            -o Dir::Etc::SourceList="$PWD/sources.list" -o Dir::Etc::SourceParts="$PWD/none" \
+            -o Dir::State::Lists="$PWD/lists" -o Dir::State::status=/dev/null $step)
+    done
+    for package in "$dockerd"/apt/*.deb; do
+        dpkg-deb -x "$package" "$dockerd"
+    done
+    rm -rf "$dockerd/apt"
+    touch "$dockerd/.complete"
+fi
+export PATH="$dockerd/usr/sbin:$dockerd/usr/bin:$PATH"
+
 # Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
 export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"
 if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org/hashicorp/kubernetes" ]; then
@@ -53,4 +78,6 @@ cp -RT "$sources" "$operators/source"
 CGO_ENABLED=0 go -C "$operators/source" build -mod=mod -gcflags='all=-N -l' -ldflags='-s -w' \
     -o "$operators/bin/" ./disks ./csi-driver \
     github.com/kubernetes-csi/external-resizer/v2/cmd/csi-resizer
+CGO_ENABLED=0 GOBIN="$operators/bin" go install \
+    github.com/squat/generic-device-plugin@v0.0.0-20260515115838-2cc50b05d4d2
 export PATH="$PATH:$operators/bin:$operators/venv/bin"

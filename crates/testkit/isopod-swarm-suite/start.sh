@@ -3,7 +3,7 @@
 set -eu
 install -m 755 "$SUITE/tools.sh" "$HOSTS_DIR/bin/tools"
 sed -n 's/^    \([a-z_]*\)).*/\1/p' "$SUITE/tools.sh" | while read -r name; do
-    ln -s tools "$HOSTS_DIR/bin/$name"
+    ln -sf tools "$HOSTS_DIR/bin/$name"
 done
 # Debian's docker-py serves if the first Python on the PATH has none.
 python=$(python3 -c 'import docker, sys; print(sys.executable)' 2>/dev/null) || python=/usr/bin/python3

@@ -7,6 +7,8 @@
 //! On isopod, each case is the test `TOPIC::NAME`, with a swarm of its own. On dockerd they share one,
 //! and a case that `needs` `alone` runs after the others, by itself. `not-on-dockerd.txt` lists the
 //! cases that dockerd does not run, with the reasons.
+//!
+//! `histories.py` generates service histories, and compares their outcomes on both engines.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -59,6 +61,23 @@ fn run_inside(cases: &[Case]) -> Result<()> {
     let log = fs::read_to_string("/run/engine.log")?;
     let log = Vec::from_iter(log.lines().rev().take(20)).join("\n");
     report.verdict("the swarm suite").map_err(|error| anyhow::anyhow!("{error}\n{log}"))
+}
+
+/// Runs `count` generated service histories on both engines, and compares them. It needs root.
+pub fn compare_histories(first_seed: u64, count: u64) -> Result<()> {
+    let scratch = isopod_testkit::temp_dir("histories")?;
+    let rootfs = scratch.path().join("rootfs");
+    busybox_rootfs(&rootfs)?.ok().context("needs busybox-static")?;
+
+    let mut command = Command::new("sh");
+    command.arg(format!("{SUITE}/../../../scripts/hosts.sh"));
+    command.args(["isolate", "sh", &format!("{SUITE}/histories.sh")]);
+    command.args([first_seed.to_string(), count.to_string()]).arg(rootfs);
+    command.envs([("HOSTS_TMPFS", "1"), ("SUITE", SUITE)]).env("ISOPOD_BIN", isopod());
+    let output = Limited::seconds(900 + 60 * count).output(&mut command)?;
+    let printed = [output.stdout, output.stderr].concat();
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
+    Ok(())
 }
 
 /// Returns the cases that `isopod` or `dockerd` must pass.

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
-use isopod_swarm_suite::cases;
+use isopod_swarm_suite::{cases, compare_histories};
 use isopod_testkit::harness::{self, Test};
 use isopod_testkit::suite::script::Case;
 use isopod_testkit::{is_root, peer, skip};
@@ -28,6 +28,16 @@ fn run(test: &str, engine: &str, cases: &[Case]) -> Result<()> {
     isopod_swarm_suite::run(test, engine, cases)
 }
 
+/// `ISOPOD_TEST_SEED` is the first seed, and `ISOPOD_TEST_SEEDS` their number.
+fn histories_agree(test: &str) -> Result<()> {
+    if !is_root() || ["docker", "dockerd", "python3"].iter().any(|name| peer(name).is_none()) {
+        skip(test, "needs root, docker, dockerd and python3");
+        return Ok(());
+    }
+    let number = |name, default| std::env::var(name).map_or(Ok(default), |text| text.parse());
+    compare_histories(number("ISOPOD_TEST_SEED", 1)?, number("ISOPOD_TEST_SEEDS", 20)?)
+}
+
 fn main() -> Result<ExitCode> {
     let all = cases("isopod")?;
     for name in QUICK {
@@ -43,5 +53,6 @@ fn main() -> Result<ExitCode> {
         tests.push(Test::new(name, move |test| run(test, "isopod", std::slice::from_ref(&case))));
     }
     tests.push(Test::new("peers::dockerd_passes", |test| run(test, "dockerd", &cases("dockerd")?)));
+    tests.push(Test::new("peers::histories_agree", histories_agree));
     harness::run(tests)
 }
