@@ -19,7 +19,7 @@ step() {
 }
 
 # tidy compares names and types with the last release. This adds bounds and trait implementations.
-released=50d14307
+released=0ba05a46
 command -v cargo-semver-checks >/dev/null || cargo install --quiet --locked cargo-semver-checks@0.49.0
 packages=$(cut -d: -f1 xtask/golden/released-api.txt | uniq | tr _ - | sed 's/^/--package=/')
 # It understands neither the target `host-tuple` nor the static flags of .cargo/config.toml.

@@ -13,16 +13,20 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use modules::{Modules, Target};
+use modules::{Modules, Scope, Target};
 
 type Api = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns the public names of the product's crates below `root`, in the golden file's format.
+/// This crate follows Kubernetes' schema, so a release does not fix its items.
+const KUBE_TYPES: &str = "isopod_kube_types::";
+
+/// Returns the items that a release of the checkout `root` promises, in the golden file's format.
 pub(crate) fn render(root: &Path) -> Result<String> {
     let line = |(path, members): (String, BTreeSet<String>)| {
         std::iter::once(path).chain(members).collect::<Vec<_>>().join("\t") + "\n"
     };
-    Ok(collect(root)?.into_iter().map(line).collect())
+    let items = collect(root, Scope::Documented)?.into_iter();
+    Ok(items.filter(|(path, _)| !path.starts_with(KUBE_TYPES)).map(line).collect())
 }
 
 /// Returns a finding for each released item that is gone or has changed.
@@ -30,7 +34,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<String>> {
     let path = root.join("xtask/golden/released-api.txt");
     let released = std::fs::read_to_string(&path).context("read the released API")?;
     let finding = |item| format!("{item} was released: keep it, re-export it or add an adapter");
-    Ok(missing(&released, &collect(root)?).into_iter().map(finding).collect())
+    Ok(missing(&released, &collect(root, Scope::All)?).into_iter().map(finding).collect())
 }
 
 fn missing(released: &str, current: &Api) -> Vec<String> {
@@ -48,11 +52,11 @@ fn missing(released: &str, current: &Api) -> Vec<String> {
     gone
 }
 
-fn collect(root: &Path) -> Result<Api> {
+fn collect(root: &Path, scope: Scope) -> Result<Api> {
     let subdirectories = |path: &Path| {
         std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
     };
-    let mut modules = Modules::default();
+    let mut modules = Modules::new(scope);
     for area in subdirectories(&root.join("crates")).filter(|area| !area.ends_with("testkit")) {
         // A large area sorts its crates into groups.
         let groups = subdirectories(&area).filter(|path| !path.join("Cargo.toml").exists());
@@ -99,7 +103,7 @@ mod tests {
     fn gone(released: &str, old_crate: &str, new_crate: &str) -> Vec<String> {
         let released = render(workspace(&[("old-crate", released)]).path()).expect("renders");
         let root = workspace(&[("old-crate", old_crate), ("new-crate", new_crate)]);
-        missing(&released, &collect(root.path()).expect("parses"))
+        missing(&released, &collect(root.path(), Scope::All).expect("parses"))
     }
 
     #[test]
@@ -127,6 +131,8 @@ mod tests {
             ("pub struct S {}", "pub struct S { a: u8 }", "old_crate::S::[exactly 0 fields]"),
             ("pub struct S { a: u8 }", "pub struct S { a: u8, pub b: u8 }", ""),
             ("pub trait T {}", "pub trait T { fn f() {} }", ""),
+            ("mod m { #[doc(hidden)] pub struct S {} } pub use m::S;", "", ""),
+            ("pub enum E {} impl E { #[doc(hidden)] pub fn f() {} }", "pub enum E {}", ""),
             (
                 "pub trait T {}",
                 "pub trait T { fn f(); }",

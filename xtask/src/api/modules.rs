@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use syn::{ImplItem, Item, TraitItem, Type, UseTree, Visibility};
+use syn::{Attribute, ImplItem, Item, TraitItem, Type, UseTree, Visibility};
 
 use super::signature;
 
@@ -21,6 +21,23 @@ pub(super) enum Target {
     Item(usize, String),
     /// Something from outside the workspace, or generated.
     Unknown,
+    /// A `#[doc(hidden)]` item, where those are left out.
+    Hidden,
+}
+
+/// The public items to collect.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Scope {
+    #[default]
+    All,
+    /// Those that a release promises to keep.
+    Documented,
+}
+
+impl Scope {
+    fn omits(self, attributes: &[Attribute]) -> bool {
+        self == Self::Documented && signature::is_doc_hidden(attributes)
+    }
 }
 
 enum Binding {
@@ -40,11 +57,16 @@ struct Module {
 
 #[derive(Default)]
 pub(super) struct Modules {
+    scope: Scope,
     modules: Vec<Module>,
     crates: BTreeMap<String, usize>,
 }
 
 impl Modules {
+    pub(super) fn new(scope: Scope) -> Self {
+        Self { scope, ..Self::default() }
+    }
+
     pub(super) fn add_crate(&mut self, directory: &Path) -> Result<()> {
         let name = directory.file_name().unwrap_or_default().to_string_lossy().replace('-', "_");
         let source = directory.join("src");
@@ -67,7 +89,7 @@ impl Modules {
         self.modules.push(Module { parent, ..Module::default() });
         for item in items {
             let Item::Mod(module) = item else {
-                self.modules[id].add_item(id, item);
+                self.modules[id].add_item(id, item, self.scope);
                 continue;
             };
             let inner = folder.join(module.ident.to_string());
@@ -80,7 +102,7 @@ impl Modules {
             let binding = Binding::Defined(Target::Module(inner));
             self.modules[id].names.push((
                 module.ident.to_string(),
-                is_public(&module.vis),
+                is_public(&module.vis) && !self.scope.omits(&module.attrs),
                 binding,
             ));
         }
@@ -113,6 +135,7 @@ impl Modules {
                 match target {
                     Target::Module(inner) if name == "*" => exports.extend(self.exports(inner)),
                     _ if name == "*" => {}
+                    Target::Hidden => {}
                     target => exports.push((name.clone(), target)),
                 }
             }
@@ -169,7 +192,19 @@ impl Modules {
 }
 
 impl Module {
-    fn add_item(&mut self, id: usize, item: &Item) {
+    fn add_item(&mut self, id: usize, item: &Item, scope: Scope) {
+        if scope.omits(attributes(item)) {
+            let first_new = self.names.len();
+            if !matches!(item, Item::Impl(_)) {
+                self.add_item(id, item, Scope::All);
+            }
+            // The names stay, so that their re-exports are left out as well.
+            for (.., binding) in &mut self.names[first_new..] {
+                *binding = Binding::Defined(Target::Hidden);
+            }
+            return;
+        }
+
         let (ident, visibility, members): (_, _, Vec<String>) = match item {
             Item::Use(item) => return self.add_use(Vec::new(), &item.tree, is_public(&item.vis)),
             Item::Fn(item) => {
@@ -186,6 +221,8 @@ impl Module {
             }
             Item::Impl(item) => {
                 let members = item.items.iter().filter_map(|member| match member {
+                    ImplItem::Fn(member) if scope.omits(&member.attrs) => None,
+                    ImplItem::Const(member) if scope.omits(&member.attrs) => None,
                     ImplItem::Fn(member) if is_public(&member.vis) => Some(method(&member.sig)),
                     ImplItem::Const(member) if is_public(&member.vis) => {
                         Some(member.ident.to_string())
@@ -231,6 +268,21 @@ impl Module {
             UseTree::Glob(_) => "*".to_owned(),
         };
         self.names.push((name, public, Binding::Path(path)));
+    }
+}
+
+fn attributes(item: &Item) -> &[Attribute] {
+    match item {
+        Item::Const(item) => &item.attrs,
+        Item::Enum(item) => &item.attrs,
+        Item::Fn(item) => &item.attrs,
+        Item::Impl(item) => &item.attrs,
+        Item::Static(item) => &item.attrs,
+        Item::Struct(item) => &item.attrs,
+        Item::Trait(item) => &item.attrs,
+        Item::Type(item) => &item.attrs,
+        Item::Use(item) => &item.attrs,
+        _ => &[],
     }
 }
 

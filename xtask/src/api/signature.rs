@@ -43,6 +43,11 @@ pub(super) fn is_non_exhaustive(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| attribute.path().is_ident("non_exhaustive"))
 }
 
+pub(super) fn is_doc_hidden(attributes: &[Attribute]) -> bool {
+    let mut lists = attributes.iter().filter_map(|attribute| attribute.meta.require_list().ok());
+    lists.any(|list| list.path.is_ident("doc") && list.tokens.to_string() == "hidden")
+}
+
 fn type_name(ty: &Type) -> String {
     match ty {
         Type::Path(ty) => path_name(&ty.path),
