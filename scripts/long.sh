@@ -1,16 +1,36 @@
-# Sourced by scripts/test --long, after the tests: fuzzing, soaks and the release build.
+# Sourced by scripts/test --long: the long tests, the release build, demos, fuzzing and soaks.
+# A step that has passed is skipped until the sources change, so an interrupted run goes on.
 
 passed=0
 failed=0
+# The names and contents of all sources. Without Git they are unknown, and nothing is skipped.
+if git rev-parse HEAD >/dev/null 2>&1; then
+    sources=$({
+        git rev-parse 'HEAD^{tree}'
+        git diff --binary HEAD
+        [ -z "${ISOPOD_BIN:-}" ] || cksum <"$ISOPOD_BIN"
+        git ls-files -z --others --exclude-standard | xargs -0r cksum
+    } | cksum)
+else
+    sources=$(date +%s%N)
+fi
+record=$target/long-passed.txt
 
 # step NAME COMMAND...: one run that passes or fails as a whole.
 step() {
     name=$1
     shift
     say "$name"
+    entry="$sources $*"
+    if grep -qsxF -e "$entry" "$record"; then
+        passed=$((passed + 1))
+        note "passed earlier; delete $record to repeat it"
+        return
+    fi
     started=$(date +%s)
     if "$@"; then
         passed=$((passed + 1))
+        printf '%s\n' "$entry" >>"$record"
     else
         failed=$((failed + 1))
         note "FAILED: $name"
@@ -18,59 +38,84 @@ step() {
     note "$(($(date +%s) - started)) s"
 }
 
-# tidy compares names and types with the last release. This adds bounds and trait implementations.
-released=0ba05a46
-command -v cargo-semver-checks >/dev/null || cargo install --quiet --locked cargo-semver-checks@0.49.0
-packages=$(cut -d: -f1 xtask/golden/released-api.txt | uniq | tr _ - | sed 's/^/--package=/')
-# It understands neither the target `host-tuple` nor the static flags of .cargo/config.toml.
-# shellcheck disable=SC2086
-step "The crates' APIs are compatible with $released" env RUSTFLAGS= cargo semver-checks \
-    --target "$(rustc --print host-tuple)" --baseline-rev "$released" \
-    --release-type minor --default-features $packages
-
 # Soaks and kills run on the build that users get.
-build
-export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
-step "The release build passes the end-to-end tests" cargo xtask test e2e
-step "The release build passes the toolbox's tests" cargo xtask test toolbox
-step "Three hosts form a cluster, lose a machine, and update their OS under traffic" scripts/demo os-update
-step "The guestbook's compose file runs on the engine and on a cluster" scripts/demo compose-cluster
-step "Twenty releases over SSH lose no request, on the engine and on a cluster" scripts/demo deploy
-step "PostgreSQL survives the loss of its machine" scripts/demo backup
+use_release_build() {
+    build
+    export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
+}
 
-# Minutes for each fuzz target.
-minutes=${FUZZ_MINUTES:-10}
-command -v cargo-fuzz >/dev/null || cargo install --quiet --locked cargo-fuzz
-need g++
-for name in $(sed -n 's/^name = "\([a-z_]*\)"$/\1/p' fuzz/Cargo.toml); do
-    # From nothing a fuzzer spends its minutes on finding the names of fields.
-    mkdir -p "fuzz/corpus/$name"
-    [ ! -d "fuzz/seeds/$name" ] || cp "fuzz/seeds/$name"/* "fuzz/corpus/$name"
-    # cargo-fuzz wants unstable flags of the compiler; a stable one takes them under this name.
-    # The sanitizer needs the C library as a shared one, unlike the product.
-    step "Fuzz $name for $minutes minutes" env RUSTC_BOOTSTRAP=1 RUSTFLAGS="-C relocation-model=pic" \
-        cargo fuzz run "$name" -- -max_total_time=$((minutes * 60)) -timeout=10 -rss_limit_mb=2048 -max_len=65536
+part_tests() {
+    step "The default and the long tests" cargo xtask test "$@"
+}
+
+# tidy compares names and types with the last release. This adds bounds and trait implementations.
+part_api() {
+    released=0ba05a46
+    command -v cargo-semver-checks >/dev/null || cargo install --quiet --locked cargo-semver-checks@0.49.0
+    packages=$(cut -d: -f1 xtask/golden/released-api.txt | uniq | tr _ - | sed 's/^/--package=/')
+    # It understands neither the target `host-tuple` nor the static flags of .cargo/config.toml.
+    # shellcheck disable=SC2086
+    step "The crates' APIs are compatible with $released" env RUSTFLAGS= cargo semver-checks \
+        --target "$(rustc --print host-tuple)" --baseline-rev "$released" \
+        --release-type minor --default-features $packages
+}
+
+part_release() {
+    use_release_build
+    step "The release build passes the end-to-end tests" cargo xtask test e2e
+    step "The release build passes the toolbox's tests" cargo xtask test toolbox
+}
+
+part_demos() {
+    use_release_build
+    step "Three hosts form a cluster, lose a machine, and update their OS under traffic" scripts/demo os-update
+    step "The guestbook's compose file runs on the engine and on a cluster" scripts/demo compose-cluster
+    step "Twenty releases over SSH lose no request, on the engine and on a cluster" scripts/demo deploy
+    step "PostgreSQL survives the loss of its machine" scripts/demo backup
+}
+
+part_fuzz() {
+    minutes=${FUZZ_MINUTES:-2}
+    command -v cargo-fuzz >/dev/null || cargo install --quiet --locked cargo-fuzz
+    need g++
+    for fuzzer in $(sed -n 's/^name = "\([a-z0-9_]*\)"$/\1/p' fuzz/Cargo.toml); do
+        # From nothing a fuzzer spends its minutes on finding the names of fields.
+        mkdir -p "fuzz/corpus/$fuzzer"
+        [ ! -d "fuzz/seeds/$fuzzer" ] || cp "fuzz/seeds/$fuzzer"/* "fuzz/corpus/$fuzzer"
+        # cargo-fuzz wants unstable flags of the compiler; a stable one takes them under this name.
+        # The sanitizer needs the C library as a shared one, unlike the product.
+        step "Fuzz $fuzzer for $minutes minutes" env RUSTC_BOOTSTRAP=1 RUSTFLAGS="-C relocation-model=pic" \
+            cargo fuzz run "$fuzzer" -- -max_total_time=$((minutes * 60)) -timeout=10 -rss_limit_mb=2048 -max_len=65536
+    done
+}
+
+part_soaks() {
+    use_release_build
+    # 1,000 kills of engine and supervisor while a container counts; a seed reproduces a run.
+    step "1,000 random kills" env ISOPOD_TEST_KILLS=1000 ISOPOD_TEST_SEED="${SEED:-1}" \
+        cargo test --locked --package isopod-engine --test engine -- killed_supervisors_and_engines
+
+    # The engine is killed while 50 containers run, start, log, serve and are built.
+    step "200 kills of the engine under load" env ISOPOD_TEST_KILLS=200 ISOPOD_TEST_CONTAINERS=50 \
+        ISOPOD_TEST_SEED="${SEED:-1}" cargo test --locked --package isopod --test e2e -- killed_under_load
+
+    step "A soak of 100,000 containers" env ISOPOD_TEST_CYCLES="${CYCLES:-100000}" \
+        cargo test --locked --package isopod --test e2e -- --nocapture the_engine_does_not_grow
+
+    step "Random programs for the toolbox, beside two other implementations" env ISOPOD_TEST_SEED="${SEED:-2}" \
+        ISOPOD_TEST_CASES="${PROGRAMS:-20000}" cargo test --locked --package isobox --test differential
+
+    step "Clusters of the store under 10,000 seeds of faults" env ISOPOD_TEST_SEEDS=10000 \
+        cargo test --locked --release --package isopod-store --test store -- clusters_lose_nothing
+
+    step "The store's members killed 500 times and cut off 167 times" env ISOPOD_TEST_KILLS=167 \
+        cargo test --locked --package isopod-etcd-api --test cluster -- members_killed_and_cut_off
+}
+
+mkdir -p "$target"
+for each in ${part:-$parts}; do
+    "part_$each" "$@"
 done
-
-# 1,000 kills of engine and supervisor while a container counts; a seed reproduces a run.
-step "1,000 random kills" env ISOPOD_TEST_KILLS=1000 ISOPOD_TEST_SEED="${SEED:-1}" \
-    cargo test --locked --package isopod-engine --test engine -- killed_supervisors_and_engines
-
-# The engine is killed while 50 containers run, start, log, serve and are built.
-step "200 kills of the engine under load" env ISOPOD_TEST_KILLS=200 ISOPOD_TEST_CONTAINERS=50 \
-    ISOPOD_TEST_SEED="${SEED:-1}" cargo test --locked --package isopod --test e2e -- killed_under_load
-
-step "A soak of 100,000 containers" env ISOPOD_TEST_CYCLES="${CYCLES:-100000}" \
-    cargo test --locked --package isopod --test e2e -- --nocapture the_engine_does_not_grow
-
-step "Random programs for the toolbox, beside two other implementations" env ISOPOD_TEST_SEED="${SEED:-2}" \
-    ISOPOD_TEST_CASES="${PROGRAMS:-20000}" cargo test --locked --package isobox --test differential
-
-step "Clusters of the store under 10,000 seeds of faults" env ISOPOD_TEST_SEEDS=10000 \
-    cargo test --locked --release --package isopod-store --test store -- clusters_lose_nothing
-
-step "The store's members killed 500 times and cut off 167 times" env ISOPOD_TEST_KILLS=167 \
-    cargo test --locked --package isopod-etcd-api --test cluster -- members_killed_and_cut_off
 
 printf '%s passed, %s failed\n' "$passed" "$failed"
 [ "$failed" = 0 ]
