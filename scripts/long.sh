@@ -45,6 +45,7 @@ use_release_build() {
 }
 
 part_tests() {
+    need faketime qemu-user
     step "The default and the long tests" cargo xtask test "$@"
 }
 

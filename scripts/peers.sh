@@ -4,7 +4,7 @@ command -v micromamba >/dev/null || fail "scripts/test --peers needs micromamba 
 need containernetworking-plugins openssh-sftp-server vagrant
 prefix=$target/peers
 packages="docker-buildx docker-compose kubernetes-client=1.34.3 kubernetes-helm
-    kubernetes-node=1.34.3 kubernetes-server=1.34.3 opentofu=1.11 restic seaweedfs"
+    kubernetes-node=1.34.3 kubernetes-server=1.34.3 opentofu=1.11 prometheus restic seaweedfs"
 if [ "$(cat "$prefix/.packages" 2>/dev/null)" != "$packages" ]; then
     note "installing: $packages"
     # shellcheck disable=SC2086
