@@ -1,7 +1,7 @@
 # Sourced by scripts/test --peers: installs the peers that Debian lacks, from conda-forge.
 
 command -v micromamba >/dev/null || fail "scripts/test --peers needs micromamba on PATH"
-need containernetworking-plugins openssh-sftp-server vagrant
+need containernetworking-plugins openssh-sftp-server tcpdump vagrant wireguard-go wireguard-tools
 prefix=$target/peers
 packages="docker-buildx docker-compose kubernetes-client=1.34.3 kubernetes-helm
     kubernetes-node=1.34.3 kubernetes-server=1.34.3 opentofu=1.11 prometheus restic seaweedfs"
