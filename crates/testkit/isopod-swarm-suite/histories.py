@@ -9,6 +9,8 @@ settled states are compared: the update state, the spec's release, and the task 
 The generator avoids the settings with which swarmkit races against itself. See `create`. It also
 avoids two differences that docs/swarm.md lists: a paused update gets neither another broken release
 nor a drain. A healthy release takes the place of the first, and comes before the second.
+
+One race cannot be avoided. See `has_raced`. A history in which dockerd hits it is run again.
 """
 
 import collections
@@ -26,8 +28,10 @@ SECOND = 10**9
 HOUR = 3600 * SECOND
 # Engines agree once they have shown the same settled state in this many polls in a row.
 AGREEING_POLLS = 3
+# They differ after this many polls with different settled states, or if one never settles.
 DIFFERING_POLLS = 30
-MAX_POLLS = 240
+MAX_POLLS = 400
+MAX_RUNS = 4
 
 State = collections.namedtuple("State", "update release running waiting is_settled")
 
@@ -106,6 +110,16 @@ def state(service, tasks, is_drained):
     )
 
 
+def has_raced(theirs):
+    """Returns whether dockerd's automatic rollback overtook the restart of the task that caused it.
+
+    swarmkit handles that failure in two goroutines. If the restart comes second, it creates a task
+    of the restored spec, which the rollback leaves to wait for the restart delay, here an hour.
+    """
+    is_restored = theirs.update == "rollback_completed" and theirs.release.startswith("good")
+    return is_restored and theirs.is_settled and theirs.waiting == 1
+
+
 def template(release):
     """A healthy release is checked once, and a broken one restarts after an hour, so both are cheap."""
     if release.startswith("good"):
@@ -119,11 +133,13 @@ def template(release):
 
 class History:
     def __init__(self, seed):
+        self.seed = seed
         self.name = f"history-{seed}"
         self.route = f"/services/{self.name}"
         self.random = random.Random(seed)
         self.log = []
         self.is_paused = False
+        self.is_void = False
 
     def create(self, engines):
         choose = self.random.choice
@@ -188,12 +204,17 @@ def compare(engines, histories, is_drained=False):
             ours, theirs = pair = [each[history.name] for each in states]
             polls[history] = polls[history] + 1 if last.get(history) == pair else 1
             last[history] = pair
-            if ours == theirs and ours.is_settled and polls[history] >= AGREEING_POLLS:
+            is_steady = ours.is_settled and theirs.is_settled and polls[history] >= AGREEING_POLLS
+            if is_steady and history.log[-1] == "bad" and has_raced(theirs):
+                print(f"{history.name}: dockerd raced against itself", flush=True)
+                history.is_void = True
+                pending.remove(history)
+            elif is_steady and ours == theirs:
                 history.log[-1] += f" -> {ours.update} {ours.running}"
                 history.is_paused = ours.update in ("paused", "rollback_paused")
                 agreed.append(history)
                 pending.remove(history)
-            elif polls[history] >= DIFFERING_POLLS or poll == MAX_POLLS:
+            elif is_steady and polls[history] >= DIFFERING_POLLS or poll == MAX_POLLS:
                 history.report(f"ours:   {ours}\n    theirs: {theirs}")
                 pending.remove(history)
     return agreed
@@ -216,7 +237,7 @@ def drain(engines, histories):
 
 
 def run_batch(engines, seeds):
-    """Returns the number of histories that agree."""
+    """Returns the number of histories that agree, and the seeds of those to run again."""
     histories = [History(seed) for seed in seeds]
     for history in histories:
         history.create(engines)
@@ -236,15 +257,22 @@ def run_batch(engines, seeds):
     for engine in engines:
         for history in histories:
             engine.require("DELETE", history.route)
-    return len(agreed)
+    return len(agreed), [history.seed for history in histories if history.is_void]
 
 
 def main():
     first, count = map(int, sys.argv[1:3])
     engines = [Engine(path) for path in sys.argv[3:5]]
-    seeds = range(first, first + count)
-    agreed = sum(run_batch(engines, seeds[at : at + BATCH]) for at in range(0, count, BATCH))
-    print(f"{agreed} of {count} histories from seed {first} agree")
+    queue = list(range(first, first + count))
+    agreed, repeats = 0, collections.Counter()
+    while queue:
+        more, void = run_batch(engines, queue[:BATCH])
+        agreed += more
+        repeats.update(void)
+        queue = [seed for seed in void if repeats[seed] < MAX_RUNS] + queue[BATCH:]
+        print(f"{agreed} agree, {len(queue)} to go", flush=True)
+
+    print(f"{agreed} of {count} histories from seed {first} agree; {len(repeats)} were run again")
     sys.exit(agreed != count)
 
 
