@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use isopod_apk_db::Error;
-use isopod_apk_format::SigningKey;
+use isopod_apk_format::{SigningKey, host_arch};
 use isopod_command::{Flag, Operands, Parsed, boolean, list, switch_on, text};
 
 use crate::from_deb::Conversion;
 use crate::image::ImageBuild;
 use crate::image::config::{Contents, ImageConfig};
 use crate::recipe::PackageBuild;
-use crate::{base, repository, say};
+use crate::{alpine, base, repository, say};
 
 pub(crate) type Command = isopod_command::Command<(), Result<(), Error>>;
 
@@ -27,6 +27,15 @@ const APPEND: &[Flag] = &[
     list("keyring-append", 'k', "Trust this public key too").named("FILE"),
     list("package-append", 'p', "Install this package too").named("NAME"),
     boolean("ignore-signatures", NO_LETTER, "Accept repositories without a trusted signature"),
+];
+/// Each of these flags implies the first.
+const ALPINE: &[Flag] = &[
+    boolean("alpine", NO_LETTER, "Add Alpine's repositories and signing key"),
+    text("alpine-branch", NO_LETTER, "Release of Alpine").named("NAME").default(alpine::BRANCH),
+    text("alpine-mirror", NO_LETTER, "Mirror of Alpine").named("URL").default(alpine::MIRROR),
+    text("alpine-keys", NO_LETTER, "Folder or URL that holds Alpine's keys")
+        .named("DIR")
+        .default(alpine::KEYS),
 ];
 
 pub(crate) static PACKAGE: [Command; 6] = [
@@ -96,9 +105,11 @@ pub(crate) static PACKAGE: [Command; 6] = [
     },
     Command {
         names: &["base"],
-        summary: "Build the image isopod/base from the installed programs, offline",
+        summary: "Build the image isopod/base from the installed programs",
+        details: "It needs no network, except that --alpine downloads Alpine's signing key and checks its digest.",
         examples: &[
             ("base", "Build it and load it into the engine"),
+            ("base --alpine", "Let its apk install Alpine's packages"),
             (
                 "base -o base.tar -r https://example.org/repo -k repo.rsa.pub",
                 "Write an archive whose apk uses a repository",
@@ -119,6 +130,7 @@ pub(crate) static PACKAGE: [Command; 6] = [
                 text("ca-bundle", NO_LETTER, "Use these CA certificates instead of the host's")
                     .named("FILE"),
             ],
+            ALPINE,
         ],
         run: |(), flags| build_base(&flags),
         ..Command::DEFAULT
@@ -265,17 +277,23 @@ fn build_base(flags: &Parsed) -> Result<(), Error> {
         ca_bundle: flags.get("ca-bundle"),
     };
     let scratch = tempfile::tempdir().map_err(Error::io("create a temporary directory"))?;
-    base::write_repository(scratch.path(), &sources, &[])?;
-    if flags.given("out-dir") {
-        base::write_repository(out_dir(flags), &sources, &keys(flags)?)?;
-    }
-    let contents = Contents {
+    let mut contents = Contents {
         build_repositories: vec![scratch.path().display().to_string()],
         runtime_repositories: flags.list("repository").to_vec(),
         keyring: flags.list("keyring").to_vec(),
         packages: base::PACKAGES.map(String::from).into(),
         repositories: Vec::new(),
     };
+    let has_alpine_option =
+        ["alpine-branch", "alpine-mirror", "alpine-keys"].iter().any(|name| flags.given(name));
+    if flags.on("alpine") || has_alpine_option {
+        add_alpine(flags, &mut contents, scratch.path())?;
+    }
+
+    base::write_repository(scratch.path(), &sources, &[])?;
+    if flags.given("out-dir") {
+        base::write_repository(out_dir(flags), &sources, &keys(flags)?)?;
+    }
     let config = ImageConfig { contents, cmd: "/bin/sh".to_owned(), ..ImageConfig::default() };
     // The only repository of the build is the private one above.
     let build = ImageBuild {
@@ -284,9 +302,26 @@ fn build_base(flags: &Parsed) -> Result<(), Error> {
         ..ImageBuild::default()
     };
     let archive = build.run(&config)?;
+    if config.contents.runtime_repositories.is_empty() {
+        say("The image lists no repository. For Alpine's packages, build it with --alpine.");
+    }
     flags
         .get("output")
         .map_or_else(|| load(&archive), |path| crate::write_file(Path::new(path), &archive))
+}
+
+/// Adds Alpine's repositories, and its verified key by way of a file in `scratch`.
+fn add_alpine(flags: &Parsed, contents: &mut Contents, scratch: &Path) -> Result<(), Error> {
+    let mirror = flags.get("alpine-mirror").unwrap_or(alpine::MIRROR);
+    let branch = flags.get("alpine-branch").unwrap_or(alpine::BRANCH);
+    contents.runtime_repositories.extend(alpine::repositories(mirror, branch)?);
+
+    let key = alpine::pinned_key(host_arch())?;
+    let pem = key.fetch(flags.get("alpine-keys").unwrap_or(alpine::KEYS))?;
+    let path = scratch.join(key.name);
+    crate::write_file(&path, &pem)?;
+    contents.keyring.push(path.display().to_string());
+    Ok(())
 }
 
 /// Loads an archive by way of `isopod load`, so that this area does not depend on the engine.

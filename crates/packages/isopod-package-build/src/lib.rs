@@ -5,6 +5,7 @@
 //! assert_eq!(isopod_package_build::package_main(vec!["package".into(), "--help".into()]), 0);
 //! ```
 
+mod alpine;
 mod base;
 mod baselayout;
 mod commands;

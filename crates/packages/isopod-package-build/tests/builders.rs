@@ -148,3 +148,17 @@ fn the_base_image_has_the_layout_of_alpine() {
         0",
     );
 }
+
+#[test]
+fn another_key_under_the_name_of_alpines_is_refused() {
+    check(
+        r#"for id in 6165ee59 616ae350; do cp keys/key.pub keys/alpine-devel@lists.alpinelinux.org-$id.rsa.pub; done
+        isopod package base --alpine-keys keys -o base.tar 2>&1 | grep -o "is not Alpine's signing key"
+        isopod package base --alpine-keys absent -o base.tar 2>&1 | grep -o "cannot get Alpine's signing key"
+        ls"#,
+        "is not Alpine's signing key
+        cannot get Alpine's signing key
+        key
+        keys",
+    );
+}
