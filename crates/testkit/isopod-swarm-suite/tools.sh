@@ -39,6 +39,14 @@ case ${0##*/} in
         shift
         start "$@" "$IMG" sh -c "echo $text >/tmp/index.html; trap exit TERM; httpd -h /tmp; sleep 9999 & wait"
         ;;
+    # mirror FLAG...: starts the service $N, whose page /cgi-bin/me is the client's address. It listens
+    # only on the address of its host name.
+    mirror)
+        # shellcheck disable=SC2016
+        start "$@" "$IMG" sh -ec 'mkdir /tmp/cgi-bin; cd /tmp/cgi-bin
+            printf "#!/bin/sh\necho\necho \$REMOTE_ADDR\n" >me; chmod +x me
+            trap exit TERM; httpd -h /tmp -p "$(hostname -i):80"; sleep 9999 & wait'
+        ;;
     # py CODE: runs Python with docker-py.
     py)
         exec "$HOSTS_DIR/bin/python" -c "

@@ -15,7 +15,7 @@ use isopod_engine::{
     CreateContainer, Engine, HealthStatus, Healthcheck, LogConfig, Mount, Overlay, OverlayNetwork,
     PodContainer, PodMember, RemoveContainer, TaskContainer, Ulimit,
 };
-use isopod_pods::{Loan, Pods, Sandbox, SandboxConfig, SwarmOptions};
+use isopod_pods::{Claim, Loan, Pods, Sandbox, SandboxConfig, SwarmOptions};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -42,6 +42,8 @@ struct Settings {
     attachment: String,
     /// The container that such a pod lends its address to. Without one, a container joins the pod.
     loan: Option<Loan>,
+    /// That container's networks that have subnets.
+    claim: Option<Claim>,
     labels: BTreeMap<String, String>,
     /// A template.
     hostname: String,
@@ -64,6 +66,8 @@ struct Settings {
 struct Assignment {
     version: u32,
     networks: Vec<OverlayNetwork>,
+    /// Those of them that have subnets.
+    claim: Option<Claim>,
     /// The names of the variables that the spec sets.
     variables: Vec<String>,
     /// The image's variables that the spec removes.
@@ -145,7 +149,8 @@ impl Task {
             Some(dns) => names::configure(dns, self.assignment.as_ref())?,
             None => None,
         };
-        Ok(SwarmOptions { resolver, loan: self.settings.loan })
+        let claim = self.settings.claim.or(self.assignment.and_then(|it| it.claim));
+        Ok(SwarmOptions { resolver, loan: self.settings.loan, claim, addresses: Vec::new() })
     }
 
     /// Adds the task's settings to its container. Returns `None` if the pod is not a task's.

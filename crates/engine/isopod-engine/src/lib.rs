@@ -71,7 +71,7 @@ pub use isopod_network::{FirewallMode, Subnet};
 pub use live::{Budgets, LiveConfig};
 pub use model::*;
 pub use networks::{NetworkOptions, TakeOver, network_names, predefined_network_id};
-pub use networks::{Overlay, OverlayDriver, OverlayLink, OverlayNetwork};
+pub use networks::{Overlay, OverlayDriver, OverlayLink, OverlayNetwork, SubnetAddress};
 pub use pods::{PodContainer, PodEvent, PodEventKind, PodMember, TaskContainer};
 pub use spec::apparmor_profile;
 pub use streams::{Attached, InputSink, OutputStream};

@@ -42,6 +42,7 @@ mod proxy;
 mod sysctl;
 #[doc(hidden)]
 pub mod teardown;
+mod translation;
 mod watch;
 
 pub use addresses::Addresses;
@@ -57,4 +58,6 @@ pub use mac::{Mac, MacError};
 pub use namespace::{Namespace, Pool};
 pub use options::{BridgeOptions, EndpointOptions, MacvlanOptions};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
+#[doc(hidden)]
+pub use translation::{TranslatedNetwork, Translation};
 pub use watch::Watch;

@@ -21,12 +21,14 @@ mod network;
 mod pods;
 mod resolver;
 mod sandbox;
+mod subnets;
 mod swarm;
 
 pub use init::init_main;
 pub use network::NetworkConfig;
 pub use pods::Pods;
 pub use sandbox::{Dns, PidScope, PortMapping, Sandbox, SandboxConfig};
+pub use subnets::Claim;
 pub use swarm::{EmbeddedDns, Loan, SwarmOptions, Upstream};
 
 use isopod_engine::{Error, ErrorKind};

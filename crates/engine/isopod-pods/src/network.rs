@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, Weak};
 
-use isopod_engine::{Engine, Error, ErrorKind, Result};
+use isopod_engine::{Engine, Error, ErrorKind, Result, SubnetAddress};
 use isopod_network::{
     Attachment, Bridge, ContainerPort, Fabric, GatewayMode, Mac, Namespace, Publication,
     PublishRequest, Subnet, Watch, Zone,
@@ -129,7 +129,8 @@ impl Network {
     /// Gives the namespace its `eth0`, unless its pod group has one, and publishes the host ports.
     pub(crate) fn attach(&self, sandbox: &Sandbox, namespace: &Namespace) -> Result<()> {
         let gateways = self.bridge.addresses.iter().map(Subnet::address).collect();
-        let attachment = Attachment { gateways, ..attachment(sandbox, "eth0") };
+        let attachment = with_subnets(attachment(sandbox, "eth0"), &sandbox.swarm.addresses);
+        let attachment = Attachment { gateways, ..attachment };
         if sandbox.founder.is_none() {
             self.fabric.attach(namespace, &self.bridge, &attachment)?;
         }
@@ -137,9 +138,16 @@ impl Network {
     }
 
     /// Moves the sandbox's interface, without its default route, to another namespace.
-    pub(crate) fn lend(&self, sandbox: &Sandbox, namespace: &Namespace, name: &str) -> Result<()> {
+    pub(crate) fn lend(
+        &self,
+        sandbox: &Sandbox,
+        namespace: &Namespace,
+        name: &str,
+        leased: &[SubnetAddress],
+    ) -> Result<()> {
         self.fabric.detach(&sandbox.host_interface())?;
-        Ok(self.fabric.attach(namespace, &self.bridge, &attachment(sandbox, name))?)
+        let attachment = with_subnets(attachment(sandbox, name), leased);
+        Ok(self.fabric.attach(namespace, &self.bridge, &attachment)?)
     }
 
     /// Withdraws and frees the host ports, as far as they were taken.
@@ -174,6 +182,12 @@ pub(crate) fn attachment(sandbox: &Sandbox, name: &str) -> Attachment {
         addresses: sandbox.addresses.clone(),
         gateways: Vec::new(),
     }
+}
+
+/// Puts subnet addresses before the pod's, for programs that take an interface's first address.
+fn with_subnets(mut attachment: Attachment, leased: &[SubnetAddress]) -> Attachment {
+    attachment.addresses.splice(..0, leased.iter().map(|own| own.address));
+    attachment
 }
 
 /// Services and NetworkPolicy need bridged packets to pass netfilter.

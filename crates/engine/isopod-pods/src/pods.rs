@@ -12,6 +12,7 @@ use isopod_network::{Namespace, Subnet};
 
 use crate::network::{Network, NetworkConfig};
 use crate::resolver::Resolvers;
+use crate::subnets::Subnets;
 use crate::{Sandbox, SandboxConfig, SwarmOptions, cni, failed, groups, namespaces};
 
 const PREFIX: &str = "sandbox/";
@@ -24,6 +25,7 @@ pub struct Pods {
     engine: Arc<Engine>,
     state: Mutex<State>,
     resolvers: Resolvers,
+    pub(crate) subnets: Arc<Subnets>,
     /// Held while a sandbox of a pod group starts or stops, so that each finds the others complete.
     grouping: Mutex<()>,
 }
@@ -61,6 +63,7 @@ impl Pods {
         let journal = Arc::clone(engine.journal());
         journal.declare_formats(FORMATS)?;
         let pods = Self {
+            subnets: Subnets::new(&engine),
             engine,
             state: Mutex::default(),
             resolvers: Resolvers::default(),
@@ -78,7 +81,10 @@ impl Pods {
             sandbox.ready = !sandbox.stopped && namespaces::is_intact(&directory, &sandbox);
             sandbox.init = namespaces::running_init(&directory);
             if sandbox.ready {
-                if let Err(error) = pods.resolvers.start(&pods.engine, &sandbox, &directory) {
+                pods.subnets.add(&sandbox, &directory);
+                let started =
+                    pods.resolvers.start(&pods.engine, &pods.subnets, &sandbox, &directory);
+                if let Err(error) = started {
                     tracing::error!(sandbox = sandbox.id, error = %error.full_message(), "no DNS");
                 }
             } else {
@@ -152,9 +158,16 @@ impl Pods {
 
     /// Creates a sandbox with a swarm's further settings, and returns its id.
     #[doc(hidden)]
-    pub fn run_in_swarm(&self, config: SandboxConfig, swarm: SwarmOptions) -> Result<String> {
+    pub fn run_in_swarm(&self, config: SandboxConfig, mut swarm: SwarmOptions) -> Result<String> {
         for name in config.sysctls.keys() {
             namespaces::sysctl_path(name, &config)?;
+        }
+        if let Some(claim) = swarm.claim.as_ref().filter(|_| swarm.loan.is_none()) {
+            if self.cni()?.is_some() {
+                let message = "an overlay network with a subnet cannot be used with a CNI plugin";
+                return Err(Error::new(ErrorKind::Conflict, message));
+            }
+            swarm.addresses = self.subnets.await_leases(claim)?;
         }
         let _alone = groups::group_of(&config).map(|_| lock(&self.grouping));
         let (mut sandbox, member) = self.reserve(config)?;
@@ -217,8 +230,12 @@ impl Pods {
         } else if let Some(namespace) = namespace.filter(|_| sandbox.cni.is_none()) {
             let network = self.lock().network(&self.engine)?;
             network.attach(sandbox, &namespace)?;
+            self.subnets.add(sandbox, &directory);
+            if sandbox.swarm.loan.is_none() {
+                self.subnets.install(&sandbox.id, &namespace, &sandbox.swarm.addresses)?;
+            }
         }
-        self.resolvers.start(&self.engine, sandbox, &directory)?;
+        self.resolvers.start(&self.engine, &self.subnets, sandbox, &directory)?;
         namespaces::mark_ready(&directory)?;
         sandbox.init = namespaces::running_init(&directory);
         sandbox.ready = true;
@@ -262,6 +279,7 @@ impl Pods {
         let directory = self.directory(&sandbox.id);
         let network = self.lock().network.clone();
         self.resolvers.stop(sandbox);
+        self.subnets.remove(&sandbox.id);
         let is_shared = groups::group_of(&sandbox.config).is_some()
             && groups::is_network_shared(sandbox, &self.lock().all());
         match &sandbox.cni {

@@ -15,11 +15,12 @@ use std::sync::{Arc, Mutex, Weak};
 use isopod_base::lock;
 use isopod_dns_server::{Action, Handler};
 use isopod_engine::{Engine, Result};
-use isopod_network::Namespace;
 use isopod_network::dns::{self, Names, Resolver, Sockets};
+use isopod_network::{Namespace, Translation};
 use simple_dns::rdata::{A, RData};
 use simple_dns::{CLASS, Name, Packet, ResourceRecord};
 
+use crate::subnets::Subnets;
 use crate::{EmbeddedDns, Sandbox, Upstream};
 
 const NETWORK_ZONE: &str = ".isopod.internal";
@@ -33,6 +34,7 @@ impl Resolvers {
     pub(crate) fn start(
         &self,
         engine: &Arc<Engine>,
+        subnets: &Arc<Subnets>,
         sandbox: &Sandbox,
         directory: &Path,
     ) -> Result<()> {
@@ -46,7 +48,12 @@ impl Resolvers {
 
         let mut started = None;
         if let Some(dns) = sandbox.swarm.resolver.clone() {
-            let view = Arc::new(TaskView { engine: Arc::downgrade(engine), dns });
+            let view = Arc::new(TaskView {
+                engine: Arc::downgrade(engine),
+                subnets: Arc::clone(subnets),
+                sandbox_id: sandbox.id.clone(),
+                dns,
+            });
             started = open()?.map(|sockets| Resolver::start(sockets, view)).transpose()?;
         } else if let Some(search) = Search::of(sandbox) {
             // Most programs of such a pod do not need it, so a failure is only logged.
@@ -68,6 +75,8 @@ impl Resolvers {
 /// The names that a task can resolve. None of them is the engine's own.
 struct TaskView {
     engine: Weak<Engine>,
+    subnets: Arc<Subnets>,
+    sandbox_id: String,
     dns: EmbeddedDns,
 }
 
@@ -93,6 +102,10 @@ impl dns::Upstream for TaskView {
 
     fn overlay(&self) -> Option<(IpAddr, Vec<String>)> {
         Some((self.dns.cluster, self.dns.domains.clone()))
+    }
+
+    fn translation(&self) -> Option<Arc<Translation>> {
+        self.subnets.translation(&self.sandbox_id)
     }
 }
 

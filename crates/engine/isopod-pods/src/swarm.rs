@@ -4,13 +4,15 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use isopod_engine::{ActiveEndpoint, Error, ErrorKind, OverlayDriver, OverlayLink, Result};
+use isopod_engine::{
+    ActiveEndpoint, Error, ErrorKind, OverlayDriver, OverlayLink, Result, SubnetAddress,
+};
 use isopod_netlink::{ACK, CREATE, REPLACE, Socket, Writer};
-use isopod_network::{Namespace, Subnet};
+use isopod_network::{Namespace, Subnet, Translation};
 use serde::{Deserialize, Serialize};
 
 use crate::network::{attachment, gateway};
-use crate::{Pods, Sandbox, failed};
+use crate::{Claim, Pods, Sandbox, failed};
 
 const RTM_NEWROUTE: u16 = 24;
 const RTA_DST: u16 = 1;
@@ -29,6 +31,10 @@ pub struct SwarmOptions {
     pub resolver: Option<EmbeddedDns>,
     /// The container that gets the pod's address.
     pub loan: Option<Loan>,
+    /// Its networks that have subnets.
+    pub claim: Option<Claim>,
+    /// Its addresses in those. It gets them as it starts, or with a loan when the container does.
+    pub addresses: Vec<SubnetAddress>,
 }
 
 /// The sources of a task's names.
@@ -78,7 +84,8 @@ impl Sandbox {
             is_default: false,
         };
         let dns = self.config.dns.as_ref().and_then(|dns| dns.servers.first()?.parse().ok());
-        (!self.addresses.is_empty()).then_some(OverlayLink { interface, dns })
+        let subnet_addresses = self.swarm.addresses.clone();
+        (!self.addresses.is_empty()).then_some(OverlayLink { interface, dns, subnet_addresses })
     }
 }
 
@@ -101,7 +108,15 @@ impl OverlayDriver for Pods {
         let mut link = sandbox.link().ok_or_else(missing)?;
         name.clone_into(&mut link.interface.interface);
         let (network, mut routes) = self.network_and_ranges()?;
-        network.lend(&sandbox, namespace, name)?;
+        if let Some(claim) = &sandbox.swarm.claim {
+            link.subnet_addresses = self.subnets.await_leases(claim)?;
+            let is_on_link = |range: &Subnet| {
+                link.subnet_addresses.iter().any(|own| own.address.network() == *range)
+            };
+            routes.extend(self.subnets.ranges(claim).into_iter().filter(|it| !is_on_link(it)));
+        }
+        network.lend(&sandbox, namespace, name, &link.subnet_addresses)?;
+        self.subnets.install(&sandbox.id, namespace, &link.subnet_addresses)?;
 
         // The container's default route stays with its bridges.
         routes.extend(sandbox.swarm.loan.iter().flat_map(|loan| &loan.routes));
@@ -114,6 +129,14 @@ impl OverlayDriver for Pods {
 
     fn is_stopped(&self, sandbox_id: &str) -> bool {
         self.find(sandbox_id).ok().is_none_or(|sandbox| sandbox.stopped)
+    }
+
+    fn detach(&self, namespace: &Namespace) -> Result<()> {
+        self.subnets.uninstall(namespace)
+    }
+
+    fn translation(&self, endpoint_id: &str) -> Option<Arc<Translation>> {
+        self.subnets.translation(endpoint_id)
     }
 }
 

@@ -477,6 +477,12 @@ impl Rule {
         .nat(0, v6, None)
     }
 
+    /// Changes one end's IPv4 address to that in the first register, and keeps its port if it can.
+    #[doc(hidden)]
+    pub fn translate(self, direction: Direction) -> Self {
+        self.nat(u32::from(direction == Direction::Destination), false, None)
+    }
+
     fn nat(self, kind: u32, v6: bool, port: Option<Register>) -> Self {
         let family = if v6 { libc::AF_INET6 } else { libc::AF_INET };
         self.expression("nat", |w| {

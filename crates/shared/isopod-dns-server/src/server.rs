@@ -46,6 +46,12 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
+    /// Returns the client's reply, given that of [`Self::authority`].
+    #[doc(hidden)]
+    fn relay(&self, _query: &[u8], reply: Vec<u8>) -> Vec<u8> {
+        reply
+    }
+
     /// Returns the upstream servers for one query: the client's, and the one to be sent for it.
     fn servers_for(&self, _received: &[u8], _sent: &[u8]) -> Vec<SocketAddr> {
         self.servers()
@@ -161,7 +167,7 @@ async fn perform(
                 && let Some(reply) = ask(&sent, &[server], by_tcp).await
                 && reply.get(3).is_some_and(|flags| flags & 0xf == 0)
             {
-                return Some(reply);
+                return Some(handler.relay(query, reply));
             }
             ask(query, &handler.servers_for(query, query), by_tcp).await
         }

@@ -15,6 +15,7 @@ const QUICK: &[&str] = &[
     "networks/not-attachable",
     "restarts/none",
     "services/invalid-specs",
+    "subnets/tasks",
     "swarm/limited-sockets-get-nothing",
     "swarm/with-leave",
     "updates/force",

@@ -13,10 +13,11 @@ use serde_json::json;
 
 use crate::json::{parse, read_object};
 use crate::labels::{self, NAMESPACE};
+use crate::leases::{Claim, Holder};
 use crate::pod::{PodPatch, TaskPod};
 use crate::slots::{Plan, Step};
 use crate::spec::{ContainerSpec, Pairs, PublishMode, TaskSpec};
-use crate::{Observed, Record, Result, Service, Task, network};
+use crate::{Observed, Record, Result, Service, Task, derive_id, network};
 
 const VERSION: u32 = 1;
 const SHORT_ID_DIGITS: usize = 12;
@@ -26,6 +27,8 @@ const SHORT_ID_DIGITS: usize = 12;
 struct Assignment<'a> {
     version: u32,
     networks: Vec<Network>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    claim: Option<Claim>,
     /// The names of the variables that the spec sets.
     variables: Vec<&'a str>,
     /// The image's variables that the spec removes.
@@ -136,11 +139,15 @@ fn assignment<'a>(
         }));
     }
 
+    let holder = Holder::task(&derive_id(pod.uid().as_bytes()));
+    let claim = Claim::new(holder, joined.iter().map(|it| (it.id.as_str(), None)), networks);
+
     let files = files(service, container);
     let entries = || container.env.iter().map(String::as_str);
     Ok(Assignment {
         version: VERSION,
         networks: joined,
+        claim,
         variables: entries().filter_map(|entry| Some(entry.split_once('=')?.0)).collect(),
         unset: entries().filter(|entry| !entry.is_empty() && !entry.contains('=')).collect(),
         hosts: &container.hosts,

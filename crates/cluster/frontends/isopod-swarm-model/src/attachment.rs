@@ -5,6 +5,7 @@
 //! overlay networks from a driver option of its endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use isopod_docker_types::{
     ContainerInspect, ContainerSummary, EndpointIpamConfig, EndpointSettings, PortBinding, PortMap,
@@ -21,7 +22,8 @@ pub use crate::compat::detach;
 use crate::document::Home;
 use crate::json::{edit, parse, read_object, view};
 use crate::labels::{self, ATTACHMENT, NAMESPACE};
-use crate::{Error, Record, Result, network};
+use crate::leases::{Claim, Holder, Request};
+use crate::{Error, Record, Result, network, subnets};
 
 /// The command that makes the container's init wait without a program.
 const PAUSE_COMMAND: &str = "isopod-pause";
@@ -72,11 +74,14 @@ struct Membership {
     /// The network's ID.
     target: String,
     aliases: Option<Vec<String>>,
+    /// The address that the user chose.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address: Option<Ipv4Addr>,
 }
 
 impl Summary {
     /// A summary that cannot be read has no networks, which leaves its pod isolated.
-    fn of(pod: &PartialObject) -> Self {
+    fn of(pod: &impl Meta) -> Self {
         serde_json::from_str(pod.annotation(ATTACHMENT).unwrap_or_default()).unwrap_or_default()
     }
 }
@@ -136,11 +141,17 @@ pub(crate) fn check_endpoint(network: &Record, term: &str, settings: &Value) -> 
     let settings: Option<EndpointSettings> = parse(settings)?;
     let EndpointSettings { ipam_config, mac_address, driver_opts, .. } =
         settings.unwrap_or_default();
-    let chosen = "the node chooses addresses on an overlay network";
+    let mut fixed = ipam_config.unwrap_or_default();
+    let ipv4 = std::mem::take(&mut fixed.ipv4_address);
+    if !ipv4.is_empty() {
+        subnets::check_fixed(network, &ipv4)?;
+    }
+
+    let shared = "all overlay networks share one interface";
     let refusals = [
-        (ipam_config.unwrap_or_default() != EndpointIpamConfig::default(), "IPAMConfig", chosen),
-        (!mac_address.is_empty(), "MacAddress", chosen),
-        (!driver_opts.is_empty(), "DriverOpts", "all overlay networks share one interface"),
+        (fixed != EndpointIpamConfig::default(), "IPAMConfig", "only IPv4Address can be chosen"),
+        (!mac_address.is_empty(), "MacAddress", shared),
+        (!driver_opts.is_empty(), "DriverOpts", shared),
     ];
     match refusals.into_iter().find(|(is_given, ..)| *is_given) {
         Some((_, field, reason)) => Err(Error::unsupported(field, reason)),
@@ -169,8 +180,11 @@ pub fn pod_for(
             let aliases = endpoint.aliases.iter().chain([&short_id, &container.config.hostname]);
             let aliases = aliases.filter(|alias| workload::is_resolvable(alias));
             let aliases = BTreeSet::from_iter(aliases).into_iter().cloned().collect();
-            attachments
-                .push(Membership { target: endpoint.network_id.clone(), aliases: Some(aliases) });
+            attachments.push(Membership {
+                target: endpoint.network_id.clone(),
+                aliases: Some(aliases),
+                address: fixed_address(endpoint),
+            });
         }
     }
     if attachments.is_empty() {
@@ -184,11 +198,15 @@ pub fn pod_for(
     let text = json!(summary).to_string();
     let digest = workload::digest(text.as_bytes(), 8);
     let pod_name = format!("{}{digest}", pod_prefix(&container.id));
-    let settings = json!({
+    let mut settings = json!({
         "attachment": pod_name,
         "init": true,
         "loan": {"container_id": container.id, "routes": [service_range]},
     });
+    let joined = summary.networks.iter().map(|it| (it.target.as_str(), it.address));
+    if let Some(claim) = Claim::new(Holder::container(&container.id), joined, networks) {
+        settings["claim"] = json!(claim);
+    }
 
     let mut workload = describe(&pod_name, &summary, networks)?;
     // The container's image is the one that the node is sure to have.
@@ -197,12 +215,38 @@ pub fn pod_for(
     static_pod(workload, text, &settings).map(Some)
 }
 
+/// Returns the address that the user chose for an endpoint.
+#[doc(hidden)]
+pub fn fixed_address(endpoint: &EndpointSettings) -> Option<Ipv4Addr> {
+    endpoint.ipam_config.as_ref()?.ipv4_address.parse().ok()
+}
+
+/// Returns the addresses that a container's pod needs. A node wrote the pod, so only attachable
+/// networks count.
+pub(crate) fn requests(pod: &Pod, networks: &[Record], target: Option<Ipv4Addr>) -> Vec<Request> {
+    let Some(id) = pod.name().strip_prefix(NAME_PREFIX) else { return Vec::new() };
+    let is_attachable = |joined: &Membership| {
+        networks.iter().any(|it| it.id() == joined.target && network::spec_of(it).attachable)
+    };
+    let joined = Summary::of(pod).networks.into_iter().filter(is_attachable);
+    let request = |Membership { target: network, address: fixed, aliases: _ }| Request {
+        holder: Holder::container(id),
+        network,
+        fixed,
+        target,
+    };
+    joined.map(request).collect()
+}
+
 /// Returns whether a container's pod is on a network that the container has left.
 #[doc(hidden)]
 pub fn is_stale(pod: &Value, container: &ContainerSummary) -> bool {
     let endpoints = &container.network_settings.networks;
     let is_joined = |id: &str| endpoints.values().any(|endpoint| endpoint.network_id == id);
-    Summary::of(&read_object(pod)).networks.iter().any(|network| !is_joined(&network.target))
+    Summary::of(&read_object::<PartialObject>(pod))
+        .networks
+        .iter()
+        .any(|network| !is_joined(&network.target))
 }
 
 pub(crate) fn pause_container(image: &str) -> workload::Container {
@@ -262,7 +306,7 @@ pub fn objects(pod: &Value, networks: &[Record]) -> Vec<Value> {
 
 pub(crate) fn describe(pod_name: &str, summary: &Summary, networks: &[Record]) -> Result<Workload> {
     let Summary { name, networks: memberships, ports: bindings } = summary;
-    let attach = |Membership { target, aliases }: &Membership| {
+    let attach = |Membership { target, aliases, address: _ /* See `requests`. */ }: &Membership| {
         let spec = network::spec_of(networks.iter().find(|network| network.id() == target)?);
         spec.attachable.then(|| workload::Attachment {
             network: spec.name,

@@ -35,6 +35,9 @@ pub fn detach(request: &mut Value, name: &str, id: &str, networks: &[Record]) ->
             network::resolve(networks, &term).ok().filter(|it| it.spec()["Driver"] == "overlay");
         let network = network.ok_or(()).map_err(mixed)?;
         check_endpoint(&network, &term, &settings)?;
+        if !settings["IPAMConfig"]["IPv4Address"].text().is_empty() {
+            return Err(Error::unsupported("IPAMConfig", "the container shares its pod's address"));
+        }
         attachments.push(json!({"Target": network.id(), "Aliases": settings["Aliases"]}));
     }
     if host["PublishAllPorts"] == true {

@@ -38,6 +38,8 @@ pub const HOMES: Field<BTreeMap<String, Home>> = Field::new("Homes");
 // Of a network.
 /// The nodes that may use an encrypted network.
 pub const HOME: Field<Home> = Field::new("Home");
+/// Whether its members get addresses in its subnets. Earlier releases never set it.
+pub const HAS_LEASES: Field<bool> = Field::new("HasLeases");
 /// It is only shown.
 pub const CONTAINERS: Field<Value> = Field::new("Containers");
 

@@ -27,6 +27,8 @@ mod filters;
 #[doc(hidden)]
 pub mod json;
 pub mod labels;
+#[doc(hidden)]
+pub mod leases;
 pub mod network;
 mod node;
 mod placement;
@@ -39,6 +41,8 @@ pub mod slots;
 #[doc(hidden)]
 pub mod spec;
 mod status;
+#[doc(hidden)]
+pub mod subnets;
 mod task;
 mod translate;
 mod validation;

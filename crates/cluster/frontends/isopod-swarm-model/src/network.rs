@@ -1,6 +1,4 @@
-//! Overlay networks. One is a label of pods and a DNS domain, so its record has no addresses.
-
-use std::net::Ipv4Addr;
+//! Overlay networks. One is a label of pods and a DNS domain; `subnets` adds its addresses.
 
 use isopod_base::times::Timestamp;
 use isopod_kube_types::meta::{LabelSelectorOperator, LabelSelectorRequirement};
@@ -12,11 +10,12 @@ use serde_json::{Value, json};
 use crate::document::{CREATED_AT, HOME, Home};
 use crate::json::{parse, view};
 use crate::node::has_wireguard;
-use crate::spec::{ConfigFrom, Ipam, IpamConfig, NetworkSpec, Pairs};
+use crate::spec::{ConfigFrom, Ipam, NetworkSpec, Pairs};
+use crate::subnets::{self, Pool};
 use crate::validation::check_name;
 use crate::{Error, Kind, Node, Record, Result, derive_id, labels, select};
 
-const SHARED: &str = "all tasks share the cluster's pod network";
+pub(crate) const SHARED: &str = "all tasks share the cluster's pod network";
 const ADVICE: &str = "Set `flannel-backend: wireguard-native` in /etc/isopod/server.yaml on every \
     manager, and restart the managers and then the workers";
 
@@ -88,8 +87,11 @@ pub fn warnings(network: &Record) -> Vec<String> {
     let spec = spec_of(network);
     let name = &spec.name;
     let mut warnings = Vec::new();
-    if spec.ipam.config.iter().any(|range| !range.subnet.is_empty()) {
-        warnings.push(format!("addresses on network {name} are not from its subnet: {SHARED}"));
+    if !subnets::pools(network).is_empty() && !subnets::has_leases(network) {
+        warnings.push(format!(
+            "addresses on network {name} are not from its subnet: create it again, with a subnet \
+             outside the cluster's ranges"
+        ));
     }
     if let Some(Home::Node(node)) = home(network) {
         warnings.push(format!(
@@ -161,7 +163,7 @@ pub fn check(spec: &Value, existing: &[Record]) -> Result<String> {
     if let Some((_, field, reason)) = refusals.iter().find(|(applies, ..)| *applies) {
         return Err(Error::unsupported(field, reason));
     }
-    ranges.iter().try_for_each(check_range)?;
+    ranges.iter().try_for_each(|range| Pool::parse(range).map(drop))?;
     if let Some(other) = existing.iter().find(|other| *ingress && spec_of(other).ingress) {
         let id = other.id();
         return Err(Error::exists(format_args!("ingress network ({id}) is already present")));
@@ -170,43 +172,10 @@ pub fn check(spec: &Value, existing: &[Record]) -> Result<String> {
     let ineffective = [
         (options.keys().any(|option| option != "encrypted"), "Options"),
         (!ipam_options.is_empty(), "IPAM.Options"),
-        (ranges.iter().any(|range| *range != IpamConfig::default()), "IPAM.Config"),
     ];
     let fields = ineffective.into_iter().filter(|(is_given, _)| *is_given);
     let warnings = fields.map(|(_, field)| format!("{field} has no effect: {SHARED}"));
     Ok(Vec::from_iter(warnings).join("; "))
-}
-
-/// Checks that a range's parts lie in its subnet.
-fn check_range(range: &IpamConfig) -> Result<()> {
-    let IpamConfig { subnet, ip_range, gateway, auxiliary_addresses } = range;
-    if *range == IpamConfig::default() {
-        return Ok(());
-    }
-    if subnet.contains(':') {
-        return Err(Error::unsupported("An IPv6 subnet", SHARED));
-    }
-    let invalid = || Error::invalid(format_args!("ipam configuration: invalid subnet {subnet}"));
-    let (first, last) = bounds(subnet).filter(|_| subnet.contains('/')).ok_or_else(invalid)?;
-
-    let parts = [ip_range, gateway].into_iter().chain(auxiliary_addresses.values());
-    for part in parts.filter(|part| !part.is_empty()) {
-        if !bounds(part).is_some_and(|(low, high)| first <= low && high <= last) {
-            return Err(Error::invalid(format_args!(
-                "ipam configuration: subnet {subnet} does not contain {part}"
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the first and the last address of `ADDRESS[/PREFIX]`.
-fn bounds(text: &str) -> Option<(u32, u32)> {
-    let (address, prefix) = text.split_once('/').unwrap_or((text, "32"));
-    let address = address.parse::<Ipv4Addr>().ok()?.to_bits();
-    let prefix = prefix.parse().ok().filter(|prefix| *prefix <= 32)?;
-    let host_bits = u32::MAX.checked_shr(prefix).unwrap_or(0);
-    Some((address & !host_bits, address | host_bits))
 }
 
 /// Takes cluster DNS, which forwards any name, away from pods that have only internal networks.
@@ -245,6 +214,11 @@ pub fn describe(network: &Record, pod_range: &str) -> Value {
     let Verbatim { mut ipam, options, labels } = view(network.spec());
     "default".clone_into(&mut ipam.driver);
     ipam.config.retain(|range| !range.subnet.is_empty());
+    if subnets::has_leases(network) {
+        for (range, pool) in ipam.config.iter_mut().zip(subnets::pools(network)) {
+            range.gateway = pool.gateway.to_string();
+        }
+    }
     if ipam.config.is_empty() {
         let subnet = pod_range.to_owned();
         ipam.config.push(isopod_docker_types::IpamConfig { subnet, ..Default::default() });

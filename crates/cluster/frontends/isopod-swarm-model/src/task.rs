@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::json::{edit, edit_metadata, read_object, view, without_nulls};
+use crate::leases::{Holder, Table};
 use crate::pod::TaskPod;
 use crate::spec::{Availability, NetworkAttachment, TaskSpec};
 use crate::status::{self, State, TaskStatus};
-use crate::{Kind, Mode, Node, Record, Service, labels, network, node_id, placement};
+use crate::{Kind, Mode, Node, Record, Service, labels, network, node_id, placement, subnets};
 
 /// A task, from its pod or from the history.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -257,13 +258,28 @@ impl Task {
 
     /// Returns the document that clients see.
     pub fn describe(&self, service: Service<'_>, networks: &[Record]) -> Value {
+        self.describe_with(service, networks, &Table::default())
+    }
+
+    /// Returns [`Self::describe`] with the task's addresses in its networks' subnets.
+    #[doc(hidden)]
+    pub fn describe_with(
+        &self,
+        service: Service<'_>,
+        networks: &[Record],
+        leases: &Table,
+    ) -> Value {
         let changed = self.ended.or(self.started).map_or(self.created, |it| it.max(self.created));
         let mut status = self.status.clone();
         edit(&mut status, |it: &mut TaskStatus| it.timestamp = Some(changed.rfc3339_nanos()));
 
         let attachment = |attachment: &NetworkAttachment| {
             let network = network::resolve(networks, &attachment.target).ok()?;
-            let addresses = (!self.address.is_empty()).then(|| [format!("{}/32", self.address)]);
+            let address = match subnets::has_leases(&network) {
+                true => leases.address(network.id(), &Holder::task(&self.id)),
+                false => (!self.address.is_empty()).then(|| format!("{}/32", self.address)),
+            };
+            let addresses = address.map(|address| [address]);
             let spec = json!({
                 "Name": network.name(),
                 "Labels": view::<network::Verbatim>(network.spec()).labels,

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use http::Method;
 use isopod_docker_types::{
-    ContainerCreateResponse, ContainerInspect, ContainerSummary, NetworkDisconnectRequest,
+    ContainerCreateResponse, ContainerInspect, ContainerSummary, EndpointSettings,
+    NetworkDisconnectRequest,
 };
 use isopod_kube_client::{Key, Object, Resource};
 use isopod_kube_types::core::{ConfigMap, Pod, PodPhase};
@@ -18,7 +19,8 @@ use isopod_kube_types::{ConditionType, Json, Map};
 use isopod_swarm_model::attachment::NetworkChoice;
 use isopod_swarm_model::json::{edit, read_object, view};
 use isopod_swarm_model::labels::NAMESPACE;
-use isopod_swarm_model::{Error, Kind, Record, Result, attachment, network};
+use isopod_swarm_model::leases::{Holder, Request};
+use isopod_swarm_model::{Error, Kind, Record, Result, attachment, network, subnets};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -27,6 +29,7 @@ use crate::daemon::{Daemon, Session, State};
 use crate::engine::{self, encode};
 use crate::grants::{Readers, allow_reading};
 use crate::http::{Call, Response, empty, respond};
+use crate::leases;
 use crate::member::Paths;
 use crate::store::{Store, failure};
 
@@ -37,6 +40,8 @@ const NETWORKS_KEY: &str = "v1";
 const POD_RANGE_KEY: &str = "pod-range";
 const START_TIMEOUT: Duration = Duration::from_secs(50);
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time in which the address of a container that was just removed becomes free.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -150,6 +155,8 @@ pub(crate) async fn connect(call: &Call, term: &str) -> Result<Response> {
         attachment::mark_endpoint(&mut request.endpoint_config, &network, term, overlays.node_id())
     })?;
     overlays.check_encryption(&network).await?;
+    let settings = view::<ConnectRequest>(&request).endpoint_config;
+    overlays.check_address(&network, &container, &view(&settings)).await?;
 
     let _attaching = call.daemon.attaching.read().await;
     let route = |action| format!("/networks/{}/{action}", network.name());
@@ -216,6 +223,39 @@ impl<'a> Overlays<'a> {
         let key = Key::new("", &self.session.member.node_name);
         let node = self.store.client.get(&Resource::NODES, &key).await.map_err(failure)?;
         network::check_wireguard(network, &node)
+    }
+
+    /// Refuses a network that has no address for a running container, which would lose its interface
+    /// over that. Any other container fails when it starts.
+    async fn check_address(
+        &self,
+        network: &Record,
+        container: &str,
+        settings: &EndpointSettings,
+    ) -> Result<()> {
+        if !subnets::has_leases(network) {
+            return Ok(());
+        }
+        let path = format!("/containers/{}/json", encode(container));
+        let container: ContainerInspect = engine::get_as(self.paths, &path).await?;
+        if !container.state.running {
+            return Ok(());
+        }
+
+        let request = Request {
+            holder: Holder::container(&container.id),
+            network: network.id().to_owned(),
+            fixed: attachment::fixed_address(settings),
+            target: None,
+        };
+        let began = Instant::now();
+        loop {
+            let outcome = leases::read(&self.store, &self.networks).await?.check(network, &request);
+            if outcome.is_ok() || began.elapsed() > RELEASE_TIMEOUT {
+                return outcome;
+            }
+            tokio::time::sleep(RELEASE_TIMEOUT / 40).await;
+        }
     }
 
     fn node_id(&self) -> &str {

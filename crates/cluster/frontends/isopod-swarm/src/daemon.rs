@@ -14,7 +14,9 @@ use tokio::task::JoinSet;
 use crate::events::Events;
 use crate::member::{Member, Paths};
 use crate::store::Store;
-use crate::{attachments, autolock, encryption, events, http, lock, process, reconciler, roles};
+use crate::{
+    attachments, autolock, encryption, events, http, leases, lock, process, reconciler, roles,
+};
 
 const NOT_A_MANAGER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
 const NOT_A_MEMBER: &str = "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
@@ -99,6 +101,7 @@ impl Daemon {
         tasks.spawn(process::keep_running(self.paths.clone(), session.member.clone()));
         tasks.spawn(roles::follow(Arc::clone(self), Arc::clone(&session)));
         tasks.spawn(attachments::sweep(Arc::clone(self)));
+        tasks.spawn(leases::follow(self.paths.clone(), Arc::clone(&session)));
         if session.member.is_manager {
             tasks.spawn(reconciler::run(Arc::clone(&session)));
             tasks.spawn(encryption::follow(self.paths.clone(), Arc::clone(&session)));

@@ -50,12 +50,21 @@ pub(crate) enum Readers<'a> {
 
 /// Returns the Role and the RoleBinding for one object of the core group. Both have its name.
 pub(crate) fn allow_reading(resource: &Resource, name: &str, readers: Readers<'_>) -> [Value; 2] {
+    allow(&["get"], resource, name, readers)
+}
+
+/// Like [`allow_reading`], and also allows a watch that selects the object by its name.
+pub(crate) fn allow_watching(resource: &Resource, name: &str, readers: Readers<'_>) -> [Value; 2] {
+    allow(&["get", "list", "watch"], resource, name, readers)
+}
+
+fn allow(verbs: &[&str], resource: &Resource, name: &str, readers: Readers<'_>) -> [Value; 2] {
     let metadata = ObjectMeta::named(NAMESPACE, name);
     let rule = PolicyRule {
         api_groups: vec![String::new()],
         resources: vec![resource.plural.to_string()],
         resource_names: vec![name.to_owned()],
-        verbs: vec!["get".to_owned()],
+        verbs: verbs.iter().map(|&verb| verb.to_owned()).collect(),
     };
     let role = Role { metadata: metadata.clone(), rules: vec![rule] };
 

@@ -21,6 +21,7 @@ mod engine;
 mod events;
 mod grants;
 mod http;
+mod leases;
 mod member;
 mod membership;
 mod process;

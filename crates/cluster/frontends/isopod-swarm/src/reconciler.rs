@@ -23,7 +23,7 @@ use tracing::Instrument;
 
 use crate::daemon::Session;
 use crate::store::{self, Store, adopt, failure, of_kind};
-use crate::{attachments, lock, roles};
+use crate::{attachments, leases, lock, roles};
 
 const WORKERS: usize = 4;
 /// The interval at which objects are applied again, in case somebody has changed them.
@@ -36,6 +36,8 @@ enum Work {
     Migration,
     /// The networks that workers may read, and the names of attached containers.
     Attachments,
+    /// The addresses in the subnets of networks.
+    Leases,
     /// A service, by its ID.
     Service(String),
 }
@@ -49,6 +51,10 @@ struct Reconciler {
     node_records: Informer,
     nodes: Informer,
     attached: Informer,
+    pods: Informer,
+    /// The Kubernetes Services of the services.
+    virtual_ips: Informer,
+    leases: Informer,
     /// The objects that were last applied for each service, and when. Attachments have the key "".
     applied: Mutex<HashMap<String, (Vec<Value>, Instant)>>,
 }
@@ -73,8 +79,9 @@ pub(crate) async fn run(session: Arc<Session>) {
 
 async fn lead(store: Store) {
     let records = |kind| Informer::start(&store.client, &store::resource(kind), of_kind(kind));
-    let pods =
-        Informer::start(&store.client, &Resource::PODS, store::labelled(store::of_service(None)));
+    let of_services = |resource| {
+        Informer::start(&store.client, resource, store::labelled(store::of_service(None)))
+    };
     let this = Arc::new(Reconciler {
         queue: WorkQueue::new(),
         swarm: records(Kind::Cluster),
@@ -87,11 +94,23 @@ async fn lead(store: Store) {
             &Resource::PODS,
             store::labelled(labels::ATTACHMENT.into()),
         ),
+        pods: of_services(&Resource::PODS),
+        virtual_ips: of_services(&Resource::SERVICES),
+        leases: leases::watch(&store),
         applied: Mutex::default(),
         store,
     });
     this.services.add_index("id", |object| Vec::from_iter(service_id(object)));
-    for informer in [&this.swarm, &this.services, &this.networks, &this.node_records, &this.nodes] {
+    // A holder that is missing from a cache would lose its address.
+    let for_leases = [
+        &this.networks,
+        &this.services,
+        &this.pods,
+        &this.attached,
+        &this.virtual_ips,
+        &this.leases,
+    ];
+    for informer in [&this.swarm, &this.node_records, &this.nodes].into_iter().chain(for_leases) {
         informer.synced().await;
     }
 
@@ -99,7 +118,10 @@ async fn lead(store: Store) {
         let queue = this.queue.clone();
         informer.on_change(move |change| work(change).into_iter().for_each(|work| queue.add(work)));
     };
-    enqueue(&pods, |change| {
+    for informer in for_leases {
+        enqueue(informer, |_| Some(Work::Leases));
+    }
+    enqueue(&this.pods, |change| {
         Some(Work::Service(change.object().label(labels::SERVICE)?.to_owned()))
     });
     enqueue(&this.services, |change| service_id(change.object()).map(Work::Service));
@@ -145,6 +167,7 @@ impl Reconciler {
             Work::Nodes => self.reconcile_nodes().await,
             Work::Migration => self.migrate().await,
             Work::Attachments => self.reconcile_attachments().await,
+            Work::Leases => self.reconcile_leases().await,
             Work::Service(id) => self.reconcile_service(id).await,
         };
 
@@ -203,6 +226,7 @@ impl Reconciler {
         let networks = decode_all(Kind::Network, &self.networks.list())?;
         let pod_range = self.swarm()?.and_then(|swarm| POD_RANGE.get(&swarm.document));
         let mut objects = attachments::directory(&networks, &pod_range.unwrap_or_default());
+        objects.extend(leases::grant());
         for pod in self.attached.list() {
             let owner = read_object::<Pod>(&pod).as_controller();
             for mut object in attachment::objects(&pod, &networks) {
@@ -217,6 +241,19 @@ impl Reconciler {
         }
         lock(&self.applied).insert(String::new(), (objects, since));
         Ok(Some(RESYNC))
+    }
+
+    async fn reconcile_leases(&self) -> Result<Option<Duration>> {
+        let networks = decode_all(Kind::Network, &self.networks.list())?;
+        let holders = || {
+            Ok(leases::Holders {
+                services: decode_all(Kind::Service, &self.services.list())?,
+                objects: self.virtual_ips.list(),
+                pods: [self.pods.list(), self.attached.list()].concat(),
+            })
+        };
+        leases::renew(&self.store, &self.leases, &networks, holders).await?;
+        Ok(None)
     }
 
     /// Returns the objects that need not be applied again, and the time at which all last were.

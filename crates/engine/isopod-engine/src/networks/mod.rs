@@ -24,7 +24,7 @@ pub use create::predefined_id as predefined_network_id;
 pub(crate) use names::split_link;
 pub use options::NetworkOptions;
 pub(crate) use overlay::OVERLAY_OPTION;
-pub use overlay::{Overlay, OverlayDriver, OverlayLink, OverlayNetwork};
+pub use overlay::{Overlay, OverlayDriver, OverlayLink, OverlayNetwork, SubnetAddress};
 pub(crate) use publish::wanted as wanted_ports;
 pub(crate) use republish::rebound;
 pub use take_over::TakeOver;

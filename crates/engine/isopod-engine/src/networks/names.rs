@@ -39,13 +39,12 @@ impl Engine {
                 let _ = writeln!(lines, "{}\t{}", address.address(), all.join(" "));
             }
         }
-        let overlay = record.overlay.link.iter().map(|link| &link.interface);
+        let overlay = record.overlay.link.iter().flat_map(super::OverlayLink::own_addresses);
         let local = record.networks.endpoints.iter();
         let local = local.filter(|(name, _)| *name != super::overlay::GATEWAY_NETWORK);
-        for active in overlay.chain(local.filter_map(|(_, e)| e.active.as_ref())) {
-            for address in &active.addresses {
-                let _ = writeln!(lines, "{}\t{names}", address.address());
-            }
+        let local = local.filter_map(|(_, endpoint)| endpoint.active.as_ref());
+        for address in overlay.chain(local.flat_map(|active| active.addresses.clone())) {
+            let _ = writeln!(lines, "{}\t{names}", address.address());
         }
         Ok(lines)
     }

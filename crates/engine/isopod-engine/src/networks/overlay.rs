@@ -6,10 +6,10 @@
 //! only into the cluster: as in Docker, the default route and published ports use a bridge.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Weak};
 
-use isopod_network::{Namespace, Publication};
+use isopod_network::{Namespace, Publication, Subnet, Translation};
 use serde::{Deserialize, Serialize};
 
 use crate::containers::{Container, Record};
@@ -55,6 +55,8 @@ pub struct OverlayNetwork {
     pub internal: bool,
     /// The container's further names.
     pub aliases: Vec<String>,
+    /// The address that the user chose.
+    pub ipv4: Option<Ipv4Addr>,
 }
 
 /// An interface on the cluster's pod network.
@@ -65,6 +67,19 @@ pub struct OverlayLink {
     pub interface: ActiveEndpoint,
     /// The address of cluster DNS.
     pub dns: Option<IpAddr>,
+    /// Its further addresses, one for each network that has subnets.
+    #[serde(default)]
+    pub subnet_addresses: Vec<SubnetAddress>,
+}
+
+/// An address in the subnet of an overlay network.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SubnetAddress {
+    /// The network's ID in the swarm.
+    pub network_id: String,
+    /// The address, with the subnet's prefix.
+    pub address: Subnet,
 }
 
 /// The source of containers' interfaces on the pod network.
@@ -78,6 +93,36 @@ pub trait OverlayDriver: Send + Sync {
 
     /// Returns whether the node's agent has stopped or removed a pod's sandbox.
     fn is_stopped(&self, sandbox_id: &str) -> bool;
+
+    /// Removes what [`Self::attach`] left in a namespace beside the interface. It blocks.
+    fn detach(&self, _namespace: &Namespace) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns an endpoint's view of the networks that have subnets.
+    fn translation(&self, _endpoint_id: &str) -> Option<Arc<Translation>> {
+        None
+    }
+}
+
+impl OverlayLink {
+    /// Returns the addresses of the container's host name.
+    pub fn own_addresses(&self) -> Vec<Subnet> {
+        match &self.subnet_addresses[..] {
+            [] => self.interface.addresses.clone(),
+            leased => leased.iter().map(|own| own.address).collect(),
+        }
+    }
+
+    /// Describes the interface as a member of one network.
+    fn on_network(&self, network_id: &str) -> ActiveEndpoint {
+        let mut interface = self.interface.clone();
+        if let Some(own) = self.subnet_addresses.iter().find(|it| it.network_id == network_id) {
+            interface.addresses = vec![own.address];
+            interface.gateways.clear();
+        }
+        interface
+    }
 }
 
 impl Overlay {
@@ -130,9 +175,10 @@ impl Overlay {
                 network_id: network.id.clone(),
                 settings: EndpointSettings {
                     aliases: network.aliases.clone(),
+                    ipv4: network.ipv4,
                     ..EndpointSettings::default()
                 },
-                active: link.map(|link| link.interface.clone()),
+                active: link.map(|link| link.on_network(&network.id)),
             };
             shown.endpoints.insert(network.name.clone(), endpoint);
         }
@@ -147,7 +193,7 @@ impl OverlayNetwork {
         let network: Self = serde_json::from_str(text).map_err(|error| {
             Error::invalid(format_args!("invalid driver option {OVERLAY_OPTION}: {error}"))
         })?;
-        Ok(Some(Self { aliases: settings.aliases.clone(), ..network }))
+        Ok(Some(Self { aliases: settings.aliases.clone(), ipv4: settings.ipv4, ..network }))
     }
 }
 
@@ -197,7 +243,16 @@ impl Engine {
         self.overlay_driver().is_some_and(|driver| driver.is_stopped(sandbox_id))
     }
 
-    fn overlay_driver(&self) -> Option<Arc<dyn OverlayDriver>> {
+    /// Returns the process ID and the overlay interface of a container that runs.
+    #[doc(hidden)]
+    pub fn running_overlay_link(&self, container_id: &str) -> Option<(i32, OverlayLink)> {
+        self.containers.find(container_id).ok()?.look(|record| {
+            let link = record.overlay.link.as_ref().filter(|_| record.state.status.is_alive())?;
+            Some((record.state.pid, link.clone()))
+        })
+    }
+
+    pub(super) fn overlay_driver(&self) -> Option<Arc<dyn OverlayDriver>> {
         self.networks.overlay_driver.get()?.upgrade()
     }
 
@@ -237,9 +292,14 @@ impl Engine {
     }
 
     fn remove_overlay_link(&self, container: &Container) -> Result<()> {
-        if let Some(link) = container.record().overlay.link {
-            self.networks.fabric.detach(&link.interface.host_interface)?;
-            container.change(|record| record.overlay.link = None);
+        let record = container.record();
+        let Some(link) = record.overlay.link else { return Ok(()) };
+        self.networks.fabric.detach(&link.interface.host_interface)?;
+        container.change(|record| record.overlay.link = None);
+
+        let has_rules = record.state.status.is_alive() && !link.subnet_addresses.is_empty();
+        if let Some(driver) = self.overlay_driver().filter(|_| has_rules) {
+            driver.detach(&Namespace::of_process(record.state.pid)?)?;
         }
         Ok(())
     }

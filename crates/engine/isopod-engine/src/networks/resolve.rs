@@ -129,6 +129,11 @@ impl Upstream for View {
         self.container.upgrade()?.look(|record| record.overlay.scope())
     }
 
+    fn translation(&self) -> Option<Arc<isopod_network::Translation>> {
+        let link = self.container.upgrade()?.look(|record| record.overlay.link.clone())?;
+        self.engine.upgrade()?.overlay_driver()?.translation(&link.interface.id)
+    }
+
     fn servers(&self) -> Vec<IpAddr> {
         let Some(engine) = self.engine.upgrade() else { return Vec::new() };
         let Some(container) = self.container.upgrade() else { return Vec::new() };

@@ -2,12 +2,13 @@
 
 use super::answer::{Answer, Names, answer};
 use super::sockets::Sockets;
+use crate::Translation;
 use crate::error::{Error, Result};
-use isopod_dns_server::{Action, Handler, Limits, Server};
+use isopod_dns_server::{Action, Handler, Limits, Server, reverse_address};
 use simple_dns::rdata::{A, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// The limits of one container.
@@ -20,6 +21,12 @@ pub trait Upstream: Names + Send + Sync + 'static {
 
     /// Returns cluster DNS and the domains of the overlay networks, whose names come first.
     fn overlay(&self) -> Option<(IpAddr, Vec<String>)> {
+        None
+    }
+
+    /// Returns the subnet addresses that stand for those in cluster DNS.
+    #[doc(hidden)]
+    fn translation(&self) -> Option<Arc<Translation>> {
         None
     }
 }
@@ -63,6 +70,17 @@ impl Handler for View {
         let mut packet = Packet::parse(query).ok().filter(|it| it.questions.len() == 1)?;
         packet.remove_flags(PacketFlag::RECURSION_DESIRED);
 
+        let question = &mut packet.questions[0];
+        if let Some(translation) = self.0.translation()
+            && let Some(IpAddr::V4(address)) =
+                reverse_address(&question.qname.to_string().to_ascii_lowercase())
+            && let Some(target) = translation.target_of(address)
+        {
+            let [a, b, c, d] = target.octets();
+            let name = format!("{d}.{c}.{b}.{a}.in-addr.arpa");
+            question.qname = Name::new_unchecked(&name).into_owned();
+        }
+
         // The client's own records must not name further networks.
         packet.additional_records.clear();
         for domain in &domains {
@@ -73,9 +91,30 @@ impl Handler for View {
         Some((SocketAddr::new(server, 53), packet.build_bytes_vec().ok()?))
     }
 
+    fn relay(&self, query: &[u8], reply: Vec<u8>) -> Vec<u8> {
+        let translated = self.0.translation().and_then(|it| translate(&it, query, &reply));
+        translated.unwrap_or(reply)
+    }
+
     fn servers(&self) -> Vec<SocketAddr> {
         self.0.servers().into_iter().map(|address| SocketAddr::new(address, 53)).collect()
     }
+}
+
+/// Gives a reply of cluster DNS the client's question, and subnet addresses.
+fn translate(translation: &Translation, query: &[u8], reply: &[u8]) -> Option<Vec<u8>> {
+    let mut reply = Packet::parse(reply).ok()?;
+    reply.questions = Packet::parse(query).ok()?.questions;
+    let name = &reply.questions.first()?.qname;
+    for record in &mut reply.answers {
+        record.name = name.clone();
+        if let RData::A(A { address }) = &mut record.rdata
+            && let Some(shown) = translation.address_of(Ipv4Addr::from_bits(*address))
+        {
+            *address = shown.to_bits();
+        }
+    }
+    reply.build_bytes_vec_compressed().ok()
 }
 
 impl fmt::Debug for dyn Upstream {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{World, at};
 
-fn overlay(name: &str, mut spec: Value) -> Record {
+pub(crate) fn overlay(name: &str, mut spec: Value) -> Record {
     spec["Name"] = name.into();
     spec["Driver"] = "overlay".into();
     let spec = decode(spec.to_string().as_bytes(), "NetworkSpec").expect("a valid spec");
@@ -173,13 +173,13 @@ fn an_encrypted_network_spans_only_nodes_with_wireguard() {
 
 #[test]
 fn ranges_of_a_network_are_checked() {
-    let unused = "IPAM.Config has no effect";
+    let valid = "valid.";
     for (range, expected) in [
         (
             json!({"Subnet": "10.7.0.0/24", "Gateway": "10.7.0.1", "IPRange": "10.7.0.128/25"}),
-            unused,
+            valid,
         ),
-        (json!({"Subnet": "0.0.0.0/0"}), unused),
+        (json!({"Subnet": "0.0.0.0/0"}), valid),
         (json!({"Subnet": "10.7.0.0"}), "invalid subnet"),
         (json!({"Subnet": "10.7.0.0/33"}), "invalid subnet"),
         (json!({"Gateway": "10.7.0.1"}), "invalid subnet"),
@@ -188,7 +188,8 @@ fn ranges_of_a_network_are_checked() {
         (json!({"Subnet": "fd00::/64"}), "IPv6 subnet is not supported"),
     ] {
         let network = overlay("n", json!({"IPAM": {"Config": [range]}}));
-        let text = network::check(network.spec(), &[]).unwrap_or_else(|error| error.message);
+        let outcome = network::check(network.spec(), &[]);
+        let text = outcome.map_or_else(|error| error.message, |_| valid.to_owned());
         assert!(text.contains(expected), "{range}: {text}");
     }
 }

@@ -2,6 +2,7 @@
 #![allow(deprecated, reason = "the tests cover the released accessors too")]
 
 mod assignments;
+mod leases;
 mod nodes;
 mod records;
 mod updates;

@@ -13,9 +13,10 @@ use isopod_swarm_model::document::{CONTAINERS, POD_RANGE};
 use isopod_swarm_model::json::{parse, view};
 use isopod_swarm_model::network::spec_of;
 use isopod_swarm_model::spec::{NetworkSpec, PublishMode, ServiceSpec};
-use isopod_swarm_model::{Error, Kind, Record, Result, labels, network, select};
+use isopod_swarm_model::{Error, Kind, Record, Result, labels, network, select, subnets};
 use serde_json::json;
 
+use crate::cleanup::SERVICE_RANGE;
 use crate::daemon::State;
 use crate::http::{Call, Response, empty, ok, respond};
 use crate::store::{self, Store};
@@ -172,15 +173,21 @@ pub(super) async fn create(call: &Call) -> Result<Response> {
 
     let store = call.daemon.manager().await?;
     let _writing = call.daemon.writing.lock().await;
-    let warning = network::check(&spec, &store.list(Kind::Network).await?)?;
+    let existing = store.list(Kind::Network).await?;
+    let warning = network::check(&spec, &existing)?;
     let taken = || Error::new(409, format_args!("network with name {name} already exists"));
     let local = engine::get(&call.daemon.paths, &format!("/networks/{name}")).await;
-    if local.is_ok_and(|local| view::<NetworkInspect>(&local).name == name) {
+    let is_local = local.is_ok_and(|local| view::<NetworkInspect>(&local).name == name);
+    if is_local || existing.iter().any(|other| other.name() == name) {
         return Err(taken());
     }
 
     let mut network = Record::new(Kind::Network, &name, &crate::new_id(), spec, Timestamp::now());
     network::confine(&mut network, &store.nodes().await?)?;
+    let pod_range = POD_RANGE.get(&store.cluster().await?.document).unwrap_or_default();
+    let unused = subnets::enable(&mut network, &existing, &[&pod_range, SERVICE_RANGE])?;
+    let warnings = [warning].into_iter().chain(unused).filter(|text| !text.is_empty());
+    let warning = Vec::from_iter(warnings).join("; ");
     match store.put(&network).await {
         Err(error) if error.status == 409 => Err(taken()),
         outcome => outcome.map(|network| {

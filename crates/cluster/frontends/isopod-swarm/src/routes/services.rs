@@ -11,7 +11,9 @@ use isopod_kube_types::{Json, Map, Meta};
 use isopod_swarm_model::document::{CREDENTIALS, ENDPOINT, Endpoint, SERVICE_STATUS, VirtualIp};
 use isopod_swarm_model::json::{edit, parse};
 use isopod_swarm_model::labels::{self, NAMESPACE};
+use isopod_swarm_model::leases::Holder;
 use isopod_swarm_model::spec::{ContainerSpec, PublishMode, ServiceSpec};
+use isopod_swarm_model::subnets::has_leases;
 use isopod_swarm_model::{
     Error, Kind, Observed, Record, Result, Service, check_files, check_service, credentials_name,
     network, service, translate,
@@ -51,11 +53,13 @@ pub(super) async fn inspect(call: &Call, name: &str) -> Result<Response> {
     ok(describe(&store, &[service], call.flag("insertDefaults")).await?.pop())
 }
 
-/// Returns the services' documents with their virtual IPs. Each has one for all of its networks.
+/// Returns the services' documents with their virtual IPs. Networks without subnets share one.
 async fn describe(store: &Store, services: &[Record], with_defaults: bool) -> Result<Vec<Value>> {
     let query = store::labelled(store::of_service(None));
     let mut virtual_ips: Vec<core::Service> = store.typed(&Resource::SERVICES, &query).await?;
     virtual_ips.retain(|object| object.name().ends_with("--vip"));
+    let networks = store.list(Kind::Network).await?;
+    let leases = crate::leases::read(store, &networks).await?;
 
     let describe = |service: &Record| {
         let mut document = Service(service).describe(with_defaults);
@@ -64,9 +68,13 @@ async fn describe(store: &Store, services: &[Record], with_defaults: bool) -> Re
         {
             let addr = format!("{}/32", own.spec.cluster_ip);
             let spec = Service(service).spec();
-            let entries = spec.attachments().iter().map(|attachment| VirtualIp {
-                network_id: attachment.target.clone(),
-                addr: addr.clone(),
+            let entries = spec.attachments().iter().filter_map(|attachment| {
+                let id = &attachment.target;
+                let addr = match networks.iter().any(|it| it.id() == id && has_leases(it)) {
+                    true => leases.address(id, &Holder::service(service.id()))?,
+                    false => addr.clone(),
+                };
+                Some(VirtualIp { network_id: id.clone(), addr })
             });
             edit(ENDPOINT.json_mut(&mut document), |endpoint: &mut Endpoint| {
                 endpoint.virtual_ips = Some(entries.collect());

@@ -5,6 +5,7 @@ use isopod_swarm_model::{Kind, Observed, Record, Result, Service, Task, select};
 use serde_json::Value;
 
 use crate::http::{Call, Response, ok};
+use crate::leases;
 use crate::store::Store;
 
 /// Returns the tasks of some services, each with the index of its service.
@@ -51,6 +52,8 @@ pub(super) async fn list(call: &Call) -> Result<Response> {
         nodes.push(super::nodes::find(&store.nodes().await?, term)?.id().to_owned());
     }
     let networks = store.list(Kind::Network).await?;
+    let tasks = of(&store, &services).await?;
+    let leases = leases::read(&store, &networks).await?;
     let describe = |(index, task): (usize, Task)| {
         let service = Service(&services[index]);
         let is_listed = filters.prefixes("id", &task.id)
@@ -59,14 +62,16 @@ pub(super) async fn list(call: &Call) -> Result<Response> {
             && filters.equals("runtime", "container")
             && filters.passes("_up-to-date", |_| task.revision == service.revision())
             && (nodes.is_empty() || nodes.contains(&task.node_id(service)));
-        is_listed.then(|| task.describe(service, &networks))
+        is_listed.then(|| task.describe_with(service, &networks, &leases))
     };
-    ok(Value::from_iter(of(&store, &services).await?.into_iter().filter_map(describe)))
+    ok(Value::from_iter(tasks.into_iter().filter_map(describe)))
 }
 
 /// `GET /tasks/{name}`
 pub(super) async fn inspect(call: &Call, name: &str) -> Result<Response> {
     let store = call.daemon.manager().await?;
     let (service, task) = find(&store, name).await?;
-    ok(task.describe(Service(&service), &store.list(Kind::Network).await?))
+    let networks = store.list(Kind::Network).await?;
+    let leases = leases::read(&store, &networks).await?;
+    ok(task.describe_with(Service(&service), &networks, &leases))
 }
