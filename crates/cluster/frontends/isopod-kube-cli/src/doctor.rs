@@ -5,6 +5,7 @@ mod ufw;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -14,7 +15,7 @@ use isopod_command::{Operands, Parsed, text};
 use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
 use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
-use isopod_kube_overlay::diagnosis::{Problem, diagnose};
+use isopod_kube_overlay::diagnosis::{Problem, diagnose, diagnose_wireguard};
 use isopod_kube_overlay::probe::Path;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::NodeAddressType;
@@ -88,14 +89,18 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
         return Ok((nodes.len(), 0, BTreeSet::new()));
     }
     let slice = client.get(&Resource::ENDPOINT_SLICES, &Key::new("default", "kubernetes")).await;
-    let route = format!("/paths?api-port={}", slice.unwrap_or_default()["ports"][0]["port"]);
+    let slice = slice.unwrap_or_default();
+    let mut route = format!("/paths?api-port={}", slice["ports"][0]["port"]);
+    for endpoint in slice["endpoints"].items() {
+        route += &format!("&api-address={}", endpoint["addresses"][0].text());
+    }
     let answers = stream::iter(&nodes).map(async |node| {
         let answer = tokio::time::timeout(NODE_TIMEOUT, ask(&client, config, node, &route)).await;
         (node.name(), answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer"))))
     });
 
     let mut count = 0;
-    let mut problems = BTreeSet::new();
+    let mut problems = BTreeSet::from_iter(diagnose_wireguard(&nodes));
     for (node, answer) in answers.buffer_unordered(PARALLEL_NODES).collect::<Vec<_>>().await {
         match answer {
             Ok(paths) => {
@@ -105,7 +110,7 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
             Err(error) => drop(problems.insert(Problem {
                 message: format!("{node} did not run its probes: {error:#}"),
                 advice: format!(
-                    "check that isopod runs on {node}, and that its kubelet port is open"
+                    "check that isopod runs on {node}, and that its kubelet port is open. Behind NAT, it needs the default port, and servers with --flannel-backend wireguard-native --flannel-external-ip"
                 ),
             })),
         }
@@ -147,9 +152,9 @@ async fn examine_ingress(config: &Config) -> Result<Option<Problem>> {
     }))
 }
 
-async fn nodes(client: &Client) -> Result<Vec<NodeView>> {
+async fn nodes(client: &Client) -> Result<Vec<Arc<NodeView>>> {
     let nodes = client.list(&Resource::NODES, &Query::default()).await?;
-    Ok(nodes.iter().map(NodeView::decode).collect())
+    Ok(nodes.iter().map(|node| Arc::new(NodeView::decode(node))).collect())
 }
 
 /// Asks through the API server. An agent's credentials may not do that, and go to the node itself.

@@ -82,6 +82,10 @@ pub(crate) fn settings(flags: &Parsed, tables: &[&[Flag]]) -> Result<Settings> {
         let values = Some(default.to_owned()).filter(|default| !default.is_empty());
         settings.entry(flag.long.into()).or_insert_with(|| values.into_iter().collect());
     }
+    // Agents restart when the settings change, which an upgrade alone must not cause.
+    if !crate::network::is_wireguard(flags) {
+        settings.remove("flannel-external-ip");
+    }
     Ok(settings)
 }
 

@@ -171,6 +171,16 @@ pub(crate) fn is_wireguard(flags: &Parsed) -> bool {
     flags.get("flannel-backend") == Some("wireguard-native")
 }
 
+/// Returns the address at which nodes and pods reach this server's API. As in k3s, nodes that use
+/// external addresses get that one by default. The store's members keep using `own`.
+pub(crate) fn api_address(flags: &Parsed, own: IpAddr) -> Result<IpAddr> {
+    if !flags.on("flannel-external-ip") || flags.given("advertise-address") {
+        return Ok(own);
+    }
+    let mut external = process::addresses(flags, "node-external-ip")?.into_iter();
+    Ok(external.find(|address| address.is_ipv6() == own.is_ipv6()).unwrap_or(own))
+}
+
 /// Returns the node's addresses: those that were given, or else the interface's first.
 pub(crate) fn addresses_on(interface: &str, given: Vec<IpAddr>) -> Result<Vec<IpAddr>> {
     let context = || format!("invalid --flannel-iface {interface:?}");

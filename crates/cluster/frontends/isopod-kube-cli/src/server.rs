@@ -146,6 +146,8 @@ async fn start(flags: &Parsed) -> Result<()> {
         group,
         has_member: member.is_some(),
     };
+    // The certificate names both addresses.
+    config.advertise_address = network::api_address(flags, config.advertise_address)?;
     // Joining servers and snapshots get all CAs, also where an external datastore leaves this one unused.
     Pki::open(&directory.join("pki/peer"))?;
     let tls = credentials.configure(&mut config)?;

@@ -10,6 +10,7 @@ use isopod_kube_network::wireguard::public_key;
 use isopod_kube_overlay::Backend;
 use isopod_kube_types::Kind;
 use isopod_kube_types::core::{Node, ObjectReference};
+use isopod_netfilter::Subnet;
 use tokio::task::spawn_blocking;
 
 use crate::context::{Context, Task, settle, started_queue};
@@ -30,7 +31,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     let queue = started_queue();
     let on_node = queue.clone();
     context.on_node_change(move || on_node.add(()));
-    crate::wireguard::on_key_change(&context, &queue);
+    crate::wireguard::on_peer_change(&context, &queue);
     // The routes of the previous process stay in force until all nodes are known.
     nodes.synced().await;
 
@@ -39,11 +40,13 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         queue.next().await;
         let own = Member::of(&context.node_view());
         // A node that uses WireGuard must not be sent plaintext, as during a change of the backend.
-        let mut plain = nodes.list();
-        plain.retain(|node| public_key(node).is_none());
-        let peers = |own| overlay::peers_among(own, &plain, &context.options.cluster_cidrs);
+        let (plain, encrypting): (Vec<_>, Vec<_>) =
+            nodes.list().into_iter().partition(|node| public_key(node).is_none());
+        let cluster_cidrs = &context.options.cluster_cidrs;
+        let closed = if encrypting.is_empty() { Vec::new() } else { cluster_cidrs.clone() };
+        let peers = |own| overlay::peers_among(own, &plain, cluster_cidrs);
         let peers = own.as_ref().map(peers).unwrap_or_default();
-        let Some(own) = own.filter(|_| !peers.is_empty()) else {
+        let Some(own) = own.filter(|_| !peers.is_empty() || !closed.is_empty()) else {
             watches = None;
             settle(&queue, &(), "remove the routes to other nodes", disconnect(&mut table));
             continue;
@@ -53,7 +56,8 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
 
         let result;
         (result, table) =
-            spawn_blocking(move || (connect(backend, &own, &peers, &mut table), table)).await?;
+            spawn_blocking(move || (connect(backend, &own, &peers, &closed, &mut table), table))
+                .await?;
         if let Err(error) = &result {
             report(&context, error);
         }
@@ -91,13 +95,14 @@ fn connect(
     backend: Backend,
     own: &Member,
     peers: &[Member],
+    closed: &[Subnet],
     table: &mut PlannedTable,
 ) -> Result<()> {
     // The table comes first, so that the port is never open to strangers.
     if backend == Backend::Vxlan {
         table.apply(overlay::plan(own, peers))?;
     }
-    let mut unreachable = isopod_kube_overlay::connect(backend, own, peers)?;
+    let mut unreachable = isopod_kube_overlay::connect_only(backend, own, peers, closed)?;
     if backend != Backend::Vxlan {
         table.delete()?;
     }

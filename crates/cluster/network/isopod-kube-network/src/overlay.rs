@@ -21,7 +21,7 @@ pub const VXLAN_PORT: u16 = 8472;
 /// The name of the VXLAN device.
 pub const DEVICE: &str = "isopod-vxlan";
 
-const POD_BRIDGE: &str = "cni0";
+pub(crate) const POD_BRIDGE: &str = "cni0";
 const FILTER_PRIORITY: i32 = -20;
 /// After the rules of Services, at 90.
 const SNAT_PRIORITY: i32 = 95;

@@ -1,7 +1,10 @@
 //! Turns the results of probes into causes and advice.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use isopod_kube_network::overlay::{DEVICE, VXLAN_PORT};
-use isopod_kube_network::wireguard;
+use isopod_kube_network::{Node, NodeView, wireguard};
 use serde::Serialize;
 
 use crate::probe::{Path, PodPath, Port};
@@ -45,6 +48,39 @@ pub fn diagnose(from: &str, path: &Path) -> Vec<Problem> {
     });
     problems.extend(pod_problems);
     problems
+}
+
+/// Returns the faults that the Node objects show, if any of them uses WireGuard.
+#[doc(hidden)]
+pub fn diagnose_wireguard(nodes: &[Arc<NodeView>]) -> Vec<Problem> {
+    let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for node in nodes {
+        by_key.entry(wireguard::public_key(node)).or_default().push(Node::of(node).name);
+    }
+    let plain = by_key.remove(&None).unwrap_or_default();
+    if by_key.is_empty() {
+        return Vec::new();
+    }
+
+    let without_key = plain.iter().map(|name| Problem {
+        message: format!("{name} has no WireGuard key, so it is cut off from the nodes with one"),
+        advice: format!(
+            "give every server the same --flannel-backend, then upgrade and restart isopod on {name}. If you did, see `kubectl describe node {name}`"
+        ),
+    });
+    let same_key = by_key.values().filter(|names| names.len() > 1).map(|names| Problem {
+        message: format!("{} have the same WireGuard key", names.join(" and ")),
+        advice: "delete the Node that is left over: kubectl delete node NAME".into(),
+    });
+    let same_address = wireguard::shared_addresses(nodes).into_iter().map(|(address, names)| {
+        let names = Vec::from_iter(names).join(" and ");
+        Problem {
+            message: format!("{names} have the same address, {address}"),
+            advice: "give each node a --node-ip of its own, or delete a Node that is left over"
+                .into(),
+        }
+    });
+    without_key.chain(same_key).chain(same_address).collect()
 }
 
 fn pod_problem(pair: &str, pods: &PodPath, is_reachable: bool, all: &[PodPath]) -> Option<Problem> {
@@ -106,7 +142,33 @@ fn pod_problem(pair: &str, pods: &PodPath, is_reachable: bool, all: &[PodPath]) 
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn nodes_that_do_not_fit_wireguard_are_named() {
+        for (a, b, expected) in [
+            (("", 1), ("", 1), ""),
+            (("11", 1), ("22", 2), ""),
+            (
+                ("11", 1),
+                ("", 2),
+                "b has no WireGuard key, so it is cut off from the nodes with one",
+            ),
+            (("11", 1), ("11", 2), "a and b have the same WireGuard key"),
+            (("11", 1), ("22", 1), "a and b have the same address, 192.0.2.1"),
+        ] {
+            let nodes = [("a", a), ("b", b)].map(|(name, (key, number))| {
+                Arc::new(NodeView::decode(&json!({
+                    "metadata": {"name": name, "annotations": {wireguard::KEY_ANNOTATION: key.repeat(32)}},
+                    "status": {"addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}]},
+                })))
+            });
+            let messages = diagnose_wireguard(&nodes).into_iter().map(|problem| problem.message);
+            assert_eq!(Vec::from_iter(messages).join("; "), expected);
+        }
+    }
 
     #[test]
     fn each_fault_is_named() {

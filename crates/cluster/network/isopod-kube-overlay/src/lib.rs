@@ -29,6 +29,8 @@ use std::io;
 use std::net::IpAddr;
 
 pub use links::{interface_addresses, is_relevant_event, subscribe};
+#[doc(hidden)]
+pub use routing::connect_only;
 pub use routing::{connect, disconnect};
 
 const ETHERNET_MTU: u32 = 1500;

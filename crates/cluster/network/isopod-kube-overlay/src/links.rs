@@ -50,6 +50,8 @@ pub(crate) struct Link {
     pub(crate) mac: Option<Mac>,
     pub(crate) is_up: bool,
     pub(crate) is_loopback: bool,
+    /// Whether it is a device of the kernel's WireGuard.
+    pub(crate) is_wireguard: bool,
     /// The source address of a VXLAN device's packets.
     pub(crate) vxlan_source: Option<IpAddr>,
 }
@@ -220,8 +222,8 @@ fn read_link(body: &[u8]) -> Option<Link> {
     let find = |kind| Attributes::find(body, LINK_HEADER, kind);
     let flags = number(body.get(8..)?)?;
     let info = |kind| Attributes::find(find(IFLA_LINKINFO)?, 0, kind);
-    let vxlan =
-        info(IFLA_INFO_DATA).filter(|_| info(IFLA_INFO_KIND).is_some_and(|it| text(it) == "vxlan"));
+    let is_kind = |kind| info(IFLA_INFO_KIND).is_some_and(|it| text(it) == kind);
+    let vxlan = info(IFLA_INFO_DATA).filter(|_| is_kind("vxlan"));
     let source = |kind| parse_address(Attributes::find(vxlan?, 0, kind)?);
     Some(Link {
         index: number(body.get(4..)?)?,
@@ -229,6 +231,7 @@ fn read_link(body: &[u8]) -> Option<Link> {
         mac: find(IFLA_ADDRESS).and_then(|bytes| bytes.try_into().ok()),
         is_up: flags & IFF_UP != 0,
         is_loopback: flags & IFF_LOOPBACK != 0,
+        is_wireguard: is_kind("wireguard"),
         vxlan_source: source(IFLA_VXLAN_LOCAL).or(source(IFLA_VXLAN_LOCAL6)),
     })
 }

@@ -60,17 +60,29 @@ pub struct PodPath {
 /// Probes a peer's TCP `ports` and its pod network. The first port is tried in both.
 pub fn probe(backend: Backend, own: &Member, peer: &Member, ports: &[u16]) -> Path {
     let overhead = (backend != Backend::None).then(|| backend.overhead(own.addresses[0]));
-    probe_with(overhead, own, peer, ports)
+    probe_with(overhead, own, peer, ports, None)
 }
 
-/// Like [`probe`], for the WireGuard backend.
+/// Like [`probe`], for the WireGuard backend. The ports of a server, which follow the first, are
+/// tried at the address that it has `advertised` before its own.
 #[doc(hidden)]
-pub fn probe_wireguard(own: &Member, peer: &Member, ports: &[u16]) -> Path {
-    probe_with(Some(wireguard::OVERHEAD), own, peer, ports)
+pub fn probe_wireguard(
+    own: &Member,
+    peer: &Member,
+    ports: &[u16],
+    advertised: Option<IpAddr>,
+) -> Path {
+    probe_with(Some(wireguard::OVERHEAD), own, peer, ports, advertised)
 }
 
 /// Probes the pod network only if the `overhead` of its packets is known.
-fn probe_with(overhead: Option<u32>, own: &Member, peer: &Member, ports: &[u16]) -> Path {
+fn probe_with(
+    overhead: Option<u32>,
+    own: &Member,
+    peer: &Member,
+    ports: &[u16],
+    advertised: Option<IpAddr>,
+) -> Path {
     let address = peer.address(own.addresses[0].is_ipv6()).unwrap_or(peer.addresses[0]);
     let pairs = own.pod_cidrs.iter().filter(|_| overhead.is_some()).filter_map(|ours| {
         let theirs = peer.pod_cidrs.iter().find(|cidr| cidr.is_v6() == ours.is_v6())?;
@@ -90,9 +102,14 @@ fn probe_with(overhead: Option<u32>, own: &Member, peer: &Member, ports: &[u16])
         path.passes_tcp = ports.first().is_some_and(|&port| connect(target, port) != Port::Blocked);
         path
     };
+    let port_state = |(index, &port): (usize, &u16)| {
+        let advertised = advertised.filter(|_| index > 0).map(|address| connect(address, port));
+        let open = advertised.filter(|&state| state == Port::Open);
+        (port, open.unwrap_or_else(|| connect(address, port)))
+    };
     Path {
         node: peer.name.clone(),
-        ports: ports.iter().map(|&port| (port, connect(address, port))).collect(),
+        ports: ports.iter().enumerate().map(port_state).collect(),
         pod_networks: pairs.map(pod_path).collect(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 
-use isopod_netfilter::{octets, parse_address};
+use isopod_netfilter::{Subnet, octets, parse_address};
 use isopod_netlink::{Attributes, CREATE, REPLACE, Writer, number};
 
 use crate::links::{Links, Mac, family};
@@ -89,6 +89,10 @@ impl Links {
 }
 
 impl Entry {
+    pub(crate) fn unreachable(cidr: &Subnet) -> Self {
+        Self::Unreachable { network: cidr.network().address(), prefix: cidr.prefix() }
+    }
+
     fn is_route(self) -> bool {
         !matches!(self, Self::Forwarding { .. } | Self::Neighbour { .. })
     }

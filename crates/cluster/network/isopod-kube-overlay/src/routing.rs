@@ -30,7 +30,21 @@ pub fn connect(
     own: &Member,
     peers: &[Member],
 ) -> io::Result<BTreeMap<String, String>> {
+    connect_only(backend, own, peers, &[])
+}
+
+/// Like [`connect`], and keeps packets for the rest of `closed` from taking the default route.
+#[doc(hidden)]
+pub fn connect_only(
+    backend: Backend,
+    own: &Member,
+    peers: &[Member],
+    closed: &[Subnet],
+) -> io::Result<BTreeMap<String, String>> {
     let links = Links::open()?;
+    let closed = BTreeSet::from_iter(closed.iter().map(Entry::unreachable));
+    closed.iter().try_for_each(|&entry| links.add_entry(entry))?;
+
     remove_device(&links, wireguard::DEVICE)?;
     let device = match backend {
         Backend::Vxlan => Some(ensure_device(&links, own)?),
@@ -45,7 +59,7 @@ pub fn connect(
         }
     }
     let present: BTreeSet<Entry> = links.entries(device)?;
-    for &stale in present.iter().filter(|entry| !desired.contains_key(entry)) {
+    for &stale in present.difference(&closed).filter(|entry| !desired.contains_key(entry)) {
         links.delete_entry(stale)?;
     }
     for (&entry, &name) in desired.iter().filter(|(entry, _)| !present.contains(entry)) {

@@ -1,20 +1,28 @@
-//! The pod network through the kernel's WireGuard.
+//! The pod network through WireGuard.
 //!
-//! The private key exists only in the kernel, so a node has a new one after each boot. A node's end
+//! The private key exists only in the device, so a node has a new one after each boot. A node's end
 //! of the tunnel has the first address of each of its pod ranges, as with VXLAN.
 
 mod device;
+mod kernel;
+mod sessions;
+mod userspace;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Instant;
 
 use isopod_base::times::Timestamp;
 use isopod_kube_network::overlay::{self, Member};
-use isopod_kube_network::wireguard::{DEVICE, PORT, Peer, PublicKey};
+use isopod_kube_network::wireguard::{DEVICE, Mesh, PORT, PublicKey};
 use isopod_netfilter::Subnet;
 
-use self::device::{Device, Networks};
+use self::device::{Device, Networks, State};
+use self::kernel::Kernel;
+use self::sessions::Sessions;
+use self::userspace::Userspace;
+pub use self::userspace::parse_dump;
 use crate::Backend;
 use crate::links::{Link, Links};
 use crate::routes::Entry;
@@ -22,8 +30,70 @@ use crate::routing::{enable_ipv6, remove_device};
 
 /// The bytes that are added to a packet over IPv6. A peer may move to that family at any time.
 pub(crate) const OVERHEAD: u32 = 80;
-/// WireGuard's `REJECT_AFTER_TIME`: a session of this age carries nothing.
-const SESSION_LIFETIME_S: i64 = 180;
+
+/// This node's end of the tunnel.
+#[derive(Debug, Default)]
+pub struct Tunnel {
+    sessions: Sessions,
+    /// The peers that had a session when the device was last configured.
+    live: BTreeSet<PublicKey>,
+    /// The published endpoints that the other peers have been given.
+    tried: BTreeMap<PublicKey, SocketAddr>,
+}
+
+impl Tunnel {
+    /// Routes the pod ranges of the mesh's peers through the tunnel, and removes other peers.
+    pub fn connect(&mut self, own: &Member, mesh: &Mesh) -> io::Result<()> {
+        let mut configure = || {
+            let links = Links::open()?;
+            let link = ensure_link(&links)?;
+            let device = open(&link)?;
+            if device.state()?.port != Some(PORT) {
+                device.set_port()?;
+            }
+            set_addresses(&links, &link, own)?;
+            self.set_peers(&*device, mesh)?;
+            set_routes(&links, link.index, mesh)
+        };
+        configure().map_err(explain)
+    }
+
+    /// Returns whether a session has begun or ended since [`Self::connect`]. The device reports
+    /// neither by itself.
+    pub fn have_sessions_changed(&mut self) -> io::Result<bool> {
+        let link = Links::open()?.named(DEVICE)?.ok_or(io::ErrorKind::NotFound)?;
+        Ok(self.observe(&open(&link)?.state()?) != self.live)
+    }
+
+    fn observe(&mut self, state: &State) -> BTreeSet<PublicKey> {
+        self.sessions.observe(state, Instant::now(), Timestamp::now().seconds())
+    }
+
+    fn set_peers(&mut self, device: &dyn Device, mesh: &Mesh) -> io::Result<()> {
+        let mut state = device.state()?;
+        self.live = self.observe(&state);
+        let tried = std::mem::take(&mut self.tried);
+
+        for peer in &mesh.peers {
+            let key = peer.public_key;
+            let is_live = self.live.contains(&key);
+            let allowed = networks(mesh.allowed_ips(peer, is_live));
+            let known = state.peers.remove(&key);
+            // The device learns where a peer is, which behind NAT is the only way to it. So the
+            // published endpoint is set only once after each session.
+            let is_tried = known.is_some() && tried.get(&key) == Some(&peer.endpoint);
+            let endpoint = (!is_live && !is_tried).then_some(peer.endpoint);
+
+            if endpoint.is_some() || known.is_none_or(|known| known.allowed != allowed) {
+                device.set_peer(&key, &allowed, endpoint)?;
+            }
+            if !is_live {
+                self.tried.insert(key, peer.endpoint);
+            }
+        }
+        state.peers.keys().try_for_each(|key| device.remove_peer(key))
+    }
+}
 
 /// Returns the MTU for the pods of a node.
 pub fn pod_mtu(node_address: IpAddr) -> io::Result<u32> {
@@ -34,11 +104,12 @@ pub fn pod_mtu(node_address: IpAddr) -> io::Result<u32> {
 /// Only one process of a node may call this.
 pub fn ensure_key() -> io::Result<PublicKey> {
     let ensure = || {
-        let device = Device::open(ensure_link(&Links::open()?)?.index)?;
-        if device.state()?.public_key.is_none() {
-            device.set_private_key(&isopod_base::id::random_bytes())?;
+        let device = open(&ensure_link(&Links::open()?)?)?;
+        if let Some(key) = device.state()?.public_key {
+            return Ok(key);
         }
-        device.state()?.public_key.ok_or_else(|| io::Error::other("the kernel took no key"))
+        device.set_private_key(&isopod_base::id::random_bytes())?;
+        device.state()?.public_key.ok_or_else(|| io::Error::other("the device took no key"))
     };
     ensure().map_err(explain)
 }
@@ -46,31 +117,19 @@ pub fn ensure_key() -> io::Result<PublicKey> {
 /// Closes all unencrypted ways to other nodes' pods: VXLAN, direct routes and the default route.
 pub fn forbid_plaintext(cluster_cidrs: &[Subnet]) -> io::Result<()> {
     let links = Links::open()?;
-    let unreachable = |cidr: &Subnet| Entry::Unreachable {
-        network: cidr.network().address(),
-        prefix: cidr.prefix(),
-    };
-    let desired = BTreeSet::from_iter(cluster_cidrs.iter().map(unreachable));
+    let desired = BTreeSet::from_iter(cluster_cidrs.iter().map(Entry::unreachable));
     let present = links.entries(None)?;
     desired.difference(&present).try_for_each(|&entry| links.add_entry(entry))?;
     present.difference(&desired).try_for_each(|&entry| links.delete_entry(entry))?;
     remove_device(&links, overlay::DEVICE)
 }
 
-/// Routes the pod ranges of `peers` through the tunnel, and removes other peers.
-pub fn connect(own: &Member, peers: &[Peer]) -> io::Result<()> {
-    let configure = || {
-        let links = Links::open()?;
-        let link = ensure_link(&links)?;
-        let device = Device::open(link.index)?;
-        if device.state()?.port != Some(PORT) {
-            device.set_port()?;
-        }
-        set_addresses(&links, &link, own)?;
-        set_peers(&device, peers)?;
-        set_routes(&links, link.index, peers)
-    };
-    configure().map_err(explain)
+/// Like `wg(8)`, takes a device of another kind for one that a program implements.
+fn open(link: &Link) -> io::Result<Box<dyn Device>> {
+    Ok(match link.is_wireguard {
+        true => Box::new(Kernel::open(link.index)?),
+        false => Box::new(Userspace),
+    })
 }
 
 fn ensure_link(links: &Links) -> io::Result<Link> {
@@ -99,38 +158,25 @@ fn set_addresses(links: &Links, link: &Link, own: &Member) -> io::Result<()> {
     present.difference(&desired).try_for_each(|&one| links.delete_address(link.index, one))
 }
 
-fn set_peers(device: &Device, peers: &[Peer]) -> io::Result<()> {
-    let mut present = device.state()?.peers;
-    let now_s = Timestamp::now().seconds();
-    for peer in peers {
-        let allowed = networks(peer);
-        let known = present.remove(&peer.public_key).unwrap_or_default();
-        // The kernel has learnt where a live peer is, which behind NAT is the only way to it.
-        let is_live = now_s.saturating_sub(known.last_handshake_s) < SESSION_LIFETIME_S;
-        if !is_live || known.allowed != allowed {
-            device.set_peer(&peer.public_key, &allowed, (!is_live).then_some(peer.endpoint))?;
-        }
-    }
-    present.keys().try_for_each(|key| device.remove_peer(key))
-}
-
-fn set_routes(links: &Links, device: u32, peers: &[Peer]) -> io::Result<()> {
+fn set_routes(links: &Links, device: u32, mesh: &Mesh) -> io::Result<()> {
     let route = |(network, prefix)| Entry::Direct { device, network, prefix };
-    let desired = BTreeSet::from_iter(peers.iter().flat_map(networks).map(route));
+    let ranges = mesh.peers.iter().flat_map(|peer| networks(&peer.member.pod_cidrs));
+    let desired = BTreeSet::from_iter(ranges.map(route));
     let present = links.direct_routes(device)?;
     present.difference(&desired).try_for_each(|&entry| links.delete_entry(entry))?;
     desired.difference(&present).try_for_each(|&entry| links.add_entry(entry))
 }
 
-fn networks(peer: &Peer) -> Networks {
-    peer.member.pod_cidrs.iter().map(|cidr| (cidr.address(), cidr.prefix())).collect()
+fn networks(cidrs: &[Subnet]) -> Networks {
+    cidrs.iter().map(|cidr| (cidr.network().address(), cidr.prefix())).collect()
 }
 
 fn explain(error: io::Error) -> io::Error {
     let cause = match error.kind() {
-        io::ErrorKind::Unsupported => "the kernel has no WireGuard, which --flannel-backend \
-             wireguard-native needs; use Linux 5.6 or newer with the module wireguard"
-            .to_owned(),
+        io::ErrorKind::Unsupported => format!(
+            "the kernel has no WireGuard, which --flannel-backend wireguard-native needs; use \
+             Linux 5.6 or newer with the module wireguard, or run `wireguard-go {DEVICE}`"
+        ),
         io::ErrorKind::AddrInUse => format!("another device or program uses UDP port {PORT}"),
         _ => error.to_string(),
     };

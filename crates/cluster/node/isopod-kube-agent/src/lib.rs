@@ -86,6 +86,7 @@ pub enum Error {
 /// Runs the agent. It waits for the runtime and the API server as long as they are down.
 pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Error> {
     let _lock = options.claim_root_directory().await?;
+    node::forbid_plaintext(&options).await;
     let server = server::Server::bind(&options)?;
     let agent = Agent::start(client, options, server.port()).await?;
     tokio::spawn(server.serve(agent.clone()));

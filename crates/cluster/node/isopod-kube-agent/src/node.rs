@@ -24,6 +24,7 @@ pub(crate) use pressure::relieve_pressure;
 pub(crate) use revocation::follow_revocation;
 pub(crate) use shutdown::await_shutdown;
 use tokio::time::{sleep, timeout};
+pub(crate) use wireguard::forbid_plaintext;
 
 use crate::agent::Agent;
 use crate::api;

@@ -13,7 +13,7 @@ use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
 use isopod_kube_overlay::probe::{Path, probe, probe_wireguard};
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::Node;
+use isopod_kube_types::core::{Node, NodeAddressType};
 use prost::Message;
 use serde::Serialize;
 use tokio::net::TcpStream;
@@ -61,7 +61,8 @@ pub(super) async fn image(agent: &Agent, parameters: &Parameters) -> Result<Resp
 }
 
 /// Serves `/paths`: the probes of the nodes that follow this one by name. `api-port` is also tried
-/// on servers, and so is the Raft port if this node serves it.
+/// on servers, and so is the Raft port if this node serves it. Each `api-address` is one that a
+/// server advertises.
 pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Paths, Refusal> {
     let unavailable = |reason: &str| Refusal::new(StatusCode::CONFLICT, reason);
     let member = |node: &Node| Member::of(&NodeView::from(node));
@@ -86,8 +87,11 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
         ports.extend(api_port.filter(|_| is_server(node)));
         ports.extend((has_raft && is_server(node)).then_some(RAFT_PORT));
         let is_wireguard = agent.options.wireguard;
+        let external = NodeView::from(&**node).addresses(NodeAddressType::ExternalIp);
+        let mut advertised = parameters.all("api-address").filter_map(|text| text.parse().ok());
+        let advertised = advertised.find(|address| external.contains(address));
         Some(tokio::task::spawn_blocking(move || match is_wireguard {
-            true => probe_wireguard(&own, &peer, &ports),
+            true => probe_wireguard(&own, &peer, &ports, advertised),
             false => probe(backend, &own, &peer, &ports),
         }))
     };
