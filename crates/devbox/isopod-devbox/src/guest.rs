@@ -28,6 +28,10 @@ impl Machine<'_> {
         text(self.config.ssh("username")).unwrap_or_else(|| DEFAULT_USER.to_owned())
     }
 
+    pub(crate) fn boot_timeout(&self) -> Duration {
+        Duration::from_secs(self.config.vm.get("boot_timeout").as_u64().unwrap_or(300))
+    }
+
     pub(crate) fn ssh_target(&self) -> Result<Target> {
         ensure!(self.state() == "running", "{} is not running: start it with `up`", self.name);
         let guest_port = self.config.ssh("guest_port").as_u64().unwrap_or(22);
@@ -102,8 +106,7 @@ impl<'a> Guest<'a> {
     pub(crate) fn connect(machine: &'a Machine<'a>) -> Result<Self> {
         let mut target = machine.ssh_target()?;
         let started = Instant::now();
-        let limit =
-            Duration::from_secs(machine.config.vm.get("boot_timeout").as_u64().unwrap_or(300));
+        let limit = machine.boot_timeout();
         let is_booted = machine.directory.join("configured").exists();
         let mut may_need_published_key = !machine.directory.join("private_key").exists();
         let mut probes = Probes::new(target.port);

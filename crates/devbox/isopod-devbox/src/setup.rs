@@ -11,7 +11,7 @@ use isopod_vagrantfile::texts;
 
 use crate::guest::Guest;
 use crate::project::Machine;
-use crate::{folders, ignition, network, rsync};
+use crate::{cloud_init, folders, ignition, network, rsync};
 
 const PREAMBLE: &str = "PATH=$PATH:/sbin:/usr/sbin\n";
 const BOOT_SCRIPT: &str = "/etc/devbox-boot.sh";
@@ -19,6 +19,7 @@ const UNIT_NAME: &str = "devbox-boot.service";
 
 pub(crate) fn configure(guest: &Guest<'_>) -> Result<()> {
     let machine = guest.machine;
+    cloud_init::wait(guest)?;
     folders::resolve_owners(guest)?;
 
     let addresses = address_script(machine)?;
@@ -39,11 +40,12 @@ fn address_script(machine: &Machine<'_>) -> Result<String> {
     for interface in network::interfaces(machine)?.iter().filter(|it| it.is_configured) {
         let mac = &interface.mac;
         let address = format!("{}/{}", interface.address, interface.prefix);
+        // NetworkManager, if it runs, would drop the address when its DHCP request times out.
         // The script of the previous `up` may have set an address that has changed since.
         writeln!(
             script,
             r#"nic=$(grep -l {mac} /sys/class/net/*/address | head -n 1 | cut -d/ -f5)
-! command -v nmcli >/dev/null || nmcli device set "$nic" managed no || :
+nmcli device set "$nic" managed no 2>/dev/null || :
 ip link set "$nic" up
 ip addr show dev "$nic" | grep -qF ' {address} ' || {{ ip -4 addr flush dev "$nic" || :; ip addr add {address} dev "$nic"; }}"#
         )?;
@@ -56,7 +58,9 @@ fn name_script(machine: &Machine<'_>) -> Result<String> {
     let mut hosts = Vec::new();
     for other in machine.project.select(&[])? {
         let hostname = other.config.vm.text("hostname");
-        let own = (other.name == machine.name && hostname.is_some()).then(|| [127, 0, 1, 1].into());
+        // cloud-init names a guest after its machine, and sudo complains if that does not resolve.
+        let is_renamed = hostname.is_some() || cloud_init::is_used(&other);
+        let own = (other.name == machine.name && is_renamed).then(|| [127, 0, 1, 1].into());
         let Some(address) = network::interfaces(&other)?.first().map(|it| it.address).or(own)
         else {
             continue;
@@ -78,6 +82,8 @@ fn name_script(machine: &Machine<'_>) -> Result<String> {
         hosts.push(quote(&format!("{address} {} # devbox", names.join(" "))));
     }
 
+    hosts.extend(added_hosts(machine).map(|entry| quote(&format!("{entry} # devbox"))));
+
     let mut script = String::new();
     if !hosts.is_empty() && machine.config.vm.get("allow_hosts_modification") != false {
         writeln!(script, "touch /etc/hosts; sed -i '/ # devbox$/d' /etc/hosts")?;
@@ -88,6 +94,15 @@ fn name_script(machine: &Machine<'_>) -> Result<String> {
         writeln!(script, "echo {short} >/etc/hostname; hostname {short}")?;
     }
     Ok(script)
+}
+
+/// Returns an address and its names for each `add_host` of the vagrant-hosts plugin's provisioner.
+fn added_hosts(machine: &Machine<'_>) -> impl Iterator<Item = String> {
+    let provisioners = machine.config.provisioners.iter().filter(|it| it.kind == "hosts");
+    let calls = provisioners.flat_map(|it| &it.settings.calls);
+    calls
+        .filter(|(name, _)| name == "add_host")
+        .map(|(_, arguments)| Vec::from_iter(arguments.iter().flat_map(texts)).join(" "))
 }
 
 /// Returns commands that make systemd or BusyBox's init run `commands` at each boot.

@@ -147,13 +147,24 @@ fn names_on(disk: &Path) -> Result<Vec<String>> {
 fn save(machines: &[Machine<'_>], name: &str) -> Result<()> {
     let running: Vec<_> = machines.iter().filter(|it| it.state() == "running").collect();
     for machine in &running {
-        isopod_ssh::Session::connect(&machine.ssh_target()?)?.output("sync")?;
+        // A guest that no longer answers is one that its user may well want to save.
+        if let Err(error) = flush(machine) {
+            ui::warn(&format!(
+                "==> {}: The snapshot lacks what the guest has not yet written to its disks: {error:#}",
+                machine.name
+            ));
+        }
     }
     let paused = running.iter().try_for_each(|it| lifecycle::pause(it, true));
     let saved = paused.and_then(|()| {
         machines.iter().try_for_each(|it| change(it, name, "blockdev-snapshot-internal-sync", "-c"))
     });
     running.iter().try_for_each(|it| lifecycle::pause(it, false)).and(saved)
+}
+
+fn flush(machine: &Machine<'_>) -> Result<()> {
+    isopod_ssh::Session::connect(&machine.ssh_target()?)?.output("sync")?;
+    Ok(())
 }
 
 fn restore(machines: &[Machine<'_>], name: &str, flags: &Parsed) -> Result<()> {
