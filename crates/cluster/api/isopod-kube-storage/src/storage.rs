@@ -75,7 +75,11 @@ impl Storage {
         let mirror = Arc::new(Mirror { backend, keys, cache: Arc::default() });
         // Loading the present first reports unreadable data, which a replay would only log.
         let current = mirror.load(0).await?;
-        mirror.load(REPLAY_REVISIONS).await?;
+        match mirror.load(REPLAY_REVISIONS).await {
+            // Earlier revisions may need a key that a rotation has deleted.
+            Ok(_) | Err(StorageError::Unreadable { .. }) => {}
+            Err(error) => return Err(error),
+        }
         let storage = Self { follower: tokio::spawn(Arc::clone(&mirror).follow()), mirror };
         storage.wait_for(current).await?;
         Ok(storage)

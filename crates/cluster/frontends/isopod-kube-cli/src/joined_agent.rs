@@ -10,13 +10,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 use isopod_base::times::Timestamp;
-use isopod_certificates::{Issued, SigningRequest};
+use isopod_certificates::{Description, Issued, SigningRequest};
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Config};
 use isopod_kube_join::{
     Cluster, JoinError, Joiner, NodeCertificates, NodeGrant, NodeRequest, Role, Token,
     wait_for_servers,
 };
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 
 use crate::children::{self, NodeProcesses};
@@ -29,6 +31,7 @@ use crate::{agent, component, join, pki, process};
 const CREDENTIALS: &str = "agent/credentials.json";
 const PID_FILE: &str = "agent/supervisor.pid";
 const RENEWAL_RETRY_S: i64 = 2;
+const FUTURE_RETRY_S: i64 = 30;
 
 #[derive(Serialize, Deserialize)]
 struct Credentials {
@@ -131,6 +134,13 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
 
 impl Credentials {
     fn renewal(&self) -> Renewal {
+        // Only the server's clock may be ahead, and then this one will never be seen to go back.
+        if is_from_the_future(&self.grant.certificates.kubelet) {
+            tracing::warn!(
+                "the node's certificate is not valid yet; compare this clock with the servers'"
+            );
+            return Renewal::in_seconds(FUTURE_RETRY_S);
+        }
         Renewal::of_new_certificates(Duration::from_secs(self.grant.lifetime_s))
     }
 
@@ -151,6 +161,12 @@ impl Credentials {
         }
         urls
     }
+}
+
+fn is_from_the_future(certificate: &str) -> bool {
+    let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok();
+    let description = der.and_then(|der| Description::of_der(&der).ok());
+    description.is_some_and(|description| description.not_before > Timestamp::now())
 }
 
 struct Node<'a> {

@@ -85,3 +85,25 @@ async fn a_write_that_outlasts_the_rotation_gets_the_new_key() -> Result<()> {
     assert!(Storage::open(Box::new(store), Some(new)).await?.get(&key).is_some());
     Ok(())
 }
+
+/// A copy of the store from just before the rotation's compaction still has the old revisions.
+#[tokio::test]
+async fn a_start_needs_no_key_of_earlier_revisions() -> Result<()> {
+    let directory = temp_dir("keys")?;
+    let store = Embedded::open(directory.path()).await?;
+    let [old, new] = [1, 2].map(|byte| EncryptionKey::new(&[byte; 32]));
+    let rotating = Storage::open_with_keys(Box::new(store.clone()), vec![old, new.clone()]).await?;
+
+    let key = Key::new("secrets", "a", "s");
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}});
+    let written = rotating.put(Write::new(&key, 0, "me"), &secret).await?;
+    let active = new.id().to_owned();
+    let rotation = KeyRotation { stage: KeyStage::ReencryptActive, active, next: None };
+    rotating.set_key_rotation(&rotation, 0, "me").await?;
+    assert_eq!(rotating.reencrypt(10).await?, 1);
+    // The replay now begins at a revision that has the Secret under the old key.
+    rotating.compact(written.revision).await?;
+
+    assert!(Storage::open(Box::new(store), Some(new)).await?.get(&key).is_some());
+    Ok(())
+}

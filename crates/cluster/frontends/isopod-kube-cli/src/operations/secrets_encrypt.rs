@@ -33,7 +33,7 @@ pub(super) static ROTATE_KEYS: Action = Action {
     names: &["secrets-encrypt rotate-keys"],
     usage: "[OPTIONS]",
     summary: "Encrypt all Secrets with a new key, and delete the old one",
-    details: "No server restarts, but all must be up. After an interruption, run it again. Earlier snapshots hold the earlier key, and stay restorable.",
+    details: "It saves a snapshot first. No server restarts, but all must be up. After an interruption, run it again. Earlier snapshots hold the earlier key, and stay restorable.",
     flags: &[CONNECTION_FLAGS],
     operands: Operands::None,
     run: |(), flags| block_on(rotate(&flags)),
@@ -65,6 +65,7 @@ async fn status(flags: &Parsed) -> Result<()> {
 
 async fn rotate(flags: &Parsed) -> Result<()> {
     let client = connect(flags)?;
+    save_before_rotation(&client).await.context("cannot rotate the key")?;
     let first = send(&client, Method::POST, "/begin").await;
     let mut progress: Progress = first.context("cannot rotate the key")?;
     say(&format!("Every server has the new key, {}.", progress.active_key))?;
@@ -76,6 +77,20 @@ async fn rotate(flags: &Parsed) -> Result<()> {
         reencrypted += progress.reencrypted;
     }
     say(&format!("Encrypted {reencrypted} Secrets again, and deleted the old key."))
+}
+
+/// Saves the key that is about to be deleted. Backups of an external datastore need it.
+async fn save_before_rotation(client: &Client) -> Result<()> {
+    let status: KeyStatus = send(client, Method::GET, "").await?;
+    if let Some(problem) = status.servers.into_iter().find_map(|server| server.problem) {
+        bail!(problem);
+    }
+    if status.stage.is_some_and(|stage| stage != KeyStage::ReencryptFinished) {
+        return Ok(());
+    }
+
+    let saved = super::snapshot::save(client, "before-rotation").await?;
+    say(&format!("Saved the snapshot {}, which holds the old key.", saved.name))
 }
 
 async fn send<T: DeserializeOwned>(client: &Client, method: Method, path: &str) -> Result<T> {

@@ -77,6 +77,9 @@ fn three_servers_change_their_key_under_writes_and_refuse_while_one_is_down() ->
     assert_eq!(fs::read(a.path(KEY_FILE))?, new);
     assert_eq!(status(&a)?["stage"], "reencrypt_finished");
 
+    let snapshots = a.run(isopod(), "cluster snapshot list")?;
+    assert_eq!(snapshots.matches("before-rotation-a-").count(), 1, "{snapshots}");
+
     // A start reads every Secret from the store, with the one key that is left.
     c.restart(&flags("c"))?;
     assert_eq!(count(&c)?, written + 1);
