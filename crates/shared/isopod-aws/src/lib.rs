@@ -10,6 +10,7 @@
 //! ```
 
 mod arguments;
+mod bucket;
 mod chain;
 #[doc(hidden)]
 pub mod http;
@@ -30,8 +31,10 @@ use serde_json::Value as Json;
 pub use self::arguments::Arguments;
 #[doc(hidden)]
 pub use self::arguments::{expand_home, read_text, variable};
+#[doc(hidden)]
+pub use self::bucket::Bucket;
 use self::chain::Source;
-use self::http::Answer;
+use self::http::{Answer, Http};
 use self::profile::SharedConfig;
 pub use self::service::Services;
 
@@ -104,6 +107,13 @@ impl Aws {
             forbidden_accounts: settings.list("forbidden_account_ids"),
             current: Mutex::default(),
         })
+    }
+
+    /// Replaces the HTTP client, for a caller that has its own CAs, proxies or time limits.
+    #[doc(hidden)]
+    pub fn with_http(mut self, http: Http) -> Self {
+        self.services.http = http;
+        self
     }
 
     /// Signs and sends a request, and retries transient failures.

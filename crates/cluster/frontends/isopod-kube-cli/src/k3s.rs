@@ -62,7 +62,7 @@ pub(crate) fn check(flags: &Parsed) -> Result<()> {
 }
 
 fn review(flags: &Parsed) -> Result<Vec<String>> {
-    let mut notes = Vec::new();
+    let mut notes = Vec::from_iter(crate::operations::s3_flags::review(flags)?);
     for rule in flags::rules() {
         for value in flags.list(rule.name) {
             notes.push(rule.judge(&format!("--{}", rule.name), value)?);
@@ -116,6 +116,11 @@ mod tests {
             ("--selinux", "refused"),
             ("--selinux=false", "noted"),
             ("--rootless", "refused"),
+            ("--etcd-s3 --etcd-s3-bucket b", "honoured"),
+            ("--etcd-s3 --etcd-s3-secret-key hunter2", "refused"),
+            ("--etcd-s3 --etcd-s3-bucket b --etcd-s3-retention all", "refused"),
+            ("--etcd-s3 --etcd-s3-bucket b --etcd-s3-config-secret s", "noted"),
+            ("--etcd-s3-timeout soon", "noted"),
             ("--cluster-reset", "refused"),
             ("--default-runtime gvisor", "refused"),
             ("--default-runtime runc", "noted"),

@@ -47,7 +47,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
 
-use isopod_command::{Command, Program, Request};
+use isopod_command::{Command, Dialect, Program, Request, Syntax};
 
 #[cfg(feature = "offers")]
 pub use offers::process::{Mesos, MesosMaster, MesosNode};
@@ -131,7 +131,9 @@ fn run(name: &str, prefix: &[&str], commands: &[&Action], arguments: Vec<OsStrin
         Ok(words) => words,
         Err(word) => return report(&anyhow::anyhow!("{word:?} is not valid UTF-8"), USAGE_CODE),
     };
+    let aliases = if prefix.is_empty() { operations::s3_flags::ALIASES } else { &[] };
     let program = Program {
+        syntax: Syntax { aliases, ..Syntax::new(Dialect::Pflag) },
         commands: commands.iter().map(|command| command.spec()).collect(),
         groups: if prefix.is_empty() { GROUPS } else { &[] },
         usage_code: USAGE_CODE,

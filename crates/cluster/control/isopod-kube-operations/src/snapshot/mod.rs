@@ -2,6 +2,8 @@
 
 pub mod format;
 mod restore;
+#[doc(hidden)]
+pub mod s3;
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
@@ -9,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use isopod_base::chain;
 use isopod_base::files::{self, FileError};
 use isopod_base::times::Timestamp;
 use isopod_kube_storage::{Backend, Entry, Revision, StorageError};
@@ -26,6 +29,8 @@ pub const TOKEN_FILE: &str = "token";
 const OBJECTS_PREFIX: &str = "/isopod/objects/";
 /// The file that is being written. A crash leaves it, and the next snapshot overwrites it.
 const UNFINISHED: &str = ".unfinished";
+/// The difference between clocks, or the step of one, that does not count as a jump.
+const CLOCK_SKEW_S: i64 = 300;
 const READ_ATTEMPTS: usize = 5;
 
 /// Contents by their paths below the server's directory.
@@ -147,32 +152,46 @@ impl Snapshots {
         retention: usize,
         next: impl Fn(i64) -> Option<i64>,
     ) {
-        while let Some(due) = next(Timestamp::now().seconds()) {
-            // Short sleeps follow the wall clock when it is set or the machine is suspended.
-            while let left @ 1.. = due - Timestamp::now().seconds() {
-                tokio::time::sleep(Duration::from_secs(left.min(60).unsigned_abs())).await;
+        self.save_on_schedule_then(backend, prefix, retention, next, |_| async {}).await;
+    }
+
+    /// Like [`Self::save_on_schedule`], and passes each new snapshot to `then`.
+    #[doc(hidden)]
+    pub async fn save_on_schedule_then<F: Future<Output = ()>>(
+        &self,
+        backend: &dyn Backend,
+        prefix: &str,
+        retention: usize,
+        next: impl Fn(i64) -> Option<i64>,
+        then: impl Fn(Summary) -> F,
+    ) {
+        loop {
+            let planned_s = Timestamp::now().seconds();
+            let Some(due_s) = next(planned_s) else { return };
+            if !sleep_until(planned_s, due_s).await {
+                continue;
             }
-            let saved = self.save(backend, prefix).await;
-            match saved.and_then(|saved| self.prune(prefix, retention).map(|()| saved)) {
-                Ok(saved) => tracing::info!("saved the snapshot {}", saved.path.display()),
+
+            let saved = match self.save(backend, prefix).await {
+                Ok(saved) => saved,
                 Err(error) => {
-                    tracing::error!(
-                        "the scheduled snapshot failed: {}",
-                        isopod_base::chain(&error)
-                    );
+                    tracing::error!("the scheduled snapshot failed: {}", chain(&error));
+                    continue;
                 }
+            };
+            if let Err(error) = self.prune(prefix, retention) {
+                tracing::error!("cannot delete earlier snapshots: {}", chain(&error));
             }
+            tracing::info!("saved the snapshot {}", saved.path.display());
+            then(saved).await;
         }
     }
 
     /// Deletes all but the newest `retention` of this server's snapshots with a prefix.
     pub fn prune(&self, prefix: &str, retention: usize) -> Result<(), Error> {
-        let start = format!("{prefix}-{}-", self.server);
-        let is_match =
-            |name: &str| name.strip_prefix(&start).is_some_and(|s| s.parse::<i64>().is_ok());
-        let mut all = list(&self.directory)?;
-        all.retain(|summary| is_match(&summary.name) && retention > 0);
-        all.iter().rev().skip(retention).try_for_each(|old| delete(&self.directory, &old.name))
+        let all = list(&self.directory)?;
+        let surplus = surplus(&all, prefix, &self.server, retention);
+        surplus.into_iter().try_for_each(|old| delete(&self.directory, &old.name))
     }
 
     /// Reads the objects at one revision, and the keys that belong to them. A rotation may change
@@ -218,8 +237,45 @@ pub fn list(directory: &Path) -> Result<Vec<Summary>, Error> {
     };
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let mut all: Vec<_> = names.filter_map(|name| find(directory, &name).ok()).collect();
-    all.sort_by(|a, b| (&a.created, &a.name).cmp(&(&b.created, &b.name)));
+    sort(&mut all);
     Ok(all)
+}
+
+fn sort(all: &mut [Summary]) {
+    all.sort_by(|a, b| (&a.created, &a.name).cmp(&(&b.created, &b.name)));
+}
+
+/// Returns all but the newest `retention` of a server's snapshots with a prefix; none if that is 0.
+/// `all` has the oldest first.
+///
+/// Those from the future stay and do not count. After the clock has been ahead, they would
+/// otherwise displace every new one.
+#[doc(hidden)]
+pub fn surplus<'a>(
+    all: &'a [Summary],
+    prefix: &str,
+    server: &str,
+    retention: usize,
+) -> Vec<&'a Summary> {
+    let start = format!("{prefix}-{server}-");
+    let latest_s = Timestamp::now().seconds() + CLOCK_SKEW_S;
+    let counts = |summary: &&Summary| {
+        summary.name.strip_prefix(&start).is_some_and(|seconds| seconds.parse::<u64>().is_ok())
+            && Timestamp::parse(&summary.created).is_ok_and(|time| time.seconds() <= latest_s)
+    };
+    all.iter().rev().filter(|_| retention > 0).filter(counts).skip(retention).collect()
+}
+
+/// Sleeps until `due_s`. Returns false as soon as the clock has gone back before `planned_s`.
+async fn sleep_until(planned_s: i64, due_s: i64) -> bool {
+    // Short sleeps follow the wall clock when it is set or the machine is suspended.
+    loop {
+        let now_s = Timestamp::now().seconds();
+        if now_s >= due_s || now_s < planned_s - CLOCK_SKEW_S {
+            return now_s >= due_s;
+        }
+        tokio::time::sleep(Duration::from_secs((due_s - now_s).min(60).unsigned_abs())).await;
+    }
 }
 
 /// Returns the snapshot with a name.

@@ -3,7 +3,7 @@
 //! The new store is built beside the old one and swapped in by one rename. The old one is kept.
 
 use std::fs::{self, File};
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
@@ -41,9 +41,19 @@ impl Restore {
     /// Reads a snapshot for the server in `server_directory`, which need not exist yet.
     pub fn prepare(path: &Path, token: &str, server_directory: &Path) -> Result<Self, Error> {
         let file = File::open(path).map_err(FileError::at("open", path))?;
+        Self::prepare_from(&mut BufReader::new(file), path, token, server_directory)
+    }
+
+    /// Like [`Self::prepare`], from a stream. `path` names it in errors.
+    #[doc(hidden)]
+    pub fn prepare_from(
+        input: &mut dyn Read,
+        path: &Path,
+        token: &str,
+        server_directory: &Path,
+    ) -> Result<Self, Error> {
         let unreadable = |source| Error::Format { path: path.to_owned(), source };
-        let (header, content) =
-            format::read(&mut BufReader::new(file), token).map_err(unreadable)?;
+        let (header, content) = format::read(input, token).map_err(unreadable)?;
         let is_below =
             |name: &str| Path::new(name).components().all(|c| matches!(c, Component::Normal(_)));
         if !content.files.iter().all(|(name, _)| is_below(name)) {

@@ -97,3 +97,19 @@ fn pruning_keeps_the_newest_and_the_snapshots_of_others() -> Result {
     assert!(matches!(snapshot::delete(root.path(), "../x"), Err(Error::Name(_))));
     Ok(())
 }
+
+#[test]
+fn snapshots_from_the_future_displace_none() {
+    let summary = |(name, year): (&str, u32)| snapshot::Summary {
+        name: name.into(),
+        path: name.into(),
+        size_bytes: 1,
+        created: format!("{year}-01-01T00:00:00Z"),
+        server: "a".into(),
+        objects: 1,
+    };
+    let all = [("cron-a-1", 2001), ("cron-a-2", 2002), ("cron-a-3", 2200)].map(summary);
+    let surplus = snapshot::surplus(&all, "cron", "a", 1);
+    assert_eq!(Vec::from_iter(surplus.iter().map(|it| &it.name)), ["cron-a-1"]);
+    assert!(snapshot::surplus(&all, "cron", "a", 0).is_empty());
+}

@@ -16,7 +16,6 @@ const NO_PROVIDERS: &str =
 const NO_VPN: &str =
     "isopod starts no VPN; start it first, and name its interface in --flannel-iface";
 const RESTORE: &str = "stop the server and run `isopod cluster restore`";
-const NO_S3: &str = "snapshots are not sent to S3; copy them from --etcd-snapshot-dir";
 
 /// A flag and its treatment.
 #[derive(Clone, Copy)]
@@ -80,22 +79,6 @@ const SERVER: &[Entry] = &[
     value("egress-selector-mode", Any, "the API server connects to nodes and pods directly"),
     switch("embedded-registry", Any, "nodes share images without a registry"),
     switch("etcd-expose-metrics", Any, "the embedded store has no port for clients or metrics"),
-    switch("etcd-s3", Accepts::None, NO_S3),
-    value("etcd-s3-access-key", Any, NO_S3),
-    value("etcd-s3-bucket", Any, NO_S3),
-    value("etcd-s3-bucket-lookup-type", Any, NO_S3),
-    value("etcd-s3-config-secret", Any, NO_S3),
-    value("etcd-s3-endpoint", Any, NO_S3),
-    value("etcd-s3-endpoint-ca", Any, NO_S3),
-    value("etcd-s3-folder", Any, NO_S3),
-    switch("etcd-s3-insecure", Any, NO_S3),
-    value("etcd-s3-proxy", Any, NO_S3),
-    value("etcd-s3-region", Any, NO_S3),
-    value("etcd-s3-retention", Any, NO_S3),
-    value("etcd-s3-secret-key", Any, NO_S3),
-    value("etcd-s3-session-token", Any, NO_S3),
-    switch("etcd-s3-skip-ssl-verify", Any, NO_S3),
-    value("etcd-s3-timeout", Any, NO_S3),
     switch("flannel-ipv6-masq", Any, "traffic that leaves the cluster is always masqueraded"),
     value("secrets-encryption-provider", Any, "Secrets are always encrypted with AES-256-GCM"),
     value("servicelb-namespace", Any, "the load balancer runs no pods"),

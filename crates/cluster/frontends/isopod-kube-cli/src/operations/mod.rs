@@ -1,6 +1,8 @@
 //! The commands of `isopod cluster` that operate a whole cluster.
 
+mod places;
 mod restore;
+pub(crate) mod s3_flags;
 pub(crate) mod secrets_encrypt;
 pub(crate) mod service;
 mod simulate;
@@ -29,6 +31,7 @@ pub(crate) static COMMANDS: &[&Action] = &[
     &simulate::COMMAND,
     &snapshot::DELETE,
     &snapshot::LIST,
+    &snapshot::PRUNE,
     &snapshot::SAVE,
     &status::REMOVE,
     &status::STATUS,
@@ -36,7 +39,7 @@ pub(crate) static COMMANDS: &[&Action] = &[
 ];
 
 pub(crate) const SNAPSHOT_GROUP: Group =
-    Group { name: "snapshot", summary: "Save, list and delete snapshots of the cluster" };
+    Group { name: "snapshot", summary: "Save, list, prune and delete snapshots of the cluster" };
 
 const CONNECTION_FLAGS: &[Flag] = &[
     text("context", ' ', "Context of the kubeconfig to use"),
@@ -83,6 +86,6 @@ fn say(line: &str) -> Result<()> {
     Ok(writeln!(stdout(), "{}", sanitize(line))?)
 }
 
-fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
+fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }

@@ -6,9 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use isopod_command::output::stdout;
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
-use isopod_kube_operations::snapshot::{DEFAULT_DIRECTORY, Recovery, Restore, TOKEN_FILE};
+use isopod_kube_operations::snapshot::s3::Source;
+use isopod_kube_operations::snapshot::{
+    DEFAULT_DIRECTORY, Recovery, Restore, TOKEN_FILE, check_name,
+};
 
-use super::{block_on, say};
+use super::{block_on, s3_flags, say};
 use crate::Action;
 
 const FLAGS: &[Flag] = &[
@@ -29,9 +32,11 @@ pub(super) static RESTORE: Action = Action {
     examples: &[
         ("restore on-demand-alpha-1790000000", "Go back to one of this server's snapshots"),
         ("restore --token-file token backup.snapshot", "Restore on a new machine"),
+        ("restore --token-file token --etcd-s3-bucket backups NAME", "Restore from S3"),
     ],
     flags: &[
         FLAGS,
+        s3_flags::BUCKET,
         &[
             text(
                 "token",
@@ -60,11 +65,7 @@ pub(super) static RECOVER: Action = Action {
 
 fn restore(flags: &Parsed) -> Result<()> {
     let directory = server_directory(flags)?;
-    let named = directory.join(DEFAULT_DIRECTORY).join(&flags.operands[0]);
-    let given = Path::new(&flags.operands[0]);
-    let file = if !given.exists() && named.exists() { &named } else { given };
-    ensure!(file.exists(), "{} is neither a file nor a snapshot of this server", given.display());
-    let restore = Restore::prepare(file, &token(flags, &directory)?, &directory)?;
+    let restore = prepare(flags, &directory)?;
 
     let header = &restore.header;
     say(&format!(
@@ -78,6 +79,25 @@ fn restore(flags: &Parsed) -> Result<()> {
         return Ok(());
     }
     print_next_steps("Restored", restore.commit()?)
+}
+
+/// Reads and verifies the snapshot that the operand names: in S3, as a file, or on this server.
+fn prepare(flags: &Parsed, directory: &Path) -> Result<Restore> {
+    let name = &flags.operands[0];
+    if let Some(Source::Flags(bucket)) = s3_flags::of_command(flags)? {
+        check_name(name)?;
+        let token = token(flags, directory)?;
+        let file = block_on(async { Ok(bucket.download(name).await?) })?;
+        let path = PathBuf::from(format!("{}/{name}", bucket.location()));
+        return Ok(Restore::prepare_from(&mut &file[..], &path, &token, directory)?);
+    }
+    ensure!(s3_flags::switch(flags) != Some(true), "--etcd-s3 needs --etcd-s3-bucket here");
+
+    let named = directory.join(DEFAULT_DIRECTORY).join(name);
+    let given = Path::new(name);
+    let file = if !given.exists() && named.exists() { &named } else { given };
+    ensure!(file.exists(), "{} is neither a file nor a snapshot of this server", given.display());
+    Ok(Restore::prepare(file, &token(flags, directory)?, directory)?)
 }
 
 async fn recover(flags: &Parsed) -> Result<()> {

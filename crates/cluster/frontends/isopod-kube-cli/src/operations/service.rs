@@ -14,15 +14,28 @@ use isopod_kube_controllers::next_time;
 use isopod_kube_join::{Enrollment, SERVER_NAME, SHARED_FILES};
 use isopod_kube_operations::rotation::{self, Rotations};
 use isopod_kube_operations::routes::{MACHINE_ROUTES, Refusal, Request, Routes};
+use isopod_kube_operations::snapshot::s3::Uploader;
 use isopod_kube_operations::snapshot::{DEFAULT_DIRECTORY, Snapshots, check_name};
 use isopod_kube_storage::Storage;
 use isopod_store::Store;
+
+use super::s3_flags;
 
 const DEFAULT_SCHEDULE: &str = "0 */12 * * *";
 const DEFAULT_NAME: &str = "etcd-snapshot";
 
 /// The flags of `isopod server` for snapshots, which are k3s's.
-pub(crate) const FLAGS: &[Flag] = &[
+pub(crate) const FLAGS: &[Flag] = &{
+    let mut all = [OWN_FLAGS[0]; OWN_FLAGS.len() + s3_flags::BUCKET.len()];
+    let (own, bucket) = all.split_at_mut(OWN_FLAGS.len());
+    own.copy_from_slice(OWN_FLAGS);
+    bucket.copy_from_slice(s3_flags::BUCKET);
+    all
+};
+
+const OWN_FLAGS: &[Flag] = &[
+    s3_flags::SECRET,
+    s3_flags::RETENTION,
     boolean("etcd-disable-snapshots", ' ', "Do not save snapshots on a schedule"),
     boolean("etcd-snapshot-compress", ' ', "Compress snapshots, which is always done"),
     text("etcd-snapshot-dir", ' ', "Directory for snapshots (default: DATA-DIR/server/snapshots)"),
@@ -62,21 +75,15 @@ pub(crate) fn serve(
     );
     let directory = std::path::absolute(directory)?;
     let snapshots = Arc::new(Snapshots::new(directory, own.clone(), name.clone(), SHARED_FILES));
+    let s3 = s3_flags::of_server(flags)?;
+    let uploader =
+        s3.map(|source| Arc::new(Uploader { source, snapshots: Arc::clone(&snapshots) }));
 
     // An external datastore has backups of its own, as with k3s.
     if store.is_some() && !flags.on("etcd-disable-snapshots") {
-        let (server, snapshots) = (Arc::clone(server), Arc::clone(&snapshots));
-        let prefix = flags.get("etcd-snapshot-name").unwrap_or(DEFAULT_NAME).to_owned();
-        let schedule =
-            flags.get("etcd-snapshot-schedule-cron").unwrap_or(DEFAULT_SCHEDULE).to_owned();
-        let retention = flags.int("etcd-snapshot-retention").unwrap_or(5) as usize;
-        tokio::spawn(async move {
-            let next = |now| next_time(&schedule, now);
-            tokio::select! {
-                () = snapshots.save_on_schedule(server.storage().backend(), &prefix, retention, next) => {}
-                () = server.stopped() => {}
-            }
-        });
+        start_schedule(Arc::clone(server), Arc::clone(&snapshots), uploader.clone(), flags)?;
+    } else if uploader.is_some() {
+        tracing::warn!("this server has no schedule, so only snapshots on demand go to S3");
     }
     let rotations = Rotations {
         name: name.clone(),
@@ -86,7 +93,37 @@ pub(crate) fn serve(
         files: Default::default(),
     };
     let routes = Routes { name, store: store.cloned(), snapshots, access: access(&own) };
-    server.add_routes(Arc::new(Added { routes, rotations }));
+    server.add_routes(Arc::new(Added { routes, rotations, uploader }));
+    Ok(())
+}
+
+fn start_schedule(
+    server: Arc<Server>,
+    snapshots: Arc<Snapshots>,
+    uploader: Option<Arc<Uploader>>,
+    flags: &Parsed,
+) -> Result<()> {
+    let prefix = flags.get("etcd-snapshot-name").unwrap_or(DEFAULT_NAME).to_owned();
+    let schedule = flags.get("etcd-snapshot-schedule-cron").unwrap_or(DEFAULT_SCHEDULE).to_owned();
+    let on_disk = flags.int("etcd-snapshot-retention").unwrap_or(5) as usize;
+    let in_s3 = match uploader {
+        Some(_) => s3_flags::retention(flags)?.unwrap_or(on_disk),
+        None => on_disk,
+    };
+
+    tokio::spawn(async move {
+        let storage = server.storage();
+        let next = |now| next_time(&schedule, now);
+        let upload = |saved| async {
+            if let Some(uploader) = &uploader {
+                uploader.keep(storage, saved, &prefix, in_s3).await;
+            }
+        };
+        tokio::select! {
+            () = snapshots.save_on_schedule_then(storage.backend(), &prefix, on_disk, next, upload) => {}
+            () = server.stopped() => {}
+        }
+    });
     Ok(())
 }
 
@@ -131,6 +168,7 @@ impl isopod_kube_apiserver::Routes for Admission {
 struct Added {
     routes: Routes,
     rotations: Rotations,
+    uploader: Option<Arc<Uploader>>,
 }
 
 impl Added {
@@ -139,6 +177,11 @@ impl Added {
         storage: &Storage,
         request: Request<'_>,
     ) -> Option<Result<Bytes, Refusal>> {
+        if let Some(uploader) = &self.uploader
+            && let Some(reply) = uploader.respond(storage, request).await
+        {
+            return Some(reply);
+        }
         match self.rotations.respond(storage, request).await {
             None => self.routes.respond(storage, request).await,
             reply => reply,

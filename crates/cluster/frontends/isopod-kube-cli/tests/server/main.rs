@@ -16,6 +16,7 @@ mod mock;
 mod peers;
 mod reads;
 mod rotation;
+mod s3;
 mod sequences;
 mod startup;
 mod upstream;

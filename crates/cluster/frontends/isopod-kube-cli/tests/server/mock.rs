@@ -1,7 +1,7 @@
 //! An HTTPS server on a loopback port that stands in for a webhook, an extension or a provider.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -31,6 +31,13 @@ impl Mock {
     pub(crate) fn start(
         answer: impl Fn(Received) -> Value + Send + Sync + 'static,
     ) -> Result<Self> {
+        Self::listen(move |stream| serve(stream, &answer))
+    }
+
+    /// Starts a server that leaves the protocol above TLS to `serve`.
+    pub(crate) fn listen(
+        serve: impl Fn(StreamOwned<ServerConnection, TcpStream>) -> Result<()> + Send + Sync + 'static,
+    ) -> Result<Self> {
         let identity = rcgen::generate_simple_self_signed(
             ["127.0.0.1", "hook.default.svc", "kubernetes"].map(String::from),
         )?;
@@ -43,7 +50,7 @@ impl Mock {
                 .with_single_cert(vec![identity.cert.der().clone()], key.into())?,
         );
         let listener = TcpListener::bind("127.0.0.1:0")?;
-        let answer = Arc::new(answer);
+        let serve = Arc::new(serve);
         let address = listener.local_addr()?;
         let connections = Arc::<AtomicUsize>::default();
         let accepted = Arc::clone(&connections);
@@ -52,8 +59,8 @@ impl Mock {
                 accepted.fetch_add(1, Ordering::Relaxed);
                 stream.set_nodelay(true).ok();
                 let connection = ServerConnection::new(tls.clone()).expect("valid settings");
-                let answer = answer.clone();
-                std::thread::spawn(move || serve(StreamOwned::new(connection, stream), &*answer));
+                let serve = serve.clone();
+                std::thread::spawn(move || serve(StreamOwned::new(connection, stream)));
             }
         });
         Ok(Self {
