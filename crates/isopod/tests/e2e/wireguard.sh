@@ -1,85 +1,168 @@
 #!/bin/sh
-# Runs under `hosts.sh isolate`. The server a is public at 192.0.2.1. The agent b is behind this
-# namespace, which masquerades it and lets no connection in. Neither reaches the other's node IP.
+# Runs under `hosts.sh isolate`. The server a is public at 192.0.2.1, but its node IP is private.
+# The agents b and c share a home, and d has another. This namespace is the router of both homes:
+# it masquerades them, and lets no connection in.
 set -eu
-cd /tmp
-trap '[ $? = 0 ] || for host in a b; do hosts log $host | tail -n 40; done' EXIT
+cd "$HOSTS_DIR"
+report() { for host in a b c d; do hosts log $host | tail -n 20 && on $host wg; done; }
+trap '[ $? = 0 ] || report' EXIT
 
-step() { echo "$(cut -d ' ' -f 1 /proc/uptime) $*"; }
+step() { echo "$(date +%T) $*"; }
 k() { isopod kubectl "$@"; }
 patiently() {
-    deadline=$(($(date +%s) + 300))
+    deadline=$(($(date +%s) + 400))
     until output=$("$@" 2>&1); do
         [ "$(date +%s)" -lt "$deadline" ] || { echo "not in time: $*: $output"; exit 1; }
-        sleep 2
+        sleep 1
     done
 }
 equal() { [ "$1" = "$2" ] || { echo "expected '$2', got '$1'"; return 1; }; }
-# fetches POD ADDRESS: the pod gets all of the other's page, which fills many packets.
+# prints TEXT COMMAND...
+prints() {
+    text=$1
+    shift
+    printed=$("$@" 2>&1 || :)
+    case $printed in *"$text"*) ;; *) echo "no '$text' in '$printed'" && return 1 ;; esac
+}
+address() { k get pod "web-$1" -o 'jsonpath={.status.podIP}'; }
+range() { k get node "$1" -o 'jsonpath={.spec.podCIDR}'; }
+key() { k get node "$1" -o 'jsonpath={.metadata.annotations.isopod\.io/wireguard-public-key}'; }
+has_new_key() { new=$(key "$1") && [ -n "$new" ] && [ "$new" != "$2" ]; }
+# fetches FROM TO: one node's pod gets all of the other's page, which fills many packets.
 fetches() {
-    equal "$(k exec "$1" -- sh -c "timeout 20 wget -qO- $2:8080 | grep -c MARKER")" 20000
+    equal "$(k exec "web-$1" -- sh -c "timeout 20 wget -qO- $(address "$2"):8080 | grep -c MARKER")" 20000
+}
+# Besides serving its page, a pod keeps sending to the first pods of all ranges, whatever their state.
+run_pod() {
+    k create -f - <<END
+{apiVersion: v1, kind: Pod, metadata: {name: web-$1}, spec: {nodeName: $1, containers: [
+  {name: web, image: bb, command: [sh, -c, "hostname; cd /tmp; yes MARKER | head -n 20000 >index.html;
+    for n in 0 1 2 3 200; do while :; do ping -qp 4d -s 200 10.42.\$n.2; sleep 1; done >/dev/null 2>&1 & done;
+    httpd -vv -f -p 8080"]}]}}
+END
 }
 packets() { tcpdump -Z root -nr link.pcap "$1" 2>/dev/null | wc -l; }
+# A kernel without WireGuard gets the device from wireguard-go.
+cat >device.sh <<'END'
+if ip link add probe type wireguard 2>/dev/null; then ip link delete probe; else wireguard-go isopod-wg 2>/dev/null; fi
+END
+# agent.sh NETWORK NUMBER: the start of a machine at home.
+cat >agent.sh <<'END'
+ip address flush dev eth0 scope global
+ip -6 route flush default
+ip address add "$1.$2/24" dev eth0
+ip route add default via "$1.1"
+sh device.sh
+exec isopod agent --server https://192.0.2.1:6443 --token secret $(cat "$(hostname).flags" 2>/dev/null)
+END
 
-hosts create a b
+step routers
+hosts create a b c d
 on a ip address add 10.9.0.1/32 dev eth0
-ip link set port2 nomaster
-ip address add 198.51.100.1/24 dev port2
-on b sh -ec 'ip address flush dev eth0 scope global
-    ip address add 198.51.100.2/24 dev eth0; ip route add default via 198.51.100.1'
+ip link add home1 up type bridge
+ip link add home2 up type bridge
+ip address add 198.51.100.1/24 dev home1
+ip address add 203.0.113.1/24 dev home2
+ip link set port2 master home1
+ip link set port3 master home1
+ip link set port4 master home2
 echo 1 >/proc/sys/net/ipv4/ip_forward
+[ ! -d /proc/sys/net/bridge ] || echo 0 >/proc/sys/net/bridge/bridge-nf-call-iptables
 nft -f - <<END
 table ip router {
-    chain out { type nat hook postrouting priority 100; iifname port2 masquerade random; }
-    chain in { type filter hook forward priority 0; oifname port2 ct state new drop; }
+    chain out { type nat hook postrouting priority 100; iifname { home1, home2 } masquerade random; }
+    chain in { type filter hook forward priority 0; oifname { home1, home2 } ct state new drop; }
 }
 END
-# The agent's link, where packets that the router cannot deliver show too, and the server's.
-tcpdump -Z root -Uni any -w link.pcap ip 2>tcpdump.log &
+# All links, where packets that the router cannot deliver show too. Loopback has the port forwarding.
+tcpdump -Z root -Uni any -w link.pcap ip and not host 127.0.0.1 2>tcpdump.log &
 capture=$!
 patiently grep listening tcpdump.log
 
 step join
+on a sh device.sh
 hosts service a isopod server --token secret --flannel-backend wireguard-native --flannel-external-ip \
-    --node-ip 10.9.0.1 --node-external-ip 192.0.2.1 --advertise-address 192.0.2.1 --disable traefik,servicelb
+    --node-ip 10.9.0.1 --node-external-ip 192.0.2.1 --disable traefik,servicelb
 hosts kubeconfig a
-hosts service b isopod agent --server https://192.0.2.1:6443 --token secret
-patiently k wait node/a node/b --for condition=Ready
+hosts service b sh agent.sh 198.51.100 2
+hosts service c sh agent.sh 198.51.100 3
+hosts service d sh agent.sh 203.0.113 4
+patiently k wait node/a node/b node/c node/d --for condition=Ready
 
-step pods
+step "images: only b has one, c copies it directly and d through the relay"
 mkdir -p rootfs/bin rootfs/tmp
 cp /bin/busybox rootfs/bin
 chroot rootfs /bin/busybox --install -s /bin
-# Only b has the image, so a copies it through the tunnel.
 tar -C rootfs -c . | on b isopod import --change 'ENV PATH=/bin' - bb
 patiently k get serviceaccount default
-for node in a b; do
-    k create -f - <<END
-{apiVersion: v1, kind: Pod, metadata: {name: web-$node}, spec: {nodeName: $node, containers: [
-  {name: web, image: bb, command: [sh, -c, "hostname; cd /tmp; yes MARKER | head -n 20000 >index.html; httpd -f -p 8080"]}]}}
-END
-done
-patiently k wait pod/web-a pod/web-b --for condition=Ready
-a=$(k get pod web-a -o 'jsonpath={.status.podIP}')
-b=$(k get pod web-b -o 'jsonpath={.status.podIP}')
+patiently prints '12 paths between 4 nodes work' isopod cluster doctor
+for node in b c d; do run_pod $node; done
+patiently k wait pod/web-b pod/web-c pod/web-d --for condition=Ready
 
-step traffic
-patiently fetches web-a "$b"
-fetches web-b "$a"
-equal "$(k logs web-b)" web-b
-equal "$(k exec web-b -- cat /sys/class/net/eth0/mtu)" 1420
-patiently k top node b
+step "the relay, which has no pod itself, keeps the client's address"
+fetches b d
+fetches d b
+prints "$(address b)]:" k logs web-d
+on b wg show isopod-wg allowed-ips >allowed
+equal "$(grep -cF "$(range c)" allowed) $(grep -cF "$(range d)" allowed)" '1 0'
 
-step new key
-on b ip link delete isopod-wg
-patiently fetches web-a "$b"
+step "the server reaches an agent, and its pods reach the server"
+run_pod a
+patiently k wait pod/web-a --for condition=Ready
+fetches a d
+fetches d a
+equal "$(k logs web-d | head -n 1)" web-d
+equal "$(k exec web-d -- cat /sys/class/net/eth0/mtu)" 1420
+k exec web-d -- sh -c 'timeout 20 nc 10.43.0.1 443 </dev/null'
+patiently k top node d
+isopod kubectl port-forward web-d 18080:8080 >/dev/null &
+patiently prints MARKER busybox wget -qO- 127.0.0.1:18080
+kill $!
 
-step no plaintext for a node without a route
-k exec web-b -- sh -c 'echo MARKER | timeout 3 nc 10.42.200.2 80 || true'
+step "neighbours need no relay"
+on a nft 'add table ip test; add chain ip test cut { type filter hook forward priority 0; policy drop; }'
+fetches b c
+on a nft delete table ip test
+
+step "a new key"
+old=$(key d)
+on d ip link delete isopod-wg
+sleep 3
+on d sh device.sh
+patiently has_new_key d "$old"
+patiently fetches b d
+
+step "a reboot"
+old=$(key d)
+hosts power-off d
+hosts power-on d
+ip link set port4 master home2
+patiently has_new_key d "$old"
+patiently fetches d b
+
+step "a node with another backend sends nothing"
+echo --flannel-backend=vxlan --flannel-external-ip=false >c.flags
+hosts power-off c
+hosts power-on c
+ip link set port3 master home1
+patiently prints 'c has no WireGuard key' isopod cluster doctor
+patiently prints 'No route to host' on c ip route get "$(address b)"
+
+step "no plaintext"
 kill $capture
 wait $capture || :
-equal "$(grep -c MARKER link.pcap)" 0
-equal "$(packets 'not tcp port 6443 and not udp port 51820 and not port 53 and not icmp')" 0
+equal "$(grep -ac -e MARKER -e MMMMMMMM link.pcap)" 0
 equal "$(packets 'net 10.42.0.0/16')" 0
-[ "$(packets 'udp port 51820 and greater 1400')" -gt 200 ]
-step done
+equal "$(packets 'not tcp port (6443 or 10250) and not udp port 51820 and not port 53 and not icmp and not igmp')" 0
+[ "$(packets 'udp port 51820 and greater 1400')" -gt 1000 ]
+
+step "a neighbour cannot pose as a pod"
+# Returns how many datagrams for a closed port the pod has received.
+received() { k exec web-b -- cat /proc/net/snmp | awk '$1 == "Udp:" { count = $3 } END { print count }'; }
+ip address add 10.42.200.1/32 dev home1
+ip route add "$(address b)" via 198.51.100.2
+on b sh -c 'echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter >/dev/null'
+before=$(received)
+for source in 10.42.200.1 198.51.100.1; do echo | socat -u - "UDP:$(address b):9,bind=$source"; done
+equal "$(received)" $((before + 1))
+step finished
