@@ -1,13 +1,15 @@
-//! Any text is translated as a systemd unit, or gets a note.
+//! Any text is translated as a systemd unit or a network file, or gets a note.
 
 #![no_main]
 
-use isopod_systemd::{Entry, UnitDirectory, translate};
+use isopod_systemd::{Entry, Manager, UnitDirectory, read_network, translate};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let mut directory = UnitDirectory { presets: text.into(), ..UnitDirectory::default() };
-    for name in ["a.service", "b@.service", "c.mount"] {
+    for name in ["a.service", "b@.service", "c.mount", "d.socket"] {
         directory.entries.insert(name.into(), Entry::File(text.into()));
     }
     translate(&directory);
+    read_network(&["a.netdev", "b.network", "c.nmconnection"].map(|it| (it.into(), text.into())));
+    Manager::default().read(text);
 });

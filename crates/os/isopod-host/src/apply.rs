@@ -112,6 +112,7 @@ fn apply(flags: &Parsed) -> Result<()> {
     if crate::network::read(&host.root)?.0 != old_network {
         say("The network settings take effect at the next boot.")?;
     }
+    crate::watchdog::configure(&host)?;
     let units = host.generate_units()?;
     if !host.path(CONTROL_SOCKET)?.exists() {
         return Ok(());

@@ -9,7 +9,7 @@ use isopod_systemd::FIRST_BOOT_FLAG;
 use isopod_update::INSTALLED_CONFIG;
 
 use crate::host::{APPLIED_CONFIG, DISK_FLAGS, ESP, Host, ROOT_FLAGS, kernel_arguments};
-use crate::{Action, data, network, platform, rescue};
+use crate::{Action, data, network, platform, rescue, sudo, watchdog};
 
 /// Exists from a first boot's provisioning until its units are generated, across a reboot for
 /// kernel arguments.
@@ -46,8 +46,8 @@ fn boot(host: &Host) -> Result<()> {
         rustix::system::sethostname(hostname.trim().as_bytes())
             .context("cannot set the hostname")?;
     }
-    // Neither may keep the units, and with them the SSH server, from starting.
-    for outcome in [host.configure_kernel(), network::apply(host)] {
+    // None of these may keep the units, and with them the SSH server, from starting.
+    for outcome in [host.configure_kernel(), watchdog::configure(host), network::apply(host)] {
         if let Err(error) = outcome {
             tracing::warn!("{error:#}");
         }
@@ -67,6 +67,7 @@ fn provision_or_rescue(host: &Host) -> Result<bool> {
             return Ok(false);
         };
         config = document.config();
+        sudo::grant_to_core(&host.root)?;
         let document = stages::render(&document)?;
         config = document.config();
         provision(host, &document)

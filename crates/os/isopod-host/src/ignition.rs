@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Dialect, Operands, Parsed, Program, Request, Syntax, boolean, text};
 use isopod_daemon::log::LevelFilter;
-use isopod_ignition::{self as stages, Existing, Fetcher, Root};
+use isopod_ignition::{self as stages, Cloud, Existing, Fetcher, METADATA_URL, Root};
 use isopod_ignition_config::Document;
 
 use crate::host::root_directory;
@@ -17,11 +17,12 @@ const NEEDNET: &str = "/run/ignition/neednet";
 
 static IGNITION: Action = Action {
     names: &["ignition"],
-    usage: "-platform file -stage STAGE -root DIR",
+    usage: "-platform PLATFORM -stage STAGE -root DIR",
     summary: "Run one stage of Ignition",
     details: "The stages are fetch-offline, fetch, kargs, disks, mount, files and umount. The platform\nfile reads $IGNITION_CONFIG_FILE, or config.ign in the working directory.",
     flags: &[&[
-        text("platform", ' ', "Source of the configuration: file"),
+        text("platform", ' ', "Source: file, aws, azure, gcp, hetzner or openstack"),
+        text("metadata-url", ' ', "Address of the cloud's metadata service").default(METADATA_URL),
         text("stage", ' ', "Stage to run"),
         text("root", ' ', "Root directory to provision").default("/"),
         text("config-cache", ' ', "File that holds the fetched configuration")
@@ -53,7 +54,9 @@ pub fn ignition_main(arguments: Vec<OsString>) -> i32 {
 }
 
 fn run_stage(flags: &Parsed) -> Result<()> {
-    ensure!(flags.text("platform") == "file", "the only -platform is file");
+    let id = flags.text("platform");
+    let cloud = Cloud::from_id(&id);
+    ensure!(id == "file" || cloud.is_some(), "the platforms are file, {}", Cloud::IDS);
     let stage = flags.text("stage");
     let root = Root::new(root_directory(flags));
     let cache = PathBuf::from(flags.get("config-cache").unwrap_or(CONFIG_CACHE));
@@ -66,7 +69,7 @@ fn run_stage(flags: &Parsed) -> Result<()> {
         )?);
     }
     if stage == "fetch" {
-        let json = fetch()?.json().to_string();
+        let json = fetch(flags, cloud)?.json().to_string();
         return Ok(isopod_base::files::replace(&cache, json.as_bytes(), 0o600)?);
     }
     let config = platform::read(&cache)?.context("run -stage fetch first")?.upgraded().config();
@@ -94,12 +97,12 @@ fn run_stage(flags: &Parsed) -> Result<()> {
 }
 
 /// Returns the system's base configurations with the user's merged in.
-fn fetch() -> Result<Document> {
+fn fetch(flags: &Parsed, cloud: Option<Cloud>) -> Result<Document> {
     let variable =
         |name, default: &str| std::env::var_os(name).map_or(default.into(), PathBuf::from);
     let system = variable("IGNITION_SYSTEM_CONFIG_DIR", "/usr/lib/ignition");
     let mut merged = Document::default();
-    for directory in ["base.d", "base.platform.d/file"] {
+    for directory in ["base.d".into(), format!("base.platform.d/{}", flags.text("platform"))] {
         let entries = std::fs::read_dir(system.join(directory)).into_iter().flatten().flatten();
         let mut files: Vec<_> = entries.map(|entry| entry.path()).collect();
         files.sort();
@@ -107,10 +110,17 @@ fn fetch() -> Result<Document> {
             merged = merged.merge(&platform::read(&file)?.unwrap_or_default());
         }
     }
-    let mut file = system.join("user.ign");
-    if !file.exists() {
-        file = variable("IGNITION_CONFIG_FILE", "config.ign");
-    }
-    ensure!(file.exists(), "{} does not exist", file.display());
-    Ok(merged.merge(&stages::render(&platform::read(&file)?.unwrap_or_default())?))
+
+    let preset = system.join("user.ign");
+    let document = if preset.exists() {
+        platform::read(&preset)?
+    } else if let Some(cloud) = cloud {
+        let url = flags.get("metadata-url").unwrap_or(METADATA_URL);
+        platform::from_cloud(cloud, url)?
+    } else {
+        let file = variable("IGNITION_CONFIG_FILE", "config.ign");
+        ensure!(file.exists(), "{} does not exist", file.display());
+        platform::read(&file)?
+    };
+    Ok(merged.merge(&stages::render(&document.unwrap_or_default())?))
 }

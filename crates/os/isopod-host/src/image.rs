@@ -112,6 +112,7 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
     for (name, text) in SYSTEMD_UNITS {
         add(root, &format!("usr/lib/systemd/system/{name}"), Node::file(text, 0o644))?;
     }
+    crate::sudo::install(root)?;
     add(root, "etc/isopod/health.d/cluster", Node::file(CLUSTER_HEALTH, 0o755))?;
     let unit = |name: &str, kind, after: &str| Unit {
         start: vec![Command::new(["/usr/bin/isopod", "host", name])],

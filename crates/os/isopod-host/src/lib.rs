@@ -27,10 +27,12 @@ mod releases;
 mod rescue;
 mod services;
 mod settings;
+mod sudo;
 mod timer;
 mod tmpfiles;
 mod updates;
 mod vagrant_box;
+mod watchdog;
 
 use std::ffi::OsString;
 use std::io::Write;

@@ -11,10 +11,11 @@ use std::fs;
 use anyhow::Result;
 use isopod_ignition::{Fetcher, Root, read_units, unit_files};
 use isopod_ignition_config::{Config, Ignition, Node, Report};
+use isopod_init_config::sudoers::SUDOERS;
 use isopod_systemd::Note;
 
 use crate::image::{SYSTEMD_UNITS, VAR_LINKS};
-use crate::{network, tmpfiles};
+use crate::{network, sudo, tmpfiles, watchdog};
 
 const MAX_TEXT_BYTES: u64 = 1 << 20;
 
@@ -53,20 +54,22 @@ pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
 
     let mut findings = network::read(&root)?.1;
     findings.extend(tmpfiles::read(&root)?.1);
-    let mut ssh_files = Vec::new();
+    findings.extend(watchdog::read(&root)?.1);
+    let (mut included, sudo_findings) = sudo::check(config, &root)?;
+    findings.extend(sudo_findings);
     match isopod_sshd::Config::load(scratch.path()) {
         Ok(sshd) => {
             findings
                 .extend(sshd.warnings.into_iter().map(|(file, message)| Finding { file, message }));
-            ssh_files = sshd.files;
+            included.extend(sshd.files);
         }
         Err(error) => {
             let message = format!("{error}; the SSH server would not start");
             report.error(place_of_file(config, &error.file), message);
-            ssh_files.extend(texts.keys().filter(|path| path.starts_with("/etc/ssh/")).cloned());
+            included.extend(texts.keys().filter(|path| path.starts_with("/etc/ssh/")).cloned());
         }
     }
-    findings.extend(files::unread(config, &texts, &ssh_files));
+    findings.extend(files::unread(config, &texts, &included));
     for finding in findings {
         report.warning(place_of_file(config, &finding.file), finding.to_string());
     }
@@ -89,6 +92,9 @@ fn embedded_texts(config: &Config) -> Result<Texts> {
     let fetcher = Fetcher::new(&Ignition::default())?;
     let text = |file: &Node| {
         let mut bytes = Vec::new();
+        if file.path == SUDOERS && file.contents.source.is_none() && !file.overwrite {
+            bytes.extend(sudo::DEFAULT_RULES.bytes());
+        }
         for resource in [&file.contents].into_iter().chain(&file.append) {
             if resource.source.as_ref().is_some_and(|source| !source.starts_with("data:")) {
                 return None;
@@ -111,8 +117,9 @@ fn write_root(config: &Config, texts: &Texts, root: &Root) {
         Some(place)
     };
     let own = SYSTEMD_UNITS.map(|(name, text)| (format!("/usr/lib/systemd/system/{name}"), text));
+    let own = own.into_iter().chain([(SUDOERS.into(), sudo::DEFAULT_RULES)]);
     let configured = texts.iter().map(|(path, text)| (path.clone(), text.as_str()));
-    for (path, text) in own.into_iter().chain(configured) {
+    for (path, text) in own.chain(configured) {
         place(&path).map(|place| fs::write(place, text));
     }
 

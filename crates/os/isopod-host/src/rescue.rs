@@ -43,7 +43,8 @@ pub(crate) fn start(host: &Host, config: &Config) -> Result<()> {
 /// Writes the accounts, their keys, and the files that restrict their use.
 fn write_logins(host: &Host, config: &Config) -> Result<()> {
     let mut logins = Config { passwd: config.passwd.clone(), ..Config::default() };
-    let files = config.storage.files.iter().filter(|file| file.path.starts_with("/etc/ssh/"));
+    let is_policy = |path: &str| path.starts_with("/etc/ssh/") || path.starts_with("/etc/sudoers");
+    let files = config.storage.files.iter().filter(|file| is_policy(&file.path));
     logins.storage.files = files.cloned().collect();
     Ok(write_files(&logins, &host.root, &Fetcher::new(&config.ignition)?, Existing::Converge)?)
 }

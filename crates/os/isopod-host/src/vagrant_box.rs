@@ -14,7 +14,7 @@ use rustix::io::Errno;
 /// The room for the data partition. Untouched parts take no space in the box.
 const DATA_GIB: u64 = 8;
 
-/// The host has no `sudo`, and its read-only root has no `/vagrant`.
+/// The host has no user `vagrant`, and its read-only root has no `/vagrant`.
 const VAGRANTFILE: &str = "\
 Vagrant.configure(\"2\") do |config|
   config.ssh.username = \"root\"

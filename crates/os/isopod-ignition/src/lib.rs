@@ -16,6 +16,7 @@ mod disks;
 mod fetch;
 mod files;
 mod filesystems;
+mod metadata;
 mod passwd;
 mod root;
 mod units;
@@ -24,6 +25,8 @@ pub use disks::partition_disks;
 pub use fetch::{Fetcher, render};
 pub use files::{Existing, desired_contents, write_files};
 pub use filesystems::{create_filesystems, mount_filesystems, unmount_filesystems};
+#[doc(hidden)]
+pub use metadata::{Cloud, METADATA_URL};
 pub use root::Root;
 pub use units::{read_units, unit_files};
 

@@ -19,7 +19,13 @@ pub mod extended;
 pub mod network;
 #[doc(hidden)]
 pub mod pattern;
+#[doc(hidden)]
+pub mod socket;
+#[doc(hidden)]
+pub mod sudoers;
 mod unit;
+#[doc(hidden)]
+pub mod watchdog;
 
 pub use control::{Client, ControlError, Request, Response, State, UnitStatus};
 pub use unit::{

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -15,10 +14,10 @@ use isopod_init_config::network::READY_FILE;
 use rustix::event::{PollFd, PollFlags};
 use rustix::time::{ClockId, Timespec};
 
-use crate::boot::{kernel_argument, sorted_entries};
+use crate::boot::kernel_argument;
 use crate::console::{report, say};
 use crate::links;
-use crate::static_network::StaticNetwork;
+use crate::static_network::{Link, StaticNetwork};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 const CLIENT_PORT: u16 = 68;
@@ -36,8 +35,7 @@ const OPTIONS: [u8; 7] = [
 const NTP_EPOCH_OFFSET: u32 = 2_208_988_800;
 
 struct Client {
-    name: String,
-    index: u32,
+    link: Link,
     mac: [u8; 6],
     /// Open only during an exchange, which never ends on a network without a server.
     socket: Option<Frames>,
@@ -59,32 +57,24 @@ pub(crate) fn run() -> Result<()> {
     let start = Instant::now();
     let mut clients: Vec<Client> = Vec::new();
     let mut network = StaticNetwork::load()?;
-    // The names and MAC addresses of the devices that were set up.
-    let mut devices: Vec<(String, String)> = Vec::new();
     let mut is_first_scan = true;
+    let mut was_ready = false;
     loop {
-        for path in sorted_entries("/sys/class/net") {
-            if !devices.iter().any(|(name, _)| path.ends_with(name))
-                && let Some(client) = Client::new(&path)
-            {
-                let mac_address = client.mac.map(|octet| format!("{octet:02x}")).join(":");
-                let uses_dhcp = network.configure(&client.name, &mac_address, client.index);
-                devices.push((client.name.clone(), mac_address));
-                clients.extend((uses_dhcp && !is_disabled()).then_some(client));
-            }
-        }
+        let dynamic = network.scan().into_iter().filter(|_| !is_disabled());
+        clients.extend(dynamic.map(Client::new));
         if std::mem::take(&mut is_first_scan) {
-            network.report_unused(&devices);
+            network.report_unused();
         }
         for client in clients.iter_mut().filter(|client| client.next_send <= Instant::now()) {
             // Sending fails while there is no carrier, and is retried.
             client.send().ok();
         }
-        if clients.is_empty()
+        let is_ready = clients.is_empty()
             || network.has_address
             || clients.iter().any(|it| it.lease.is_some())
-            || start.elapsed() >= READY_TIMEOUT
-        {
+            || start.elapsed() >= READY_TIMEOUT;
+        // The file is written once: it is removed before a restart, so that units wait again.
+        if is_ready && !std::mem::replace(&mut was_ready, true) {
             fs::write(READY_FILE, "")?;
         }
         let wake = clients
@@ -106,33 +96,23 @@ pub(crate) fn run() -> Result<()> {
             .filter(|(_, ready)| *ready)
         {
             let received = client.receive(&network.resolver);
-            report(received.with_context(|| format!("DHCP on {}", client.name)));
+            report(received.with_context(|| format!("DHCP on {}", client.link.name)));
         }
     }
 }
 
 impl Client {
-    /// Brings up an Ethernet device. Bridges and veths have no `device` link and are left alone.
-    fn new(path: &Path) -> Option<Self> {
-        let read = |file: &str| Some(fs::read_to_string(path.join(file)).ok()?.trim().to_owned());
-        path.join("device").metadata().ok()?;
-        let octets: Vec<u8> =
-            read("address")?.split(':').filter_map(|it| u8::from_str_radix(it, 16).ok()).collect();
-        let name = path.file_name()?.to_str()?.to_owned();
-        let index = read("ifindex")?.parse().ok()?;
-        let mac = octets.try_into().ok()?;
-        links::set_up(&name, None).ok()?;
-        Some(Self {
-            name,
-            index,
-            mac,
+    fn new(link: Link) -> Self {
+        Self {
+            link,
+            mac: [0; 6],
             socket: None,
             transaction: 0,
             offer: None,
             lease: None,
             attempts: 0,
             next_send: Instant::now(),
-        })
+        }
     }
 
     /// Sends a discovery, a request for an offer, or a rebinding request (RFC 2131, 4.3.2).
@@ -141,6 +121,7 @@ impl Client {
             Backoff::doubled(Duration::from_millis(250), Duration::from_secs(16), self.attempts);
         self.next_send = Instant::now() + wait;
         self.attempts += 1;
+        self.mac = self.link.mac_address().context("the device is gone")?;
         self.lease.take_if(|(_, expiry)| *expiry <= Instant::now());
         self.offer.take_if(|_| self.attempts > 5);
         let is_request = self.offer.is_some() || self.lease.is_some();
@@ -150,7 +131,7 @@ impl Client {
             let now = rustix::time::clock_gettime(ClockId::Monotonic).tv_nsec as u32;
             self.transaction =
                 now ^ u32::from_be_bytes([self.mac[2], self.mac[3], self.mac[4], self.mac[5]]);
-            self.socket = Some(Frames::listen(self.index, CLIENT_PORT)?);
+            self.socket = Some(Frames::listen(self.link.index, CLIENT_PORT)?);
         }
         (message.transaction, message.hardware) = (self.transaction, self.mac);
         message.client = self.lease.map_or(Ipv4Addr::UNSPECIFIED, |(address, _)| address);
@@ -188,11 +169,11 @@ impl Client {
     fn bind(&mut self, reply: &Packet, static_resolver: &str) -> Result<()> {
         let seconds = reply.seconds_option(code::LEASE_TIME).unwrap_or(3600).max(30);
         let mask = reply.address_option(code::SUBNET).unwrap_or(Ipv4Addr::new(255, 255, 255, 0));
-        links::add_address(self.index, reply.yours, mask, seconds)?;
+        links::add_address(self.link.index, reply.yours, mask, seconds)?;
         if self.lease.is_none() {
             say(&format!(
                 "{} has address {}/{}",
-                self.name,
+                self.link.name,
                 reply.yours,
                 mask.to_bits().leading_ones()
             ));
@@ -202,10 +183,10 @@ impl Client {
         (self.socket, self.offer, self.attempts, self.next_send) =
             (None, None, 0, Instant::now() + duration / 2);
         if let Some(gateway) = reply.address_option(code::ROUTER) {
-            links::add_default_route(self.index, gateway)?;
+            links::add_default_route(self.link.index, gateway)?;
         }
         if let Some(mtu) = reply.option(code::MTU).and_then(|bytes| bytes.first_chunk()) {
-            links::set_up(&self.name, Some(u16::from_be_bytes(*mtu).max(576)))?;
+            links::set_up(&self.link.name, Some(u16::from_be_bytes(*mtu).max(576)))?;
         }
         apply_names(reply, static_resolver)?;
         let server = kernel_argument("isopod.ntp").and_then(|value| value.parse().ok());

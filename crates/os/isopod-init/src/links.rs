@@ -8,17 +8,17 @@ use isopod_init_config::network::{Prefix, Route};
 use isopod_netlink::{ACK, CREATE, EXCLUSIVE, REPLACE, REQUEST, Socket, Writer};
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, netlink};
 
-const RTM_NEWLINK: u16 = 16;
+pub(crate) const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
 const RTM_NEWADDR: u16 = 20;
 const RTM_DELADDR: u16 = 21;
 const RTM_NEWROUTE: u16 = 24;
-const IFLA_IFNAME: u16 = 3;
-const IFLA_MTU: u16 = 4;
-const IFLA_LINKINFO: u16 = 18;
+pub(crate) const IFLA_IFNAME: u16 = 3;
+pub(crate) const IFLA_MTU: u16 = 4;
+pub(crate) const IFLA_LINKINFO: u16 = 18;
 const IFLA_NET_NS_PID: u16 = 19;
-const IFLA_INFO_KIND: u16 = 1;
-const IFLA_INFO_DATA: u16 = 2;
+pub(crate) const IFLA_INFO_KIND: u16 = 1;
+pub(crate) const IFLA_INFO_DATA: u16 = 2;
 const VETH_INFO_PEER: u16 = 1;
 const IFA_LOCAL: u16 = 2;
 const IFA_BROADCAST: u16 = 4;
@@ -33,7 +33,7 @@ const RT_TABLE_MAIN: u8 = 254;
 const RTPROT_STATIC: u8 = 4;
 const RT_SCOPE_LINK: u8 = 253;
 const RTN_UNICAST: u8 = 1;
-const IFF_UP: u32 = 1;
+pub(crate) const IFF_UP: u32 = 1;
 const RTNH_F_ONLINK: u32 = 4;
 /// A `struct rtmsg` without its flags: IPv4, the main table, from DHCP, unicast.
 const DEFAULT_ROUTE: [u8; 8] = [2, 0, 0, 0, 254, 16, 0, 1];
@@ -48,14 +48,14 @@ pub(crate) struct Interface {
     create_in_root: bool,
 }
 
-fn request(kind: u16, flags: u16, body: &dyn Fn(&mut Writer)) -> io::Result<()> {
+pub(crate) fn request(kind: u16, flags: u16, body: &dyn Fn(&mut Writer)) -> io::Result<()> {
     let mut writer = Writer::default();
     writer.message(kind, REQUEST | ACK | flags, body);
     Socket::open(None)?.execute(&writer).map_err(|(_, error)| error)
 }
 
 /// Writes a `struct ifinfomsg` that sets `flags`, and the interface's name.
-fn link(writer: &mut Writer, name: &str, flags: u32) {
+pub(crate) fn link(writer: &mut Writer, name: &str, flags: u32) {
     writer.raw(&[0, 0, flags, flags].map(u32::to_ne_bytes).concat());
     writer.put_text(IFLA_IFNAME, name);
 }

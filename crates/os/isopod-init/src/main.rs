@@ -1,7 +1,9 @@
 //! The init of assembled systems: mounts, modules, DHCP, units and shutdown.
 //!
-//! As process 1 it boots the machine. Otherwise it is a client of the control socket.
+//! As process 1 it boots the machine. Otherwise it is a client of the control socket, or, in a
+//! set-user-ID copy, `sudo`.
 
+mod activation;
 mod boot;
 mod bundle;
 mod client;
@@ -19,14 +21,22 @@ mod runner;
 mod sandbox;
 mod scheduler;
 mod static_network;
+mod sudo;
 mod supervisor;
 mod units;
+mod virtual_links;
+mod watchdog;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 
 fn main() -> ExitCode {
+    // This comes first: everything below trusts its caller.
+    if sudo::is_invoked() {
+        return finish("sudo", sudo::run());
+    }
+
     let arguments: Vec<String> =
         std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -39,12 +49,17 @@ fn main() -> ExitCode {
             Ok(())
         }
         [_, "dhcp"] => dhcp::run(),
+        [_, "listen", unit] => activation::listen(unit),
         _ => client::run(words.get(1..).unwrap_or_default()),
     };
+    finish("isopod-init", outcome)
+}
+
+fn finish(program: &str, outcome: Result<()>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            console::write(format!("isopod-init: {error:#}\n").as_bytes());
+            console::write(format!("{program}: {error:#}\n").as_bytes());
             ExitCode::FAILURE
         }
     }

@@ -12,18 +12,32 @@ use isopod_init_config::{Command, Output};
 use isopod_sys::spawn::Fork;
 use rustix::process::{Gid, Uid};
 
+use crate::activation::Sockets;
 use crate::sandbox;
 
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 type Environment = BTreeMap<String, String>;
 
 /// Starts a command in a session of its own and returns its process id.
 pub(crate) fn spawn(unit: &UnitFile, command: &Command, main_pid: Option<i32>) -> Result<i32> {
-    let (mut reader, mut writer) = std::io::pipe()?;
+    spawn_with(unit, command, main_pid, &Sockets::default())
+}
+
+/// Like [`spawn`], and passes sockets to the command.
+pub(crate) fn spawn_with(
+    unit: &UnitFile,
+    command: &Command,
+    main_pid: Option<i32>,
+    sockets: &Sockets,
+) -> Result<i32> {
+    let (mut reader, writer) = std::io::pipe()?;
+    // The child reports a failure through a descriptor that no socket replaces.
+    let writer = rustix::io::fcntl_dupfd_cloexec(writer, sockets.first_free_descriptor())?;
+    let mut writer = fs::File::from(writer);
     match isopod_sys::spawn::fork()? {
         Fork::Child(_guard) => {
-            let Err(error) = execute(unit, command, main_pid);
+            let Err(error) = execute(unit, command, main_pid, sockets);
             write!(writer, "{error:#}").ok();
             isopod_sys::clone::exit_now(127)
         }
@@ -37,7 +51,12 @@ pub(crate) fn spawn(unit: &UnitFile, command: &Command, main_pid: Option<i32>) -
     }
 }
 
-fn execute(unit: &UnitFile, command: &Command, main_pid: Option<i32>) -> Result<Infallible> {
+fn execute(
+    unit: &UnitFile,
+    command: &Command,
+    main_pid: Option<i32>,
+    sockets: &Sockets,
+) -> Result<Infallible> {
     rustix::process::setsid()?;
     isopod_sys::execute::reset_signals()?;
     if unit.output == Output::Terminal {
@@ -52,6 +71,7 @@ fn execute(unit: &UnitFile, command: &Command, main_pid: Option<i32>) -> Result<
         environment.extend(value.map(|value| (key.to_owned(), value.to_owned())));
     }
     environment.extend(main_pid.map(|pid| ("MAINPID".into(), pid.to_string())));
+    environment.extend(sockets.variables());
     environment.extend(unit.environment.clone());
     for path in &unit.environment_files {
         let text = match path.strip_prefix('-') {
@@ -80,12 +100,7 @@ fn execute(unit: &UnitFile, command: &Command, main_pid: Option<i32>) -> Result<
         rustix::thread::set_thread_gid(group_id(group)?)?;
     }
     if let Some(user) = user {
-        let uid = field(2)
-            .unwrap_or(user)
-            .parse()
-            .ok()
-            .with_context(|| format!("unknown user {user}"))?;
-        rustix::thread::set_thread_uid(Uid::from_raw(uid))?;
+        rustix::thread::set_thread_uid(Uid::from_raw(user_id(&account, user)?))?;
     }
     restrictions.map(sandbox::finish).transpose().context("cannot set up the sandbox")?;
 
@@ -97,6 +112,7 @@ fn execute(unit: &UnitFile, command: &Command, main_pid: Option<i32>) -> Result<
     let arguments = arguments.iter().flat_map(|word| {
         if command.expand { expand(word, &environment) } else { vec![word.clone()] }
     });
+    sockets.install().context("cannot pass the sockets")?;
     let error =
         std::process::Command::new(program).args(arguments).env_clear().envs(&environment).exec();
     Err(error).with_context(|| format!("cannot execute {program}"))
@@ -110,6 +126,20 @@ fn lookup(file: &str, key: &str) -> Vec<String> {
     entries
         .find(|fields| fields[0] == key || fields.get(2).is_some_and(|id| id == key))
         .unwrap_or_default()
+}
+
+/// Returns the ids of a file's owner and group. The group defaults to the owner's.
+pub(crate) fn owner(user: Option<&str>, group: Option<&str>) -> Result<(Option<u32>, Option<u32>)> {
+    let account = user.map_or(Vec::new(), |user| lookup("/etc/passwd", user));
+    let uid = user.map(|user| user_id(&account, user)).transpose()?;
+    let gid = group.or(account.get(3).map(String::as_str)).map(group_id).transpose()?;
+    Ok((uid, gid.map(Gid::as_raw)))
+}
+
+/// Returns the id in a user's entry. A user that is given by number needs none.
+fn user_id(account: &[String], user: &str) -> Result<u32> {
+    let uid = account.get(2).map_or(user, String::as_str).parse().ok();
+    uid.with_context(|| format!("unknown user {user}"))
 }
 
 fn group_id(group: &str) -> Result<Gid> {

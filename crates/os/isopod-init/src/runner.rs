@@ -15,6 +15,7 @@ use isopod_sys::{caught::kill, execute};
 use rustix::event::{PollFd, PollFlags};
 use rustix::process::{Signal, WaitOptions, WaitStatus};
 
+use crate::activation::Sockets;
 use crate::conditions::{holds, passes};
 use crate::scheduler::Outcome;
 use crate::{bundle, health, mounts, process, sandbox};
@@ -34,6 +35,7 @@ pub(crate) struct Runner<'a> {
     pub(crate) main_pid: Option<i32>,
     events: &'a UnixDatagram,
     signals: SignalFd,
+    sockets: Sockets,
     exited: HashMap<i32, WaitStatus>,
     /// Set by `SIGTERM` from process 1; it ends every wait until cleanup begins.
     interrupted: bool,
@@ -91,6 +93,7 @@ fn run(unit: &UnitFile, output: &OwnedFd, events: &UnixDatagram) -> Result<Outco
         main_pid: None,
         events,
         signals,
+        sockets: Sockets::fetch(&unit.name)?,
         exited: HashMap::new(),
         interrupted: false,
         is_cleaning_up: false,
@@ -131,7 +134,7 @@ impl Runner<'_> {
         let deadline = unit.start_timeout_ms.map(after_ms);
         self.run_commands(&unit.start_pre, deadline)?;
         match (unit.kind, &unit.mount, &unit.bundle) {
-            (Kind::Simple, ..) => self.main_pid = Some(process::spawn(unit, &unit.start[0], None)?),
+            (Kind::Simple, ..) => self.main_pid = Some(self.spawn(&unit.start[0])?),
             (Kind::Mount, Some(mount), _) => self.mount(mount)?,
             (Kind::Bundle | Kind::OneshotBundle, _, Some(path)) => {
                 self.main_pid = Some(bundle::start(&unit.name, path)?)
@@ -239,8 +242,17 @@ impl Runner<'_> {
         Ok(())
     }
 
+    /// Starts a command. Only those of `ExecStart=` get the sockets.
+    fn spawn(&self, command: &Command) -> Result<i32> {
+        if self.unit.start.contains(command) {
+            process::spawn_with(self.unit, command, self.main_pid, &self.sockets)
+        } else {
+            process::spawn(self.unit, command, self.main_pid)
+        }
+    }
+
     fn run_command(&mut self, command: &Command, deadline: Option<Instant>) -> Result<WaitStatus> {
-        let pid = process::spawn(self.unit, command, self.main_pid)?;
+        let pid = self.spawn(command)?;
         let status = self.wait(Some(pid), deadline);
         if status.is_none() {
             self.terminate(pid, true);

@@ -1,54 +1,114 @@
-//! Static addresses, routes and name servers, for the `network` unit.
+//! Static addresses, routes and name servers, and bonds, bridges and VLANs, for the `network` unit.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_init_config::RESOLV_CONF;
-use isopod_init_config::network::{Interface, NETWORK_SETTINGS};
+use isopod_init_config::network::{Device, DeviceKind, Interface, NETWORK_SETTINGS, Settings};
 
+use crate::boot::sorted_entries;
 use crate::console::{report, say};
-use crate::links;
+use crate::{links, virtual_links};
+
+const DEVICES: &str = "/sys/class/net";
 
 /// The settings of all interfaces, and the name servers of those that were found.
 #[derive(Default)]
 pub(crate) struct StaticNetwork {
-    interfaces: Vec<Interface>,
+    settings: Settings,
+    /// The devices that have been set up.
+    links: Vec<Link>,
     /// Lines for `resolv.conf`.
     pub(crate) resolver: String,
     pub(crate) has_address: bool,
 }
 
+/// An Ethernet device.
+#[derive(Clone)]
+pub(crate) struct Link {
+    pub(crate) name: String,
+    pub(crate) index: u32,
+    /// The address that files match: a bond overwrites those of its ports.
+    own_mac_address: String,
+}
+
 impl StaticNetwork {
+    /// Reads the settings, and creates the bonds and bridges.
     pub(crate) fn load() -> Result<Self> {
         let Ok(text) = fs::read(NETWORK_SETTINGS) else { return Ok(Self::default()) };
-        let interfaces = serde_json::from_slice(&text).context(NETWORK_SETTINGS)?;
-        Ok(Self { interfaces, ..Self::default() })
+        let settings: Settings = serde_json::from_slice(&text).context(NETWORK_SETTINGS)?;
+        for device in &settings.devices {
+            if !matches!(device.kind, DeviceKind::Vlan { .. }) {
+                create(device, None);
+            }
+        }
+        Ok(Self { settings, ..Self::default() })
+    }
+
+    /// Sets up the devices that have appeared, and returns those on which DHCP is to run.
+    pub(crate) fn scan(&mut self) -> Vec<Link> {
+        let mut dynamic = Vec::new();
+        // Setting up a device can create VLANs.
+        while let Some(link) = self.next_link() {
+            if self.configure(&link) {
+                dynamic.push(link.clone());
+            }
+            for vlan in self.settings.vlans_on(&link.name, &link.own_mac_address) {
+                create(vlan, Some(link.index));
+            }
+            self.links.push(link);
+        }
+        dynamic
     }
 
     /// Reports the settings that match none of the present devices.
-    pub(crate) fn report_unused(&self, devices: &[(String, String)]) {
-        for interface in &self.interfaces {
-            if !devices.iter().any(|(name, mac_address)| interface.matches(name, mac_address)) {
+    pub(crate) fn report_unused(&self) {
+        for interface in self.settings.profiles.iter().map(|profile| &profile.interface) {
+            if !self.links.iter().any(|link| interface.matches(&link.name, &link.own_mac_address)) {
                 say(&format!("{} matches no network device so far", interface.source));
             }
         }
     }
 
-    /// Configures a device, and returns whether DHCP is to run on it.
-    pub(crate) fn configure(&mut self, name: &str, mac_address: &str, index: u32) -> bool {
-        let Some(interface) = self.interfaces.iter().find(|it| it.matches(name, mac_address))
-        else {
-            return true;
-        };
-        let failed = |what: &str| format!("{}: cannot set {what} on {name}", interface.source);
+    /// Returns a device that is not set up yet. Hardware comes first, because it gives a bond its
+    /// address. Other programs' bridges and veths are left alone.
+    fn next_link(&self) -> Option<Link> {
+        let hardware = sorted_entries(DEVICES).into_iter().filter(|it| it.join("device").exists());
+        let created = self.settings.devices.iter().map(|device| directory(&device.name));
+        let is_new = |path: &PathBuf| !self.links.iter().any(|link| path.ends_with(&link.name));
+        hardware.chain(created).filter(is_new).find_map(|path| Link::at(&path))
+    }
 
-        report(links::set_up(name, interface.mtu).with_context(|| failed("the MTU")));
+    /// Configures a device, and returns whether DHCP is to run on it.
+    fn configure(&mut self, link: &Link) -> bool {
+        let name = &link.name;
+        let Some(profile) = self.settings.profile(name, &link.own_mac_address).cloned() else {
+            report(links::set_up(name, None).with_context(|| format!("cannot bring up {name}")));
+            return self.settings.device(name).is_none();
+        };
+        let interface = &profile.interface;
+        let failed = |what: &str| format!("{}: cannot {what} {name}", interface.source);
+
+        if let Some(controller) = &profile.controller {
+            report(attach(link, controller).with_context(|| failed(&format!("give {controller}"))));
+        }
+        report(links::set_up(name, None).with_context(|| failed("bring up")));
+        if interface.mtu.is_some() {
+            report(links::set_up(name, interface.mtu).with_context(|| failed("set the MTU of")));
+        }
         if !interface.dhcp {
             // DHCP ran before the settings could be read.
-            links::flush_addresses(index);
+            links::flush_addresses(link.index);
         }
+        self.add_addresses(link, interface);
+        interface.dhcp
+    }
+
+    fn add_addresses(&mut self, Link { name, index, .. }: &Link, interface: &Interface) {
+        let failed = |what: &str| format!("{}: cannot set {what} on {name}", interface.source);
         for &(address, length) in &interface.addresses {
-            let added = links::add_static_address(index, (address, length));
+            let added = links::add_static_address(*index, (address, length));
             if added.is_ok() {
                 say(&format!("{name} has address {address}/{length}"));
                 self.has_address = true;
@@ -56,7 +116,7 @@ impl StaticNetwork {
             report(added.with_context(|| failed(&address.to_string())));
         }
         for route in &interface.routes {
-            report(links::add_static_route(index, route).with_context(|| failed("a route")));
+            report(links::add_static_route(*index, route).with_context(|| failed("a route")));
         }
 
         for server in &interface.name_servers {
@@ -68,6 +128,48 @@ impl StaticNetwork {
         if !self.resolver.is_empty() {
             report(fs::write(RESOLV_CONF, &self.resolver).context(RESOLV_CONF));
         }
-        interface.dhcp
     }
+}
+
+impl Link {
+    fn at(path: &Path) -> Option<Self> {
+        let own_mac_address =
+            attribute(path, "bonding_slave/perm_hwaddr").or_else(|| attribute(path, "address"))?;
+        let name = path.file_name()?.to_str()?.to_owned();
+        let link = Self { name, index: attribute(path, "ifindex")?.parse().ok()?, own_mac_address };
+        link.mac_address().map(|_| link)
+    }
+
+    /// Returns the present MAC address. That of a bond or bridge changes with its ports.
+    pub(crate) fn mac_address(&self) -> Option<[u8; 6]> {
+        let text = attribute(&directory(&self.name), "address")?;
+        isopod_base::hex::decode(&text.replace(':', ""))?.try_into().ok()
+    }
+}
+
+/// Creates a device, unless an earlier run of this unit has brought it up.
+fn create(device: &Device, parent: Option<u32>) {
+    let flags = attribute(&directory(&device.name), "flags");
+    let flags = flags.and_then(|text| u32::from_str_radix(text.trim_start_matches("0x"), 16).ok());
+    if flags.is_none_or(|flags| flags & links::IFF_UP == 0) {
+        let failed = || format!("{}: cannot create {}", device.source, device.name);
+        report(virtual_links::create(device, parent).with_context(failed));
+    }
+}
+
+/// Makes a device a port, unless it is one already.
+fn attach(port: &Link, controller: &str) -> Result<()> {
+    let controller = Link::at(&directory(controller)).context("it does not exist")?;
+    if attribute(&directory(&port.name), "master/ifindex") != Some(controller.index.to_string()) {
+        virtual_links::attach_port(&port.name, controller.index)?;
+    }
+    Ok(())
+}
+
+fn directory(name: &str) -> PathBuf {
+    Path::new(DEVICES).join(name)
+}
+
+fn attribute(directory: &Path, name: &str) -> Option<String> {
+    Some(fs::read_to_string(directory.join(name)).ok()?.trim().to_owned())
 }

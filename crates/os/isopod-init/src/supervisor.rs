@@ -20,6 +20,7 @@ use crate::modules::Loader;
 use crate::runner::{self, Event};
 use crate::scheduler::{Action, Outcome, Scheduler};
 use crate::units::{self, ONSHUTDOWN_UNIT};
+use crate::watchdog::Keepalive;
 
 /// A log file is rotated at this size, and one old file is kept.
 const MAX_LOG_BYTES: u64 = 1 << 20;
@@ -48,6 +49,7 @@ struct Supervisor {
     listener: UnixListener,
     events: (UnixDatagram, UnixDatagram),
     hotplug: Option<(std::os::fd::OwnedFd, Loader)>,
+    watchdog: Keepalive,
     epoch: Instant,
     shutdown: Option<RebootCommand>,
 }
@@ -69,13 +71,16 @@ pub(crate) fn run(loader: Option<Loader>) -> Result<RebootCommand> {
         listener,
         events,
         hotplug: crate::links::uevent_socket().ok().zip(loader),
+        watchdog: Keepalive::default(),
         epoch: Instant::now(),
         shutdown: None,
     };
     supervisor.scheduler.load(units::load());
     supervisor.run_until(&|it| it.shutdown.is_some(), None);
     supervisor.shut_down();
-    Ok(supervisor.shutdown.unwrap_or(RebootCommand::PowerOff))
+    let action = supervisor.shutdown.unwrap_or(RebootCommand::PowerOff);
+    supervisor.watchdog.finish(action);
+    Ok(action)
 }
 
 impl Supervisor {
@@ -106,8 +111,10 @@ impl Supervisor {
             if is_done(self) || deadline_ms.is_some_and(|deadline| deadline <= self.now_ms()) {
                 return;
             }
-            let has_uevent =
-                self.wait(self.scheduler.next_deadline_ms().into_iter().chain(deadline_ms).min());
+            self.watchdog.tick(self.now_ms());
+            let deadlines =
+                [self.scheduler.next_deadline_ms(), self.watchdog.deadline_ms(), deadline_ms];
+            let has_uevent = self.wait(deadlines.into_iter().flatten().min());
             self.take_signals();
             self.reap();
             if has_uevent && let Some((socket, loader)) = &mut self.hotplug {
@@ -257,6 +264,7 @@ impl Supervisor {
             _ if self.shutdown.is_some() => Response::Error("the system is shutting down".into()),
             Request::Reload => {
                 self.scheduler.load(units::load());
+                self.watchdog.reload();
                 Response::Done
             }
             Request::Start(name) | Request::Stop(name) | Request::Restart(name) => {

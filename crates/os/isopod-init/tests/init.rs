@@ -1,4 +1,4 @@
-//! Init as process 1 of a pid and mount namespace.
+//! Init as process 1 of a pid and mount namespace, as the `network` unit, and as `sudo`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::fs;
@@ -115,4 +115,154 @@ fn guards_keep_units_from_running_and_sandboxes_confine_them() {
     for unexpected in ["WRONG", "wrote /x", "wrote /var/x"] {
         assert!(!console.contains(unexpected), "{unexpected:?} in: {console}");
     }
+}
+
+const SOCKETS: &str = r#"
+/bin/isobox --install -s /bin; ip link set lo up; cd /run/isopod/units
+pair() {
+  socket=$(echo '{"name":"'$1'.socket","service":"'$1'",'$2'}' | sed 's/"/\\"/g')
+  printf %s '{"name":"'$1'.socket","start":[{"args":["/init","listen","'"$socket"'"]}],
+    "health":{"probe":{"path":"/run/isopod/sockets/'$1/$1'.socket"},"intervalMs":9000,"timeoutMs":9000,"retries":3}}' >$1.socket.json
+  echo '{"name":"'$1'","enabled":false,"user":"7","output":"console","start":[{"args":["/bin/sh","-c","'"$3"'"]}],
+    "startPre":[{"args":["/bin/sh","-c","[ -z \"$LISTEN_FDS\" ]"]}]}' >$1.json
+  /init reload; /init start $1.socket
+}
+pair log '"listen":[["stream",{"port":80}],["datagram",{"path":"/dev/log"}]],"mode":432,"user":"7","group":"9"' \
+  'echo $LISTEN_FDS $LISTEN_FDNAMES $((LISTEN_PID - $$)) $(dd count=1 <&4 2>/dev/null | grep -o word.) >>/tmp/read'
+stat -c 'socket %a %u %g' /dev/log; /init status | grep '^log '
+for word in word1 word2; do logger $word; until grep -qs $word /tmp/read; do sleep 0.1; done; done
+cat /tmp/read
+pair taken '"listen":[["stream",{"inet":"127.0.0.1:80"}]]' true
+pair deaf '"listen":[["stream",{"inet":"127.0.0.1:81"}]]' true
+nc 127.0.0.1 81 </dev/null &
+until /init status | grep -q '^deaf.socket *failed'; do sleep 0.1; done
+/init poweroff
+"#;
+
+#[test]
+fn a_client_starts_the_service_of_a_socket() {
+    if !is_root() {
+        return skip("a_client_starts_the_service_of_a_socket", "needs root");
+    }
+    let console = boot(SOCKETS);
+    for expected in [
+        "socket 660 7 9",
+        "log inactive",
+        "2 log.socket:log.socket 0 word1 2 log.socket:log.socket 0 word2",
+        "cannot listen on 127.0.0.1:80: Address",
+        "deaf keeps ending while a client waits",
+    ] {
+        assert!(console.contains(expected), "no {expected:?} in: {console}");
+    }
+}
+
+/// Runs a script in mount and network namespaces, in a tmpfs that holds `init` and `isobox`.
+/// Returns its output.
+fn isolated(script: &str) -> String {
+    let directory = temp_dir("init").unwrap();
+    let enter =
+        r#"exec 2>&1; mount -t tmpfs -o mode=755 tmpfs .; cd "$PWD"; cp "$0" init; cp "$1" isobox"#;
+    let mut command = Command::new("unshare");
+    command.args(["-mnpf", "--kill-child", "sh", "-c", &format!("{enter}\n{script}")]);
+    command.arg(env!("CARGO_BIN_EXE_isopod-init")).arg(isobox()).current_dir(directory.path());
+    String::from_utf8(Limited::seconds(120).output(&mut command).unwrap().stdout).unwrap()
+}
+
+/// `as UID SCRIPT` runs a script as a user, in a root with a set-user-ID `sudo`.
+const SUDO: &str = r#"
+mkdir -p bin dev etc/sudoers.d proc root var/log; mkdir -m 1777 tmp; mount -t proc proc proc
+mv isobox bin; for name in cat env id ls sh; do ln -s isobox bin/$name; done
+install -m 4755 init bin/sudo; ln -s sudo bin/other; cp init bin/plain; ln -s /bin/plain tmp/sudo
+printf '%s\n' root:x:0:0::/root:/bin/sh al:x:1:1::/:/bin/sh bo:x:2:2::/: cy:x:3:3::/: odd:x:4294967295:0::/: >etc/passwd
+printf '%s\n' root:x:0: al:x:1: ops:x:9:al web:x:8:cy >etc/group
+printf '%s\n' '%ops ALL=(ALL) NOPASSWD: ALL' '@includedir /etc/sudoers.d' >etc/sudoers
+echo 'bo ALL=NOPASSWD: /bin/id -u, /bin/env ""' >etc/sudoers.d/bo
+as() { env -i PATH=/tmp:/bin "$(command -v chroot)" --userspec=$1:$1 --groups=$1 . /bin/sh -c "PATH=/bin; $2"; }
+
+as 1 'sudo cat /proc/self/status | while read -r key rest; do case $key in [UG]id:|Groups:) echo $key $rest; esac; done'
+as 1 'sudo -H -S -n -p "" --user=cy -- id; sudo -u odd id; sudo -u#0 id; sudo -g ops id; sudo absent'
+as 1 'sudo -i echo "a  b" "" \$PWD; A=1 sudo -E B=2 sh -c "echo \$A\$B"; umask 0; sudo sh -c umask'
+as 1 'sudo sh -c "[ -e /proc/self/fd/7 ] || echo closed; exit 3" 7</etc/group; echo status $?'
+as 2 'echo "echo WRONG" >/tmp/id; PATH=/tmp:$PATH; /bin/sudo id -u; /bin/sudo /tmp/id -u; /bin/sudo id; /bin/sudo -s'
+as 2 'ENV=/tmp/id TERM=vt100 LANG=../a sudo env; sudo -E env; sudo A=1 env; sudo -u al env'
+as 3 'sudo -v; other poweroff; /tmp/sudo id'; as 4 'sudo id'; as 1 'sudo -l'
+chmod 646 etc/sudoers.d/bo; as 1 'sudo id'; as 0 'sudo -u al id -u'
+stat -c %a var/log/sudo.log; cut -d' ' -f2- var/log/sudo.log | grep /tmp/id
+"#;
+
+const SUDO_OUTPUT: &str = r#"Uid: 0 0 0 0
+Gid: 0 0 0 0
+Groups: 0
+uid=3(cy) gid=3 groups=3,8(web)
+sudo: unknown user odd
+sudo: unknown user #0
+sudo: the option -g is not supported; see sudo --help
+sudo: absent: command not found
+a  b  /root
+12
+0022
+closed
+status 3
+0
+sudo: bo may not run /tmp/id as root: no rule in /etc/sudoers allows it
+sudo: bo may not run /bin/id as root: no rule in /etc/sudoers allows it
+sudo: bo may not run /bin/sh as root: no rule in /etc/sudoers allows it
+HOME=/root
+LOGNAME=root
+PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+SHELL=/bin/sh
+SUDO_COMMAND=/bin/env
+SUDO_GID=2
+SUDO_UID=2
+SUDO_USER=bo
+TERM=vt100
+USER=root
+sudo: bo may not run /bin/env as root: the rule needs SETENV: to allow -E or variables
+sudo: bo may not run /bin/env as root: the rule needs SETENV: to allow -E or variables
+sudo: bo may not run /bin/env as al: no rule in /etc/sudoers allows it
+sudo: no rule in /etc/sudoers allows it
+sudo: poweroff: command not found
+sudo: cannot become root: no new privileges are allowed here, or sudo is not set-user-ID root
+sudo: the user 4 is not in /etc/passwd
+%ops ALL=(ALL) NOPASSWD: ALL
+sudo: al may not run /bin/id as root: /etc/sudoers.d/bo must belong to root, and nobody else may be able to write it
+1
+600
+refused bo as root: "/tmp/id -u"
+"#;
+
+#[test]
+fn sudo_runs_what_the_rules_allow_and_nothing_else() {
+    if !is_root() {
+        return skip("sudo_runs_what_the_rules_allow_and_nothing_else", "needs root");
+    }
+    let output = isolated(SUDO);
+    assert!(output == SUDO_OUTPUT, "{output}");
+}
+
+/// A veth stands in for hardware, by way of a copy of `/sys/class/net` in which it has a `device`.
+const BRIDGE: &str = r#"
+ip link add eth0 type veth peer name peer; ip address add 10.1.0.1/24 dev eth0
+mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /sys/class/net; mount -t tmpfs tmpfs /run
+real=/sys/devices/virtual/net; mkdir -p /run/isopod /sys/class/net/eth0/device
+ln -s $real/eth0/address $real/eth0/ifindex $real/eth0/master /sys/class/net/eth0; ln -s $real/br0 /sys/class/net
+cat >/run/isopod/network.json <<END
+{"devices": [{"source": "a", "name": "br0", "kind": {"bridge": {"priority": 7, "forwardDelayMs": 4000}},
+  "macAddress": [2, 0, 0, 0, 0, 1]}],
+ "profiles": [{"interface": {"names": ["*"]}, "controller": "br0"},
+  {"interface": {"names": ["br0"], "addresses": [["10.2.0.1", 24]]}}]}
+END
+for run in first again; do
+  ./init dhcp 2>>log & until [ -e /run/isopod/network-ready ]; do sleep 0.1; done; kill $!; rm /run/isopod/network-ready
+  echo $(cd $real/br0; ls brif; cat address bridge/priority bridge/forward_delay) $(ip -o -4 address | awk '{print $2, $4}')
+done
+grep -v 'has address' log
+"#;
+
+#[test]
+fn a_bridge_takes_over_its_port() {
+    if !is_root() {
+        return skip("a_bridge_takes_over_its_port", "needs root");
+    }
+    assert_eq!(isolated(BRIDGE), "eth0 02:00:00:00:00:01 7 400 br0 10.2.0.1/24\n".repeat(2));
 }

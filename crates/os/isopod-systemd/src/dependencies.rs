@@ -120,7 +120,10 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
                 note("this system has no such unit, so its settings have no effect".into());
             }
             (None, _) => {}
-            (Some(Entry::File(text)), "service" | "mount" | "swap" | "target" | "timer") => {
+            (
+                Some(Entry::File(text)),
+                "service" | "mount" | "swap" | "target" | "timer" | "socket",
+            ) => {
                 let UnitDirectory { hostname, machine_id, .. } = directory;
                 let specifiers = Specifiers { name: &name, hostname, machine_id };
                 let assignments = directory.assignments(&name, text);

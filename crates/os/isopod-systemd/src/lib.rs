@@ -19,11 +19,13 @@ mod calendar;
 mod conditions;
 mod dependencies;
 mod directory;
+mod manager;
 mod names;
 mod network;
 mod quadlet;
 mod sandbox;
 mod settings;
+mod socket;
 mod syntax;
 mod timer;
 mod values;
@@ -32,9 +34,11 @@ pub use dependencies::translate;
 #[doc(hidden)]
 pub use dependencies::translate_extended;
 pub use directory::{Entry, UnitDirectory};
+#[doc(hidden)]
+pub use manager::Manager;
 pub use names::{escape_path, split_instance};
 #[doc(hidden)]
-pub use network::{read_keyfile, read_networkd};
+pub use network::{read_keyfile, read_network, read_networkd};
 pub use syntax::{Assignment, SyntaxError, parse};
 #[doc(hidden)]
 pub use timer::{Observed, Timer};

@@ -3,18 +3,37 @@
 //! Both readers return the settings and the keys that they ignore. An error means that the file
 //! cannot be applied at all, because it would then configure the wrong device or half a bond.
 
+mod topology;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use isopod_init_config::network::{Interface, Prefix, Route};
+use isopod_init_config::network::{Interface, Prefix, Profile, Route};
 
+pub use self::topology::read_network;
 use crate::syntax::{Assignment, parse};
 use crate::values::boolean;
 
 type Outcome = Result<(Interface, Vec<String>), String>;
 
-/// Reads a `.network` file.
+/// Reads a `.network` file that refers to no other.
 pub fn read_networkd(text: &str) -> Outcome {
-    let mut interface = Interface::default();
+    standalone(networkd_profile(text)?)
+}
+
+/// Reads the NetworkManager keyfile of an Ethernet device that is no port.
+pub fn read_keyfile(text: &str) -> Outcome {
+    standalone(keyfile_profile(&parse(text).map_err(|error| error.to_string())?)?)
+}
+
+fn standalone((profile, ignored): (Profile, Vec<String>)) -> Outcome {
+    if profile.controller.is_some() || !profile.vlans.is_empty() {
+        return Err("it needs the file of a bond, bridge or VLAN".into());
+    }
+    Ok((profile.interface, ignored))
+}
+
+fn networkd_profile(text: &str) -> Result<(Profile, Vec<String>), String> {
+    let mut profile = Profile::default();
     let mut ignored = Vec::new();
     let mut has_match = false;
 
@@ -23,14 +42,15 @@ pub fn read_networkd(text: &str) -> Outcome {
     for section in text.split("\n[").skip(1) {
         let lines = parse(&format!("[{section}")).map_err(|error| error.to_string())?;
         for line in &lines {
-            let is_known = networkd_key(&mut interface, line).map_err(|why| refused(line, &why))?;
+            let is_known = networkd_key(&mut profile, line).map_err(|why| refused(line, &why))?;
             ignored.extend((!is_known).then(|| ignored_key(line)));
             has_match |= line.section == "Match" && !line.value.is_empty();
         }
         if section.starts_with("Route]") {
             let value =
                 |key| lines.iter().rfind(|line| line.key == key).map(|it| it.value.as_str());
-            interface.routes.push(route(value("Destination"), value("Gateway"), value("Metric"))?);
+            let route = route(value("Destination"), value("Gateway"), value("Metric"))?;
+            profile.interface.routes.push(route);
         }
     }
 
@@ -38,10 +58,25 @@ pub fn read_networkd(text: &str) -> Outcome {
     if !has_match {
         return Err("[Match] selects no device; use Name=* for all".into());
     }
-    Ok((interface, ignored))
+    Ok((without_addresses_if_port(profile, &mut ignored), ignored))
 }
 
-fn networkd_key(interface: &mut Interface, line: &Assignment) -> Result<bool, String> {
+/// A port's traffic arrives at its bond or bridge, so an address on it would be dead.
+fn without_addresses_if_port(mut profile: Profile, ignored: &mut Vec<String>) -> Profile {
+    let interface = &mut profile.interface;
+    if profile.controller.is_some() {
+        if !interface.addresses.is_empty() || !interface.routes.is_empty() {
+            ignored.push("the addresses and routes of a port are ignored".into());
+        }
+        interface.dhcp = false;
+        interface.addresses.clear();
+        interface.routes.clear();
+    }
+    profile
+}
+
+fn networkd_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String> {
+    let interface = &mut profile.interface;
     let value = line.value.as_str();
     let words = value.split_whitespace();
     match (line.section.as_str(), line.key.as_str()) {
@@ -51,11 +86,10 @@ fn networkd_key(interface: &mut Interface, line: &Assignment) -> Result<bool, St
         ("Match", "MACAddress" | "PermanentMACAddress") => {
             interface.mac_addresses.extend(words.map(str::to_lowercase));
         }
-        ("Match", "Type") if value == "ether" => {}
+        ("Match", "Type") if value == "ether" => profile.hardware_only = true,
         ("Match", _) => return Err("only Name= and MACAddress= can select a device".into()),
-        ("Network", "Bond" | "Bridge" | "VLAN") => {
-            return Err("bonds, bridges and VLANs are not supported".into());
-        }
+        ("Network", "Bond" | "Bridge") => profile.controller = words.map(Into::into).next(),
+        ("Network", "VLAN") => profile.vlans.extend(words.map(Into::into)),
         ("Link", "Unmanaged") if boolean(value)? => {}
         ("Link", "MTUBytes") => interface.mtu = Some(number(value)?),
         ("Network", "Description") | ("Route", "Destination" | "Gateway" | "Metric") => {}
@@ -77,27 +111,34 @@ fn networkd_key(interface: &mut Interface, line: &Assignment) -> Result<bool, St
     Ok(true)
 }
 
-/// Reads a NetworkManager keyfile.
-pub fn read_keyfile(text: &str) -> Outcome {
-    let mut interface = Interface { dhcp: true, ..Interface::default() };
+fn keyfile_profile(lines: &[Assignment]) -> Result<(Profile, Vec<String>), String> {
+    let mut profile = Profile::default();
+    profile.interface.dhcp = true;
     let mut ignored = Vec::new();
-    for line in parse(text).map_err(|error| error.to_string())? {
-        let is_known = keyfile_key(&mut interface, &line).map_err(|why| refused(&line, &why))?;
-        ignored.extend((!is_known).then(|| ignored_key(&line)));
+    for line in lines {
+        let is_known = keyfile_key(&mut profile, line).map_err(|why| refused(line, &why))?;
+        ignored.extend((!is_known).then(|| ignored_key(line)));
     }
-    Ok((interface, ignored))
+    Ok((without_addresses_if_port(profile, &mut ignored), ignored))
 }
 
-fn keyfile_key(interface: &mut Interface, line: &Assignment) -> Result<bool, String> {
+fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String> {
+    let interface = &mut profile.interface;
     let value = line.value.as_str();
     let items = || value.split([';', ',']).map(str::trim).filter(|item| !item.is_empty());
     let key = line.key.trim_end_matches(|letter: char| letter.is_ascii_digit());
     match (line.section.as_str(), key) {
         _ if value.is_empty() => {}
         ("connection", "id" | "uuid") => {}
-        ("connection", "type") if matches!(value, "ethernet" | "802-3-ethernet") => {}
-        ("connection", "type" | "master" | "controller") => {
-            return Err("bonds, bridges, VLANs and other devices are not supported".into());
+        ("connection", "type") if matches!(value, "ethernet" | "802-3-ethernet") => {
+            profile.hardware_only = true;
+        }
+        ("connection", "type") => {
+            return Err("only ethernet, bond, bridge and vlan are supported".into());
+        }
+        ("connection", "master" | "controller") => profile.controller = Some(value.into()),
+        // The controller has the type, and all ports are always attached.
+        ("connection", "slave-type" | "port-type" | "autoconnect-slaves" | "autoconnect-ports") => {
         }
         ("connection", "autoconnect") if boolean(value)? => {}
         ("connection", "autoconnect") => return Err("nothing could activate it".into()),

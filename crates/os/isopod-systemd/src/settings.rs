@@ -1,6 +1,7 @@
 //! The keys of one unit, translated without regard to other units.
 
 use isopod_init_config::extended::UnitFile;
+use isopod_init_config::socket::SocketUnit;
 use isopod_init_config::{Command, KillMode, Kind, Mount, Output, Restart, Unit};
 
 use crate::conditions::{Checks, as_basic};
@@ -23,7 +24,7 @@ const DEFAULT_TIMEOUT_MS: u64 = 90_000;
 /// A translated unit whose dependencies still have systemd's names.
 pub(crate) struct Settings {
     pub(crate) unit: UnitFile,
-    /// The unit that a timer starts.
+    /// The unit that a timer or socket starts.
     pub(crate) activates: Option<String>,
     /// `WantedBy=` and `RequiredBy=`, as (unit, is required).
     pub(crate) installed_in: Vec<(String, bool)>,
@@ -37,6 +38,7 @@ pub(crate) struct Settings {
     conditions: Checks,
     assertions: Checks,
     sandbox: SandboxKeys,
+    socket: SocketUnit,
     timer: Timer,
     /// The `KEY=VALUE` lines that `timer` was made from.
     timer_lines: Vec<String>,
@@ -65,6 +67,7 @@ impl Settings {
             conditions: Checks::default(),
             assertions: Checks::default(),
             sandbox: SandboxKeys::default(),
+            socket: SocketUnit::default(),
             timer: Timer::default(),
             timer_lines: Vec::new(),
         };
@@ -99,6 +102,13 @@ impl Settings {
         }
         let refused = |why| format!("{key}={value} cannot be honoured: {why}");
         if self.guard_key(line, specifiers).map_err(refused)? {
+            return Ok(());
+        }
+        if section == "Socket" && suffix(specifiers.name) == "socket" {
+            let value = specifiers.expand(value).map_err(refused)?;
+            if !crate::socket::assign(&mut self.socket, key, &value).map_err(refused)? {
+                self.notes.push(format!("{key}= is not supported and is ignored"));
+            }
             return Ok(());
         }
 
@@ -287,6 +297,10 @@ impl Settings {
         let mount = &self.mount;
         match suffix(&unit.name) {
             "service" => return self.finish_service(),
+            "socket" => {
+                self.activates =
+                    Some(crate::socket::finish(std::mem::take(&mut self.socket), unit)?);
+            }
             "timer" if self.timer.is_empty() => return Err("the timer has no event".into()),
             "timer" => {
                 let service = format!("{}.service", unit.name.trim_end_matches(".timer"));

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use isopod_ignition_config::Config;
 use isopod_init_config::pattern::matches;
+use isopod_init_config::sudoers::SUDOERS_DIRECTORY;
 
 use super::{Finding, Texts, real_path};
 
 /// The files that the host's own programs read.
-const READ: [&str; 27] = [
+const READ: [&str; 30] = [
     "/etc/NetworkManager/system-connections/*.nmconnection",
     "/etc/cni/*",
     "/etc/containers/systemd/*.container",
@@ -31,8 +32,11 @@ const READ: [&str; 27] = [
     "/etc/ssl/certs/*",
     "/etc/sysctl.conf",
     "/etc/sysctl.d/*.conf",
+    "/etc/systemd/network/*.netdev",
     "/etc/systemd/network/*.network",
     "/etc/systemd/system-preset/*",
+    "/etc/systemd/system.conf",
+    "/etc/systemd/system.conf.d/*.conf",
     "/etc/systemd/system/*",
     "/etc/tmpfiles.d/*.conf",
     "/etc/os-release",
@@ -44,8 +48,8 @@ const UNREAD: [(&str, &str); 14] = [
     ("/etc/flatcar/*", "updates are set in /etc/isopod/host.yaml"),
     ("/etc/docker/daemon.json", "the engine reads /etc/isopod/daemon.json"),
     ("/etc/containers/systemd/*/*.container", "only the top directory is searched"),
-    ("/etc/systemd/network/*.netdev", "bonds, bridges and VLANs are not supported"),
-    ("/etc/sudoers*", "the host has no sudo, so give root a key"),
+    ("/etc/systemd/network/*.d/*", "network files have no drop-ins"),
+    ("/etc/sudoers.d/*.*", "sudo skips names with a dot"),
     ("/etc/sysconfig/nftables.conf", "no firewall rules are loaded"),
     ("/etc/nftables*", "no firewall rules are loaded"),
     ("/var/lib/ip*tables/*", "no firewall rules are loaded"),
@@ -58,19 +62,22 @@ const UNREAD: [(&str, &str); 14] = [
 
 /// Returns a finding for each file or link in `/etc`, or in a well-known place, that neither the
 /// host nor a configured unit or script refers to. Other files count as the user's own data.
-pub(super) fn unread(config: &Config, texts: &Texts, ssh_files: &[String]) -> Vec<Finding> {
+pub(super) fn unread(config: &Config, texts: &Texts, included: &[String]) -> Vec<Finding> {
     let storage = &config.storage;
     let mut findings = Vec::new();
     for node in storage.files.iter().chain(&storage.links) {
         let path = &node.path;
         let hint = UNREAD.iter().find(|(pattern, _)| matches(pattern, path)).map(|(_, hint)| hint);
-        let is_read = READ.iter().any(|pattern| matches(pattern, path)) || ssh_files.contains(path);
-        // The SSH server's files are only known as far as they are embedded.
-        let is_read = is_read || (path.starts_with("/etc/ssh/") && !texts.contains_key(path));
+        let is_read = READ.iter().any(|pattern| matches(pattern, path)) || included.contains(path);
+        // The files of the SSH server and sudo are only known as far as they are embedded.
+        let is_policy = path.starts_with("/etc/ssh/") || path.starts_with("/etc/sudoers");
+        let is_read = is_read || (is_policy && !texts.contains_key(path));
         let is_linked = storage.links.iter().any(|link| link.target.as_ref() == Some(path));
+        // That the main file includes the directory does not mean that sudo reads this file.
+        let is_for_sudo = Path::new(path).starts_with(SUDOERS_DIRECTORY);
 
         let message = match hint {
-            _ if is_mentioned(path, texts) => continue,
+            _ if !is_for_sudo && is_mentioned(path, texts) => continue,
             Some(hint) => format!("this host does not act on it: {hint}"),
             None if is_read || is_linked || !path.starts_with("/etc/") => continue,
             None => "nothing on this host reads it, and no unit names it".into(),

@@ -12,7 +12,8 @@ use super::{Texts, real_path};
 
 /// The toolbox's links. The image has each in `/usr` too.
 const APPLETS: &str = include_str!("applets.txt");
-const OWN_PROGRAMS: [&str; 4] = ["bin/docker", "bin/isobox", "bin/isopod", "sbin/isopod-init"];
+const OWN_PROGRAMS: [&str; 5] =
+    ["bin/docker", "bin/isobox", "bin/isopod", "bin/sudo", "sbin/isopod-init"];
 
 const SEARCH_PATH: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
 
@@ -20,7 +21,7 @@ const SEARCH_PATH: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin"
 /// word might be a function or a variable's value.
 const WELL_KNOWN: &str = "bash bootc containerd crictl ctr curl dnf etcdctl git iptables jq \
     journalctl loginctl networkctl nft nmcli openssl podman python3 restorecon rpm-ostree rsync \
-    semanage setsebool sudo systemctl systemd-run systemd-sysext systemd-sysupdate timedatectl \
+    semanage setsebool systemctl systemd-run systemd-sysext systemd-sysupdate timedatectl \
     hostnamectl udevadm update_engine_client useradd usermod";
 
 /// Returns a note for each missing program of each unit.
@@ -90,8 +91,8 @@ impl Image<'_> {
 
 /// Returns the well-known programs that start a command of a shell script.
 fn well_known(script: &str) -> Vec<String> {
-    const PREFIXES: [&str; 10] =
-        ["!", "{", "do", "elif", "else", "exec", "if", "then", "until", "while"];
+    const PREFIXES: [&str; 11] =
+        ["!", "{", "do", "elif", "else", "exec", "if", "sudo", "then", "until", "while"];
 
     let lines = script.lines().filter(|line| !line.trim_start().starts_with('#'));
     let commands = lines.flat_map(|line| line.split([';', '|', '&', '(', '`']));

@@ -5,6 +5,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use isopod_assemble::Cache;
 use isopod_boot_image::{Node, Tree, write_tar};
+use isopod_init_config::sudoers::SUDO_USAGE;
 use isopod_testkit::Limited;
 
 use crate::Scratch;
@@ -66,5 +67,12 @@ fn a_release_holds_its_images_and_becomes_a_box() -> Result<()> {
         "tar xf host.box; qemu-img check -q box.img; qemu-img convert box.img disk; sgdisk -v -p disk",
     )?;
     assert!(table.contains("No problems found") && table.contains("isopod-data"), "{table}");
+
+    // Only an init that knows the mode is installed as a set-user-ID program.
+    let list_setuid = "unsquashfs -ll release/root.img | awk '/^-..s/ {print $1, $NF}'";
+    assert_eq!(shell(&scratch, list_setuid)?, "");
+    scratch.write("stand-in", SUDO_USAGE)?;
+    shell(&scratch, &format!("rm -r release; isopod {BUILD}"))?;
+    assert_eq!(shell(&scratch, list_setuid)?, "-rwsr-xr-x squashfs-root/usr/bin/sudo\n");
     Ok(())
 }

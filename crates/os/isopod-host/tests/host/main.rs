@@ -3,6 +3,7 @@
 mod build;
 mod fleet;
 mod long;
+mod metadata;
 mod provisioning;
 mod ssh;
 mod units;

@@ -6,6 +6,7 @@ use std::os::unix::net::UnixListener;
 
 use anyhow::Result;
 use isopod_init_config::extended::{Access, Check, UnitFile};
+use isopod_init_config::socket::{Address, SocketKind, SocketUnit};
 use isopod_init_config::{Kind, Restart};
 use isopod_systemd::{Entry, UnitDirectory, translate, translate_extended};
 use isopod_testkit::{Limited, ProcessGuard};
@@ -49,7 +50,7 @@ WantedBy=multi-user.target
         ),
         ("var-a.mount", "[Mount]\nWhat=/dev/vdb\nWhere=/var/a\nOptions=ro,noatime"),
         ("jail.service", "[Service]\nExecStart=/a\nRootDirectory=/jail"),
-        ("web.socket", "[Socket]\nListenStream=80"),
+        ("web.path", "[Path]\nPathExists=/a"),
     ] {
         directory.entries.insert(name.into(), Entry::File(text.into()));
     }
@@ -68,7 +69,7 @@ WantedBy=multi-user.target
         notes.iter().map(ToString::to_string).collect::<Vec<_>>(),
         [
             "jail.service: RootDirectory=/jail cannot be honoured; the unit does not run",
-            "web.socket: .socket units are not supported; it does not run",
+            "web.path: .path units are not supported; it does not run",
             "web@one.service: LockPersonality= is not supported and is ignored",
         ]
     );
@@ -138,6 +139,44 @@ fn containers_start_after_the_images_are_loaded() {
     assert_eq!(app.after, ["docker.service", "network", "isopod-images.service"]);
     assert_eq!(images.after, ["docker.service"]);
     assert!(notes[0].to_string().starts_with("secret.service: Secret=a cannot"), "{notes:?}");
+}
+
+#[test]
+fn a_socket_is_bound_as_written_or_not_at_all() -> Result<()> {
+    let translate = |lines: &str| {
+        let socket = format!("[Socket]\nListenStream=1\n{lines}");
+        let files = [("a.service", "[Service]\nExecStart=/a"), ("a.socket", &socket)];
+        translate_extended(&directory(&files))
+    };
+
+    let (units, notes) =
+        translate("ListenStream=\nListenStream=[::1]:80\nListenDatagram=%t/a\nSocketMode=0660");
+    let socket: SocketUnit = serde_json::from_str(&units[1].start[0].args[2])?;
+    assert_eq!(notes, []);
+    assert_eq!(units[1].before, ["a.service"]);
+    assert_eq!((socket.service.as_str(), socket.mode), ("a.service", Some(0o660)));
+    assert_eq!(
+        socket.listen,
+        [
+            (SocketKind::Stream, Address::Inet("[::1]:80".parse()?)),
+            (SocketKind::Datagram, Address::Path("/run/a".into()))
+        ]
+    );
+
+    for lines in [
+        "Accept=yes",
+        "BindToDevice=eth0",
+        "IPAddressDeny=any",
+        "ListenFIFO=/a",
+        "ListenStream=",
+        "ListenStream=localhost:80",
+        "Service=docker.service",
+        "SocketMode=rw",
+    ] {
+        let (units, notes) = translate(lines);
+        assert!(units.len() == 1 && notes[0].message.ends_with("does not run"), "{lines}");
+    }
+    Ok(())
 }
 
 #[test]

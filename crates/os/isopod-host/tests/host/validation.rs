@@ -134,6 +134,40 @@ systemd:
 }
 
 #[test]
+fn validate_reads_sudoers_devices_and_the_watchdog() -> Result<()> {
+    let config = r#"variant: fcos
+version: 1.5.0
+storage:
+  files:
+    - {path: /etc/sudoers, append: [{inline: "%wheel ALL=(ALL) NOPASSWD: ALL"}]}
+    - {path: /etc/sudoers.d/good, contents: {inline: "al ALL=(ALL) NOPASSWD:ALL"}}
+    - {path: /etc/sudoers.d/bad, contents: {inline: "bo ALL=ALL\ncy ALL=NOPASSWD: ALL, !/bin/su"}}
+    - {path: /etc/sudoers.d/skipped.conf, contents: {inline: "al ALL=ALL"}}
+    - {path: /etc/sudoers.d/open, mode: 0666}
+    - {path: /etc/systemd/system.conf.d/a.conf, contents: {inline: "[Manager]\nRuntimeWatchdogSec=9\nA=b"}}
+    - {path: /etc/systemd/network/a.netdev, contents: {inline: "[NetDev]\nName=br0\nKind=bridge"}}
+    - {path: /etc/systemd/network/a.network, contents: {inline: "[Match]\nName=br0"}}
+    - {path: /etc/systemd/network/b.network, contents: {inline: "[Match]\nName=eth0\n[Network]\nBond=b"}}
+systemd: {units: [{name: a.service, contents: "[Service]\nExecStart=/usr/bin/sudo -u al id"}]}
+"#;
+    let scratch = Scratch::new()?;
+    scratch.write("a.bu", config)?;
+
+    let report = scratch.run("host validate a.bu")?;
+    let expected = [
+        "files.2: /etc/sudoers.d/bad: line 1: sudo asks for no password",
+        "files.2: /etc/sudoers.d/bad: line 2: the command \"!/bin/su\" is not supported",
+        "files.3: /etc/sudoers.d/skipped.conf: this host does not act on it",
+        "files.4: /etc/sudoers.d/open: others than root can write it",
+        "files.5: /etc/systemd/system.conf.d/a.conf: A= is ignored",
+        "files.8: /etc/systemd/network/b.network: no file creates the bond or bridge b",
+    ];
+    assert!(expected.iter().all(|text| report.contains(text)), "{report}");
+    assert_eq!(report.lines().count(), expected.len(), "{report}");
+    Ok(())
+}
+
+#[test]
 fn validate_knows_the_applets_of_the_toolbox() -> Result<()> {
     let output =
         std::process::Command::new(isopod_testkit::isobox()).arg("--list-full").output()?;

@@ -1,5 +1,6 @@
 //! The host OS in emulated machines.
 
+mod cloud;
 mod installer;
 mod updates;
 
@@ -89,10 +90,14 @@ impl Guest {
 
     /// Repeats a command as root until its output contains `expected`.
     fn expect(&self, command: &str, expected: &str) -> Result<()> {
+        self.expect_as("root", command, expected)
+    }
+
+    fn expect_as(&self, user: &str, command: &str, expected: &str) -> Result<()> {
         let mut last = String::new();
         let outcome = Limited::seconds(900).until(expected, || {
             std::thread::sleep(Duration::from_secs(3));
-            last = self.ssh("root", command).unwrap_or_default();
+            last = self.ssh(user, command).unwrap_or_default();
             last.contains(expected)
         });
         outcome.with_context(|| format!("{command}: {last}\n{}", self.console()))
