@@ -7,8 +7,8 @@ rolls it back. The histories of a batch run at once, and share one drain of the 
 settled states are compared: the update state, the spec's release, and the task counts.
 
 The generator avoids the settings with which swarmkit races against itself. See `create`. It also
-avoids two differences that docs/swarm.md lists: a paused update gets neither another broken release
-nor a drain. A healthy release takes the place of the first, and comes before the second.
+avoids the differences that docs/swarm.md lists for a service whose release is broken. See
+`is_known_to_differ` and `drain`.
 
 One race cannot be avoided. See `has_raced`. A history in which dockerd hits it is run again.
 """
@@ -139,11 +139,14 @@ class History:
         self.random = random.Random(seed)
         self.log = []
         self.is_paused = False
+        self.has_waiting = False
+        self.starts_first = False
         self.is_void = False
 
     def create(self, engines):
         choose = self.random.choice
         order = choose(["stop-first", "stop-first", "start-first"])
+        self.starts_first = order == "start-first"
         # If a start-first update goes on after a failure, swarmkit may or may not keep the old task.
         may_go_on = order == "stop-first"
         parallelism = choose([1, 1, 2, 0])
@@ -173,7 +176,7 @@ class History:
         """Takes a step, by default a random one. Returns whether both engines accept or refuse it."""
         kind = kind or self.random.choice(["scale", "good", "bad", "bad", "rollback"])
         replicas = self.random.randint(0, 3)
-        if self.is_paused and kind == "bad":
+        if self.is_known_to_differ(kind, replicas):
             kind = "good"
 
         def edit(spec):
@@ -186,6 +189,13 @@ class History:
         accepted = [engine.update(self.route, edit, query) for engine in engines]
         self.log.append(f"scale {replicas}" if kind == "scale" else kind)
         return accepted[0] == accepted[1]
+
+    def is_known_to_differ(self, kind, replicas):
+        """Returns whether a step has another outcome in Docker, since a broken release is waiting."""
+        if kind == "bad":
+            return self.is_paused or self.starts_first and self.has_waiting
+        # Docker then stops the healthy tasks that have a broken one beside them.
+        return kind == "scale" and replicas > 0 and self.is_paused and self.starts_first
 
     def report(self, difference):
         print(f"{self.name} differs:", *self.log, difference, sep="\n    ", flush=True)
@@ -212,6 +222,7 @@ def compare(engines, histories, is_drained=False):
             elif is_steady and ours == theirs:
                 history.log[-1] += f" -> {ours.update} {ours.running}"
                 history.is_paused = ours.update in ("paused", "rollback_paused")
+                history.has_waiting = ours.waiting > 0
                 agreed.append(history)
                 pending.remove(history)
             elif is_steady and polls[history] >= DIFFERING_POLLS or poll == MAX_POLLS:

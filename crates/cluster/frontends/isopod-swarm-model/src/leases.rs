@@ -128,6 +128,11 @@ impl Table {
         Some(format!("{}/{}", lease.address, lease.prefix))
     }
 
+    /// Returns the reason why a holder lacks an address on some network.
+    pub(crate) fn refusal(&self, holder: &Holder) -> Option<&String> {
+        self.networks.iter().find_map(|network| network.refusals.get(holder))
+    }
+
     /// Returns the next table. Of a holder's requests on one network, the last counts.
     #[must_use]
     pub fn renew(&self, networks: &[Record], requests: &[Request]) -> Self {

@@ -45,8 +45,10 @@ pub fn advance(observed: &Observed<'_>, now: Timestamp) -> Rollout {
         now,
     };
 
+    // Tasks that a scale to zero removes need no update.
+    let keeps_tasks = !service.mode().is_job() && observed.desired_count() > 0;
     match update.status.state {
-        UpdateState::None if !service.mode().is_job() && !update.outdated_slots().is_empty() => {
+        UpdateState::None if keeps_tasks && !update.outdated_slots().is_empty() => {
             update.with_status(&UpdateStatus::new(UpdateState::Updating, "update in progress", now))
         }
         UpdateState::Updating | UpdateState::RollbackStarted => match update.culprit() {

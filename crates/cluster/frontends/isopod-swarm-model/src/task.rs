@@ -271,12 +271,17 @@ impl Task {
     ) -> Value {
         let changed = self.ended.or(self.started).map_or(self.created, |it| it.max(self.created));
         let mut status = self.status.clone();
-        edit(&mut status, |it: &mut TaskStatus| it.timestamp = Some(changed.rfc3339_nanos()));
+        let holder = Holder::task(&self.id);
+        edit(&mut status, |status: &mut TaskStatus| {
+            status.timestamp = Some(changed.rfc3339_nanos());
+            // A pod's status does not say why it has no sandbox.
+            status.err = status.err.take().or_else(|| leases.refusal(&holder).cloned());
+        });
 
         let attachment = |attachment: &NetworkAttachment| {
             let network = network::resolve(networks, &attachment.target).ok()?;
             let address = match subnets::has_leases(&network) {
-                true => leases.address(network.id(), &Holder::task(&self.id)),
+                true => leases.address(network.id(), &holder),
                 false => (!self.address.is_empty()).then(|| format!("{}/32", self.address)),
             };
             let addresses = address.map(|address| [address]);

@@ -2,7 +2,7 @@
 
 use isopod_kube_schema::Object;
 use isopod_swarm_model::slots::{Plan, Step};
-use isopod_swarm_model::{Service, assignment, labels};
+use isopod_swarm_model::{Service, assignment, labels, rollout};
 use serde_json::{Value, json};
 
 use crate::{World, at};
@@ -123,6 +123,16 @@ fn a_release_that_failed_in_an_earlier_update_is_tried_again() {
         world.failed("2", 10..11, &[]);
         world.gated("new");
         assert_eq!(world.plan(), expected, "{began}");
+    }
+}
+
+#[test]
+fn a_scale_to_zero_starts_no_update() {
+    for (replicas, is_started) in [(1, true), (0, false)] {
+        let mut world = World::updating(&json!({}));
+        world.service.document["Spec"]["Mode"]["Replicated"]["Replicas"] = replicas.into();
+        let rollout = world.observe(|observed| rollout::advance(observed, at(100)));
+        assert_eq!(rollout.record.is_some(), is_started, "{replicas}");
     }
 }
 
