@@ -17,7 +17,7 @@ use crate::mock::Mock;
 const NAMED: [&str; 2] = ["--node-name=a", "--token=t"];
 const KEYS: &str = "--etcd-s3-access-key=id --etcd-s3-secret-key=hunter2";
 
-/// The bucket `b` over TLS, which lists two objects on a page.
+/// The bucket `bkt` over TLS, which lists two objects on a page.
 struct Bucket {
     mock: Mock,
     state: Arc<Mutex<State>>,
@@ -39,7 +39,7 @@ impl Bucket {
     /// Returns the flags for its folder `f`, without those for TLS.
     fn flags(&self) -> String {
         let endpoint = format!("--etcd-s3-endpoint=127.0.0.1:{}", self.mock.port);
-        format!("--etcd-s3 {endpoint} --etcd-s3-bucket=b --etcd-s3-folder=f {KEYS}")
+        format!("--etcd-s3 {endpoint} --etcd-s3-bucket=bkt --etcd-s3-folder=f {KEYS}")
     }
 
     fn trusting_flags(&self) -> String {
@@ -80,10 +80,10 @@ impl State {
         if !is_known || (method == "PUT" && self.refuses_writes) {
             return Ok((403, "<Code>AccessDenied</Code>".into()));
         }
-        if let Some(query) = target.strip_prefix("/b?") {
+        if let Some(query) = target.strip_prefix("/bkt?") {
             return Ok((200, self.page(&query.replace("%2F", "/")).into()));
         }
-        let Some(key) = target.strip_prefix("/b/") else {
+        let Some(key) = target.strip_prefix("/bkt/") else {
             return Ok((404, "<Code>NoSuchBucket</Code>".into()));
         };
 
@@ -146,7 +146,7 @@ fn commands_use_their_own_bucket(bucket: &str) -> Result<()> {
     for name in ["one", "two", "three"] {
         old.admin()?.create_config_map(name, json!({}))?;
         let output = snapshot(&old, &format!("save {bucket}"))?;
-        assert!(output.contains("Uploaded it to s3://b/f/on-demand-a-"), "{output}");
+        assert!(output.contains("Uploaded it to s3://bkt/f/on-demand-a-"), "{output}");
     }
     let all = listed(&old, "")?;
     is_refused(&old, "list --s3", "the server has no --etcd-s3")?;
@@ -209,7 +209,7 @@ fn a_server_follows_its_secret() -> Result<()> {
 
     let api = server.admin()?;
     let settings = json!({
-        "etcd-s3-endpoint": format!("127.0.0.1:{}", bucket.mock.port), "etcd-s3-bucket": "b\n",
+        "etcd-s3-endpoint": format!("127.0.0.1:{}", bucket.mock.port), "etcd-s3-bucket": "bkt\n",
         "etcd-s3-access-key": "id", "etcd-s3-secret-key": "hunter2", "etcd-s3-endpoint-ca-name": "s3",
     });
     let metadata = json!({"name": "s3"});
@@ -261,10 +261,10 @@ mod peers {
         let mut command = Command::new(moto);
         command.args(["-H", "127.0.0.1", "-p", &address.port().to_string()]);
         let _moto = ProcessGuard::spawn(command.stderr(Stdio::null()))?;
-        let create = || request(&Address::Tcp(address), "PUT", "/b", &[], None);
+        let create = || request(&Address::Tcp(address), "PUT", "/bkt", &[], None);
         Limited::HANG.until("the bucket", || create().is_ok_and(|answer| answer.status == 200))?;
 
         let endpoint = format!("--s3-insecure --s3-endpoint={address}");
-        commands_use_their_own_bucket(&format!("{endpoint} --s3-bucket=b --s3-folder=f {KEYS}"))
+        commands_use_their_own_bucket(&format!("{endpoint} --s3-bucket=bkt --s3-folder=f {KEYS}"))
     }
 }
