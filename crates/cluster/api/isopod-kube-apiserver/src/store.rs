@@ -63,9 +63,12 @@ impl Store {
         collection_unchanged_since: Option<Revision>,
     ) -> Result<Option<Arc<Object>>> {
         let key = call.served.key(&call.namespace, metadata_text(&object, "name"));
-        fill_null_bytes(call, &mut object);
         let expected = old.map_or(0, |(stored, _)| stored.revision);
-        let is_last_write = old.is_some_and(|(_, old)| is_released(call, &object, old));
+        if old.is_some_and(|(_, old)| is_released(call, &object, old)) {
+            return self.release(call, object, expected).await;
+        }
+
+        fill_null_bytes(call, &mut object);
         let is_unchanged = old.is_some_and(|(_, old)| keep_if_equivalent(&mut object, old));
         let object = self.converter.convert_for_storage(&call.served, object).await?;
 
@@ -74,11 +77,7 @@ impl Store {
         let is_unchanged = is_unchanged
             && (call.served.builtin.is_some()
                 || self.objects.storage.get(&key).is_some_and(|stored| stored.parse() == object));
-        if exceeds_depth(&object, STORED_DEPTH_MAX) {
-            return Err(ApiError::bad_request(format!(
-                "the object is nested deeper than {STORED_DEPTH_MAX} levels"
-            )));
-        }
+        check_depth(&object)?;
 
         let write =
             Write { collection_unchanged_since, ..Write::new(&key, expected, &call.user.name) };
@@ -93,10 +92,6 @@ impl Store {
                 Ok(Arc::new(Object::detached(&key.path, sent, &object)))
             }
             () if call.dry_run => Ok(detached()),
-            () if is_last_write => {
-                self.epochs.revoke_if_node(call, metadata_text(&object, "uid")).await?;
-                self.objects.storage.delete(write).await.map(|_| detached())
-            }
             () if is_unchanged => Ok(detached()),
             () => {
                 let started = std::time::Instant::now();
@@ -119,6 +114,25 @@ impl Store {
                 Ok(Some(stored))
             }
         }
+    }
+
+    /// Removes an object in place of its last update. That update is never stored, so it is
+    /// returned without a round trip through the conversion webhook.
+    async fn release(
+        &self,
+        call: &Call,
+        mut object: Value,
+        revision: Revision,
+    ) -> Result<Option<Arc<Object>>> {
+        check_depth(&object)?;
+        let uid = metadata_text(&object, "uid");
+        if !call.dry_run && self.remove(call, uid, revision).await?.is_none() {
+            return Ok(None);
+        }
+        if call.served.builtin.is_some() {
+            call.served.strategy.write_stored(&mut object);
+        }
+        Ok(Some(Arc::new(Object::detached(&call.key().path, revision, &object))))
     }
 
     /// Removes the call's object, which has this `uid`. Returns the revision of the removal, or
@@ -190,6 +204,15 @@ fn keep_if_equivalent(new: &mut Value, old: &Value) -> bool {
         new["metadata"]["managedFields"] = entries;
     }
     is_equivalent
+}
+
+fn check_depth(object: &Value) -> Result<()> {
+    if exceeds_depth(object, STORED_DEPTH_MAX) {
+        return Err(ApiError::bad_request(format!(
+            "the object is nested deeper than {STORED_DEPTH_MAX} levels"
+        )));
+    }
+    Ok(())
 }
 
 fn exceeds_depth(value: &Value, limit: usize) -> bool {

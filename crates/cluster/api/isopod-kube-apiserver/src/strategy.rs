@@ -45,6 +45,11 @@ pub(crate) trait Strategy: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the warnings for a valid write to the status.
+    fn status_warnings(&self, _new: &Value) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the warning for every request to a deprecated version.
     fn deprecation_warning(&self) -> Option<String> {
         None
@@ -142,6 +147,10 @@ impl Strategy for Builtin {
             return definition_warnings(new);
         }
         [self.0.warnings(new, old), self.0.conversion_warnings(new)].concat()
+    }
+
+    fn status_warnings(&self, new: &Value) -> Vec<String> {
+        self.0.status_warnings(new)
     }
 
     fn serves_stored_form(&self) -> bool {

@@ -34,6 +34,8 @@ pub use definition::{definition_warnings, record_stored_version, validate_defini
 use isopod_yaml::lenient::{items, members, text};
 use serde_json::Value;
 pub use status::{CLEANUP_FINALIZER, has_condition, mark_terminating, next_status};
+#[doc(hidden)]
+pub use version::finalizer_warnings;
 pub use version::{Version, version_priority};
 
 const EMBEDDED: &str = "x-kubernetes-embedded-resource";

@@ -1,6 +1,7 @@
 //! One version of a custom resource: the rules for its objects.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use isopod_kube_kinds::{names, validate_metadata};
@@ -11,7 +12,7 @@ use crate::pattern::Patterns;
 use crate::prune::{prune, prune_unknown, set_defaults};
 use crate::rules::Rules;
 use crate::validate::validate;
-use crate::{items, members, text};
+use crate::{field, items, members, text};
 
 /// One entry of a valid definition's `spec.versions`.
 #[derive(Debug, Clone)]
@@ -187,6 +188,23 @@ impl Version {
         // Malformed embedded metadata can only predate the schema, and must not hide the object.
         self.prune(object).ok();
     }
+}
+
+/// Warns of each new finalizer of a custom object that has no domain. A built-in kind refuses those.
+pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    let names = |object| items(field(object, "metadata.finalizers")).iter().map(text);
+    let mut known = BTreeSet::from(["kubernetes", "orphan", "foregroundDeletion"]);
+    known.extend(old.into_iter().flat_map(names));
+
+    let added: BTreeSet<_> = names(new).filter(|name| !name.contains('/')).collect();
+    let warn = |name: &&str| {
+        let advice = if name.contains('.') { " including a path (/)" } else { "" };
+        format!(
+            "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{advice} to \
+             avoid accidental conflicts with other finalizer writers"
+        )
+    };
+    added.difference(&known).map(warn).collect()
 }
 
 /// Makes a member of `target` equal to that of `source`, which may lack it.

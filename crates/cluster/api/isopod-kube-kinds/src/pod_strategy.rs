@@ -1,5 +1,8 @@
-//! The fields of a new pod that the server derives from its metadata.
+//! The fields that the server fills in for a pod: from its metadata, and from its earlier status.
 
+use std::collections::HashMap;
+
+use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
 use crate::defaults::{fill, items};
@@ -30,6 +33,25 @@ pub(crate) fn prepare_create(pod: &mut Value) {
             if let Some(profile) = profile.filter(|profile| *profile != own_profile) {
                 fill(&mut container["securityContext"], "appArmorProfile", profile);
             }
+        }
+    }
+}
+
+/// Keeps the fields of a status that an older client leaves out.
+pub(crate) fn prepare_status(status: &mut Value, old: &Value) {
+    const OBSERVED: &str = "observedGeneration";
+    for name in ["qosClass", OBSERVED] {
+        fill(status, name, old[name].clone());
+    }
+
+    // A type may occur more than once, so conditions are paired in their order.
+    let mut earlier: HashMap<&str, Vec<&Value>> = HashMap::new();
+    for condition in old["conditions"].items().iter().rev() {
+        earlier.entry(condition["type"].text()).or_default().push(&condition[OBSERVED]);
+    }
+    for condition in items(status, "conditions") {
+        if let Some(generation) = earlier.get_mut(condition["type"].text()).and_then(Vec::pop) {
+            fill(condition, OBSERVED, generation.clone());
         }
     }
 }

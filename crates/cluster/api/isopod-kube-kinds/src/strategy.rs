@@ -1,10 +1,12 @@
 //! The changes that the server makes to an object on create, update and delete.
 
+use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
 use crate::Resource;
 use crate::defaults::{fill, items};
 use crate::equality::respelled;
+use crate::validation::{allocated_devices, device_id};
 
 /// Kinds whose `metadata.generation` counts the changes outside `metadata` and `status`.
 const GENERATIONS: &str = "Pod PodTemplate ReplicationController Deployment ReplicaSet StatefulSet \
@@ -15,6 +17,10 @@ const GENERATIONS: &str = "Pod PodTemplate ReplicationController Deployment Repl
 
 /// Metadata that a write to a subresource leaves as it is.
 const KEPT_METADATA: [&str; 2] = ["ownerReferences", "deletionTimestamp"];
+
+/// Kinds whose status cannot be used to change their labels, annotations or finalizers either.
+const STATUS_ONLY: &str = "APIService FlowSchema PriorityLevelConfiguration ResourceClaim ServiceCIDR \
+    ValidatingAdmissionPolicy VolumeAttachment";
 
 /// The annotation in which a DaemonSet counts the changes to its template.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
@@ -119,19 +125,7 @@ impl Resource {
                 new["spec"]["ephemeralContainers"] = containers;
             }
             "resize" => resize(new, old),
-            _ => {
-                if self.kind == "CertificateSigningRequest" && subresource == "approval" {
-                    new["status"]["certificate"] = old["status"]["certificate"].clone();
-                }
-                new["spec"] = old["spec"].clone();
-                if self.kind == "Pod" {
-                    fill(&mut new["status"], "qosClass", old["status"]["qosClass"].clone());
-                }
-                let labels = (self.kind == "Deployment").then_some("labels");
-                for name in KEPT_METADATA.into_iter().chain(labels) {
-                    new["metadata"][name] = old["metadata"][name].clone();
-                }
-            }
+            _ => self.prepare_status(subresource, new, old),
         }
         new["metadata"]["generation"] = old["metadata"]["generation"].clone();
         self.renormalize(new);
@@ -144,6 +138,31 @@ impl Resource {
         {
             let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
             new["metadata"]["generation"] = generation.saturating_add(1).into();
+        }
+    }
+
+    /// Prepares a write to `status` or `approval`.
+    fn prepare_status(&self, subresource: &str, new: &mut Value, old: &Value) {
+        new["spec"] = old["spec"].clone();
+        let kept: &[&str] = match self.kind {
+            "Deployment" => &["labels"],
+            kind if STATUS_ONLY.split_whitespace().any(|own| own == kind) => {
+                &["labels", "annotations", "finalizers"]
+            }
+            _ => &[],
+        };
+        for name in KEPT_METADATA.iter().chain(kept) {
+            new["metadata"][name] = old["metadata"][name].clone();
+        }
+
+        let (status, old) = (&mut new["status"], &old["status"]);
+        match self.kind {
+            "CertificateSigningRequest" if subresource == "approval" => {
+                status["certificate"] = old["certificate"].clone();
+            }
+            "Pod" => crate::pod_strategy::prepare_status(status, old),
+            "ResourceClaim" => drop_deallocated_devices(status, old),
+            _ => {}
         }
     }
 
@@ -186,6 +205,18 @@ impl Resource {
     }
 }
 
+/// Removes the drivers' reports about the devices that a claim has just lost, so that the client
+/// that removes an allocation need not know of them.
+fn drop_deallocated_devices(status: &mut Value, old: &Value) {
+    let mut reports = status["devices"].items().to_vec();
+    let (before, after) = (allocated_devices(old), allocated_devices(status));
+    reports.retain(|report| {
+        let id = device_id(report);
+        after.contains(&id) || !before.contains(&id)
+    });
+    status["devices"] = reports.into();
+}
+
 fn inherit_template_labels(job: &mut Value) {
     if let Some(labels) = job.pointer("/spec/template/metadata/labels").cloned() {
         fill(&mut job["metadata"], "labels", labels);
@@ -221,7 +252,7 @@ fn resize(new: &mut Value, old: &Value) {
     }
 }
 
-fn template_generation(daemon_set: &Value) -> i64 {
+pub(crate) fn template_generation(daemon_set: &Value) -> i64 {
     let text = daemon_set["metadata"]["annotations"][TEMPLATE_GENERATION].as_str();
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
@@ -315,4 +346,27 @@ fn generate_job_selector(job: &mut Value) {
     }
 
     fill(&mut job["spec"]["selector"]["matchLabels"], UID_LABEL, uid);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pods_status_keeps_the_generations_that_its_writer_does_not_know() {
+        let resource = Resource::of_kind("v1", "Pod").expect("built in");
+        let conditions =
+            json!([{"type": "A", "observedGeneration": 1}, {"type": "B", "observedGeneration": 2}]);
+        let old =
+            json!({"metadata": {}, "status": {"observedGeneration": 2, "conditions": conditions}});
+        let conditions =
+            json!([{"type": "B"}, {"type": "B"}, {"type": "A", "observedGeneration": 3}]);
+        let mut new = json!({"metadata": {}, "status": {"conditions": conditions}});
+
+        resource.prepare_update("status", &mut new, &old);
+        let conditions = new["status"]["conditions"].items().iter();
+        let observed = Vec::from_iter(conditions.map(|own| own["observedGeneration"].as_i64()));
+        assert_eq!(observed, [Some(2), None, Some(3)]);
+        assert_eq!(new["status"]["observedGeneration"], 2);
+    }
 }

@@ -93,6 +93,10 @@ impl Strategy for Custom {
         self.version.validate(new, old)
     }
 
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        isopod_kube_crd::finalizer_warnings(new, old)
+    }
+
     fn deprecation_warning(&self) -> Option<String> {
         self.version.deprecation_warning()
     }

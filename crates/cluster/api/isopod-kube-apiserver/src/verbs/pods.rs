@@ -78,6 +78,12 @@ impl Writer {
     /// Deletes a pod if its disruption budget allows that.
     pub(super) async fn evict(&self, call: &Call, mut eviction: Value) -> Result<Value> {
         self.admission.mutate(call, Operation::Create, &mut eviction, None).await?;
+        // As upstream, validating admission sees a dry run in the options of the deletion too.
+        if let Some(options) = eviction.get_mut("deleteOptions").and_then(Value::as_object_mut)
+            && call.dry_run
+        {
+            options.entry("dryRun").or_insert(json!(["All"]));
+        }
         self.admission.admit(call, Operation::Create, &eviction, None).await?;
         let call = Call { subresource: String::new(), ..call.clone() };
         let (call, mut options) = DeleteOptions::from_json(call, &eviction["deleteOptions"])?;
@@ -179,8 +185,12 @@ fn set_condition(pod: &mut Value, mut condition: Value, now: &str) {
     let mut conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
     condition["lastTransitionTime"] = now.into();
     match conditions.iter_mut().find(|other| other["type"] == condition["type"]) {
-        Some(other) if other["status"] == condition["status"] => {}
-        Some(other) => *other = condition,
+        Some(other) => {
+            if other["status"] == condition["status"] {
+                condition["lastTransitionTime"] = other["lastTransitionTime"].take();
+            }
+            *other = condition;
+        }
         None => conditions.push(condition),
     }
     pod["status"]["conditions"] = conditions.into();

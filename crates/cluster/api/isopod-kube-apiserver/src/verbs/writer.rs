@@ -80,16 +80,15 @@ impl Writer {
             ));
         }
 
-        if call.subresource.is_empty() {
-            if let Some(warning) = notices::no_effect(served) {
-                call.warnings.add(warning);
-            }
-            served
-                .strategy
-                .warnings(object, old)
-                .into_iter()
-                .for_each(|warning| call.warnings.add(warning));
+        if let Some(warning) = notices::no_effect(served).filter(|_| call.subresource.is_empty()) {
+            call.warnings.add(warning);
         }
+        let warnings = match call.subresource.as_str() {
+            "" | "scale" => served.strategy.warnings(object, old),
+            "status" => served.strategy.status_warnings(object),
+            _ => Vec::new(),
+        };
+        warnings.into_iter().for_each(|warning| call.warnings.add(warning));
         Ok(())
     }
 

@@ -41,6 +41,7 @@ use crate::equality::respelled;
 use crate::{NameCheck, Resource, names, validate_metadata};
 pub(crate) use addresses::parse as parse_address;
 use cursor::Cursor;
+pub(crate) use devices::{allocated_devices, device_id};
 
 impl Resource {
     /// Validates a prepared object. `old` is the stored object, for an update through
@@ -221,6 +222,7 @@ mod tests {
         assert_eq!(resource.validate("status", &new, Some(&stored)), []);
         for field in ["reservedFor", "allocation"] {
             new["status"][field].take();
+            resource.prepare_update("status", &mut new, &stored);
             assert_eq!(resource.validate("status", &new, Some(&stored)), []);
         }
     }

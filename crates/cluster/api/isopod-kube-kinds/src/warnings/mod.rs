@@ -3,6 +3,7 @@
 
 mod addresses;
 mod pod;
+mod workloads;
 
 use base64::Engine;
 use isopod_kube_schema::{Object, Quantity};
@@ -35,6 +36,10 @@ const DRIVERS: [(&str, &str, &str); 9] = [
 const STORAGE_CLASS: (&str, &str) = (
     "volume.beta.kubernetes.io/storage-class",
     "deprecated since v1.8; use \"storageClassName\" attribute instead",
+);
+const MOUNTABLE: (&str, &str) = (
+    "kubernetes.io/enforce-mountable-secrets",
+    "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets",
 );
 
 /// A value with its path.
@@ -89,45 +94,24 @@ impl Resource {
     pub fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let root = Place(String::new(), new);
         let spec = &new["spec"];
-        let mut out = Vec::new();
-        if old.is_some_and(|old| self.kind == "Pod" || (old["spec"] == *spec && !spec.is_null())) {
-            return out;
-        }
-        let templates = match self.kind {
-            "Pod" => vec![root.clone()],
-            "PodTemplate" => root.all("template"),
-            "CronJob" => root.all("spec.jobTemplate.spec.template"),
-            _ => root.all("spec.template"),
-        };
-        let problems = names::dns_label(new["metadata"]["name"].as_str().unwrap_or_default());
-        if old.is_none()
-            && !templates.is_empty()
-            && !problems.is_empty()
-            && self.kind != "PodTemplate"
-            && self.kind != "DaemonSet"
-        {
-            let place =
-                if self.kind == "Pod" { "the Pod's hostname" } else { "Pod names and hostnames" };
-            out.push(format!(
-                "metadata.name: this is used in {place}, which can result in surprising behavior; a DNS label is recommended: [{}]",
-                problems.join(" ")
-            ));
-        }
-        templates.iter().for_each(|template| pod::warn(template, &mut out));
+        let mut out = workloads::warnings(self.kind, new, old);
         match self.kind {
             "Service" => service(&root, &mut out),
             "Secret" if new["type"] == "kubernetes.io/tls" => out.extend(key_pair(&new["data"])),
-            "ServiceAccount" => out.extend(root.annotation(
-                "kubernetes.io/enforce-mountable-secrets",
-                "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets",
-            )),
-            "StatefulSet" => {
-                for Place(path, template) in root.all("spec.volumeClaimTemplates.*") {
-                    claim(&Place(path, &template["spec"]), &mut out);
+            "ServiceAccount" if old.is_none_or(|old| old.annotation(MOUNTABLE.0).is_none()) => {
+                out.extend(root.annotation(MOUNTABLE.0, MOUNTABLE.1));
+            }
+            "Endpoints" => {
+                for subset in root.all("subsets.*") {
+                    let ips = [subset.all("addresses.*.ip"), subset.all("notReadyAddresses.*.ip")];
+                    out.extend(ips.concat().iter().filter_map(addresses::ip));
                 }
-                if spec["revisionHistoryLimit"].int() < 0 {
-                    out.push("spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended".into());
+            }
+            "EndpointSlice" => {
+                if old.is_none() && new["addressType"] == "FQDN" {
+                    out.push("spec.addressType: FQDN endpoints are deprecated".into());
                 }
+                out.extend(root.all("endpoints.*.addresses.*").iter().filter_map(addresses::ip));
             }
             "NetworkPolicy" => {
                 let blocks = ["spec.ingress.*.from.*.ipBlock", "spec.egress.*.to.*.ipBlock"];
@@ -137,7 +121,8 @@ impl Resource {
                 }
             }
             "StorageClass" => {
-                for Place(path, key) in root.all("allowedTopologies.*.matchLabelExpressions.*.key") {
+                for Place(path, key) in root.all("allowedTopologies.*.matchLabelExpressions.*.key")
+                {
                     out.extend(deprecated_label(key.text()).map(|it| format!("{path}: {it}")));
                 }
             }
@@ -161,7 +146,10 @@ impl Resource {
             }
             "Node" => {
                 if !spec["externalID"].is_null() {
-                    out.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".into());
+                    out.push(
+                        "spec.externalID: this field is deprecated, and is unused by Kubernetes"
+                            .into(),
+                    );
                 }
                 out.extend(root.all("spec.podCIDRs.*").iter().filter_map(addresses::cidr));
             }
@@ -175,6 +163,21 @@ impl Resource {
             _ => {}
         }
         out
+    }
+
+    /// Returns the warnings for a valid write to the status.
+    #[doc(hidden)]
+    pub fn status_warnings(&self, new: &Value) -> Vec<String> {
+        let root = Place(String::new(), new);
+        let ips = match self.kind {
+            "Pod" => [root.all("status.podIPs.*.ip"), root.all("status.hostIPs.*.ip")].concat(),
+            // Kubernetes names the entry here, not its field.
+            "Service" | "Ingress" => (root.all("status.loadBalancer.ingress.*").into_iter())
+                .map(|Place(path, entry)| Place(path, &entry["ip"]))
+                .collect(),
+            _ => Vec::new(),
+        };
+        ips.iter().filter_map(addresses::ip).collect()
     }
 }
 
@@ -277,6 +280,20 @@ fn drivers(volume: &Place<'_>, silent: &[&str], out: &mut Vec<String>) {
 mod tests {
     use super::*;
 
+    #[test]
+    fn a_status_is_warned_of_for_its_addresses() {
+        let status =
+            "{status: {podIPs: [{ip: 010.0.0.1}], loadBalancer: {ingress: [{}, {ip: 'A::1'}]}}}";
+        let object: Value = isopod_yaml::from_str(status).expect("valid YAML");
+        for (kind, start) in [
+            ("Pod", "status.podIPs[0].ip: non-standard IP"),
+            ("Service", "status.loadBalancer.ingress[1]: IPv6 address"),
+        ] {
+            let found = Resource::of_kind("v1", kind).expect("built in").status_warnings(&object);
+            assert!(matches!(&found[..], [only] if only.starts_with(start)), "{found:?}");
+        }
+    }
+
     /// The expected texts are the starts of kube-apiserver 1.34's.
     #[test]
     fn warnings_come_in_upstreams_order() {
@@ -331,6 +348,24 @@ mod tests {
                     r#"volume "v" (Projected) has no sources provided"#,
                     r#"volume "v" (Projected): overlapping paths: "a/b" (ServiceAccountToken) with "a" (Secret "s")"#,
                 ],
+            ),
+            (
+                "discovery.k8s.io/v1",
+                "EndpointSlice",
+                "{addressType: FQDN, endpoints: [{addresses: [a.example, 010.0.0.1]}]}",
+                &["spec.addressType: FQDN", "endpoints[0].addresses[1]: non-standard IP"],
+            ),
+            (
+                "v1",
+                "Endpoints",
+                "{subsets: [{addresses: [{ip: 10.0.0.1}], notReadyAddresses: [{ip: 010.0.0.1}]}]}",
+                &["subsets[0].notReadyAddresses[0].ip: non-standard IP"],
+            ),
+            (
+                "batch/v1",
+                "Job",
+                "{spec: {completionMode: Indexed, completions: 100001, parallelism: 10001}}",
+                &["spec: In Indexed Jobs"],
             ),
             ("v1", "PersistentVolume", "{spec: {flocker: {datasetName: d}}}", &[]),
             ("v1", "Secret", "{type: kubernetes.io/tls}", &["tls: failed to find any PEM data in cert"]),

@@ -4,6 +4,7 @@
 //!   Every other verb is then tried on it.
 //! - `create [POINTER] YAML` is a dry-run create of that request, with a merge patch at `POINTER`.
 //! - `update`, or the name of a subresource, is a dry-run PUT of the stored object, so patched.
+//! - `store-status` is that PUT of the status, for real. The next lines start from its result.
 //! - `flags` tries the PUTs and the DELETE that the resource table's flags describe.
 //!
 //! An answer is the sorted causes of a refusal, or else the fields that the server changed and the
@@ -77,14 +78,17 @@ pub(crate) fn run(script: &str, server: &dyn Server) -> Vec<(String, String)> {
             answers.push((id, format!("{:?}", server.flags(resource, &body, &stored))));
         } else {
             merge(body.pointer_mut(pointer).unwrap_or_else(|| panic!("{line}: no field")), &patch);
-            let subresource = if old.is_none() || verb == "update" { "" } else { verb };
-            let dry_run = verb != "object";
+            let subresource = match verb {
+                "object" | "create" | "update" => "",
+                _ => verb.trim_start_matches("store-"),
+            };
+            let dry_run = !["object", "store-status"].contains(&verb);
             let result =
                 server.write(&Request { resource, subresource, body: &body, old, dry_run });
             answers.push((id, describe(verb, &body, &result)));
             if !dry_run {
                 stored = result.map(|written| written.object).unwrap_or_default();
-                if !stored.is_null() {
+                if verb == "object" && !stored.is_null() {
                     answers.push((format!("{title} verbs"), server.verbs(resource, &stored)));
                 }
             }

@@ -11,6 +11,7 @@ use std::collections::HashSet;
 pub(super) use claim::{claim, template};
 pub(super) use slice::slice;
 pub(super) use status::claim_status;
+pub(crate) use status::{allocated_devices, device_id};
 
 use super::csi::driver_name;
 use super::cursor::Cursor;

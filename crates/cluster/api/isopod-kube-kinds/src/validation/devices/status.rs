@@ -18,12 +18,7 @@ pub(in crate::validation) fn claim_status(claim: &Cursor<'_>, old: &Value) {
     let status = claim.get("status");
     consumers(claim, old);
 
-    // A client that removes the allocation need not remove the drivers' reports about it.
-    let allocated: HashSet<_> = [status.value, old]
-        .into_iter()
-        .flat_map(|status| status["allocation"]["devices"]["results"].items())
-        .map(device_id)
-        .collect();
+    let allocated = allocated_devices(status.value);
     let mut seen = HashSet::new();
     for device in status.get("devices").items() {
         device_names(&device);
@@ -47,7 +42,13 @@ pub(in crate::validation) fn claim_status(claim: &Cursor<'_>, old: &Value) {
     }
 }
 
-fn device_id(device: &Value) -> [&str; 4] {
+/// Returns the devices in the allocation of a claim's status.
+pub(crate) fn allocated_devices(status: &Value) -> HashSet<[&str; 4]> {
+    status["allocation"]["devices"]["results"].items().iter().map(device_id).collect()
+}
+
+/// Returns the identity of an allocated device, or of the device that a report is about.
+pub(crate) fn device_id(device: &Value) -> [&str; 4] {
     ["driver", "pool", "device", "shareID"].map(|name| device[name].text())
 }
 

@@ -288,3 +288,54 @@ fn the_metrics_annotation_of_an_autoscaler_is_checked() -> Result<()> {
     assert_eq!(shown["metadata"].get("annotations"), None);
     Ok(())
 }
+
+#[test]
+fn an_update_repeats_the_warnings_that_kubernetes_repeats() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    let labels = json!({"a": "b"});
+    let container = json!({"name": "c", "image": "i", "env": [{"name": "A"}, {"name": "A"}]});
+    let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
+    let repair = json!({"template": {"spec": {"containers": [{"name": "c", "image": "i"}]}}});
+
+    for (plural, subresource, patch, warns) in [
+        ("deployments", "/scale", json!({"spec": {"replicas": 2}}), true),
+        ("deployments", "", json!({"metadata": {"annotations": labels}}), true),
+        ("deployments", "", json!({"metadata": {"labels": labels}}), false),
+        ("deployments", "", json!({"spec": repair}), false),
+        ("statefulsets", "/scale", json!({"spec": {"replicas": 1}}), false),
+        ("daemonsets", "", json!({"spec": {"minReadySeconds": 1}}), false),
+        ("daemonsets", "", json!({"spec": {"template": {"spec": {"hostname": "h"}}}}), true),
+        ("replicationcontrollers", "", json!({"spec": repair}), true),
+    ] {
+        let (root, selector) = match plural {
+            "replicationcontrollers" => ("api", labels.clone()),
+            _ => ("apis/apps", json!({"matchLabels": labels})),
+        };
+        let collection = format!("/{root}/v1/namespaces/default/{plural}");
+        let spec = json!({"selector": selector, "template": template});
+        api.ok(&format!("POST {collection}"), json!({"metadata": {"name": "w"}, "spec": spec}))?;
+
+        let line = format!("PATCH {collection}/w{subresource}");
+        let (code, answer) = exchange(&api, &line, &[], &patch)?;
+        assert_eq!((code, answer.contains("hides previous")), (200, warns), "{line} {patch}");
+        api.ok(&format!("DELETE {collection}/w"), json!({"propagationPolicy": "Background"}))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_custom_object_is_warned_once_of_a_finalizer_without_a_domain() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    create_thing(&api, json!({}))?;
+
+    for (finalizers, expected) in
+        [(&["a.example/b", "orphan"][..], 0), (&["own", "a.example"], 2), (&["own"], 0)]
+    {
+        let patch = json!({"metadata": {"finalizers": finalizers}});
+        let (_, answer) = exchange(&api, &format!("PATCH {THINGS}/t"), &[], &patch)?;
+        assert_eq!(answer.matches("prefer a domain-qualified").count(), expected, "{answer}");
+    }
+    Ok(())
+}
