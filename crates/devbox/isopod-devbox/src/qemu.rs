@@ -99,9 +99,10 @@ pub(crate) fn create(machine: &Machine<'_>) -> Result<()> {
         host::write(&directory.join(MAC_FILE), &network::parse_mac(&mac)?)?;
     }
 
-    storage::commit(directory, &machine.owner())?;
-    // A copied project still has the files of the original's machine.
+    // A copied project still has the files of the original's machine. They go before the commit,
+    // after which any command or parallel boot that looks the machine up may publish its files.
     storage::remove(&machine.local)?;
+    storage::commit(directory, &machine.owner())?;
     storage::publish(directory, &machine.local)
 }
 

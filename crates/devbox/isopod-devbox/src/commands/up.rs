@@ -95,11 +95,19 @@ fn bring_up(group: &[Machine<'_>], flags: &Parsed) -> Result<()> {
 
     let destroys = flags.on("destroy-on-error");
     for batch in machines.chunks(if flags.on("no-parallel") { 1 } else { PARALLEL_BOOTS_MAX }) {
+        let boot_and_report = |machine: &Machine<'_>| {
+            let booted = boot(machine, destroys);
+            // The others may take minutes, and the command returns only the first error.
+            if let Err(error) = &booted
+                && batch.len() > 1
+            {
+                ui::warn(&format!("==> {}: The boot failed: {error:#}", machine.name));
+            }
+            booted.context(machine.name.clone())
+        };
         std::thread::scope(|scope| {
-            let boots: Vec<_> = batch
-                .iter()
-                .map(|it| scope.spawn(move || boot(it, destroys).context(it.name.clone())))
-                .collect();
+            let boots: Vec<_> =
+                batch.iter().map(|it| scope.spawn(move || boot_and_report(it))).collect();
             boots.into_iter().try_for_each(|boot| boot.join().ok().context("a boot crashed")?)
         })?;
     }
