@@ -3,6 +3,7 @@ module Vagrant
   ROOTS = {}
   CALLBACKS = []
   CHEF_FOLDERS = %w[cookbooks_path data_bags_path environments_path nodes_path roles_path]
+  ANSIBLE_ALIASES = { 'sudo' => 'become', 'sudo_user' => 'become_user', 'ask_sudo_pass' => 'ask_become_pass' }
 
   class << self
     attr_accessor :project_root
@@ -85,7 +86,8 @@ module Vagrant
       end
       ordered(merged).map do |entry|
         settings = plain(*entry[:layers])
-        settings[:values] = settings[:values].to_h { |name, value| [name, located(entry[:type], name, value)] }
+        aliases = entry[:type].start_with?('ansible') ? ANSIBLE_ALIASES : {}
+        settings[:values] = settings[:values].to_h { |name, value| [aliases.fetch(name, name), located(entry[:type], name, value)] }
         entry.slice(:name, :type, :run, :location).merge(settings: settings)
       end
     end

@@ -14,7 +14,7 @@ module Vagrant
   BLOCKS = []
   # Plugins that Vagrantfiles configure, by the name of their section.
   PLUGINS = %w[vbguest hostmanager hostsupdater goodhosts disksize cache proxy apt_proxy yum_proxy omnibus berkshelf librarian_chef bindfs dns landrush
-               timezone env auto_network reload persistent_storage registration puppet_install notify_forwarder winnfsd]
+               timezone env auto_network reload persistent_storage registration puppet_install notify_forwarder winnfsd gatling]
 
   def self.configure(version, &block)
     System.fatal('only the configuration versions "1" and "2" exist') unless %w[1 2].include?(version.to_s)
@@ -28,7 +28,7 @@ module Vagrant
 
   def self.version?(*constraints) = Gem::Requirement.new(*constraints).satisfied_by?(Gem::Version.new(VERSION))
   # Many files install or demand these unless they are reported as present.
-  def self.installed_plugins = ENV.fetch('ISOPOD_DEVBOX_PLUGINS', 'vagrant-vbguest vagrant-hostmanager vagrant-hostsupdater vagrant-disksize vagrant-reload vagrant-env').split
+  def self.installed_plugins = ENV.fetch('ISOPOD_DEVBOX_PLUGINS', 'vagrant-vbguest vagrant-hostmanager vagrant-hosts vagrant-hostsupdater vagrant-disksize vagrant-reload vagrant-env').split
   System::LIBRARIES.concat(installed_plugins)
   def self.has_plugin?(name, *) = installed_plugins.include?(name)
   def self.user_data_path = Pathname.new(File.expand_path(ENV['VAGRANT_HOME'] || '~/.vagrant.d'))

@@ -50,6 +50,11 @@ const ANSIBLE: Vocabulary = Vocabulary {
         tmp_path vault_password_file verbose",
     ignored: "install_mode pip_args pip_install_cmd version",
 };
+/// The vagrant-hosts plugin. Each guest's `/etc/hosts` names all machines in any case.
+const HOSTS: Vocabulary = Vocabulary {
+    accepted: "add_host autoconfigure sync_hosts",
+    ignored: "add_ipv6_multicast add_localhost_hostnames change_hostname exports imports",
+};
 const DOCKER: Vocabulary = Vocabulary {
     accepted: "build_args build_dir cmd create_args dockerfile env expose has_ssh image name ports \
         privileged remains_running stop_timeout volumes",
@@ -84,6 +89,7 @@ impl Vocabulary {
             "docker" => accepting("build_image images post_install_provision pull_images run"),
             "ignition" => accepting("inline path"),
             "cluster" => accepting("config kubeconfig role server"),
+            "hosts" => HOSTS,
             "hostmanager" | "reload" => accepting(""),
             _ => return None,
         })

@@ -124,9 +124,6 @@ fn script(
     for name in ["become", "ask_become_pass", "ask_vault_pass"] {
         flags.extend(settings.text(name).map(|_| format!("--{}", name.replace('_', "-"))));
     }
-    flags.extend(settings.text("sudo").map(|_| "--become".to_owned()));
-    flags.extend(settings.text("sudo_user").map(|user| format!("--become-user={user}")));
-    flags.extend(settings.text("ask_sudo_pass").map(|_| "--ask-become-pass".to_owned()));
     flags.extend(
         settings
             .text("verbose")
