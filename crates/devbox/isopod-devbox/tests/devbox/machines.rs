@@ -125,6 +125,12 @@ mod long {
         project.ok(&["reload"]);
         assert!(project.error(&["snapshot", "pop"]).contains("no snapshot"));
         assert_eq!(project.ok(&["ssh", "-c", "cat dir/page"]), "page");
+
+        // The guest refuses all logins from now on.
+        project.ok(&["ssh", "-c", "sudo sed -i /^vagrant:/d /etc/passwd"]);
+        let saved = project.shell("$ISOPOD devbox snapshot save locked 2>&1");
+        assert!(saved.contains("has not yet written"), "{saved}");
+        assert!(project.ok(&["snapshot", "list"]).contains("locked"));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 
 use isopod_testkit::Limited;
 
@@ -17,6 +18,7 @@ const MACHINES: [&str; 2] = ["libvirt", "virtualbox"];
 const VAGRANTFILE: &str = r##"
 Vagrant.configure("2") do |c|
   c.vm.boot_timeout = 800
+  c.ssh.connect_timeout = 90
   c.vm.synced_folder "site", "/srv/site", owner: "www-data", mount_options: ["fmode=640"]
 
   %w[libvirt virtualbox].each_with_index do |name, index|
@@ -31,14 +33,31 @@ Vagrant.configure("2") do |c|
 end
 "##;
 
+const CLOUD_VAGRANTFILE: &str = r#"
+Vagrant.configure("2") do |c|
+  c.vm.define "web"
+  c.vm.boot_timeout = 800
+  c.ssh.connect_timeout = 90
+  c.vm.box = "cloud"
+  c.vm.box_url = "../cloud.img"
+  c.vm.network "private_network", ip: "192.168.56.10"
+  c.vm.provision("hosts") { |hosts| hosts.add_host "192.168.56.20", ["db.test", "db"] }
+  c.vm.provision "shell", inline: "cloud-init status >/vagrant/status"
+end
+"#;
+
 /// Returns the public half of Vagrant's published key, from Debian's package.
 fn published_key() -> Option<PathBuf> {
     let gems = fs::read_dir(GEMS).ok()?.flatten();
     gems.map(|gem| gem.path().join("keys/vagrant.pub")).find(|file| file.exists())
 }
 
-/// Returns the directory with both boxes, which are built if they are not in the cache.
+/// Returns the directory with the boxes, which are built if they are not in the cache.
 fn cached_boxes(key: &Path) -> PathBuf {
+    // A second test waits for the boxes that the first is building.
+    static BUILDING: Mutex<()> = Mutex::new(());
+    let _building = BUILDING.lock();
+
     let mut hasher = DefaultHasher::new();
     BUILD_SCRIPT.hash(&mut hasher);
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
@@ -75,14 +94,14 @@ fn assert_configured(project: &Project, daemon: &str) {
     }
 }
 
-/// Runs `script` as root in both guests, and reboots them from within.
-fn reboot(project: &Project, script: &str) {
-    for machine in MACHINES {
+/// Runs `script` as root in the guests, and reboots them from within.
+fn reboot(project: &Project, machines: &[&str], script: &str) {
+    for machine in machines {
         ssh(project, machine, &format!("sudo sh -ec '{script}'; touch /dev/shm/old-boot"));
         // The connection may end before the command does.
         project.devbox(&["ssh", machine, "-c", "sudo reboot"]);
     }
-    for machine in MACHINES {
+    for machine in machines {
         project.shell(&format!(
             "until $ISOPOD devbox ssh {machine} -c 'test ! -e /dev/shm/old-boot'; do sleep 2; done"
         ));
@@ -104,14 +123,18 @@ mod long {
 
         let up = project.shell("$ISOPOD devbox up 2>&1");
         assert!(up.contains("The host does not reach 192.168.56.10: that needs root"), "{up}");
+        assert!(!up.contains("Error"), "{up}");
         assert_eq!(project.shell("cat provisioned"), "root@libvirt.test\nroot@virtualbox.test");
         assert_eq!(ssh(&project, "virtualbox", "ls /sys/class/net"), "enp0s3\nenp0s8\nlo");
         assert_eq!(ssh(&project, "libvirt", "cut -c-11 .ssh/authorized_keys"), "ssh-ed25519");
         assert_configured(&project, "dhclient");
 
-        reboot(&project, "echo netplan >/etc/network-manager-choice");
+        reboot(&project, &MACHINES, "echo netplan >/etc/network-manager-choice");
         assert_configured(&project, "systemd-network");
-        reboot(&project, "echo NetworkManager >/etc/network-manager-choice; rm /etc/netplan/*");
+        // NetworkManager leaves alone the cards that the others' files name.
+        let remove_others = "rm /etc/netplan/* /etc/network/interfaces";
+        let choose = "echo NetworkManager >/etc/network-manager-choice";
+        reboot(&project, &MACHINES, &format!("{remove_others}; {choose}"));
         assert_configured(&project, "NetworkManager");
 
         let write_notes = |text: &str| {
@@ -140,5 +163,27 @@ mod long {
         project.ok(&["destroy", "--force"]);
         assert_eq!(project.ok(&["status"]).matches("not created").count(), 2);
         assert_eq!(project.shell("ls ../isopod/instances"), "");
+    }
+
+    #[test]
+    fn a_cloud_image_is_provisioned_after_cloud_init_and_keeps_its_names() {
+        let Some(key) = published_key() else {
+            return isopod_testkit::skip("devbox cloud image", "vagrant is not installed");
+        };
+        let Some(project) = Project::new(CLOUD_VAGRANTFILE).isolated("devbox cloud image") else {
+            return;
+        };
+        project.shell(&format!("cp '{}/cloud.img' ..", cached_boxes(&key).display()));
+        let project = project.unprivileged();
+
+        project.ok(&["up"]);
+        assert_eq!(project.shell("cat status"), "status: done");
+
+        reboot(&project, &["web"], ":");
+        let script = "cloud-init status --wait >/dev/null; cat /vagrant/status
+                      getent hosts $(hostname) db | cut -d' ' -f1; cat /sys/block/vda/size";
+        let sectors = (40_u64 << 30) / 512;
+        let expected = format!("status: done\n192.168.56.10\n192.168.56.20\n{sectors}");
+        assert_eq!(ssh(&project, "web", script), expected);
     }
 }

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Builds a stock Debian 12 box in libvirt and in VirtualBox format.
+# Builds a stock Debian 12 box in libvirt and in VirtualBox format, and a cloud image.
 #
 #   stock_box.sh DIRECTORY PUBLIC_KEY_FILE
 #
-# Leaves libvirt.box and virtualbox.box in DIRECTORY. The guest has ifupdown, netplan and
+# Leaves libvirt.box, virtualbox.box and cloud.img in DIRECTORY. The guest has ifupdown, netplan and
 # NetworkManager. Its file /etc/network-manager-choice names the one that the next boot uses.
 set -eu
 cd "$1"
@@ -13,7 +13,7 @@ INITRD=No mmdebstrap --quiet --mode=root --variant=apt --skip=cleanup/reproducib
     --dpkgopt=force-unsafe-io \
     --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
     --include='systemd-sysv udev dbus kmod iproute2 openssh-server sudo busybox-static' \
-    --include='ifupdown isc-dhcp-client netplan.io network-manager' \
+    --include='ifupdown isc-dhcp-client netplan.io network-manager cloud-init' \
     --customize-hook='chroot "$1" sh -c "cd /root && apt-get download \
         \$(apt-cache depends linux-image-amd64 | sed -n \"s/.*Depends: //p\")"' \
     bookworm tree
@@ -34,7 +34,8 @@ copy_modules() {
         done
 }
 depmod -b kernel "$release"
-copy_modules tree e1000 virtio_net virtio_pci virtiofs button evdev autofs4 >/dev/null
+copy_modules tree e1000 virtio_net virtio_pci virtiofs button evdev autofs4 \
+    vfat nls_cp437 nls_ascii nls_utf8 >/dev/null
 cp "kernel/lib/modules/$release"/modules.builtin* "kernel/lib/modules/$release/modules.order" \
     "tree/lib/modules/$release/"
 depmod -b tree "$release"
@@ -66,9 +67,9 @@ chroot tree chown -R vagrant: /home/vagrant/.ssh
 # As in public boxes, ifupdown and netplan configure the first card, and NetworkManager all cards.
 echo ifupdown >tree/etc/network-manager-choice
 cat >tree/etc/network/interfaces <<END
-auto lo /en*/1=nat
-iface lo inet loopback
-iface nat inet dhcp
+allow-hotplug enp0s1 enp0s3
+iface enp0s1 inet dhcp
+iface enp0s3 inet dhcp
 END
 cat >tree/etc/netplan/box.yaml <<END
 network:
@@ -77,19 +78,28 @@ network:
     nat: {match: {macaddress: "52:54:00:12:34:56"}, dhcp4: true}
 END
 chmod 600 tree/etc/netplan/box.yaml
-for pair in ifupdown:networking netplan:systemd-networkd NetworkManager:NetworkManager; do
+for pair in ifupdown:ifup@ netplan:systemd-networkd NetworkManager:NetworkManager; do
     mkdir -p "tree/etc/systemd/system/${pair#*:}.service.d"
     printf '[Service]\nExecCondition=+/bin/grep -qx %s /etc/network-manager-choice\nRestart=no\n' \
         "${pair%:*}" >"tree/etc/systemd/system/${pair#*:}.service.d/choice.conf"
 done
+
+# Each process costs an emulated guest a noticeable time, so it starts none that it can do without.
 chroot tree systemctl --quiet mask apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer \
     e2scrub_all.timer e2scrub_reap.service fstrim.timer getty.target systemd-networkd.socket \
-    systemd-networkd-wait-online.service NetworkManager-wait-online.service
-touch tree/etc/.updated tree/var/.updated
+    systemd-networkd-wait-online.service NetworkManager-wait-online.service modprobe@.service \
+    proc-sys-fs-binfmt_misc.automount systemd-binfmt.service systemd-modules-load.service \
+    dev-hugepages.mount dev-mqueue.mount sys-kernel-debug.mount sys-kernel-tracing.mount \
+    systemd-random-seed.service systemd-update-utmp.service user@.service
+find tree/lib/systemd/system-generators -name 'systemd-*' ! -name '*fstab*' -delete
+rm tree/lib/udev/rules.d/60-*
+mkdir -p tree/etc/systemd/journald.conf.d
+printf '[Journal]\nReadKMsg=no\n' >tree/etc/systemd/journald.conf.d/box.conf
+touch tree/etc/.updated tree/var/.updated tree/etc/cloud/cloud-init.disabled
 
 # An MBR, SYSLINUX on a FAT partition, and the root file system.
 printf 'default a\nlabel a\nkernel kernel\nappend initrd=initrd %s\n' \
-    'console=ttyS0 mitigations=off cryptomgr.notests no_timer_check quiet' >syslinux.cfg
+    'console=ttyS0 mitigations=off cryptomgr.notests no_timer_check quiet systemd.show_status=1' >syslinux.cfg
 mkfs.vfat -C boot.img 32768 >/dev/null
 mcopy -i boot.img kernel/boot/vmlinuz-* ::kernel
 mcopy -i boot.img initrd syslinux.cfg ::
@@ -98,7 +108,10 @@ truncate -s 2G disk
 printf '2048,65536,e,*\n67584,,83\n' | sfdisk --quiet disk
 dd if=/usr/lib/SYSLINUX/mbr.bin of=disk conv=notrunc status=none
 dd if=boot.img of=disk bs=1M seek=1 conv=notrunc status=none
-mke2fs -q -t ext4 -d tree -E offset=$((33 << 20)) disk 2000M
+write_root() {
+    mke2fs -F -q -t ext4 -d tree -E offset=$((33 << 20)) disk 2000M
+}
+write_root
 
 qemu-img convert -f raw -O qcow2 disk box.img
 echo '{"provider": "libvirt", "format": "qcow2", "virtual_size": 2}' >metadata.json
@@ -114,4 +127,21 @@ cat >box.ovf <<END
 </Envelope>
 END
 tar -cf virtualbox.box box.ovf box-disk001.vmdk metadata.json
+
+# The cloud image has no user. As in Debian's, cloud-init configures netplan and owns /etc/hosts.
+chroot tree userdel vagrant
+rm -r tree/home/vagrant tree/etc/sudoers.d/vagrant tree/etc/network/interfaces \
+    tree/etc/netplan/box.yaml tree/etc/cloud/cloud-init.disabled
+echo netplan >tree/etc/network-manager-choice
+cat >tree/etc/cloud/cloud.cfg.d/image.cfg <<END
+datasource_list: [NoCloud]
+manage_etc_hosts: true
+locale: false
+resize_rootfs: false
+ssh_genkeytypes: [ed25519]
+system_info: {network: {renderers: [netplan]}}
+END
+write_root
+qemu-img convert -f raw -O qcow2 disk cloud.img
+
 rm -rf --one-file-system tree kernel initramfs disk boot.img box.img box-disk001.vmdk
