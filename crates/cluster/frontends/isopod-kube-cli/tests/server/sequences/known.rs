@@ -1,10 +1,11 @@
-//! The differences that `docs/cluster-api.md` lists.
+//! The differences that `docs/cluster-api.md` lists, and after which a sequence goes on.
 
 use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use super::generator::{APPLY, Body, MERGE, Step};
-use super::webhooks::convert;
+use super::divergence::repeats_key;
+use super::generator::{Body, MERGE, Step};
+use super::webhooks;
 
 pub(super) const EMPTIED: &str = "a webhook repaired a null that kube-apiserver made";
 
@@ -55,13 +56,19 @@ pub(super) fn substitute(step: &Step, theirs: &Value) -> Option<Substitute> {
         return Some(Substitute { reason, equivalent });
     }
 
-    if failure.contains("invalid metadata of type <nil> in input object")
+    let is_unconvertible = failure.contains("invalid metadata of type <nil> in input object")
+        || (failure.contains("duplicate entries for key") && repeats_key(&theirs["object"]));
+    if is_unconvertible
+        && !failure.contains("typed patch object")
         && let Body::Literal(config) = &mut equivalent.body
     {
         let sent = text(&config["apiVersion"]).to_owned();
-        let last = if sent.ends_with("/v1") { "test.example/v2" } else { "test.example/v1" };
-        convert(config, last);
-        equivalent.url = step.url.replace(&sent, last);
+        let last = match sent.ends_with("/v1") {
+            true => sent.replace("/v1", "/v2"),
+            false => sent.replace("/v2", "/v1"),
+        };
+        convert(config, &last);
+        equivalent.url = step.url.replace(&sent, &last);
         let reason =
             "kube-apiserver got an apply in the manager's last version in place of another";
         return Some(Substitute { reason, equivalent });
@@ -75,6 +82,30 @@ pub(super) fn substitute(step: &Step, theirs: &Value) -> Option<Substitute> {
         return is_changed.then_some(Substitute { reason, equivalent });
     }
     None
+}
+
+/// Converts an object to its other version. An autoscaler here has at most a CPU target.
+fn convert(object: &mut Value, version: &str) {
+    const TARGET: &str = "targetCPUUtilizationPercentage";
+    webhooks::convert(object, version);
+    if object["kind"] != "HorizontalPodAutoscaler" {
+        return;
+    }
+
+    if let Some(status) = object.get_mut("status") {
+        *status = match version {
+            "autoscaling/v1" => json!({"currentReplicas": 0, "desiredReplicas": 0}),
+            _ => json!({"currentMetrics": null, "desiredReplicas": 0}),
+        };
+    }
+    let Some(Value::Object(spec)) = object.get_mut("spec") else { return };
+    if let Some(percent) = spec.remove(TARGET) {
+        let target = json!({"type": "Utilization", "averageUtilization": percent});
+        let metric = json!({"type": "Resource", "resource": {"name": "cpu", "target": target}});
+        spec.insert("metrics".into(), json!([metric]));
+    } else if let Some(metrics) = spec.remove("metrics") {
+        spec.insert(TARGET.into(), metrics[0]["resource"]["target"]["averageUtilization"].clone());
+    }
 }
 
 /// Removes what would add an empty map of data to `stored`. Returns whether there was any.
@@ -140,46 +171,6 @@ fn meets_unowned_count(step: &Step, theirs: &Value) -> bool {
         && entries.all(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_null())
 }
 
-/// Names the known difference, if the outcomes of an update differ only in the owner of one field.
-/// That ends the sequence, since later applies may conflict on one server only.
-pub(super) fn divergence(step: &Step, mut ours: Value, mut theirs: Value) -> Option<&'static str> {
-    let request = step.to_string();
-    let (field, reason) = match () {
-        () if step.media_type == APPLY => return None,
-        () if step.url.contains("/statefulsets") && request.contains("1024Mi") => {
-            ("f:volumeClaimTemplates", "a sequence ended at a respelled quantity in an atomic list")
-        }
-        () if step.url.contains("/roles") && request.contains("[]") => {
-            ("f:rules", "a sequence ended at an update that owns an empty list")
-        }
-        () => return None,
-    };
-
-    for outcome in [&mut ours, &mut theirs] {
-        disown(outcome, field);
-        outcome["isWritten"].take();
-    }
-    (ours == theirs).then_some(reason)
-}
-
-/// Removes a field from every `managedFields` within a value, and the managers that had no other.
-fn disown(value: &mut Value, field: &str) {
-    match value {
-        Value::Array(elements) => elements.iter_mut().for_each(|element| disown(element, field)),
-        Value::Object(members) => {
-            members.remove(field);
-            members.values_mut().for_each(|member| disown(member, field));
-            members.retain(|name, member| name != "f:spec" || *member != json!({}));
-
-            if let Some(Value::Array(entries)) = members.get_mut("managedFields") {
-                entries.retain(|entry| entry["fieldsV1"] != json!({}));
-            }
-            members.retain(|name, member| name != "managedFields" || *member != json!([]));
-        }
-        _ => {}
-    }
-}
-
 fn without_owners(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
@@ -210,8 +201,20 @@ pub(super) fn excuse(step: &Step, ours: &mut Value, theirs: &mut Value) {
         ours["answer"]["otherFaults"] = json!([]);
     }
 
+    // An update that removes the last finalizer is answered as it is, since it is never stored.
+    let metadata = &theirs["answer"]["metadata"];
+    let is_removal = step.method != "DELETE"
+        && !metadata["deletionTimestamp"].is_null()
+        && items(&metadata["finalizers"]).is_empty();
+    if is_removal {
+        tidy_metadata(&mut theirs["answer"]["metadata"]);
+    }
+
     // The managers of an object that is about to fail validation may differ.
     let is_invalid = theirs["code"] == 422;
+    if is_invalid {
+        theirs["reviews"].as_array_mut().into_iter().flatten().for_each(default_rolling_update);
+    }
     excuse_reviews(&mut ours["reviews"], is_invalid);
     excuse_reviews(&mut theirs["reviews"], is_invalid);
 
@@ -229,6 +232,24 @@ pub(super) fn excuse(step: &Step, ours: &mut Value, theirs: &mut Value) {
     if ours["isWritten"] == false {
         theirs["isWritten"] = false.into();
     }
+}
+
+/// Gives a `rollingUpdate` beside the type `Recreate`, which is always refused, its usual defaults.
+/// kube-apiserver shows the zeros of its Go structure there.
+fn default_rolling_update(record: &mut Value) {
+    let strategy = record.pointer_mut("/review/request/object/spec/strategy");
+    let Some(strategy) = strategy.filter(|strategy| strategy["type"] == "Recreate") else { return };
+    let Some(Value::Object(limits)) = strategy.get_mut("rollingUpdate") else { return };
+    limits.values_mut().filter(|limit| **limit == 0).for_each(|limit| *limit = "25%".into());
+}
+
+/// Gives metadata its stored form: no empty or null members, and no null in a map.
+fn tidy_metadata(metadata: &mut Value) {
+    let Value::Object(members) = metadata else { return };
+    members.retain(|_, member| ![Value::Null, json!({}), json!([])].contains(member));
+
+    let entries = members.values_mut().filter_map(Value::as_object_mut).flatten();
+    entries.filter(|(_, value)| value.is_null()).for_each(|(_, value)| *value = "".into());
 }
 
 fn names_repeated_port(status: &Value) -> bool {

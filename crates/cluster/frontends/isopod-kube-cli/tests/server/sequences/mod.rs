@@ -4,6 +4,7 @@
 //! `SEQUENCES=FIRST..END` selects other seeds than the usual ones.
 
 mod compare;
+mod divergence;
 mod generator;
 mod known;
 mod server;
@@ -19,8 +20,10 @@ mod peers {
     use anyhow::{Context, Result, bail, ensure};
     use isopod_base::lock;
     use isopod_testkit::{peer, skip};
+    use serde_json::Value;
 
     use super::compare::differences;
+    use super::divergence;
     use super::generator::{Sequence, Subjects};
     use super::known::{self, Substitute};
     use super::server::{Server, Session};
@@ -89,6 +92,7 @@ mod peers {
         let mut ours = Session::new(ours, sequence);
         let mut theirs = Session::new(theirs, sequence);
         let mut history = String::new();
+        let mut stored = Value::Null;
 
         for step in &sequence.steps {
             let mut expected = theirs.run(step)?;
@@ -108,9 +112,10 @@ mod peers {
             known::excuse(step, &mut found, &mut expected);
             let differences = differences(&found, &expected);
             if differences.is_empty() {
+                stored = expected["object"].take();
                 continue;
             }
-            match known::divergence(step, found, expected) {
+            match divergence::explain(step, &stored, found, expected) {
                 Some(reason) => count(reason),
                 None => bail!("{history}\n    {}", differences.join("\n    ")),
             }
