@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use isopod_cri::{Client, Code, ImageClient, Response, RuntimeClient, Status, v1};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::agent::Agent;
+use crate::stats::operations::{self, runtime_call};
 
 pub(crate) const POD_UID_LABEL: &str = "io.kubernetes.pod.uid";
 /// The limit of a call that has no duration of its own.
@@ -125,7 +127,11 @@ impl Runtime {
     ) -> Result<Vec<v1::PodSandbox>, CallError> {
         let filter =
             Some(v1::PodSandboxFilter { label_selector: selector(uid), ..Default::default() });
-        Ok(call(self.pods().list_pod_sandbox(v1::ListPodSandboxRequest { filter })).await?.items)
+        let request = v1::ListPodSandboxRequest { filter };
+        let listed = call(self.pods().list_pod_sandbox(request))
+            .inspect(runtime_call("list_podsandbox"))
+            .await;
+        Ok(listed?.items)
     }
 
     /// Lists the containers of one pod, or of all.
@@ -135,9 +141,11 @@ impl Runtime {
     ) -> Result<Vec<v1::Container>, CallError> {
         let filter =
             Some(v1::ContainerFilter { label_selector: selector(uid), ..Default::default() });
-        Ok(call(self.pods().list_containers(v1::ListContainersRequest { filter }))
-            .await?
-            .containers)
+        let request = v1::ListContainersRequest { filter };
+        let listed = call(self.pods().list_containers(request))
+            .inspect(runtime_call("list_containers"))
+            .await;
+        Ok(listed?.containers)
     }
 
     pub(crate) async fn container_status(
@@ -145,7 +153,9 @@ impl Runtime {
         id: &str,
     ) -> Result<v1::ContainerStatus, CallError> {
         let request = v1::ContainerStatusRequest { container_id: id.to_owned(), verbose: false };
-        let response = call(self.pods().container_status(request)).await?;
+        let response = call(self.pods().container_status(request))
+            .inspect(runtime_call("container_status"))
+            .await?;
         let missing = || Status::not_found(format!("the runtime has no status for container {id}"));
         Ok(response.status.ok_or_else(missing)?)
     }
@@ -154,22 +164,30 @@ impl Runtime {
     pub(crate) async fn stop_container(&self, id: &str, timeout_s: i64) -> Result<(), CallError> {
         let request = v1::StopContainerRequest { container_id: id.to_owned(), timeout: timeout_s };
         let limit = CALL_TIMEOUT + Duration::from_secs(timeout_s.unsigned_abs());
-        unless_gone(limit, self.pods().stop_container(request)).await
+        unless_gone(limit, self.pods().stop_container(request))
+            .inspect(runtime_call("stop_container"))
+            .await
     }
 
     pub(crate) async fn remove_container(&self, id: &str) -> Result<(), CallError> {
         let request = v1::RemoveContainerRequest { container_id: id.to_owned() };
-        unless_gone(CALL_TIMEOUT, self.pods().remove_container(request)).await
+        unless_gone(CALL_TIMEOUT, self.pods().remove_container(request))
+            .inspect(runtime_call("remove_container"))
+            .await
     }
 
     pub(crate) async fn stop_sandbox(&self, id: &str) -> Result<(), CallError> {
         let request = v1::StopPodSandboxRequest { pod_sandbox_id: id.to_owned() };
-        unless_gone(CALL_TIMEOUT, self.pods().stop_pod_sandbox(request)).await
+        unless_gone(CALL_TIMEOUT, self.pods().stop_pod_sandbox(request))
+            .inspect(runtime_call("stop_podsandbox"))
+            .await
     }
 
     pub(crate) async fn remove_sandbox(&self, id: &str) -> Result<(), CallError> {
         let request = v1::RemovePodSandboxRequest { pod_sandbox_id: id.to_owned() };
-        unless_gone(CALL_TIMEOUT, self.pods().remove_pod_sandbox(request)).await
+        unless_gone(CALL_TIMEOUT, self.pods().remove_pod_sandbox(request))
+            .inspect(runtime_call("remove_podsandbox"))
+            .await
     }
 
     pub(crate) async fn container_stats(&self) -> Result<Vec<v1::ContainerStats>, CallError> {
@@ -210,7 +228,10 @@ pub(crate) async fn follow_events(agent: Arc<Agent>) {
     let relist = async {
         let mut known = HashSet::new();
         loop {
-            if let Ok(states) = agent.runtime.states().await {
+            let started = Instant::now();
+            let states = agent.runtime.states().await;
+            operations::observe(&operations::RELIST, &[], started.elapsed());
+            if let Ok(states) = states {
                 let changed = states.symmetric_difference(&known);
                 changed
                     .filter_map(|(uid, ..)| agent.worker(uid))
@@ -219,6 +240,7 @@ pub(crate) async fn follow_events(agent: Arc<Agent>) {
             }
             let pause = *changes.borrow_and_update();
             timeout(pause, changes.changed()).await.ok();
+            operations::observe(&operations::RELIST_INTERVAL, &[], started.elapsed());
         }
     };
     tokio::join!(stream, relist);

@@ -159,6 +159,7 @@ impl Service {
                 page.map(metrics).map_err(Refusal::internal)
             }
             ["metrics", "probes"] => Ok(metrics(stats::probe_metrics(agent))),
+            ["metrics", "slis"] => Ok(metrics(stats::health_metrics())),
             ["metrics"] => Ok(metrics(stats::kubelet_metrics(agent).await)),
             ["containerLogs", namespace, pod, container] => {
                 container_logs::serve(find(agent, namespace, pod, None)?, container, &parameters)

@@ -3,6 +3,7 @@
 mod cadvisor;
 mod kubelet;
 mod network;
+pub(crate) mod operations;
 mod summary;
 mod volumes;
 
@@ -13,7 +14,7 @@ pub(crate) use cadvisor::cadvisor_metrics;
 use isopod_cri::v1;
 use isopod_kube_pods::typed::{Container, State};
 use isopod_kube_volumes::{Usage, disk_usage};
-pub(crate) use kubelet::{kubelet_metrics, probe_metrics};
+pub(crate) use kubelet::{health_metrics, kubelet_metrics, probe_metrics};
 pub(crate) use summary::{CpuRates, Summary};
 pub(crate) use volumes::{Gauge, Meter, measure_volume};
 

@@ -33,6 +33,12 @@ const SIGNALS: [(&str, Signal); 6] = [
 ];
 
 impl Signal {
+    /// Returns the name that thresholds use, such as `memory.available`.
+    #[doc(hidden)]
+    pub fn name(self) -> &'static str {
+        SIGNALS.iter().find(|(_, signal)| *signal == self).map_or("", |(name, _)| name)
+    }
+
     /// Returns the node condition that the signal raises.
     pub fn condition(self) -> &'static str {
         match self {

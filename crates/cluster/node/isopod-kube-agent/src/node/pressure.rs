@@ -128,6 +128,7 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
         let message = format!(
             "The node was low on resource: {resource}. Threshold quantity: {minimum}, available: {available}. "
         );
+        stats::operations::count_eviction(signal);
         evict(&worker, message, true).await;
     }
 }

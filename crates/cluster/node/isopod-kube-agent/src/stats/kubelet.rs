@@ -1,9 +1,10 @@
-//! `/metrics` and `/metrics/probes`: pods, claims and probes, under the kubelet's names.
+//! `/metrics`, `/metrics/probes` and `/metrics/slis`: pods, claims and probes, under the kubelet's names.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use isopod_base::times::Timestamp;
 use isopod_daemon::metrics::Text;
 use isopod_kube_pods::State;
 use isopod_kube_types::Meta;
@@ -63,7 +64,27 @@ pub(crate) async fn kubelet_metrics(agent: &Agent) -> String {
         }
     }
 
+    if let Some(left_s) = certificate_left_s(agent) {
+        let help = "Seconds until the certificate of this port expires.";
+        page.gauge("kubelet_certificate_manager_server_ttl_seconds", help, left_s);
+    }
+    super::operations::write(&mut page);
     page.process();
+    page.finish()
+}
+
+fn certificate_left_s(agent: &Agent) -> Option<i64> {
+    let (path, _) = agent.options.tls_identity.as_ref()?;
+    let chain = isopod_tls::read_certificates(path).ok()?;
+    let (_, certificate) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
+    Some(certificate.validity().not_after.timestamp() - Timestamp::now().seconds())
+}
+
+/// Returns the one check of `/healthz`, which passes whenever the agent answers.
+pub(crate) fn health_metrics() -> String {
+    let mut page = Text::default();
+    page.family("kubernetes_healthcheck", "gauge", "1 for a check that passes.");
+    page.labelled("kubernetes_healthcheck", &[("name", "ping"), ("type", "healthz")], 1);
     page.finish()
 }
 

@@ -10,6 +10,7 @@ use super::error::StepError;
 use crate::cgroups::{self, Cgroups};
 use crate::config;
 use crate::runtime::call;
+use crate::stats::operations;
 
 /// A pod's cgroup, with the limits that were last written to it.
 #[derive(Default)]
@@ -36,7 +37,10 @@ impl PodCgroup {
 
         // A runtime may delete the cgroup together with a sandbox.
         if self.0 != Some(limits) || observed.ready_sandbox().is_none() {
+            let started = std::time::Instant::now();
             cgroups.apply_pod(pod, limits).await?;
+            let operation = if self.0.is_none() { "create" } else { "update" };
+            operations::observe(&operations::CGROUP_UPDATE, &[operation], started.elapsed());
             self.0 = Some(limits);
         }
         Ok(())

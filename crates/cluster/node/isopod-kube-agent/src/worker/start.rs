@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use isopod_base::files::FileError;
 use isopod_cri::v1;
 use isopod_kube_client::{Key, Resource};
@@ -15,6 +16,7 @@ use super::stop::GracefulStop;
 use crate::config::{self, ContainerRequest};
 use crate::images::{self, PullFailures};
 use crate::runtime::call;
+use crate::stats::operations::runtime_call;
 use crate::volumes::Volumes;
 use crate::{api, describe, devices, handlers, logs};
 
@@ -94,7 +96,9 @@ impl<'a> Starter<'a> {
         std::fs::create_dir_all(logs).map_err(FileError::at("create", logs))?;
 
         let request = v1::RunPodSandboxRequest { config: Some(config), runtime_handler };
-        call(agent.runtime.pods().run_pod_sandbox(request)).await?;
+        call(agent.runtime.pods().run_pod_sandbox(request))
+            .inspect(runtime_call("run_podsandbox"))
+            .await?;
         Ok(())
     }
 
@@ -144,7 +148,8 @@ impl<'a> Starter<'a> {
             sandbox_config: Some(sandbox_config),
         };
         let mut runtime = worker.agent.runtime.pods();
-        let created = call(runtime.create_container(request)).await;
+        let created =
+            call(runtime.create_container(request)).inspect(runtime_call("create_container")).await;
         let id =
             created.map_err(|error| self.refuse(name, "CreateContainerError", error))?.container_id;
         worker.normal(name, "Created", &format!("Created container: {name}"));
@@ -154,7 +159,8 @@ impl<'a> Starter<'a> {
         worker.state().track(&id, Health { in_post_start: hook.is_some(), ..Health::default() });
 
         let request = v1::StartContainerRequest { container_id: id.clone() };
-        let started = call(runtime.start_container(request)).await;
+        let started =
+            call(runtime.start_container(request)).inspect(runtime_call("start_container")).await;
         started.map_err(|error| self.refuse(name, "RunContainerError", error))?;
         worker.state().progress.waiting.remove(name);
         worker.normal(name, "Started", &format!("Started container {name}"));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
 use isopod_kube_pods::typed::{Observation, Pod, Reason, Step, plan, to_timestamp};
+use isopod_kube_types::core::PodPhase;
 use tokio::time::{Instant, timeout_at};
 
 use super::error::StepError;
@@ -15,6 +16,7 @@ use super::run_once::reruns_ended_container;
 use super::start::Starter;
 use super::{RETRY_MAX, Worker, retry_pause, stop, teardown};
 use crate::describe;
+use crate::stats::operations;
 
 /// The longest sleep between two syncs.
 const IDLE: Duration = Duration::from_secs(300);
@@ -29,6 +31,8 @@ pub(super) struct Syncer<'a> {
     retries: HashMap<String, Retry>,
     /// The time of the next sync, unless something wakes the loop sooner.
     alarm: Instant,
+    /// The time at which the pod came to the node, until it runs. An adopted pod has none.
+    arrival: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -45,6 +49,7 @@ impl<'a> Syncer<'a> {
             cgroup: PodCgroup::default(),
             retries: HashMap::new(),
             alarm: Instant::now(),
+            arrival: worker.pod().status().start_time.is_none().then(Instant::now),
         }
     }
 
@@ -59,10 +64,22 @@ impl<'a> Syncer<'a> {
                 failures += 1;
             } else {
                 failures = 0;
+                let started = Instant::now();
                 Box::pin(self.sync()).await;
                 worker.publish();
+                self.record_sync(started);
             }
             timeout_at(self.alarm, worker.life_cycle.woken()).await.ok();
+        }
+    }
+
+    fn record_sync(&mut self, started: Instant) {
+        let operation = if self.arrival.is_some() { "create" } else { "sync" };
+        operations::observe(&operations::POD_SYNC, &[operation], started.elapsed());
+
+        let is_running = self.worker.state().status().phase == Some(PodPhase::Running);
+        if let Some(arrival) = self.arrival.take_if(|_| is_running) {
+            operations::observe(&operations::POD_START, &[], arrival.elapsed());
         }
     }
 
