@@ -45,7 +45,7 @@ use_release_build() {
 }
 
 part_tests() {
-    need faketime qemu-user
+    need faketime qemu-user tcpdump wireguard-go wireguard-tools
     step "The default and the long tests" cargo xtask test "$@"
 }
 

@@ -15,6 +15,7 @@ use isopod_command::{Operands, Parsed, text};
 use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
 use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
+use isopod_kube_network::wireguard::public_key;
 use isopod_kube_overlay::diagnosis::{Problem, diagnose, diagnose_wireguard};
 use isopod_kube_overlay::probe::Path;
 use isopod_kube_types::Meta;
@@ -88,6 +89,16 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
     if nodes.len() < 2 {
         return Ok((nodes.len(), 0, BTreeSet::new()));
     }
+
+    let mut problems = BTreeSet::from_iter(diagnose_wireguard(&nodes));
+    // The probes of a node that is cut off for want of a key would blame the firewall.
+    let (with_key, without_key): (Vec<_>, Vec<_>) =
+        nodes.into_iter().partition(|node| public_key(node).is_some());
+    let (nodes, cut_off) = match with_key.is_empty() {
+        true => (without_key, Vec::new()),
+        false => (with_key, without_key),
+    };
+
     let slice = client.get(&Resource::ENDPOINT_SLICES, &Key::new("default", "kubernetes")).await;
     let slice = slice.unwrap_or_default();
     let mut route = format!("/paths?api-port={}", slice["ports"][0]["port"]);
@@ -100,10 +111,10 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
     });
 
     let mut count = 0;
-    let mut problems = BTreeSet::from_iter(diagnose_wireguard(&nodes));
     for (node, answer) in answers.buffer_unordered(PARALLEL_NODES).collect::<Vec<_>>().await {
         match answer {
-            Ok(paths) => {
+            Ok(mut paths) => {
+                paths.retain(|path| cut_off.iter().all(|node| node.name() != path.node));
                 count += paths.len();
                 problems.extend(paths.iter().flat_map(|path| diagnose(node, path)));
             }
