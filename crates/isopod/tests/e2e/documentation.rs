@@ -10,7 +10,7 @@ use std::process::Command;
 
 use isopod_testkit::skip;
 
-const FOR_NEWCOMERS: [&str; 2] = ["README.md", "getting-started.md"];
+const FOR_NEWCOMERS: [&str; 3] = ["README.md", "getting-started.md", "guide.md"];
 
 #[test]
 fn every_command_in_the_documentation_works() {
@@ -39,6 +39,8 @@ fn run(document: &Path) -> Result<(), String> {
     }
     let dir = tempfile::tempdir().expect("temporary directory");
     let path = prepare(dir.path());
+    // A backup must not find this machine's own settings or cluster.
+    let hide = "for own in /etc/isopod /var/lib/isopod; do [ ! -d $own ] || mount -t tmpfs tmpfs $own || exit; done\n";
     let prelude = "ip link set lo up; trap 'isopod ps -aq | xargs -r isopod rm -f >/dev/null; isopod system shutdown >/dev/null 2>&1' EXIT; set -ex\n";
     let image = if FOR_NEWCOMERS.iter().any(|name| document.ends_with(name)) {
         "rm -r rootfs rootfs.tar\n"
@@ -46,7 +48,8 @@ fn run(document: &Path) -> Result<(), String> {
         "isopod import -c 'CMD [\"/bin/sh\"]' rootfs.tar demo\n"
     };
     let output = Command::new("timeout")
-        .args(["600", "unshare", "--net", "sh", "-c", &format!("{prelude}{image}{script}")])
+        .args(["1200", "unshare", "--net", "--mount", "sh", "-c"])
+        .arg(format!("{hide}{prelude}{image}{script}"))
         .current_dir(dir.path())
         .env("PATH", format!("{}:{}", path.display(), std::env::var("PATH").unwrap_or_default()))
         .env("HOME", dir.path())
