@@ -20,7 +20,7 @@ pub(crate) struct Folder<'a> {
 }
 
 /// The owner and modes that a guest sees. Its virtiofs server reads them at each mount.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Attributes {
     pub(crate) uid: Option<u32>,
     pub(crate) gid: Option<u32>,
@@ -85,8 +85,12 @@ impl Folder<'_> {
 }
 
 /// Looks up each folder's `owner` and `group` in the guest, and records them for its server.
-pub(crate) fn resolve_owners(guest: &Guest<'_>) -> Result<()> {
+///
+/// Returns commands that unmount the folders whose attributes have changed. The guest's boot script
+/// has mounted those too early, as on the first boot of a packaged box.
+pub(crate) fn resolve_owners(guest: &Guest<'_>) -> Result<String> {
     let machine = guest.machine;
+    let mut unmounts = String::new();
     for folder in shared(machine) {
         let resolve = |option: &str, setting: &str, database: &str| -> Result<Option<u32>> {
             let Some(name) = folder.mount_option(option).or(text(&folder.options[setting])) else {
@@ -115,9 +119,15 @@ pub(crate) fn resolve_owners(guest: &Guest<'_>) -> Result<()> {
             file_mode: folder.mode("fmode", "fmask"),
             directory_mode: folder.mode("dmode", "dmask"),
         };
-        host::write(&folder.attributes_file(machine), &serde_json::to_string(&attributes)?)?;
+        let file = folder.attributes_file(machine);
+        let earlier = std::fs::read(&file).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        if attributes != earlier.unwrap_or_default() {
+            let (tag, path) = (folder.tag(), quote(&folder.guest_path));
+            unmounts += &format!("! grep -q '^{tag} ' /proc/mounts || umount -l {path}\n");
+        }
+        host::write(&file, &serde_json::to_string(&attributes)?)?;
     }
-    Ok(())
+    Ok(unmounts)
 }
 
 /// Returns commands that mount the shared folders, outer ones first.

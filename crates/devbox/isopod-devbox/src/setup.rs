@@ -20,11 +20,12 @@ const UNIT_NAME: &str = "devbox-boot.service";
 pub(crate) fn configure(guest: &Guest<'_>) -> Result<()> {
     let machine = guest.machine;
     cloud_init::wait(guest)?;
-    folders::resolve_owners(guest)?;
+    let unmounts = folders::resolve_owners(guest)?;
 
     let addresses = address_script(machine)?;
     let mounts = folders::mount_script(machine);
-    let mut script = format!("set -e; {PREAMBLE}{}{addresses}{mounts}", name_script(machine)?);
+    let names = name_script(machine)?;
+    let mut script = format!("set -e; {PREAMBLE}{names}{addresses}{unmounts}{mounts}");
     // Ignition has stored such a guest's addresses.
     if !ignition::is_used(machine) {
         let keeps_mounts = machine.config.vm.get("allow_fstab_modification") != false;
