@@ -204,8 +204,11 @@ pub fn pod_for(
         "loan": {"container_id": container.id, "routes": [service_range]},
     });
     let joined = summary.networks.iter().map(|it| (it.target.as_str(), it.address));
-    if let Some(claim) = Claim::new(Holder::container(&container.id), joined, networks) {
-        settings["claim"] = json!(claim);
+    // Without a claim the key is left out, so that the pod is the one that earlier releases wrote.
+    if let Some(claim) = Claim::new(Holder::container(&container.id), joined, networks)
+        && let Some(settings) = settings.as_object_mut()
+    {
+        settings.insert("claim".into(), json!(claim));
     }
 
     let mut workload = describe(&pod_name, &summary, networks)?;
