@@ -170,10 +170,11 @@ impl Cluster {
             pods.retain(|pod| uids.iter().any(|uid| pod.file_name() == Some(uid.as_ref())));
             pods
         } else {
-            let names = ["pods", "plugins", "plugins_registry"];
+            let names = ["pods", "plugins", "plugins_registry", "device-plugins"];
             names.map(|name| self.kubelet_root.join(name)).into()
         };
-        paths.extend(["pulled-images-v1", AGENT_LOCK].map(|name| self.kubelet_root.join(name)));
+        let own = ["pulled-images-v1", "device-resources-v1", AGENT_LOCK];
+        paths.extend(own.map(|name| self.kubelet_root.join(name)));
         paths
     }
 

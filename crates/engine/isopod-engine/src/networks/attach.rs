@@ -317,9 +317,9 @@ impl Networks {
             .ok_or_else(|| Error::not_found(format_args!("network {} not found", network.id)))?;
         let mut taken: Vec<Subnet> = Vec::new();
         for v6 in [false, true] {
- if v6 && !network.ipv6 {
- continue;
-}
+            if v6 && !network.ipv6 {
+                continue;
+            }
             let wanted = if v6 {
                 endpoint.settings.ipv6.map(IpAddr::from)
             } else {
