@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 use isopod_sys::interfaces;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 
 use super::client::random;
 use super::options::domains;
@@ -268,11 +269,8 @@ fn variable(number: u16, value: &[u8]) -> (String, String) {
 fn udhcpc6(cx: &mut Context<'_>) -> Result<Status> {
     let settings = settings(cx)?;
     let link = Kernel::open()?.link(&settings.interface)?;
-    let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, CLIENT_PORT))
-        .and_then(|socket| {
-            interfaces::bind_to_interface(socket.as_fd(), &settings.interface).map(|()| socket)
-        })
-        .map_err(|error| failed("open a socket", &error))?;
+    let socket =
+        open_socket(&settings.interface).map_err(|error| failed("open a socket", &error))?;
     let mut client = Client {
         // The hardware address with its type is who we are (RFC 8415, 11.4).
         identity: [&[0, 3, 0, 1], &link.mac().unwrap_or_default()[..]].concat(),
@@ -322,6 +320,14 @@ fn udhcpc6(cx: &mut Context<'_>) -> Result<Status> {
         return Ok(Status::SUCCESS);
     }
     background::run(cx, settings.foreground, |cx| client.keep(cx, &events, first))
+}
+
+/// The interface is chosen before the port, so that each interface can have a client.
+fn open_socket(interface: &str) -> std::io::Result<UdpSocket> {
+    let socket = socket_with(AddressFamily::INET6, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
+    interfaces::bind_to_interface(socket.as_fd(), interface)?;
+    bind(&socket, &SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, CLIENT_PORT, 0, 0))?;
+    Ok(socket.into())
 }
 
 enum Outcome {
