@@ -329,7 +329,10 @@ fn logical_lines(file: &str, text: &str) -> Vec<(Place, String)> {
             lines.push((Place { file: file.into(), line: index + 1 }, String::new()));
         }
         let code = without_comment(line);
-        let head = code.trim_end().strip_suffix('\\').filter(|_| code.len() == line.len());
+        // An escaped backslash continues nothing. The next line could be a restriction.
+        let backslashes = code.trim_end().bytes().rev().take_while(|&byte| byte == b'\\').count();
+        let has_continuation = backslashes % 2 == 1 && code.len() == line.len();
+        let head = code.trim_end().strip_suffix('\\').filter(|_| has_continuation);
         is_continued = head.is_some();
         if let Some((_, joined)) = lines.last_mut() {
             *joined = format!("{joined} {}", head.unwrap_or(code)).trim().into();
@@ -508,6 +511,7 @@ mod tests {
             "ADMINS ALL=NOPASSWD: ALL",
             "#1000 ALL=NOPASSWD: ALL",
             "Defaults noexec",
+            "bo ALL=/b \\\\\nDefaults noexec",
             "Defaults env_keep += \"A, B\", requiretty",
             "Defaults passprompt=\"#\", requiretty",
             "Defaults:%ops use_pty",

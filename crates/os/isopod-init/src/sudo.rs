@@ -4,18 +4,17 @@
 //! trusted. Only files in `/etc` decide. The process becomes the command, so nothing stays root.
 
 mod accounts;
+mod environment;
+mod log;
 mod options;
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use isopod_base::times::Timestamp;
 use isopod_init_config::sudoers::{
     Grant, SUDO_USAGE, SUDOERS, SUDOERS_DIRECTORY, Sudoers, is_included,
 };
@@ -25,13 +24,6 @@ use rustix::process::{Resource, Rlimit, geteuid, getuid, setrlimit, umask};
 use self::accounts::Account;
 use self::options::{Action, Options, Shell};
 use crate::process::PATH;
-
-const LOG: &str = "/var/log/sudo.log";
-/// The log is rotated at this size, and one old file is kept.
-const MAX_LOG_BYTES: u64 = 8 << 20;
-const MAX_LOGGED_CHARACTERS: usize = 2000;
-
-type Environment = BTreeMap<OsString, OsString>;
 
 /// Tests whether this process must act as `sudo`. With borrowed rights it may do nothing else,
 /// whatever name it was given.
@@ -80,13 +72,13 @@ fn execute(user: &Account, options: &Options) -> Result<()> {
     let line = [std::slice::from_ref(&program), &arguments].concat().join(" ");
 
     let outcome = authorize(user, &target, &program, &arguments, options);
-    log(user, &target, &line, outcome.is_ok());
+    log::record(user, &target, &line, options, outcome.is_ok());
     let grant = outcome.with_context(|| {
         format!("{} may not run {program} as {}", user.identity.name, target.identity.name)
     })?;
 
     let mut command = std::process::Command::new(&grant.program);
-    command.args(arguments).env_clear().envs(environment(user, &target, &line, options));
+    command.args(arguments).env_clear().envs(environment::build(user, &target, &line, options));
     isopod_sys::execute::close_on_exec_from(3)?;
     target.assume()?;
     if options.shell == Some(Shell::Login) {
@@ -110,9 +102,8 @@ fn authorize(
         return Ok(Grant { program: program.into(), may_set_environment: true });
     }
     let grant = read_sudoers()?.decide(&user.identity, &target.identity, program, arguments)?;
-    let sets_environment = options.preserves_environment || !options.variables.is_empty();
     ensure!(
-        grant.may_set_environment || !sets_environment,
+        grant.may_set_environment || !environment::needs_setenv(options),
         "the rule needs SETENV: to allow -E or variables"
     );
     Ok(grant)
@@ -138,9 +129,10 @@ fn read_sudoers() -> Result<Sudoers> {
             check_owner(SUDOERS_DIRECTORY, &metadata.context(SUDOERS_DIRECTORY)?)?;
             for entry in fs::read_dir(SUDOERS_DIRECTORY).context(SUDOERS_DIRECTORY)? {
                 let name = entry?.file_name().display().to_string();
-                if is_included(&name) {
-                    let text = read_trusted(&format!("{SUDOERS_DIRECTORY}/{name}"))?;
-                    directory.push((name, text));
+                let path = format!("{SUDOERS_DIRECTORY}/{name}");
+                // As in sudo, a subdirectory or a pipe is skipped.
+                if is_included(&name) && fs::metadata(&path).context(path.clone())?.is_file() {
+                    directory.push((name, read_trusted(&path)?));
                 }
             }
         }
@@ -153,9 +145,11 @@ fn read_trusted(path: &str) -> Result<String> {
     let unreadable = || format!("cannot read {path}");
     let mut file = File::open(path).with_context(unreadable)?;
     check_owner(path, &file.metadata()?)?;
-    let mut text = String::new();
-    file.read_to_string(&mut text).with_context(unreadable)?;
-    Ok(text)
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).with_context(unreadable)?;
+    // A comment or a full name in Latin-1 must not lock everybody out. A rule with such a letter
+    // is not understood.
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn check_owner(path: &str, metadata: &fs::Metadata) -> Result<()> {
@@ -165,57 +159,6 @@ fn check_owner(path: &str, metadata: &fs::Metadata) -> Result<()> {
         "{path} must belong to root, and nobody else may be able to write it"
     );
     Ok(())
-}
-
-/// Returns the command's environment, as sudo's `env_reset` and `secure_path` make it.
-fn environment(user: &Account, target: &Account, line: &str, options: &Options) -> Environment {
-    let is_kept = |(name, value): &(OsString, OsString)| {
-        let name = name.to_string_lossy();
-        let is_listed = matches!(&*name, "TERM" | "COLORTERM" | "LANG" | "LANGUAGE");
-        // With a slash, a terminal or a locale would name a file.
-        let is_plain = !value.to_string_lossy().contains(['/', '%']);
-        options.preserves_environment || ((is_listed || name.starts_with("LC_")) && is_plain)
-    };
-    let mut environment: Environment = std::env::vars_os().filter(is_kept).collect();
-
-    let own = [
-        ("HOME", target.home.clone()),
-        ("LOGNAME", target.identity.name.clone()),
-        ("PATH", PATH.into()),
-        ("SHELL", target.shell.clone()),
-        ("USER", target.identity.name.clone()),
-        // The kernel limits the size of one variable.
-        ("SUDO_COMMAND", line.chars().take(MAX_LOGGED_CHARACTERS).collect()),
-        ("SUDO_GID", rustix::process::getgid().as_raw().to_string()),
-        ("SUDO_UID", user.uid.as_raw().to_string()),
-        ("SUDO_USER", user.identity.name.clone()),
-    ];
-    environment.extend(own.map(|(name, value)| (name.into(), value.into())));
-    environment.extend(options.variables.iter().map(|(name, value)| (name.into(), value.into())));
-    environment
-}
-
-/// Records an attempt. A full disk must not lock the administrator out, so a failure is only shown.
-fn log(user: &Account, target: &Account, line: &str, is_allowed: bool) {
-    let line: String = line.chars().take(MAX_LOGGED_CHARACTERS).collect();
-    let entry = format!(
-        "{} {} {} as {}: {line:?}\n",
-        Timestamp::now().rfc3339(),
-        if is_allowed { "allowed" } else { "refused" },
-        user.identity.name,
-        target.identity.name
-    );
-    let append = || {
-        let mut file = File::options().append(true).create(true).mode(0o600).open(LOG)?;
-        file.write_all(entry.as_bytes())?;
-        if file.metadata()?.len() >= MAX_LOG_BYTES {
-            fs::rename(LOG, format!("{LOG}.1"))?;
-        }
-        std::io::Result::Ok(())
-    };
-    if let Err(error) = append() {
-        writeln!(std::io::stderr(), "sudo: cannot write {LOG}: {error}").ok();
-    }
 }
 
 fn print(text: &str) -> Result<()> {

@@ -45,6 +45,7 @@ pub(super) struct Options {
     pub(super) user: String,
     pub(super) shell: Option<Shell>,
     pub(super) preserves_environment: bool,
+    /// The variables of the command line, including those that `--preserve-env=NAMES` names.
     pub(super) variables: Vec<(String, String)>,
     /// Not empty if the action is to run something other than a shell.
     pub(super) command: Vec<String>,
@@ -75,6 +76,10 @@ impl Options {
         }
         options.command = words.into();
 
+        ensure!(
+            !(options.preserves_environment && options.shell == Some(Shell::Login)),
+            "-i and -E exclude each other"
+        );
         let has_command = options.shell.is_some() || !options.command.is_empty();
         match options.action {
             Action::Invalidate if has_command => options.action = Action::Run,
@@ -108,6 +113,14 @@ impl Options {
                 words.push_front(value.into());
                 self.add_letters(&letter.to_string(), words)
             }
+            (Some((_, 'E')), Some(names)) => {
+                let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
+                for name in names.split(',') {
+                    ensure!(is_variable(name), "{name:?} is not the name of a variable");
+                    self.variables.extend(variable(name));
+                }
+                Ok(())
+            }
             _ => bail!("the option --{option} is not supported; see sudo --help"),
         }
     }
@@ -116,8 +129,11 @@ impl Options {
         for (index, letter) in letters.char_indices() {
             match letter {
                 'E' => self.preserves_environment = true,
-                'i' => self.shell = Some(Shell::Login),
-                's' => self.shell = Some(Shell::Plain),
+                'i' | 's' => {
+                    let shell = if letter == 'i' { Shell::Login } else { Shell::Plain };
+                    let earlier = self.shell.replace(shell);
+                    ensure!(earlier.is_none_or(|it| it == shell), "-i and -s exclude each other");
+                }
                 'h' => self.action = Action::Help,
                 'l' => self.action = Action::List,
                 'v' => self.action = Action::Validate,
