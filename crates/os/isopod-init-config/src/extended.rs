@@ -35,6 +35,19 @@ pub struct Extensions {
     pub process: Process,
     /// Restrictions of the commands that are not `privileged`.
     pub sandbox: Sandbox,
+    /// If set, the unit has started only once one of these processes has sent `READY=1`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notify: Option<NotifyAccess>,
+}
+
+/// The processes whose messages to `$NOTIFY_SOCKET` count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NotifyAccess {
+    /// The main process.
+    Main,
+    /// Any process of the unit's user, or of root.
+    All,
 }
 
 /// A test of the machine.

@@ -16,7 +16,11 @@ mod control;
 #[doc(hidden)]
 pub mod extended;
 #[doc(hidden)]
+pub mod journal;
+#[doc(hidden)]
 pub mod network;
+#[doc(hidden)]
+pub mod nftables;
 #[doc(hidden)]
 pub mod pattern;
 #[doc(hidden)]

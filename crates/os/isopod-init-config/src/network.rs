@@ -10,6 +10,12 @@ pub const NETWORK_SETTINGS: &str = "/run/isopod/network.json";
 /// Exists once units that wait for the network may start.
 pub const READY_FILE: &str = "/run/isopod/network-ready";
 
+/// The NTP servers of the last DHCP lease that named any, one a line.
+pub const DHCP_TIME_SERVERS: &str = "/run/isopod/ntp-servers";
+
+/// Exists once units are responsible for the clock. Until then, each DHCP lease sets it.
+pub const CLOCK_HANDED_OVER: &str = "/run/isopod/clock-handed-over";
+
 /// The settings of all devices.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -111,6 +117,9 @@ pub struct Interface {
     pub mac_addresses: Vec<String>,
     /// Whether DHCPv4 runs.
     pub dhcp: bool,
+    /// Whether DHCPv6 runs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dhcp6: bool,
     /// Static addresses.
     pub addresses: Vec<Prefix>,
     /// Static routes, including the default ones.

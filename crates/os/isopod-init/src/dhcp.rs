@@ -1,8 +1,9 @@
-//! The `network` unit: static settings or a DHCPv4 client for every Ethernet device,
+//! The `network` unit: static settings or DHCP clients for every Ethernet device,
 //! and SNTP for the clock.
 
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -10,14 +11,14 @@ use isopod_base::Backoff;
 use isopod_dhcp::frames::{End, Frames};
 use isopod_dhcp::packet::{self, Packet, code};
 use isopod_init_config::RESOLV_CONF;
-use isopod_init_config::network::READY_FILE;
+use isopod_init_config::network::{CLOCK_HANDED_OVER, DHCP_TIME_SERVERS, READY_FILE};
 use rustix::event::{PollFd, PollFlags};
 use rustix::time::{ClockId, Timespec};
 
 use crate::boot::kernel_argument;
 use crate::console::{report, say};
-use crate::links;
 use crate::static_network::{Link, StaticNetwork};
+use crate::{dhcp6, links};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 const CLIENT_PORT: u16 = 68;
@@ -69,7 +70,10 @@ pub(crate) fn run() -> Result<()> {
             // Sending fails while there is no carrier, and is retried.
             client.send().ok();
         }
-        let is_ready = clients.is_empty()
+        network.dhcp6.iter_mut().for_each(dhcp6::Client::poll);
+        let awaits_dhcp6 =
+            !network.dhcp6.is_empty() && !network.dhcp6.iter().any(|it| it.has_lease);
+        let is_ready = (clients.is_empty() && !awaits_dhcp6)
             || network.has_address
             || clients.iter().any(|it| it.lease.is_some())
             || start.elapsed() >= READY_TIMEOUT;
@@ -189,6 +193,13 @@ impl Client {
             links::set_up(&self.link.name, Some(u16::from_be_bytes(*mtu).max(576)))?;
         }
         apply_names(reply, static_resolver)?;
+        if let Some(servers) = reply.option(code::NTP_SERVERS) {
+            let servers = servers.as_chunks::<4>().0.iter().map(|it| Ipv4Addr::from(*it));
+            fs::write(DHCP_TIME_SERVERS, String::from_iter(servers.map(|it| format!("{it}\n"))))?;
+        }
+        if Path::new(CLOCK_HANDED_OVER).exists() {
+            return Ok(());
+        }
         let server = kernel_argument("isopod.ntp").and_then(|value| value.parse().ok());
         server
             .or(reply.address_option(code::NTP_SERVERS))
@@ -212,7 +223,7 @@ fn apply_names(reply: &Packet, static_resolver: &str) -> Result<()> {
         let search = name(code::DOMAIN).filter(|_| !static_resolver.contains("search "));
         let lines: String = servers.chain(search.map(|it| format!("search {it}\n"))).collect();
         // Containers bind this file, so it is rewritten in place.
-        fs::write(RESOLV_CONF, format!("{static_resolver}{lines}"))?;
+        fs::write(RESOLV_CONF, format!("{static_resolver}{lines}{}", dhcp6::resolver_lines()))?;
     }
     if let Some(hostname) =
         name(code::HOST_NAME).filter(|_| rustix::system::uname().nodename() == c"isopod")

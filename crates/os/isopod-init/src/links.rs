@@ -1,7 +1,7 @@
 //! Netlink requests for interfaces, addresses and routes, and the kernel's device events.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
 
 use isopod_init_config::network::{Prefix, Route};
@@ -79,6 +79,15 @@ pub(crate) fn add_address(
         writer.raw(&[[2, mask.to_bits().leading_ones() as u8, 0, 0], index.to_ne_bytes()].concat());
         writer.put(IFA_LOCAL, &address.octets());
         writer.put(IFA_BROADCAST, &(address | !mask).octets());
+        writer.put(IFA_CACHEINFO, &[lifetime_s, lifetime_s, 0, 0].map(u32::to_ne_bytes).concat());
+    })
+}
+
+/// Adds or renews an address from DHCPv6, which says nothing about the link's prefix.
+pub(crate) fn add_leased_address(index: u32, address: Ipv6Addr, lifetime_s: u32) -> io::Result<()> {
+    request(RTM_NEWADDR, CREATE | REPLACE, &|writer| {
+        writer.raw(&[[AF_INET6, 128, 0, 0], index.to_ne_bytes()].concat());
+        writer.put(IFA_LOCAL, &address.octets());
         writer.put(IFA_CACHEINFO, &[lifetime_s, lifetime_s, 0, 0].map(u32::to_ne_bytes).concat());
     })
 }

@@ -10,11 +10,16 @@ mod client;
 mod conditions;
 mod console;
 mod dhcp;
+mod dhcp6;
+mod firewall;
 mod health;
+mod journal;
 mod kernel_settings;
 mod links;
 mod modules;
 mod mounts;
+mod notify;
+mod power_button;
 mod process;
 mod root;
 mod runner;
@@ -44,12 +49,16 @@ fn main() -> ExitCode {
         _ if std::process::id() == 1 => run_system(),
         // The kernel requests a module as `modprobe -q -- ALIAS`.
         [modules::HELPER, .., alias] => modules::Loader::new().load(alias).map(drop),
+        [dhcp6::HELPER, _event] => dhcp6::handle_event(),
         [_, "configure"] => {
             kernel_settings::apply(&mut modules::Loader::new());
             Ok(())
         }
         [_, "dhcp"] => dhcp::run(),
+        [_, "firewall"] => firewall::load(),
+        [_, "journal"] => journal::run(),
         [_, "listen", unit] => activation::listen(unit),
+        [_, "power-button"] => power_button::run(),
         _ => client::run(words.get(1..).unwrap_or_default()),
     };
     finish("isopod-init", outcome)

@@ -13,7 +13,7 @@ use isopod_sys::spawn::Fork;
 use rustix::process::{Gid, Uid};
 
 use crate::activation::Sockets;
-use crate::sandbox;
+use crate::{notify, sandbox};
 
 pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -31,13 +31,14 @@ pub(crate) fn spawn_with(
     main_pid: Option<i32>,
     sockets: &Sockets,
 ) -> Result<i32> {
+    let runner_pid = std::process::id();
     let (mut reader, writer) = std::io::pipe()?;
     // The child reports a failure through a descriptor that no socket replaces.
     let writer = rustix::io::fcntl_dupfd_cloexec(writer, sockets.first_free_descriptor())?;
     let mut writer = fs::File::from(writer);
     match isopod_sys::spawn::fork()? {
         Fork::Child(_guard) => {
-            let Err(error) = execute(unit, command, main_pid, sockets);
+            let Err(error) = execute(unit, command, main_pid, runner_pid, sockets);
             write!(writer, "{error:#}").ok();
             isopod_sys::clone::exit_now(127)
         }
@@ -55,6 +56,7 @@ fn execute(
     unit: &UnitFile,
     command: &Command,
     main_pid: Option<i32>,
+    runner_pid: u32,
     sockets: &Sockets,
 ) -> Result<Infallible> {
     rustix::process::setsid()?;
@@ -72,6 +74,10 @@ fn execute(
     }
     environment.extend(main_pid.map(|pid| ("MAINPID".into(), pid.to_string())));
     environment.extend(sockets.variables());
+    if unit.extensions.notify.is_some() {
+        let path = notify::socket_path(runner_pid);
+        environment.insert("NOTIFY_SOCKET".into(), path.display().to_string());
+    }
     environment.extend(unit.environment.clone());
     for path in &unit.environment_files {
         let text = match path.strip_prefix('-') {

@@ -17,6 +17,7 @@ use rustix::process::{Signal, WaitOptions, WaitStatus};
 
 use crate::activation::Sockets;
 use crate::conditions::{holds, passes};
+use crate::notify::NotifySocket;
 use crate::scheduler::Outcome;
 use crate::{bundle, health, mounts, process, sandbox};
 
@@ -36,6 +37,7 @@ pub(crate) struct Runner<'a> {
     events: &'a UnixDatagram,
     signals: SignalFd,
     sockets: Sockets,
+    notify: Option<NotifySocket>,
     exited: HashMap<i32, WaitStatus>,
     /// Set by `SIGTERM` from process 1; it ends every wait until cleanup begins.
     interrupted: bool,
@@ -88,12 +90,14 @@ fn run(unit: &UnitFile, output: &OwnedFd, events: &UnixDatagram) -> Result<Outco
     }
 
     let signals = SignalFd::new()?;
+    let notify = unit.extensions.notify.map(|access| NotifySocket::bind(unit, access));
     let mut runner = Runner {
         unit,
         main_pid: None,
         events,
         signals,
         sockets: Sockets::fetch(&unit.name)?,
+        notify: notify.transpose().context("cannot create the socket for notifications")?,
         exited: HashMap::new(),
         interrupted: false,
         is_cleaning_up: false,
@@ -144,6 +148,7 @@ impl Runner<'_> {
         if unit.kind == Kind::OneshotBundle {
             check(self.wait(self.main_pid, deadline).context("timed out")?)?;
         }
+        self.await_readiness(deadline)?;
         if let Some(check) = &unit.health {
             while let Err(error) = health::probe(self, check) {
                 if let Some(status) =
@@ -158,6 +163,25 @@ impl Runner<'_> {
             }
         }
         self.run_commands(&unit.start_post, deadline)
+    }
+
+    /// Waits for `READY=1`, if the unit sends it.
+    fn await_readiness(&mut self, deadline: Option<Instant>) -> Result<()> {
+        let is_pending = |runner: &Self| runner.notify.as_ref().is_some_and(|it| !it.is_ready);
+        while is_pending(self) {
+            let status = self.wait(self.main_pid, Some(Instant::now() + STARTUP_PROBE_INTERVAL));
+            if !is_pending(self) {
+                break;
+            }
+            if let Some(status) = status {
+                check(status)?;
+                bail!("exited before it sent READY=1");
+            }
+            if self.interrupted || deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+                bail!("did not send READY=1 in time");
+            }
+        }
+        Ok(())
     }
 
     /// Waits until the main process ends, the unit turns unhealthy, or a stop is requested.
@@ -279,6 +303,10 @@ impl Runner<'_> {
             while let Ok(Some((pid, status))) = rustix::process::wait(WaitOptions::NOHANG) {
                 self.exited.insert(pid.as_raw_nonzero().get(), status);
             }
+            // This follows the reaping, so that a process's last message is not missed.
+            if let Some(notify) = &mut self.notify {
+                notify.receive(self.main_pid);
+            }
             let status = pid.and_then(|pid| self.exited.get(&pid).copied());
             let remaining =
                 deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -289,8 +317,9 @@ impl Runner<'_> {
                 return status;
             }
             let timeout = remaining.and_then(|remaining| remaining.try_into().ok());
-            rustix::event::poll(&mut [PollFd::new(&self.signals, PollFlags::IN)], timeout.as_ref())
-                .ok();
+            let mut sources = vec![PollFd::new(&self.signals, PollFlags::IN)];
+            sources.extend(self.notify.iter().map(|it| PollFd::new(&it.socket, PollFlags::IN)));
+            rustix::event::poll(&mut sources, timeout.as_ref()).ok();
         }
     }
 

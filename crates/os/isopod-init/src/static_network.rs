@@ -9,7 +9,7 @@ use isopod_init_config::network::{Device, DeviceKind, Interface, NETWORK_SETTING
 
 use crate::boot::sorted_entries;
 use crate::console::{report, say};
-use crate::{links, virtual_links};
+use crate::{dhcp6, links, virtual_links};
 
 const DEVICES: &str = "/sys/class/net";
 
@@ -22,6 +22,8 @@ pub(crate) struct StaticNetwork {
     /// Lines for `resolv.conf`.
     pub(crate) resolver: String,
     pub(crate) has_address: bool,
+    /// The clients of the devices on which DHCPv6 runs.
+    pub(crate) dhcp6: Vec<dhcp6::Client>,
 }
 
 /// An Ethernet device.
@@ -102,6 +104,7 @@ impl StaticNetwork {
             links::flush_addresses(link.index);
         }
         self.add_addresses(link, interface);
+        self.dhcp6.extend(interface.dhcp6.then(|| dhcp6::Client::start(link)));
         interface.dhcp
     }
 
@@ -132,6 +135,10 @@ impl StaticNetwork {
 }
 
 impl Link {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::at(&directory(name))
+    }
+
     fn at(path: &Path) -> Option<Self> {
         let own_mac_address =
             attribute(path, "bonding_slave/perm_hwaddr").or_else(|| attribute(path, "address"))?;

@@ -156,6 +156,54 @@ fn a_client_starts_the_service_of_a_socket() {
     }
 }
 
+/// `logger` stands in for sd_notify(3) and for the engine, by way of a link at `/dev/log`.
+const MESSAGES: &str = r#"
+/bin/isobox --install -s /bin; chmod 777 /dev; cd /run/isopod/units
+printf '%s\n' 'ln -sf $NOTIFY_SOCKET /dev/log; exec logger "$(printf "\n$1\n.")"' >/tmp/send
+unit() {
+  echo '{"version":2,"name":"'$1'","enabled":false,"user":"7","output":"console","startTimeoutMs":'$3',
+    "extensions":{"notify":"'$2'"},"start":[{"args":["/bin/sh","-c","'"$4"'"]}]}' >$1.json
+  /init reload; /init start $1; echo "start $1: $?"
+}
+unit main main 100000 'exec sh /tmp/send READY=1'
+unit child main 100000 'sh /tmp/send READY=1; exit 0'
+unit status all 100000 'sh /tmp/send STATUS=READY=1; exit 0'
+unit quiet main 100 'sleep 600'
+unit all all 100000 ': >/tmp/before; for n in $(seq 20); do sh /tmp/send READY=1; done; : >/tmp/after; sleep 600'
+ls /tmp/before; until [ -e /tmp/after ]; do sleep 0.1; done
+
+/init journal >/tmp/journal &
+until [ -e /run/systemd/journal/socket ]; do sleep 0.1; done; ln -sf /run/systemd/journal/socket /dev/log
+logger -t A= "$(printf '\nMESSAGE=a\033b\nCONTAINER_NAME=web\n.')"
+until grep web /tmp/journal; do sleep 0.1; done
+
+# A pipe stands in for an input device. The events are the key A, a release of the power key, and a press.
+key() { printf '%016d\001\000'$1'\000'$2'\000\000\000' 0 >/dev/input/event3; }
+/init power-button &
+until [ -d /dev/input ]; do sleep 0.1; done; mkfifo /dev/input/event3; exec 7<>/dev/input/event3
+key '\036' '\001'; key '\164' '\000'; sleep 0.5; echo pressing; sleep 0.1; key '\164' '\001'; sleep 600
+"#;
+
+#[test]
+fn readiness_log_lines_and_the_power_key_reach_init() {
+    if !is_root() {
+        return skip("readiness_log_lines_and_the_power_key_reach_init", "needs root");
+    }
+    let console = boot(MESSAGES);
+    for expected in [
+        "start main: 0",
+        "child failed: exited before it sent READY=1",
+        "status failed: exited before it sent READY=1",
+        "quiet failed: did not send READY=1 in time",
+        "start all: 0 /tmp/before",
+        "web: a b",
+        "pressing",
+        "shutting down",
+    ] {
+        assert!(console.contains(expected), "no {expected:?} in: {console}");
+    }
+}
+
 /// Runs a script in mount and network namespaces, in a tmpfs that holds `init` and `isobox`.
 /// Returns its output.
 fn isolated(script: &str) -> String {
@@ -176,7 +224,7 @@ install -m 4755 init bin/sudo; ln -s sudo bin/other; cp init bin/plain; ln -s /b
 printf '%s\n' root:x:0:0::/root:/bin/sh al:x:1:1::/:/bin/sh bo:x:2:2::/: cy:x:3:3::/: odd:x:4294967295:0::/: >etc/passwd
 printf '%s\n' root:x:0: al:x:1: ops:x:9:al web:x:8:cy >etc/group
 printf '%s\n' '%ops ALL=(ALL) NOPASSWD: ALL' '@includedir /etc/sudoers.d' >etc/sudoers
-echo 'bo ALL=NOPASSWD: /bin/id -u, /bin/env ""' >etc/sudoers.d/bo
+printf '# M\374ller\nbo ALL=NOPASSWD: /bin/id -u, /bin/env ""\n' >etc/sudoers.d/bo; mkdir etc/sudoers.d/old
 as() { env -i PATH=/tmp:/bin "$(command -v chroot)" --userspec=$1:$1 --groups=$1 . /bin/sh -c "PATH=/bin; $2"; }
 
 as 1 'sudo cat /proc/self/status | while read -r key rest; do case $key in [UG]id:|Groups:) echo $key $rest; esac; done'
@@ -185,9 +233,13 @@ as 1 'sudo -i echo "a  b" "" \$PWD; A=1 sudo -E B=2 sh -c "echo \$A\$B"; umask 0
 as 1 'sudo sh -c "[ -e /proc/self/fd/7 ] || echo closed; exit 3" 7</etc/group; echo status $?'
 as 2 'echo "echo WRONG" >/tmp/id; PATH=/tmp:$PATH; /bin/sudo id -u; /bin/sudo /tmp/id -u; /bin/sudo id; /bin/sudo -s'
 as 2 'ENV=/tmp/id TERM=vt100 LANG=../a sudo env; sudo -E env; sudo A=1 env; sudo -u al env'
+as 1 'export IFS=, PYTHONPATH=/tmp F="() { :; }" LANG=/a A=1 B=2; sudo -E cat /proc/self/environ >/tmp/all'
+tr '\0' '\n' <tmp/all | grep -E '^(IFS|PYTHONPATH|F|LANG|A)='
+as 1 'A=1 B=2 sudo --preserve-env=B,C sh -c "echo only \$A\$B"; sudo -is; sudo -iE'; as 2 'sudo LANG=C id -u'
 as 3 'sudo -v; other poweroff; /tmp/sudo id'; as 4 'sudo id'; as 1 'sudo -l'
 chmod 646 etc/sudoers.d/bo; as 1 'sudo id'; as 0 'sudo -u al id -u'
-stat -c %a var/log/sudo.log; cut -d' ' -f2- var/log/sudo.log | grep /tmp/id
+stat -c %a var/log/sudo.log; grep -c refused var/log/sudo.log
+cut -d' ' -f2- var/log/sudo.log var/log/sudo-refused.log | grep -e /tmp/id -e '"-E B"'
 "#;
 
 const SUDO_OUTPUT: &str = r#"Uid: 0 0 0 0
@@ -220,6 +272,11 @@ USER=root
 sudo: bo may not run /bin/env as root: the rule needs SETENV: to allow -E or variables
 sudo: bo may not run /bin/env as root: the rule needs SETENV: to allow -E or variables
 sudo: bo may not run /bin/env as al: no rule in /etc/sudoers allows it
+A=1
+only 2
+sudo: -i and -s exclude each other
+sudo: -i and -E exclude each other
+0
 sudo: no rule in /etc/sudoers allows it
 sudo: poweroff: command not found
 sudo: cannot become root: no new privileges are allowed here, or sudo is not set-user-ID root
@@ -228,7 +285,9 @@ sudo: the user 4 is not in /etc/passwd
 sudo: al may not run /bin/id as root: /etc/sudoers.d/bo must belong to root, and nobody else may be able to write it
 1
 600
-refused bo as root: "/tmp/id -u"
+0
+allowed al as root: "/bin/sh -c echo $A$B" in "/" with "-E B"
+refused bo as root: "/tmp/id -u" in "/"
 "#;
 
 #[test]
@@ -265,4 +324,82 @@ fn a_bridge_takes_over_its_port() {
         return skip("a_bridge_takes_over_its_port", "needs root");
     }
     assert_eq!(isolated(BRIDGE), "eth0 02:00:00:00:00:01 7 400 br0 10.2.0.1/24\n".repeat(2));
+}
+
+/// Two devices ask dnsmasq, which listens on the other ends of their veth pairs.
+const DHCP6: &str = r#"
+mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /sys/class/net; mount -t tmpfs tmpfs /run
+echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad; mkdir /run/isopod /run/resolvconf; ln -s isobox udhcpc6
+unshare -n sleep 600 & server=$!
+until [ "$(readlink /proc/$server/ns/net)" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.1; done
+there() { nsenter -n -t $server "$@"; }
+there sh -c 'echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad'
+for n in 0 1; do
+  ip link add eth$n type veth peer name peer$n netns $server; ip link set eth$n up
+  there ip address add fd00:$n::1/64 dev peer$n nodad; there ip link set peer$n up
+  mkdir -p /sys/class/net/eth$n/device; ln -s /sys/devices/virtual/net/eth$n/address /sys/devices/virtual/net/eth$n/ifindex /sys/class/net/eth$n
+done
+there dnsmasq -C /dev/null --port=0 --user=root --pid-file= --leasefile-ro --log-facility=/dev/null \
+  --dhcp-range=fd00::7,fd00::7,64 --dhcp-range=fd00:1::8,fd00:1::8,64 --dhcp-option=option6:dns-server,[::]
+echo '{"profiles": [{"interface": {"dhcp6": true, "names": ["eth0"], "nameServers": ["fd00::53"]}}, {"interface": {"dhcp6": true}}]}' >/run/isopod/network.json
+PATH=$PWD:$PATH ./init dhcp 2>log &
+until [ -e /run/isopod/network-ready ] && [ "$(grep -c . /run/resolvconf/resolv.conf)" = 3 ]; do sleep 0.1; done
+ip -o -6 address show scope global | awk '{print $2, $4, $7}'; cat /run/resolvconf/resolv.conf
+"#;
+
+#[test]
+fn each_device_gets_an_address_by_dhcpv6() {
+    if !is_root() {
+        return skip("each_device_gets_an_address_by_dhcpv6", "needs root");
+    }
+    let expected = "eth0 fd00::7/128 dynamic\neth1 fd00:1::8/128 dynamic\n\
+        nameserver fd00::53\nnameserver fd00::1\nnameserver fd00:1::1\n";
+    assert_eq!(isolated(DHCP6), expected);
+}
+
+/// Loads a file with init and with nft, whose listings must then be equal.
+const FIREWALL: &str = r#"
+mount -t tmpfs tmpfs /run; mkdir /run/isopod; cp /etc/protocols .; mount -t tmpfs tmpfs /etc; cp protocols /etc
+cat >/etc/nftables.conf <<'END'
+#!/usr/sbin/nft -f
+flush ruleset
+define OFFICE = 192.0.2.0/25
+table inet filter {
+  chain input {
+    type filter hook input priority filter + 10; policy drop;
+    iifname "lo" accept
+    iifname != "br-*" ct state invalid drop
+    ct state established,related counter accept
+    ip saddr $OFFICE tcp dport 22 ct state new limit rate 5/minute burst 9 packets accept
+    ip6 daddr != 2001:db8::/33 udp sport 1000-2000 jump later
+    ip daddr 10.0.0.5-10.0.0.9 th dport != 80-90 goto later
+    icmp type echo-request accept
+    icmpv6 type nd-neighbor-solicit accept
+    ip protocol gre ct status dnat accept
+    meta l4proto sctp log prefix "other: " \
+      reject with icmpx type admin-prohibited
+    reject with tcp reset
+    reject
+  }
+  chain later { limit rate over 3/second return; }
+}
+table ip6 six { chain output { type filter hook output priority -5; oifname "a" ip6 nexthdr esp reject; }; }
+table four { chain forward { type filter hook forward priority raw; icmp type 3 reject; }; }
+END
+nft -f /etc/nftables.conf; nft list ruleset >expected; nft flush ruleset
+./init firewall; ./init firewall; nft list ruleset | diff expected -; grep -c reject expected
+
+# A file that the kernel refuses changes nothing. A good one replaces our tables, and no others.
+nft add table ip other
+echo 'table ip a { chain a { jump a; }; chain b { type filter hook input priority 0; jump a; }; }' >/etc/nftables.conf
+./init firewall 2>&1 | grep -o 'the kernel refuses'; nft list tables | wc -l
+echo 'flush ruleset; table ip a' >/etc/nftables.conf; ./init firewall; nft list tables
+"#;
+
+#[test]
+fn the_firewall_is_the_one_that_nft_loads() {
+    if !is_root() {
+        return skip("the_firewall_is_the_one_that_nft_loads", "needs root");
+    }
+    assert_eq!(isolated(FIREWALL), "5\nthe kernel refuses\n4\ntable ip other\ntable ip a\n");
 }

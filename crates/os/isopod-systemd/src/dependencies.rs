@@ -42,6 +42,9 @@ const BOOT_TARGETS: &[&str] = &[
 /// Services that prepare the system, as `sysinit.target` does. Others wait for those that exist.
 const EARLY_UNITS: [&str; 2] = ["isopod-disks.service", "systemd-tmpfiles-setup.service"];
 
+/// The service that loads the firewall. If it is enabled, the others wait for it too.
+const FIREWALL_UNIT: &str = "nftables.service";
+
 /// The service that loads a release's images into the engine.
 const IMAGES_UNIT: &str = "isopod-images.service";
 
@@ -61,7 +64,9 @@ pub fn translate(directory: &UnitDirectory) -> (Vec<Unit>, Vec<Note>) {
             continue;
         }
         if extensions != Extensions::default() {
-            note("its sandbox and limits need version 2 of the unit format and are ignored");
+            note(
+                "its sandbox, limits and readiness need version 2 of the unit format and are ignored",
+            );
         }
         units.push(unit);
     }
@@ -101,6 +106,12 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
     let mut units = Units::new();
     let mut seen = BTreeSet::new();
     while let Some(name) = pending.pop() {
+        if name.contains("@.") && directory.file(&name).is_none() {
+            let message = "this system has no such template, so its settings have no effect".into();
+            notes.extend(
+                configured.contains(name.as_str()).then(|| Note { unit: name.clone(), message }),
+            );
+        }
         if name.contains("@.") || name.contains(['/', '\0']) || name.len() > 250 {
             continue;
         }
@@ -239,7 +250,8 @@ fn order_after_mounts(units: &mut Units) {
 
 /// Orders services after the early units, and the engine's clients after its images are loaded.
 fn order_after_preparation(units: &mut Units) {
-    for first in EARLY_UNITS.into_iter().chain([IMAGES_UNIT]) {
+    let firewall = units.get(FIREWALL_UNIT).filter(|it| it.unit.enabled).map(|_| FIREWALL_UNIT);
+    for first in EARLY_UNITS.into_iter().chain(firewall).chain([IMAGES_UNIT]) {
         if !units.contains_key(first) {
             continue;
         }

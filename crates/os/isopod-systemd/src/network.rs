@@ -69,6 +69,7 @@ fn without_addresses_if_port(mut profile: Profile, ignored: &mut Vec<String>) ->
             ignored.push("the addresses and routes of a port are ignored".into());
         }
         interface.dhcp = false;
+        interface.dhcp6 = false;
         interface.addresses.clear();
         interface.routes.clear();
     }
@@ -93,8 +94,13 @@ fn networkd_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String
         ("Link", "Unmanaged") if boolean(value)? => {}
         ("Link", "MTUBytes") => interface.mtu = Some(number(value)?),
         ("Network", "Description") | ("Route", "Destination" | "Gateway" | "Metric") => {}
-        ("Network", "DHCP") if value == "ipv6" => return Ok(false),
-        ("Network", "DHCP") => interface.dhcp = matches!(value, "ipv4" | "both") || boolean(value)?,
+        ("Network", "DHCP") if matches!(value, "ipv4" | "ipv6") => {
+            (interface.dhcp, interface.dhcp6) = (value == "ipv4", value == "ipv6");
+        }
+        ("Network", "DHCP") => {
+            interface.dhcp = value == "both" || boolean(value)?;
+            interface.dhcp6 = interface.dhcp;
+        }
         ("Network" | "Address", "Address") => interface.addresses.push(prefix(value)?),
         ("Network", "Gateway") => interface.routes.push(route(None, Some(value), None)?),
         ("Network", "DNS") => {
@@ -154,7 +160,9 @@ fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String>
             interface.dhcp = value == "auto";
         }
         // The kernel takes addresses from router advertisements by itself.
-        ("ipv6", "method") if matches!(value, "auto" | "manual" | "ignore") => {}
+        ("ipv6", "method") if matches!(value, "auto" | "dhcp" | "manual" | "ignore") => {
+            interface.dhcp6 = value == "dhcp";
+        }
         ("ipv4" | "ipv6", "address" | "addresses") => {
             let mut items = items();
             interface.addresses.push(prefix(items.next().unwrap_or_default())?);
@@ -240,6 +248,18 @@ mod tests {
         assert_eq!(interface.addresses, [([10, 0, 2, 50].into(), 24)]);
         assert_eq!(interface.routes[0].destination, ([0, 0, 0, 0].into(), 0));
         assert_eq!(interface.routes[2].metric, Some(5));
+    }
+
+    #[test]
+    fn each_version_of_dhcp_can_be_chosen() {
+        let versions = |(interface, _): (Interface, _)| (interface.dhcp, interface.dhcp6);
+        for (value, expected) in
+            [("yes", (true, true)), ("ipv4", (true, false)), ("ipv6", (false, true))]
+        {
+            let text = format!("[Match]\nName=*\n[Network]\nDHCP={value}");
+            assert_eq!(read_networkd(&text).map(versions), Ok(expected));
+        }
+        assert_eq!(read_keyfile("[ipv6]\nmethod=dhcp").map(versions), Ok((true, true)));
     }
 
     #[test]

@@ -61,6 +61,8 @@ pub(crate) fn to_service(
             "Container" if line.key == "AutoUpdate" => service.push(line),
             "Container" if line.value.is_empty() => keys.retain(|other| other.key != line.key),
             "Container" => keys.push(line),
+            // It is Quadlet's default, for which podman itself reports that the container runs.
+            "Service" if line.key == "Type" && line.value == "notify" => {}
             _ => service.push(line),
         }
     }

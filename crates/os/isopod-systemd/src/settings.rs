@@ -1,6 +1,6 @@
 //! The keys of one unit, translated without regard to other units.
 
-use isopod_init_config::extended::UnitFile;
+use isopod_init_config::extended::{NotifyAccess, UnitFile};
 use isopod_init_config::socket::SocketUnit;
 use isopod_init_config::{Command, KillMode, Kind, Mount, Output, Restart, Unit};
 
@@ -32,6 +32,7 @@ pub(crate) struct Settings {
     pub(crate) default_dependencies: bool,
     pub(crate) notes: Vec<String>,
     service_type: String,
+    notify_access: Option<NotifyAccess>,
     start_timeout_ms: Option<Option<u64>>,
     mount: Mount,
     directories: Vec<String>,
@@ -61,6 +62,7 @@ impl Settings {
             default_dependencies: true,
             notes: Vec::new(),
             service_type: String::new(),
+            notify_access: None,
             start_timeout_ms: None,
             mount: Mount::default(),
             directories: Vec::new(),
@@ -191,6 +193,14 @@ impl Settings {
         let timeout_ms = || milliseconds(value).map(|span| span.filter(|&span| span > 0));
         match key {
             "Type" => self.service_type = value.into(),
+            "NotifyAccess" => {
+                self.notify_access = match value {
+                    "" | "none" => None,
+                    "main" | "exec" => Some(NotifyAccess::Main),
+                    "all" => Some(NotifyAccess::All),
+                    _ => return unsupported(),
+                }
+            }
             "RemainAfterExit" => unit.remain_after_exit = boolean(value)?,
             "User" => unit.user = text(),
             "Group" => unit.group = text(),
@@ -331,8 +341,11 @@ impl Settings {
     }
 
     fn finish_service(&mut self) -> Result<(), String> {
-        let unit = &mut self.unit.unit;
+        let UnitFile { unit, extensions } = &mut self.unit;
         match self.service_type.as_str() {
+            "notify" | "notify-reload" => {
+                extensions.notify = self.notify_access.take().or(Some(NotifyAccess::Main));
+            }
             "" if unit.start.is_empty() && unit.remain_after_exit => unit.kind = Kind::Oneshot,
             "" | "simple" | "exec" | "idle" => {}
             "oneshot" => unit.kind = Kind::Oneshot,
@@ -343,6 +356,9 @@ impl Settings {
                     .push("Type=forking runs as a oneshot: the daemon is not supervised".into());
             }
             other => self.notes.push(format!("Type={other} runs as Type=simple")),
+        }
+        if self.notify_access.is_some() {
+            self.notes.push("NotifyAccess= is ignored without Type=notify".into());
         }
         if unit.kind == Kind::Simple && unit.start.len() != 1 {
             return Err("a service needs exactly one ExecStart=, unless it has Type=oneshot".into());
