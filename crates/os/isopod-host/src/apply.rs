@@ -10,6 +10,7 @@ use isopod_ignition::{
     Existing, Fetcher, Root, desired_contents, read_units, render, unit_files, write_files,
 };
 use isopod_ignition_config::{Config, Node, Resource, encode_data_url};
+use isopod_init_config::extended::UnitFile;
 use isopod_init_config::{CONTROL_SOCKET, Request, State};
 use serde::Serialize;
 
@@ -17,7 +18,7 @@ use crate::check::wants_json;
 use crate::diff::changed_lines;
 use crate::host::{APPLIED_CONFIG, Host, PREVIOUS_CONFIG, ROOT_FLAGS, kernel_arguments};
 use crate::input::{FILE_FLAGS, load};
-use crate::{Action, say};
+use crate::{Action, firewall, say, timesync};
 
 pub(crate) static PLAN: Action = Action {
     names: &["plan"],
@@ -93,6 +94,7 @@ fn apply(flags: &Parsed) -> Result<()> {
     print(&changes)?;
     let old_units = isopod_systemd::translate_extended(&read_units(&host.root)?).0;
     let old_network = crate::network::read(&host.root)?.0;
+    let old_firewall = firewall::read(&host.root);
     write_files(&new, &host.root, &Fetcher::new(&new.ignition)?, Existing::Converge)?;
     for change in changes.iter().filter(|change| change.action == "delete") {
         if matches!(change.kind, "file" | "link") {
@@ -113,6 +115,7 @@ fn apply(flags: &Parsed) -> Result<()> {
         say("The network settings take effect at the next boot.")?;
     }
     crate::watchdog::configure(&host)?;
+    crate::trust::refresh(&host.root)?;
     let units = host.generate_units()?;
     if !host.path(CONTROL_SOCKET)?.exists() {
         return Ok(());
@@ -131,7 +134,16 @@ fn apply(flags: &Parsed) -> Result<()> {
         // Restarting it here would end the session that this command may run in.
         say("The SSH settings take effect after: isopod-init restart sshd.service")?;
     }
-    for unit in units.iter().filter(|unit| !old_units.contains(unit) && !flags.on("no-restart")) {
+    let has_new_settings = |name: &str| match name {
+        firewall::UNIT => firewall::read(&host.root) != old_firewall,
+        timesync::UNIT => changed(timesync::SETTINGS),
+        _ => false,
+    };
+    let is_changed = |unit: &&UnitFile| {
+        has_new_settings(&unit.name) || !old_units.iter().any(|old| runs_alike(old, unit))
+    };
+    let changed_units = units.iter().filter(is_changed);
+    for unit in changed_units.filter(|_| !flags.on("no-restart")) {
         let was_enabled = old_units.iter().any(|old| old.name == unit.name && old.enabled);
         if before.iter().any(|it| it.name == unit.name && it.state != State::Inactive) {
             let request =
@@ -140,6 +152,15 @@ fn apply(flags: &Parsed) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Tests whether two units differ at most in their order of starting. Enabling the firewall changes
+/// that for all services, and must not restart the SSH server that `apply` may run under.
+fn runs_alike(one: &UnitFile, other: &UnitFile) -> bool {
+    let mut one = one.clone();
+    one.after.clone_from(&other.after);
+    one.before.clone_from(&other.before);
+    one == *other
 }
 
 /// Lists what applying `new` does to a root that `old` has provisioned.

@@ -5,11 +5,12 @@ use isopod_command::Operands;
 use isopod_ignition::{self as stages, Existing, Fetcher};
 use isopod_ignition_config::{Config, Document};
 use isopod_init_config::Request;
+use isopod_init_config::network::CLOCK_HANDED_OVER;
 use isopod_systemd::FIRST_BOOT_FLAG;
 use isopod_update::INSTALLED_CONFIG;
 
 use crate::host::{APPLIED_CONFIG, DISK_FLAGS, ESP, Host, ROOT_FLAGS, kernel_arguments};
-use crate::{Action, data, network, platform, rescue, sudo, watchdog};
+use crate::{Action, data, network, platform, rescue, sudo, trust, watchdog};
 
 /// Exists from a first boot's provisioning until its units are generated, across a reboot for
 /// kernel arguments.
@@ -47,11 +48,17 @@ fn boot(host: &Host) -> Result<()> {
             .context("cannot set the hostname")?;
     }
     // None of these may keep the units, and with them the SSH server, from starting.
-    for outcome in [host.configure_kernel(), watchdog::configure(host), network::apply(host)] {
+    for outcome in [
+        host.configure_kernel(),
+        watchdog::configure(host),
+        trust::refresh(&host.root),
+        network::apply(host),
+    ] {
         if let Err(error) = outcome {
             tracing::warn!("{error:#}");
         }
     }
+    host.root.write(CLOCK_HANDED_OVER, b"", 0o644)?;
     host.generate_units()?;
     Ok(host.init()?.send(&Request::Reload).map(drop)?)
 }

@@ -15,11 +15,13 @@ use isopod_update::{Directory, Source};
 use crate::{Action, image, preload, say, vagrant_box};
 
 /// The modules for the networks of the host, containers and pods, and for synced folders.
-const NETWORK_MODULES: &str = "nf_tables nft_* nf_nat nf_conntrack_netlink br_netfilter vxlan \
+const NETWORK_MODULES: &str = "nf_tables nft_* nf_log_syslog nf_nat nf_conntrack_netlink br_netfilter vxlan \
     wireguard macvlan bonding 8021q virtiofs";
 /// The drivers of common disks, keyboards and network cards. Cloud kernels lack most of them.
 const HARDWARE_MODULES: &str = "ahci ata_piix megaraid_sas mpt3sas xhci_pci ehci_pci usb_storage \
-    uas usbhid hid_generic e1000 e1000e igb igc ixgbe i40e r8169 tg3 vmxnet3";
+    uas usbhid hid_generic e1000 e1000e igb igc ixgbe i40e r8169 tg3 vmxnet3 xen_blkfront xen_netfront";
+/// The drivers of the power button, by ACPI or by a GPIO line, and the CPU frequency governors.
+const POWER_MODULES: &str = "button evdev gpio_keys cpufreq_*";
 /// The drivers of common watchdogs, and of the buses that Intel's is found through.
 const WATCHDOG_MODULES: &str =
     "i6300esb iTCO_wdt i2c_i801 lpc_ich sbsa_gwdt softdog sp5100_tco wdat_wdt xen_wdt";
@@ -99,7 +101,8 @@ fn prepare_kernel(flags: &Parsed, name: &str, cache: &Cache) -> Result<()> {
     };
     let deb = fs::read(package).with_context(|| format!("cannot read {package}"))?;
     let required: Vec<_> = flags.list("module").iter().flat_map(|it| it.split(',')).collect();
-    let lists = [DEFAULT_MODULES, NETWORK_MODULES, HARDWARE_MODULES, WATCHDOG_MODULES];
+    let lists =
+        [DEFAULT_MODULES, NETWORK_MODULES, HARDWARE_MODULES, POWER_MODULES, WATCHDOG_MODULES];
     let optional: Vec<_> = lists.iter().flat_map(|names| names.split(' ')).collect();
     let kernel = KernelImage::from_deb(&deb, &required, &optional).context(package.to_owned())?;
     Ok(kernel.store(cache, name)?)

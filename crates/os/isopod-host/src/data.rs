@@ -54,7 +54,7 @@ pub(crate) fn mount_data(host: &Host) -> Result<()> {
         tracing::warn!("cannot grow the file system of the data partition: {error}");
     }
     let linked = VAR_LINKS.map(|(_, directory)| directory);
-    for name in ["cache", "log", "mnt", "tmp", "lib/isopod-host/etc", "lib/isopod-host/work"]
+    for name in ["cache", "log", "tmp", "lib/isopod-host/etc", "lib/isopod-host/work"]
         .into_iter()
         .chain(linked)
     {

@@ -11,11 +11,24 @@ use isopod_init_config::{Command, Kind, NETWORK_UNIT, Output, Restart, SYSTEM_UN
 /// The directory of the release in the installer's root.
 pub(crate) const INSTALLER_RELEASE: &str = "/usr/share/isopod/release";
 /// The directories in which a host can have files of its own.
-pub(crate) const WRITABLE: [&str; 9] =
-    ["/etc", "/var", "/home", "/opt", "/root", "/srv", "/usr/local", "/run", "/tmp"];
+pub(crate) const WRITABLE: [&str; 11] = [
+    "/etc",
+    "/var",
+    "/home",
+    "/media",
+    "/mnt",
+    "/opt",
+    "/root",
+    "/srv",
+    "/usr/local",
+    "/run",
+    "/tmp",
+];
 /// Links from the read-only root to directories in `/var`.
-pub(crate) const VAR_LINKS: [(&str, &str); 5] = [
+pub(crate) const VAR_LINKS: [(&str, &str); 7] = [
     ("home", "home"),
+    ("media", "media"),
+    ("mnt", "mnt"),
     ("opt", "opt"),
     ("root", "roothome"),
     ("srv", "srv"),
@@ -23,7 +36,7 @@ pub(crate) const VAR_LINKS: [(&str, &str); 5] = [
 ];
 
 /// The image's own systemd units, which a configuration can mask or change with drop-ins.
-pub(crate) const SYSTEMD_UNITS: [(&str, &str); 6] = [
+pub(crate) const SYSTEMD_UNITS: [(&str, &str); 10] = [
     (
         "docker.service",
         "[Unit]\nDescription=Container engine\n[Service]\nExecStart=/usr/bin/isopod engine\n\
@@ -38,10 +51,19 @@ pub(crate) const SYSTEMD_UNITS: [(&str, &str); 6] = [
     ("isopod-server.service", include_str!("units/isopod-server.service")),
     ("isopod-agent.service", include_str!("units/isopod-agent.service")),
     ("isopod-disks.service", include_str!("units/isopod-disks.service")),
+    ("isopod-journal.service", include_str!("units/isopod-journal.service")),
+    ("isopod-power-button.service", include_str!("units/isopod-power-button.service")),
+    (crate::firewall::UNIT, include_str!("units/nftables.service")),
+    (crate::timesync::UNIT, include_str!("units/systemd-timesyncd.service")),
     ("systemd-tmpfiles-setup.service", include_str!("units/systemd-tmpfiles-setup.service")),
 ];
 
 const CLUSTER_HEALTH: &str = include_str!("units/cluster-health.sh");
+
+/// The image's `/etc/passwd`.
+pub(crate) const USERS: &str = "root:x:0:0::/root:/bin/sh\ncore:x:1000:1000::/home/core:/bin/sh\n";
+/// The image's `/etc/group`.
+pub(crate) const GROUPS: &str = "root:x:0:\nadm:x:4:\ntty:x:5:\nwheel:x:10:\nsudo:x:16:\nusers:x:100:\ndocker:x:233:\ncore:x:1000:\n";
 
 const DEFAULT_FILES: [(&str, &str, u32); 6] = [
     (
@@ -52,18 +74,16 @@ const DEFAULT_FILES: [(&str, &str, u32); 6] = [
         0o644,
     ),
     ("usr/lib/tmpfiles.d/isopod.conf", "L /run/docker.sock - - - - isopod.sock\n", 0o644),
-    ("etc/passwd", "root:x:0:0::/root:/bin/sh\ncore:x:1000:1000::/home/core:/bin/sh\n", 0o644),
-    (
-        "etc/group",
-        "root:x:0:\nadm:x:4:\ntty:x:5:\nwheel:x:10:\nsudo:x:16:\nusers:x:100:\ndocker:x:233:\ncore:x:1000:\n",
-        0o644,
-    ),
+    ("etc/passwd", USERS, 0o644),
+    ("etc/group", GROUPS, 0o644),
     ("etc/shadow", "root:*:::::::\ncore:*:::::::\n", 0o600),
     (
         "usr/lib/systemd/system-preset/90-isopod.preset",
         "enable docker.service\nenable sshd.service\nenable isopod-images.service\n\
          enable isopod-server.service\nenable isopod-agent.service\n\
-         enable isopod-disks.service\nenable systemd-tmpfiles-setup.service\n",
+         enable isopod-disks.service\nenable systemd-tmpfiles-setup.service\n\
+         enable isopod-journal.service\nenable isopod-power-button.service\n\
+         enable systemd-timesyncd.service\n",
         0o644,
     ),
 ];
@@ -97,6 +117,7 @@ pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -
     for (path, text, mode) in DEFAULT_FILES {
         add(root, path, Node::file(text, mode))?;
     }
+    crate::trust::install(root)?;
     // The version also gives each release a root hash of its own.
     let os_release = format!("ID=isopod\nVERSION_ID={version}\nPRETTY_NAME=\"isopod {version}\"\n");
     root.insert("usr/lib/os-release", Node::file(os_release, 0o644))?;
@@ -106,6 +127,10 @@ pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -
 /// Adds the units and mount points of a host.
 pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
     add(root, "boot", Node::directory(0o755))?;
+    // Only an init that runs from an initramfs needs this mount point.
+    if root.get("mnt").is_some_and(Node::is_directory) && root.list("mnt").is_empty() {
+        root.remove("mnt");
+    }
     for (link, target) in VAR_LINKS {
         add(root, link, Node::symlink(format!("/var/{target}")))?;
     }

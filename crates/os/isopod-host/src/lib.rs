@@ -15,6 +15,7 @@ mod cluster_step;
 mod data;
 mod diff;
 mod disk_links;
+mod firewall;
 mod host;
 mod ignition;
 mod image;
@@ -29,7 +30,9 @@ mod services;
 mod settings;
 mod sudo;
 mod timer;
+mod timesync;
 mod tmpfiles;
+mod trust;
 mod updates;
 mod vagrant_box;
 mod watchdog;
@@ -65,6 +68,7 @@ const COMMANDS: &[&Action] = &[
     &boot::BOOT,
     &agent::AGENT,
     &timer::TIMER,
+    &timesync::TIMESYNC,
     &tmpfiles::TMPFILES,
     &disk_links::DISK_LINKS,
     &cluster_step::CLUSTER_STEP,

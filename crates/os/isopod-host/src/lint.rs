@@ -2,7 +2,9 @@
 //!
 //! The embedded files are written to a scratch root and read by the code that reads them at boot.
 
+mod accounts;
 mod files;
+mod foreign;
 mod programs;
 
 use std::collections::BTreeMap;
@@ -14,8 +16,10 @@ use isopod_ignition_config::{Config, Ignition, Node, Report};
 use isopod_init_config::sudoers::SUDOERS;
 use isopod_systemd::Note;
 
+use self::accounts::Accounts;
+use self::programs::Image;
 use crate::image::{SYSTEMD_UNITS, VAR_LINKS};
-use crate::{network, sudo, tmpfiles, watchdog};
+use crate::{firewall, network, sudo, timesync, tmpfiles, trust, watchdog};
 
 const MAX_TEXT_BYTES: u64 = 1 << 20;
 
@@ -32,9 +36,9 @@ impl std::fmt::Display for Finding {
 }
 
 /// The embedded text files of a configuration, including its units, by their real paths.
-type Texts = BTreeMap<String, String>;
+pub(crate) type Texts = BTreeMap<String, String>;
 
-/// Adds a warning for each setting without effect, and an error if the SSH server would not start.
+/// Adds a warning for each setting without effect, and an error if a guard would not start.
 pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
     let texts = embedded_texts(config)?;
     let scratch = tempfile::tempdir()?;
@@ -47,7 +51,15 @@ pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
         directory.entries.insert(unit.name.clone(), isopod_systemd::Entry::Masked);
     }
     let (units, mut notes) = isopod_systemd::translate_extended(&directory);
-    notes.extend(programs::missing(config, &texts, &units));
+    let image = Image::new(config, &texts);
+    notes.extend(programs::missing(&image, &units));
+    notes.extend(units.iter().flat_map(|unit| foreign::check_unit(config, unit)));
+    if let Some(accounts) = Accounts::of(config) {
+        notes.extend(units.iter().filter_map(|unit| accounts.check_unit(unit)));
+        accounts.check(config, report);
+    }
+    accounts::check_logins(config, |program| image.has(program), report);
+    foreign::check(config, report);
     for note in notes {
         report.warning(place_of_unit(config, &note), note.to_string());
     }
@@ -55,8 +67,19 @@ pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
     let mut findings = network::read(&root)?.1;
     findings.extend(tmpfiles::read(&root)?.1);
     findings.extend(watchdog::read(&root)?.1);
+    findings.extend(timesync::read(&root)?.1);
+    findings.extend(trust::read(&root)?.1);
     let (mut included, sudo_findings) = sudo::check(config, &root)?;
     findings.extend(sudo_findings);
+
+    let has_firewall = units.iter().any(|unit| unit.name == firewall::UNIT && unit.enabled);
+    let verdict = firewall::check(config, &texts, has_firewall);
+    included.extend(verdict.files);
+    findings.extend(verdict.warning);
+    if let Some(finding) = verdict.error {
+        report.error(place_of_file(config, &finding.file), finding.to_string());
+    }
+
     match isopod_sshd::Config::load(scratch.path()) {
         Ok(sshd) => {
             findings

@@ -31,7 +31,7 @@ pub use root::Root;
 pub use units::{read_units, unit_files};
 
 use isopod_base::files::FileError;
-use isopod_ignition_config::{Config, Report};
+use isopod_ignition_config::{Config, Ignition, Report, Resource};
 
 /// A failed stage.
 #[derive(Debug, thiserror::Error)]
@@ -68,12 +68,21 @@ pub fn check_support(config: &Config) -> Report {
     if !storage.luks.is_empty() {
         report.error("$.storage.luks", "LUKS is not supported");
     }
-    for (path, node) in storage.nodes() {
-        for source in node.append.iter().chain([&node.contents]).flat_map(|it| &it.source) {
-            if let Some((scheme @ ("tftp" | "s3" | "gs" | "arn"), _)) = source.split_once(':') {
-                report.error(&path, format!("{scheme} URLs are not supported: use http or https"));
-            }
+    let mut check_source = |path: &str, resource: &Resource| {
+        let source = resource.source.as_deref().unwrap_or_default();
+        if let Some((scheme @ ("tftp" | "s3" | "gs" | "arn"), _)) = source.split_once(':') {
+            report.error(path, format!("{scheme} URLs are not supported: use http or https"));
         }
+    };
+    for (path, node) in storage.nodes() {
+        node.append.iter().chain([&node.contents]).for_each(|it| check_source(&path, it));
+    }
+    let Ignition { config: references, security, .. } = &config.ignition;
+    for resource in references.merge.iter().chain([&references.replace]) {
+        check_source("$.ignition.config", resource);
+    }
+    for resource in &security.tls.certificate_authorities {
+        check_source("$.ignition.security.tls", resource);
     }
     report
 }

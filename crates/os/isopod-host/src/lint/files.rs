@@ -9,7 +9,7 @@ use isopod_init_config::sudoers::SUDOERS_DIRECTORY;
 use super::{Finding, Texts, real_path};
 
 /// The files that the host's own programs read.
-const READ: [&str; 30] = [
+const READ: [&str; 32] = [
     "/etc/NetworkManager/system-connections/*.nmconnection",
     "/etc/cni/*",
     "/etc/containers/systemd/*.container",
@@ -38,21 +38,28 @@ const READ: [&str; 30] = [
     "/etc/systemd/system.conf",
     "/etc/systemd/system.conf.d/*.conf",
     "/etc/systemd/system/*",
+    "/etc/systemd/timesyncd.conf",
+    "/etc/systemd/timesyncd.conf.d/*.conf",
     "/etc/tmpfiles.d/*.conf",
     "/etc/os-release",
 ];
 
 /// Files that other systems act on by themselves, and what applies here instead.
-const UNREAD: [(&str, &str); 14] = [
+const UNREAD: [(&str, &str); 16] = [
     ("/etc/zincati/*", "updates are set in /etc/isopod/host.yaml"),
     ("/etc/flatcar/*", "updates are set in /etc/isopod/host.yaml"),
     ("/etc/docker/daemon.json", "the engine reads /etc/isopod/daemon.json"),
     ("/etc/containers/systemd/*/*.container", "only the top directory is searched"),
     ("/etc/systemd/network/*.d/*", "network files have no drop-ins"),
     ("/etc/sudoers.d/*.*", "sudo skips names with a dot"),
-    ("/etc/sysconfig/nftables.conf", "no firewall rules are loaded"),
-    ("/etc/nftables*", "no firewall rules are loaded"),
-    ("/var/lib/ip*tables/*", "no firewall rules are loaded"),
+    ("/var/lib/*tables/*", "firewall rules are in /etc/sysconfig/nftables.conf"),
+    ("/etc/chrony*", "time servers are set in /etc/systemd/timesyncd.conf"),
+    ("/etc/ntp.conf", "time servers are set in /etc/systemd/timesyncd.conf"),
+    (
+        "/etc/pki/ca-trust/source/b*",
+        "no CA can be distrusted: replace the bundle in /etc/ssl/certs",
+    ),
+    ("*/.toolboxrc", "there is no toolbox container"),
     ("*/extensions/*.raw", "system extensions are not supported"),
     ("*/.config/systemd/*", "there are no user units"),
     ("*/.config/containers/*", "there are no user units"),
@@ -71,7 +78,8 @@ pub(super) fn unread(config: &Config, texts: &Texts, included: &[String]) -> Vec
         let is_read = READ.iter().any(|pattern| matches(pattern, path)) || included.contains(path);
         // The files of the SSH server and sudo are only known as far as they are embedded.
         let is_policy = path.starts_with("/etc/ssh/") || path.starts_with("/etc/sudoers");
-        let is_read = is_read || (is_policy && !texts.contains_key(path));
+        let is_read =
+            is_read || crate::trust::is_anchor(path) || (is_policy && !texts.contains_key(path));
         let is_linked = storage.links.iter().any(|link| link.target.as_ref() == Some(path));
         // That the main file includes the directory does not mean that sudo reads this file.
         let is_for_sudo = Path::new(path).starts_with(SUDOERS_DIRECTORY);

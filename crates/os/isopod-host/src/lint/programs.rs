@@ -21,15 +21,11 @@ const SEARCH_PATH: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin"
 /// word might be a function or a variable's value.
 const WELL_KNOWN: &str = "bash bootc containerd crictl ctr curl dnf etcdctl git iptables jq \
     journalctl loginctl networkctl nft nmcli openssl podman python3 restorecon rpm-ostree rsync \
-    semanage setsebool systemctl systemd-run systemd-sysext systemd-sysupdate timedatectl \
+    semanage setsebool systemctl systemd-notify systemd-run systemd-sysext systemd-sysupdate timedatectl \
     hostnamectl udevadm update_engine_client useradd usermod";
 
 /// Returns a note for each missing program of each unit.
-pub(super) fn missing(config: &Config, texts: &Texts, units: &[UnitFile]) -> Vec<Note> {
-    let storage = &config.storage;
-    let nodes = storage.files.iter().chain(&storage.links);
-    let image = Image { configured: nodes.map(|node| real_path(&node.path)).collect(), texts };
-
+pub(super) fn missing(image: &Image<'_>, units: &[UnitFile]) -> Vec<Note> {
     let mut notes = Vec::new();
     for unit in units {
         let lists = [&unit.start_pre, &unit.start, &unit.start_post, &unit.stop, &unit.stop_post];
@@ -43,13 +39,19 @@ pub(super) fn missing(config: &Config, texts: &Texts, units: &[UnitFile]) -> Vec
     notes
 }
 
-struct Image<'a> {
+/// The programs of the standard image and of a configuration.
+pub(super) struct Image<'a> {
     /// The real paths of the configuration's files and links.
     configured: BTreeSet<String>,
     texts: &'a Texts,
 }
 
-impl Image<'_> {
+impl<'a> Image<'a> {
+    pub(super) fn new(config: &Config, texts: &'a Texts) -> Self {
+        let nodes = config.storage.files.iter().chain(&config.storage.links);
+        Self { configured: nodes.map(|node| real_path(&node.path)).collect(), texts }
+    }
+
     /// Returns a command's program, its interpreter, and the well-known programs in its script.
     fn called_by(&self, command: &Command) -> Vec<String> {
         let Some((program, arguments)) = command.args.split_first() else { return Vec::new() };
@@ -70,7 +72,7 @@ impl Image<'_> {
         called
     }
 
-    fn has(&self, program: &str) -> bool {
+    pub(super) fn has(&self, program: &str) -> bool {
         if !program.starts_with('/') {
             return SEARCH_PATH.iter().any(|directory| self.has(&format!("{directory}/{program}")));
         }

@@ -62,6 +62,9 @@ fn a_release_holds_its_images_and_becomes_a_box() -> Result<()> {
     cache.import(std::fs::File::open(scratch.path("files").join(archive))?)?;
     assert_eq!(cache.image("isopod/web:1")?.tree.read("index.html"), Some(&b"isopod/web:1"[..]));
 
+    let bundle = scratch.read("files/usr/share/isopod/ca-certificates.crt")?;
+    assert!(bundle.matches("-----BEGIN CERTIFICATE-----").count() > 50, "{bundle}");
+
     let table = shell(
         &scratch,
         "tar xf host.box; qemu-img check -q box.img; qemu-img convert box.img disk; sgdisk -v -p disk",

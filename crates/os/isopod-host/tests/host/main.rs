@@ -6,6 +6,7 @@ mod long;
 mod metadata;
 mod provisioning;
 mod ssh;
+mod timesync;
 mod units;
 mod updates;
 mod validation;

@@ -102,6 +102,38 @@ fn partitions_are_created_reused_and_protected() -> Result<()> {
 }
 
 #[test]
+fn configured_cas_join_those_of_the_image() -> Result<()> {
+    let pem =
+        |kind: &str, body: &str| format!("-----BEGIN {kind}-----\n{body}\n-----END {kind}-----\n");
+    let bundle = "root/etc/ssl/certs/ca-certificates.crt";
+    let scratch = Scratch::new()?;
+    scratch.write("root/var/lib/isopod-host/config.ign", r#"{"ignition":{"version":"3.6.0"}}"#)?;
+    scratch.write("root/usr/share/isopod/ca-certificates.crt", pem("CERTIFICATE", "public"))?;
+    scratch.write(bundle, pem("CERTIFICATE", "public"))?;
+    let own = pem("CERTIFICATE", "own") + &pem("PRIVATE KEY", "secret");
+    let file =
+        format!("{{path: /etc/pki/ca-trust/source/anchors/a, contents: {{inline: {own:?}}}}}");
+    scratch.write("with.bu", butane(&format!("storage: {{files: [{file}]}}")))?;
+    scratch.write("without.bu", butane(""))?;
+    let apply = |config: &str| -> Result<Vec<String>> {
+        scratch.run(&format!("host apply --root root {config}"))?;
+        Ok(scratch
+            .read(bundle)?
+            .lines()
+            .filter(|it| !it.starts_with(['-', '#']))
+            .map(Into::into)
+            .collect())
+    };
+
+    assert_eq!(apply("with.bu")?, ["public", "own"]);
+    scratch.write("root/usr/share/isopod/ca-certificates.crt", pem("CERTIFICATE", "updated"))?;
+    assert_eq!(apply("without.bu")?, ["updated"]);
+    scratch.write(bundle, pem("CERTIFICATE", "replaced"))?;
+    assert_eq!(apply("with.bu")?, ["replaced"]);
+    Ok(())
+}
+
+#[test]
 fn apply_shows_a_diff_converges_and_goes_back() -> Result<()> {
     let scratch = Scratch::new()?;
     scratch.write(

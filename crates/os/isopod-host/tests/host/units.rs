@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 
 use anyhow::Result;
-use isopod_init_config::extended::{Access, Check, UnitFile};
+use isopod_init_config::extended::{Access, Check, NotifyAccess, UnitFile};
 use isopod_init_config::socket::{Address, SocketKind, SocketUnit};
 use isopod_init_config::{Kind, Restart};
 use isopod_systemd::{Entry, UnitDirectory, translate, translate_extended};
@@ -117,6 +117,34 @@ fn guards_and_sandboxes_are_translated() {
     assert_eq!((sandbox.private_tmp, sandbox.dropped_capabilities), (false, !1));
     assert!(sandbox.paths.contains(&("-/".into(), Access::ReadOnly)));
     assert!(sandbox.paths.contains(&("-/var/lib/a".into(), Access::ReadWrite)));
+}
+
+#[test]
+fn a_service_can_report_that_it_is_ready() {
+    let notify = |lines| service(lines).expect("runs").extensions.notify;
+    assert_eq!(notify("Type=notify"), Some(NotifyAccess::Main));
+    assert_eq!(notify("Type=notify\nNotifyAccess=all"), Some(NotifyAccess::All));
+    assert_eq!(notify("NotifyAccess=all"), None);
+
+    // `docker run` sends no message, so waiting for one would fail the unit.
+    let quadlet = [("a.container", "[Container]\nImage=a\n[Service]\nType=notify")];
+    assert_eq!(translate_extended(&directory(&quadlet)).0[0].extensions.notify, None);
+}
+
+#[test]
+fn services_wait_for_the_firewall_only_if_it_is_enabled() {
+    let mut directory = directory(&[
+        ("a.service", "[Service]\nExecStart=/a"),
+        ("docker.service", "[Service]\nExecStart=/a"),
+        ("nftables.service", include_str!("../../src/units/nftables.service")),
+    ]);
+    let (units, _) = translate_extended(&directory);
+    assert!(units[0].after.is_empty() && units[1].requires.is_empty() && !units[2].enabled);
+
+    directory.presets = "enable nftables.service".into();
+    let (units, _) = translate_extended(&directory);
+    assert_eq!(units[0].after, ["nftables.service"]);
+    assert_eq!(units[1].requires, ["nftables.service"]);
 }
 
 #[test]

@@ -94,7 +94,7 @@ version: 1.5.0
 passwd: {users: [{name: core, ssh_authorized_keys: ["cert-authority ssh-ed25519 AAAA"]}]}
 storage:
   files:
-    - {path: /etc/chrony.conf, contents: {inline: "server a"}}
+    - {path: /etc/vconsole.conf, contents: {inline: "server a"}}
     - {path: /etc/app/app.conf, contents: {inline: "a"}}
     - {path: /etc/sysctl.d/a.conf, contents: {inline: "a.b = 1"}}
     - {path: /etc/ssh/sshd_config.d/a.conf, contents: {inline: "PasswordAuthentication yes"}}
@@ -122,7 +122,7 @@ systemd:
         "files.7: b.service: it calls podman,",
         "files.4: /etc/systemd/network/a.network: it matches no device",
         "files.3: /etc/ssh/sshd_config.d/a.conf: PasswordAuthentication yes",
-        "files.0: /etc/chrony.conf: nothing on this host reads it",
+        "files.0: /etc/vconsole.conf: nothing on this host reads it",
         "files.6: /home/core/.config/systemd/user/a.service: this host does not act on it",
         "the option cert-authority is not supported",
     ];
@@ -164,6 +164,66 @@ systemd: {units: [{name: a.service, contents: "[Service]\nExecStart=/usr/bin/sud
     ];
     assert!(expected.iter().all(|text| report.contains(text)), "{report}");
     assert_eq!(report.lines().count(), expected.len(), "{report}");
+    Ok(())
+}
+
+#[test]
+fn validate_names_what_only_other_hosts_have() -> Result<()> {
+    let unit = |name: &str, lines: &str| {
+        format!("systemd: {{units: [{{name: '{name}', contents: {lines:?}}}]}}")
+    };
+    let mount =
+        |lines: &str| unit("a.mount", &format!("[Mount]\nWhat=/dev/vdb\nWhere=/mnt/a\n{lines}"));
+    let drop_in = |name: &str, line: &str| {
+        format!(
+            "systemd: {{units: [{{name: '{name}', dropins: [{{name: a.conf, contents: \"[Service]\\n{line}\"}}]}}]}}"
+        )
+    };
+    let file = |path: &str, text: &str| {
+        format!("storage: {{files: [{{path: {path}, contents: {{inline: {text:?}}}}}]}}\n")
+    };
+    let firewall = "systemd: {units: [{name: nftables.service, enabled: true}]}";
+    let scratch = Scratch::new()?;
+    for (body, expected) in [
+        ("passwd: {users: [{name: a, password_hash: $6$a}]}".into(), "asks for a password"),
+        ("passwd: {users: [{name: a, shell: /bin/bash}]}".into(), "cannot log in"),
+        ("passwd: {users: [{name: a, groups: [docker, plugdev]}]}".into(), "no group plugdev"),
+        ("passwd: {users: [{name: a, groups: [docker], shell: /sbin/nologin}]}".into(), ""),
+        ("storage: {files: [{path: /var/a, user: {name: b}}]}".into(), "no user b"),
+        ("kernel_arguments: {should_exist: [quiet, flatcar.autologin]}".into(), "reads flatcar"),
+        ("ignition: {config: {replace: {source: 's3://a/b'}}}".into(), "error: $.ignition.config"),
+        ("storage: {disks: [{device: /dev/disk/by-id/coreos-boot-disk}]}".into(), "no room"),
+        ("storage: {disks: [{device: /dev/disk/by-id/wwn-1}]}".into(), "use a label"),
+        ("storage: {filesystems: [{device: /dev/disk/by-label/ROOT}]}".into(), "no partition ROOT"),
+        (
+            "storage: {links: [{path: /etc/resolv.conf, target: /run/systemd/a}]}".into(),
+            "never exists",
+        ),
+        (mount(""), ""),
+        (mount("Type=nfs4"), "cannot mount nfs4"),
+        (mount("Where=/data"), "read-only"),
+        (mount("Where=/var/lib/docker"), "/var/lib/isopod"),
+        (unit("a.service", "[Service]\nExecStart=/bin/true\nUser=web"), "it runs as web"),
+        (drop_in("getty@.service", "Nice=1"), "no such template"),
+        (drop_in("docker.service", "Environment=DOCKER_OPTS=-D"), "DOCKER_OPTS is ignored"),
+        (
+            file("/etc/systemd/timesyncd.conf", "[Time]\nNTP=a\nSaveIntervalSec=1"),
+            "SaveIntervalSec=",
+        ),
+        (file("/etc/pki/ca-trust/source/anchors/a", "text"), "no certificate"),
+        (file("/etc/nftables.conf", "table inet a"), "unless nftables.service is enabled"),
+        (file("/etc/nftables.conf", "table inet a") + firewall, ""),
+        (file("/etc/nftables.conf", "table arp a") + firewall, "error: $.storage.files.0"),
+        (firewall.into(), "fails without this file"),
+    ] {
+        scratch.write("a.bu", format!("variant: flatcar\nversion: 1.1.0\n{body}"))?;
+        let report = String::from_utf8(scratch.output("host validate a.bu")?.stdout)?;
+        let line_count = usize::from(!expected.is_empty());
+        assert!(
+            report.contains(expected) && report.lines().count() == line_count,
+            "{body}: {report}"
+        );
+    }
     Ok(())
 }
 

@@ -1,0 +1,86 @@
+//! Finds the accounts that a configuration needs and the host lacks, and passwords, which it never asks for.
+
+use isopod_ignition_config::{Config, Report};
+use isopod_init_config::extended::UnitFile;
+use isopod_systemd::Note;
+
+use crate::image::{GROUPS, USERS};
+
+/// The names of the users and groups of the image and the configuration.
+pub(super) struct Accounts<'a> {
+    users: Vec<&'a str>,
+    groups: Vec<&'a str>,
+}
+
+impl<'a> Accounts<'a> {
+    /// Returns `None` if the configuration can define further accounts that are not visible here.
+    pub(super) fn of(config: &'a Config) -> Option<Self> {
+        let is_table = |path: &str| matches!(path, "/etc/passwd" | "/etc/group");
+        if !config.ignition.config.merge.is_empty()
+            || config.storage.nodes().any(|(_, node)| is_table(&node.path))
+        {
+            return None;
+        }
+        let names = |table: &'static str| table.lines().filter_map(|line| line.split(':').next());
+        let configured = || config.passwd.users.iter().map(|user| user.name.as_str());
+        let groups = config.passwd.groups.iter().map(|group| group.name.as_str());
+        Some(Self {
+            users: names(USERS).chain(configured()).collect(),
+            groups: names(GROUPS).chain(configured()).chain(groups).collect(),
+        })
+    }
+
+    /// Warns of each missing account that would make provisioning fail.
+    pub(super) fn check(&self, config: &Config, report: &mut Report) {
+        let mut require = |place: &str, known: &[&str], kind: &str, name: &String| {
+            if !is_known(known, name) {
+                let message = format!("this host has no {kind} {name}: add it to passwd.{kind}s");
+                report.warning(place, message);
+            }
+        };
+        for (index, user) in config.passwd.users.iter().enumerate() {
+            for group in user.groups.iter().chain(&user.primary_group) {
+                require(&format!("$.passwd.users.{index}"), &self.groups, "group", group);
+            }
+        }
+        for (place, node) in config.storage.nodes() {
+            node.user.name.iter().for_each(|name| require(&place, &self.users, "user", name));
+            node.group.name.iter().for_each(|name| require(&place, &self.groups, "group", name));
+        }
+    }
+
+    /// Returns a note if a unit's user or group is missing.
+    pub(super) fn check_unit(&self, unit: &UnitFile) -> Option<Note> {
+        let user = unit.user.as_ref().filter(|name| !is_known(&self.users, name));
+        let group = unit.group.as_ref().filter(|name| !is_known(&self.groups, name));
+        let message = format!("it runs as {}, which this host does not have", user.or(group)?);
+        Some(Note { unit: unit.name.clone(), message })
+    }
+}
+
+/// Warns of passwords, and of login shells that `has_program` does not know.
+pub(super) fn check_logins(
+    config: &Config,
+    has_program: impl Fn(&str) -> bool,
+    report: &mut Report,
+) {
+    for (index, user) in config.passwd.users.iter().enumerate() {
+        // A hash that does not start with `$` locks the account.
+        if user.password_hash.as_ref().is_some_and(|hash| hash.starts_with('$')) {
+            let message = "nothing on this host asks for a password: log in with an SSH key";
+            report.warning(format!("$.passwd.users.{index}.passwordHash"), message);
+        }
+        let denies_login = |shell: &str| shell.ends_with("/nologin") || shell.ends_with("/false");
+        if let Some(shell) = user.shell.as_deref().filter(|it| !it.is_empty() && !denies_login(it))
+            && !has_program(shell)
+        {
+            let message =
+                format!("this host has no {shell}, so the user cannot log in: use /bin/sh");
+            report.warning(format!("$.passwd.users.{index}.shell"), message);
+        }
+    }
+}
+
+fn is_known(names: &[&str], name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_digit()) || names.contains(&name)
+}
