@@ -124,6 +124,90 @@ on a nft 'add table ip test; add chain ip test cut { type filter hook forward pr
 fetches b c
 on a nft delete table ip test
 
+step "a new CA, under traffic"
+# repeat NAME COMMAND...: runs a command until the file `stop` exists, and notes each outcome.
+repeat() {
+    name=$1
+    shift
+    until [ -e stop ]; do
+        if "$@" >/dev/null 2>>failures; then echo "ok $name"; else echo "failed $name"; fi >>requests
+        sleep 0.2
+    done
+}
+write() { k annotate configmap counter --overwrite "at=$(date +%s%N)"; }
+# A pod that reads the CA only once, as client-go does, and calls the API with its service account.
+cat >caller.yaml <<'END'
+{current-context: a, contexts: [{name: a, context: {cluster: a, user: a}}],
+  clusters: [{name: a, cluster: {server: "https://10.43.0.1", certificate-authority: /tmp/ca.crt}}],
+  users: [{name: a, user: {tokenFile: /var/run/secrets/kubernetes.io/serviceaccount/token}}]}
+END
+run_caller() {
+    k create -f - <<END
+{apiVersion: v1, kind: Pod, metadata: {name: $1}, spec: {nodeName: d, terminationGracePeriodSeconds: 0,
+  volumes: [{name: isopod, hostPath: {path: $(realpath bin/isopod)}}, {name: config, configMap: {name: caller}}],
+  containers: [{name: a, image: bb,
+    volumeMounts: [{name: isopod, mountPath: /isopod}, {name: config, mountPath: /config}],
+    command: [sh, -c, "cp /var/run/secrets/*/*/ca.crt /tmp; while sleep 0.2; do
+      /isopod kubectl --kubeconfig /config/caller.yaml get --raw /api >/dev/null && echo ok || echo failed; done"]}]}}
+END
+    patiently has_called "$1" 1
+}
+has_more() { [ "$(grep -c "^$1" "$2")" -ge "$3" ]; }
+# Waits until every client has begun and ended another request.
+another_round() {
+    for name in read write logs exec; do
+        patiently has_more "ok $name" requests $(($(grep -c "ok $name" requests) + 2))
+    done
+    patiently has_more counter watched $(($(grep -c counter watched) + 1))
+}
+has_called() { k logs "$1" >"$1.log" && has_more ok "$1.log" "$2"; }
+another_call() { patiently has_called "$1" $(($(k logs "$1" | grep -c ok) + 2)); }
+
+k create configmap counter
+k create configmap caller --from-file caller.yaml
+run_caller before
+cp kubeconfig old.kubeconfig
+touch requests watched
+isopod kubectl get configmap counter --watch >>watched 2>>failures &
+watch=$!
+repeat read k get nodes &
+clients=$!
+repeat write write &
+clients="$clients $!"
+repeat logs k logs web-d --tail 1 &
+clients="$clients $!"
+repeat exec k exec web-d -- true &
+clients="$clients $!"
+another_round
+on a isopod cluster certificate rotate-ca --timeout 400s --kubeconfig /var/lib/isopod/cluster/kubeconfig
+another_round
+another_call before
+
+KUBECONFIG=new.kubeconfig hosts kubeconfig a
+mv new.kubeconfig kubeconfig
+kill $watch
+isopod kubectl get configmap counter --watch >>watched 2>>failures &
+watch=$!
+sleep 1
+run_caller after
+prints default/before isopod cluster certificate rotate-ca --finish
+k delete pod before
+another_round
+# The web pods have not restarted, and do not call the API.
+isopod cluster certificate rotate-ca --finish --force --timeout 400s
+another_round
+another_call after
+touch stop
+# shellcheck disable=SC2086 # One word for each process.
+wait $clients
+kill $watch
+cat requests before.log after.log >outcomes
+echo "$(grep -c ok outcomes) requests succeeded, and $(grep -c failed outcomes) failed"
+equal "$(grep -hv '^ok' failures outcomes)" ''
+prints 'nauthorized' k --kubeconfig old.kubeconfig --insecure-skip-tls-verify get --raw /api
+k delete pod after
+patiently k top node d
+
 step "a new key"
 old=$(key d)
 on d ip link delete isopod-wg

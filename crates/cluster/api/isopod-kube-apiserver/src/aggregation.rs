@@ -1,6 +1,5 @@
 //! API aggregation: requests for the group and version of an APIService go to its Service.
 
-use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use crate::FrontProxy;
 use crate::access::User;
 use crate::encode::{Response, respond};
 use crate::objects::Objects;
-use crate::outbound::{OutboundError, ServiceResolver, Target, bundle_roots, read_identity};
+use crate::outbound::{ClientIdentity, OutboundError, ServiceResolver, Target, bundle_roots};
 use crate::relay::{is_private, pass_on};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,8 +55,8 @@ impl Extensions {
 pub(crate) struct Aggregator {
     pub(crate) objects: Objects,
     pub(crate) resolver: ServiceResolver,
-    /// The files of the certificate and the key that extension servers trust.
-    pub(crate) client: Option<(PathBuf, PathBuf)>,
+    /// The certificate that extension servers trust.
+    pub(crate) client: ClientIdentity,
     pub(crate) front_proxy: Option<FrontProxy>,
 }
 
@@ -134,7 +133,7 @@ impl Aggregator {
     }
 
     fn extension_target(&self, spec: &Value) -> Result<Target, OutboundError> {
-        let identity = read_identity(self.client.as_ref())?;
+        let identity = self.client.read()?;
         let tls = match spec["insecureSkipTLSVerify"] == true {
             true => isopod_tls::client_of_any(identity)?,
             false => isopod_tls::client(bundle_roots(spec)?, identity)?,

@@ -6,7 +6,6 @@
 mod pods;
 mod proxy;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,9 +17,10 @@ use serde_json::Value;
 use crate::access::TOKEN_PROTOCOL;
 use crate::admission::Admission;
 use crate::call::Call;
+use crate::client_ca::ClientCa;
 use crate::encode::Response;
 use crate::objects::Objects;
-use crate::outbound::{OutboundError, ServiceResolver, Target, read_identity, roots};
+use crate::outbound::{ClientIdentity, OutboundError, ServiceResolver, Target, roots};
 use crate::relay::{is_private, pass_on};
 use crate::request::RequestInfo;
 use crate::{ApiError, FrontProxy, Result};
@@ -37,9 +37,9 @@ pub(crate) struct Connector {
     pub(crate) objects: Objects,
     pub(crate) admission: Arc<Admission>,
     pub(crate) resolver: ServiceResolver,
-    /// The files of the certificate and the key that kubelets trust.
-    pub(crate) kubelet_client: Option<(PathBuf, PathBuf)>,
-    pub(crate) kubelet_ca: Option<String>,
+    /// The certificate that kubelets trust.
+    pub(crate) kubelet_client: ClientIdentity,
+    pub(crate) kubelet_ca: Option<ClientCa>,
     pub(crate) front_proxy: Option<FrontProxy>,
 }
 
@@ -75,9 +75,9 @@ impl Connector {
         let port = kubelet_port(node);
         let url = origin("https", node_address(node)?, port);
         let target = || {
-            let identity = read_identity(self.kubelet_client.as_ref())?;
+            let identity = self.kubelet_client.read()?;
             let tls = match &self.kubelet_ca {
-                Some(ca) => isopod_tls::client(roots(ca.as_bytes())?, identity)?,
+                Some(ca) => isopod_tls::client(roots(ca.pem().as_bytes())?, identity)?,
                 None => isopod_tls::client_of_any(identity)?,
             };
             Target::new(&url, tls)

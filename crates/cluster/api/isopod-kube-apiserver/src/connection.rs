@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use isopod_http::listener;
 use isopod_http::server::{Http, Shutdown};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
 
 use crate::Tls;
 use crate::cork::Corked;
@@ -32,10 +33,12 @@ pub(crate) struct Client {
     pub(crate) certificate: ClientCertificate,
 }
 
-/// Passes a connection's requests to `handler`, until either side closes it.
+/// Passes a connection's requests to `handler`, until either side closes it or the CA of the
+/// client's certificate is no longer trusted.
 pub(crate) async fn serve<F>(
     incoming: listener::Incoming,
     tls: Tls,
+    mut ca_changes: watch::Receiver<String>,
     shutdown: Shutdown,
     handler: impl Fn(http::Request<Incoming>, Arc<Client>) -> F + Send + Sync + 'static,
 ) where
@@ -53,13 +56,31 @@ pub(crate) async fn serve<F>(
     };
 
     let (_, session) = stream.get_ref();
-    let client =
-        Arc::new(Client { address, certificate: tls.identify(session.peer_certificates()) });
+    let certificate = tls.identify(session.peer_certificates());
+    let verified_chain = certificate.subject().and(session.peer_certificates()).map(<[_]>::to_vec);
+    let is_http2 = session.alpn_protocol() == Some(b"h2");
+    let client = Arc::new(Client { address, certificate });
     let handler = move |request| handler(request, Arc::clone(&client));
-    if session.alpn_protocol() == Some(b"h2") {
-        serve_http2(stream, shutdown, handler).await;
-    } else {
-        Http::new().header_timeout(HEADER_TIMEOUT).until(shutdown).serve(stream, handler).await;
+
+    let served = async {
+        if is_http2 {
+            serve_http2(stream, shutdown, handler).await;
+        } else {
+            Http::new().header_timeout(HEADER_TIMEOUT).until(shutdown).serve(stream, handler).await;
+        }
+    };
+    let distrusted = async {
+        while verified_chain.is_some() && ca_changes.changed().await.is_ok() {
+            if tls.identify(verified_chain.as_deref()).subject().is_none() {
+                return;
+            }
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        () = distrusted => tracing::debug!(%address, "closed a connection of a retired CA"),
+        () = served => {}
     }
 }
 

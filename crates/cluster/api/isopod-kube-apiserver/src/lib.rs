@@ -22,6 +22,7 @@ mod admission;
 mod aggregation;
 mod audit;
 mod call;
+mod client_ca;
 mod config;
 mod connect;
 mod connection;
@@ -63,7 +64,7 @@ mod websocket;
 mod wiring;
 
 #[doc(hidden)]
-pub use access::{NODE_PASSWORDS, SERVER_NODE_MARK};
+pub use access::{NODE_EPOCHS, NODE_PASSWORDS, SERVER_NODE_MARK};
 pub use audit::{Audit, AuditSink};
 pub use config::{Config, FrontProxy, Hardening, Oidc, ServiceRange};
 pub use event_limits::EventLimit;

@@ -5,7 +5,7 @@ mod pool;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base64::Engine;
@@ -13,10 +13,12 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use isopod_tls::Identity;
 use isopod_yaml::lenient::{items, text};
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -288,11 +290,32 @@ fn bare_host(url: &Url) -> String {
     url.host_str().unwrap_or_default().trim_matches(['[', ']']).into()
 }
 
-/// Reads the certificate and the key that this server presents, so that a renewal takes effect.
-pub(crate) fn read_identity(
-    files: Option<&(PathBuf, PathBuf)>,
-) -> Result<Option<isopod_tls::Identity>> {
-    Ok(files.map(|(certificate, key)| isopod_tls::read_identity(certificate, key)).transpose()?)
+/// The certificate and the key that this server presents to others, if it has any.
+pub(crate) struct ClientIdentity {
+    files: Option<(PathBuf, PathBuf)>,
+    /// The last pair that matched. A renewal replaces one file after the other.
+    matching: Mutex<Option<Identity>>,
+}
+
+impl ClientIdentity {
+    pub(crate) fn new(files: Option<(PathBuf, PathBuf)>) -> Self {
+        Self { files, matching: Mutex::default() }
+    }
+
+    /// Reads the files, so that a renewal takes effect.
+    pub(crate) fn read(&self) -> Result<Option<Identity>> {
+        let Some((certificate, key)) = &self.files else { return Ok(None) };
+        let copy = |it: &Identity| Identity { chain: it.chain.clone(), key: it.key.clone_key() };
+
+        let newest = isopod_tls::read_identity(certificate, key)?;
+        let Identity { chain, key } = copy(&newest);
+        let does_match = CertifiedKey::from_der(chain, key, &isopod_tls::provider()).is_ok();
+        let mut matching = isopod_base::lock(&self.matching);
+        if does_match {
+            *matching = Some(copy(&newest));
+        }
+        Ok(Some(matching.as_ref().map_or(newest, copy)))
+    }
 }
 
 /// Returns the CAs in an object's `caBundle`, or the system's.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::request::Parts;
 
 use crate::access::{TokenIssuer, User};
+use crate::client_ca::ClientCa;
 use crate::discovery::Discovery;
 use crate::encode::{Response, respond};
 use crate::health::Health;
@@ -22,7 +23,7 @@ pub(crate) struct Paths {
     pub(crate) history: HistoryEndpoint,
     pub(crate) tokens: Arc<TokenIssuer>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) client_ca: String,
+    pub(crate) client_ca: ClientCa,
 }
 
 impl Paths {
@@ -47,7 +48,7 @@ impl Paths {
             [endpoint @ ("healthz" | "livez" | "readyz"), check] => {
                 self.health.check(endpoint, Some(check), &info.query).await
             }
-            ["cacerts"] => Ok(respond(200, "text/plain", self.client_ca.clone())),
+            ["cacerts"] => Ok(respond(200, "text/plain", self.client_ca.pem())),
             ["version"] => Ok(crate::health::version()),
             [".well-known", "openid-configuration"] => Ok(self.tokens.configuration()),
             ["openid", "v1", "jwks"] => Ok(self.tokens.keys()),

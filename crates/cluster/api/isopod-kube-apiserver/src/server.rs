@@ -9,7 +9,7 @@ use isopod_kube_storage::Storage;
 use tokio::sync::watch;
 
 use crate::access::NodeEpochs;
-use crate::controllers::ServerList;
+use crate::controllers::{ServerList, SystemObjects};
 use crate::pipeline::Pipeline;
 use crate::shutdown::Shutdown;
 use crate::wiring::Wiring;
@@ -22,6 +22,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Server {
     pipeline: Pipeline,
     servers: Arc<ServerList>,
+    system_objects: Arc<SystemObjects>,
     epochs: NodeEpochs,
     storage: Arc<Storage>,
     front_proxy: Option<FrontProxy>,
@@ -47,11 +48,20 @@ impl Server {
 
         let controllers = wiring.controllers(&writer);
         let servers = Arc::clone(&controllers.servers);
+        let system_objects = Arc::clone(&controllers.maintenance.system_objects);
         controllers.start(&wiring.shutdown).await?;
 
         let Wiring { objects, epochs, shutdown, .. } = wiring;
         let storage = objects.storage;
-        Ok(Arc::new(Self { pipeline, servers, epochs, storage, front_proxy, shutdown }))
+        Ok(Arc::new(Self {
+            pipeline,
+            servers,
+            system_objects,
+            epochs,
+            storage,
+            front_proxy,
+            shutdown,
+        }))
     }
 
     /// Serves clients until `stop` is ready, then lets running requests finish.
@@ -73,13 +83,23 @@ impl Server {
                         .await
                 }
             };
-            connection::serve(incoming, tls.clone(), shutdown, handler)
+            let ca_changes = self.system_objects.client_ca.changes();
+            connection::serve(incoming, tls.clone(), ca_changes, shutdown, handler)
         });
         let draining = draining.await;
 
         self.shutdown.begin();
         self.servers.deregister().await;
         draining.finish(DRAIN_TIMEOUT).await;
+    }
+
+    /// Replaces [`Config::client_ca`], and [`Config::kubelet_ca`] if that was the same. The file of
+    /// the listener's [`Tls`] must already hold `pem`. Clients that it no longer verifies are
+    /// disconnected.
+    #[doc(hidden)]
+    pub async fn replace_client_ca(&self, pem: &str) -> Result<()> {
+        self.system_objects.client_ca.replace(pem);
+        self.system_objects.publish_authentication().await
     }
 
     /// Serves further routes.

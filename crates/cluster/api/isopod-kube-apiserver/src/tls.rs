@@ -9,7 +9,7 @@ use std::sync::Arc;
 use isopod_base::Digest;
 use isopod_base::times::Timestamp;
 use isopod_http::listener::ServerTls;
-use isopod_tls::{Policy, TlsError};
+use isopod_tls::{Followed, Policy, TlsError};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -21,30 +21,31 @@ use rustls::{
 #[derive(Debug, Clone)]
 pub struct Tls {
     pub(crate) server: ServerTls,
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    clients: Option<Arc<Followed<Arc<dyn ClientCertVerifier>>>>,
     proxies: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 impl Tls {
-    /// Reads the serving certificate, which is read again when its files change, and the CAs of
-    /// client certificates.
+    /// Reads the serving certificate and the CAs of client certificates. Both are read again when
+    /// their files change.
     pub fn from_files(
         certificate: &Path,
         key: &Path,
         client_ca: Option<&Path>,
     ) -> Result<Self, TlsError> {
-        let clients = client_ca.map(verifier).transpose()?;
+        let clients = client_ca.map(followed_verifier).transpose()?.map(Arc::new);
         let certificate = certificate.to_owned();
         let key = key.to_owned();
         let handshake = clients.clone();
-        let server = ServerTls::reloading(vec![certificate.clone(), key.clone()], move || {
+        // The handshake names the CAs, and some clients send no certificate of another.
+        let mut files = vec![certificate.clone(), key.clone()];
+        files.extend(client_ca.map(Path::to_owned));
+        let server = ServerTls::reloading(files, move || {
             let identity = isopod_tls::read_identity(&certificate, &key)?;
             let builder = ServerConfig::builder_with_provider(isopod_tls::provider());
             let builder = builder.with_safe_default_protocol_versions().map_err(settings)?;
             let builder = match &handshake {
-                Some(inner) => {
-                    builder.with_client_cert_verifier(Arc::new(ProofOfKey(Arc::clone(inner))))
-                }
+                Some(inner) => builder.with_client_cert_verifier(Arc::new(ProofOfKey(inner.get()))),
                 None => builder.with_no_client_auth(),
             };
             let mut config =
@@ -67,7 +68,8 @@ impl Tls {
     /// Verifies the chain that a client presented in the handshake.
     pub(crate) fn identify(&self, chain: Option<&[CertificateDer<'_>]>) -> ClientCertificate {
         let Some([own, intermediates @ ..]) = chain else { return ClientCertificate::Absent };
-        let [is_user, is_proxy] = [&self.clients, &self.proxies].map(|verifier| {
+        let clients = self.clients.as_ref().map(|clients| clients.get());
+        let [is_user, is_proxy] = [&clients, &self.proxies].map(|verifier| {
             verifier.as_ref().is_some_and(|verifier| {
                 verifier.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
             })
@@ -77,6 +79,12 @@ impl Tls {
             None => ClientCertificate::Invalid,
         }
     }
+}
+
+fn followed_verifier(client_ca: &Path) -> Result<Followed<Arc<dyn ClientCertVerifier>>, TlsError> {
+    let path = client_ca.to_owned();
+    // The listener follows the same file, and logs its faults.
+    Followed::new(vec![path.clone()], move || verifier(&path), |_| {})
 }
 
 fn verifier(client_ca: &Path) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {

@@ -11,6 +11,7 @@ use isopod_kube_storage::Storage;
 use crate::access::{Authenticator, Authorizer, NodeEpochs, Reviewer, TokenIssuer};
 use crate::admission::Admission;
 use crate::aggregation::{Aggregator, Extensions};
+use crate::client_ca::ClientCa;
 use crate::connect::Connector;
 use crate::controllers::{
     ApiServiceController, Compactor, Controllers, DefinitionController, IpAddressController,
@@ -25,7 +26,7 @@ use crate::history::HistoryEndpoint;
 use crate::metrics::Metrics;
 use crate::objects::Objects;
 use crate::openapi::OpenApi;
-use crate::outbound::ServiceResolver;
+use crate::outbound::{ClientIdentity, ServiceResolver};
 use crate::paths::Paths;
 use crate::pipeline::Pipeline;
 use crate::policies::{Policies, Programs};
@@ -42,6 +43,7 @@ use crate::{ApiError, Config, Hardening, Result};
 pub(crate) struct Wiring {
     config: Config,
     hardening: Hardening,
+    client_ca: ClientCa,
     pub(crate) shutdown: Shutdown,
     pub(crate) objects: Objects,
     pub(crate) epochs: NodeEpochs,
@@ -82,11 +84,12 @@ impl Wiring {
         let aggregator = Aggregator {
             objects: objects.clone(),
             resolver: resolver.clone(),
-            client: config.proxy_client.clone(),
+            client: ClientIdentity::new(config.proxy_client.clone()),
             front_proxy: config.front_proxy.clone(),
         };
 
         Ok(Self {
+            client_ca: ClientCa::new(config.client_ca.clone()),
             config,
             hardening,
             shutdown: Shutdown::default(),
@@ -181,12 +184,15 @@ impl Wiring {
             tokens: Arc::clone(&tokens),
         };
 
+        let kubelet_ca = config.kubelet_ca.clone().map(|pem| {
+            if pem == config.client_ca { self.client_ca.clone() } else { ClientCa::new(pem) }
+        });
         let connector = Connector {
             objects: objects.clone(),
             admission: Arc::clone(admission),
             resolver: self.resolver.clone(),
-            kubelet_client: config.kubelet_client.clone(),
-            kubelet_ca: config.kubelet_ca.clone(),
+            kubelet_client: ClientIdentity::new(config.kubelet_client.clone()),
+            kubelet_ca,
             front_proxy: config.front_proxy.clone(),
         };
 
@@ -223,7 +229,7 @@ impl Wiring {
             },
             tokens,
             metrics: Arc::clone(&self.metrics),
-            client_ca: self.config.client_ca.clone(),
+            client_ca: self.client_ca.clone(),
         }
     }
 
@@ -252,12 +258,13 @@ impl Wiring {
             servers: Arc::new(ServerList::new(&self.config, objects(), writer())),
             maintenance: Maintenance {
                 objects: objects(),
-                system_objects: SystemObjects {
+                system_objects: Arc::new(SystemObjects {
                     config: self.config.clone(),
+                    client_ca: self.client_ca.clone(),
                     objects: objects(),
                     writer: writer(),
                     store: store(),
-                },
+                }),
                 event_ttl: self.config.event_ttl,
             },
             compactor: Compactor {

@@ -6,6 +6,7 @@ use crate::kubeconfig::{self, Overrides, Problem};
 
 /// The name of the extension of a kubeconfig's cluster that lists its servers, under `urls`.
 /// The cluster's `server` is tried first, unless it is in that list and `ordered` is true.
+/// `id` names the cluster across rotations of its CA. It defaults to the SHA-256 of the CA.
 pub const SERVERS_EXTENSION: &str = "isopod.io/servers";
 
 const ROOT_DATA_DIRECTORY: &str = "/var/lib/isopod/cluster";
@@ -46,7 +47,7 @@ pub struct Config {
     /// A file with a bearer token, which is read for each request because it rotates.
     pub token_file: Option<PathBuf>,
     /// The kubeconfig, if isopod maintains it. A client fails over between the servers that it
-    /// lists and takes its renewed certificate, unless `server` or `identity` were changed.
+    /// lists and takes its renewed certificate and CAs, unless `server`, `identity` or `ca` were changed.
     pub source: Option<Source>,
 }
 
@@ -56,6 +57,8 @@ pub struct Source {
     pub(crate) paths: Vec<PathBuf>,
     pub(crate) context: String,
     pub(crate) server: String,
+    pub(crate) cluster_id: String,
+    pub(crate) ca: Option<Vec<u8>>,
     pub(crate) identity: Option<(Vec<u8>, Vec<u8>)>,
     /// The URLs of all servers, the preferred one first.
     pub(crate) urls: Vec<String>,

@@ -57,8 +57,13 @@ impl Dialer {
             // A kubeconfig that is gone, or names another cluster by now, has no say.
             let overrides = Overrides { context: Some(&source.context), ..Overrides::default() };
             let newest = kubeconfig::read(&source.paths, &overrides).ok();
-            let newest = newest.filter(|newest| newest.ca == config.ca).and_then(|it| it.source);
+            let newest = newest.and_then(|newest| newest.source);
+            let newest =
+                newest.filter(|it| it.cluster_id == source.cluster_id && config.ca == source.ca);
             let newest = newest.unwrap_or_else(|| source.clone());
+            if config.ca == source.ca {
+                config.ca = newest.ca;
+            }
             if config.identity == source.identity {
                 config.identity = newest.identity;
             }

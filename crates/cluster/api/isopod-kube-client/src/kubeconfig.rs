@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use isopod_base::Digest;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -105,6 +106,7 @@ struct Extension {
 struct Servers {
     urls: Option<Vec<String>>,
     ordered: Option<bool>,
+    id: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -248,12 +250,18 @@ pub(crate) fn read(paths: &[PathBuf], overrides: &Overrides<'_>) -> Result<Confi
 
     // A client follows a context by its name, so it cannot follow one that flags have changed.
     if let Some(context) = context_name.filter(|_| !overrides.changes_context())
-        && let Some(urls) = listed_servers(&cluster.settings, &config.server)?
+        && let Some(Servers { urls, ordered, id }) = listed_servers(&cluster.settings)?
     {
+        // Without the context's own server in the list, the dialer tries that one first.
+        let mut urls = urls.unwrap_or_default();
+        urls.retain(|url| ordered == Some(true) || *url != config.server);
+        let ca_hash = || Digest::sha256(config.ca.as_deref().unwrap_or_default()).hex().to_owned();
         config.source = Some(Source {
             paths: paths.to_vec(),
             context: context.to_owned(),
             server: config.server.clone(),
+            cluster_id: id.unwrap_or_else(ca_hash),
+            ca: config.ca.clone(),
             identity: config.identity.clone(),
             urls,
         });
@@ -322,18 +330,14 @@ fn settings(cluster: &Entry<Cluster>, user: &Entry<User>) -> Result<Config, Prob
     })
 }
 
-/// Returns the URLs of [`SERVERS_EXTENSION`]. Unless they are ordered, `own` is left out of them,
-/// which makes the dialer try it first.
-fn listed_servers(cluster: &Cluster, own: &str) -> Result<Option<Vec<String>>, Problem> {
+/// Returns a cluster's [`SERVERS_EXTENSION`].
+fn listed_servers(cluster: &Cluster) -> Result<Option<Servers>, Problem> {
     let mut extensions = cluster.extensions.iter().flatten();
     let Some(listed) = extensions.find(|it| it.name.0.as_deref() == Some(SERVERS_EXTENSION)) else {
         return Ok(None);
     };
 
-    let Servers { urls, ordered } = decode("extension", SERVERS_EXTENSION, &listed.extension)?;
-    let mut urls = urls.unwrap_or_default();
-    urls.retain(|url| ordered == Some(true) || url != own);
-    Ok(Some(urls))
+    decode("extension", SERVERS_EXTENSION, &listed.extension).map(Some)
 }
 
 fn parse(path: &Path) -> Result<Value, Problem> {

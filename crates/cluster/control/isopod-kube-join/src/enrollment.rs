@@ -7,22 +7,25 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use isopod_base::times::Timestamp;
-use isopod_certificates::Authority;
 use isopod_kube_apiserver::{ApiError, RouteRequest, RouteResult, Routes, Server};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::ca::{self, Authorities, ClusterCa, Stage};
 use crate::nodes::{self, Claimant};
 use crate::protocol::{
-    ClusterInfo, MoveRequest, NewToken, NodeGrant, NodeRequest, Proven, Role, ServerGrant,
-    ServerRequest, Settings, VERSION,
+    ClusterInfo, MoveRequest, NewToken, NodeAnswer, NodeGrant, NodeOffer, NodeRequest, Proven,
+    Role, ServerGrant, ServerRequest, Settings, VERSION,
 };
 use crate::token_records::{TokenRecords, store_ca};
-use crate::{CA, JoinError, Member, PEER_CA, PEER_CA_KEY, SHARED_FILES, Token, read_file};
+use crate::{
+    ALL_SHARED_FILES, CA, JoinError, Member, PEER_CA, PEER_CA_KEY, ROTATION_FILES, Token, read_file,
+};
 
-/// The longest that a request for the list of servers waits for a change.
+/// The longest that a request for the list of servers, or for the CAs, waits for a change.
 const LONG_POLL: Duration = Duration::from_secs(45);
+const ID_LENGTH_MAX: usize = 64;
 /// A witness gets neither the cluster's CA key nor the key of its Secrets.
 const WITNESS_FILES: &[&str] = &[PEER_CA_KEY, PEER_CA, CA];
 
@@ -30,7 +33,7 @@ type Result<T> = std::result::Result<T, ApiError>;
 
 /// The settings of an [`Enrollment`].
 pub struct EnrollmentOptions {
-    /// The server's directory, with [`SHARED_FILES`].
+    /// The server's directory, with [`crate::SHARED_FILES`].
     pub directory: PathBuf,
     /// The server's member, unless it uses an external datastore.
     pub member: Option<Arc<Member>>,
@@ -45,19 +48,30 @@ pub struct EnrollmentOptions {
 /// The routes by which machines join.
 pub struct Enrollment {
     options: EnrollmentOptions,
-    ca: Authority,
+    ca: Arc<ClusterCa>,
 }
 
 impl Enrollment {
     /// Reads the CA.
     pub fn new(options: EnrollmentOptions) -> std::result::Result<Self, JoinError> {
-        let certificate = options.directory.join(CA);
-        Ok(Self { ca: Authority::load(&certificate, &certificate.with_extension("key"))?, options })
+        let ca = ClusterCa::open(&options.directory, None).map_err(|error| match error {
+            ca::CaError::Certificate(error) => JoinError::Certificate(error),
+            other => JoinError::Refused(isopod_base::chain(&other).to_string()),
+        })?;
+        Ok(Self::with_ca(options, Arc::new(ca)))
+    }
+
+    /// Shares the CA with the rest of the server.
+    #[doc(hidden)]
+    pub fn with_ca(options: EnrollmentOptions, ca: Arc<ClusterCa>) -> Self {
+        Self { options, ca }
     }
 
     /// Ties the datastore to this CA. Returns false if it belongs to a cluster with another one.
     pub async fn claim_datastore(&self, server: &Server) -> Result<bool> {
-        Ok(store_ca(server.storage(), self.ca.certificate()).await?)
+        let own = &self.ca.current().trust.ca;
+        store_ca(server.storage(), own).await?;
+        ca::is_of_datastore(server.storage(), own).map_err(ca::api_error)
     }
 
     /// Accepts a token that never expires, unless it was revoked, and revokes the one it replaces.
@@ -70,9 +84,16 @@ impl Enrollment {
     ) -> Result<()> {
         let description = format!("the default {role} token");
         let new = NewToken { token: None, role, ttl_s: 0, description };
-        self.tokens(server).add(token, &new).await?;
+        // Records belong to one CA, and a rotation must not bring a revoked token back.
+        let authorities = self.ca.current();
+        let rotation = authorities.rotation.as_ref().filter(|it| it.stage == Stage::Servers);
+        let earlier = rotation.map(|it| TokenRecords { storage: server.storage(), ca: &it.old });
+        let is_revoked = earlier.is_some_and(|earlier| earlier.is_revoked(token));
+
+        let tokens = tokens(server, &authorities);
+        tokens.add(token, &new, is_revoked).await?;
         if let Some(replaced) = replaced {
-            self.tokens(server).revoke(replaced).await?;
+            tokens.revoke(replaced).await?;
         }
         Ok(())
     }
@@ -82,8 +103,9 @@ impl Enrollment {
         nodes::claim(server.storage(), name, password, Claimant::Owner).await
     }
 
-    fn tokens<'a>(&'a self, server: &'a Server) -> TokenRecords<'a> {
-        TokenRecords { storage: server.storage(), ca: self.ca.certificate() }
+    /// Returns the CAs of the newest record, so that no machine is taken back to an earlier stage.
+    async fn authorities(&self, server: &Server) -> Result<Arc<Authorities>> {
+        self.ca.refresh(server.storage()).await.map_err(ca::api_error)
     }
 
     async fn route(&self, server: &Server, request: &RouteRequest) -> Result<Option<Value>> {
@@ -92,15 +114,16 @@ impl Enrollment {
             ("GET", ["join", "cluster"]) => encode(&ClusterInfo {
                 version: VERSION.into(),
                 time_s: Timestamp::now().seconds(),
-                ca: self.ca.certificate().into(),
+                ca: self.ca.current().trust.ca.clone(),
             }),
             ("GET", ["join", "servers"]) => servers(server, request).await,
+            ("POST", ["join", "trust", id]) => self.await_other_trust(server, request, id).await,
             ("POST", ["join", "node"]) => self.join_node(server, request).await,
             ("POST", ["join", "server"]) => self.join_server(server, decode(request)?).await,
             ("POST", ["join", "move"]) => self.move_member(decode(request)?).await,
             ("GET", ["tokens"]) => {
-                server.storage().sync().await?;
-                Ok(json!({"items": self.tokens(server).list()}))
+                let authorities = self.authorities(server).await?;
+                Ok(json!({"items": tokens(server, &authorities).list()}))
             }
             ("POST", ["tokens"]) => self.create_token(server, decode(request)?).await,
             ("DELETE", ["tokens", id]) => self.delete_token(server, id).await,
@@ -109,10 +132,35 @@ impl Enrollment {
         answer.map(Some)
     }
 
-    async fn join_node(&self, server: &Server, request: &RouteRequest) -> Result<Value> {
-        let Proven::<NodeRequest> { proof, content: node } = decode(request)?;
+    /// Records the ID that a node reports, and returns the cluster's once that differs.
+    async fn await_other_trust(
+        &self,
+        server: &Server,
+        request: &RouteRequest,
+        id: &str,
+    ) -> Result<Value> {
+        let Some(node) = request.user.node() else {
+            return Err(ApiError::new(401, "Unauthorized", "Unauthorized"));
+        };
+        if id.len() > ID_LENGTH_MAX {
+            return Err(ApiError::bad_request("the ID is too long"));
+        }
+        self.authorities(server).await?;
+        ca::agents::report(server.storage(), node, id).await?;
 
-        server.storage().sync().await?;
+        let mut authorities = self.ca.subscribe();
+        tokio::select! {
+            _ = tokio::time::timeout(LONG_POLL, authorities.wait_for(|it| it.trust.id != id)) => {}
+            () = server.stopped() => {}
+        }
+        Ok(json!({"id": self.ca.current().trust.id}))
+    }
+
+    async fn join_node(&self, server: &Server, request: &RouteRequest) -> Result<Value> {
+        let Proven::<NodeOffer<NodeRequest>> { proof, content: offer } = decode(request)?;
+        let node = offer.request;
+
+        let authorities = self.authorities(server).await?;
         let mark = server.node_certificate_mark(&node.name);
         // The caller's certificate may have been revoked while it held back the request's body.
         let is_node = request.user.node() == Some(&node.name)
@@ -125,10 +173,16 @@ impl Enrollment {
                 return Err(ApiError::new(401, "Unauthorized", message));
             }
             false => {
-                let proof = self.tokens(server).verify(proof.as_deref(), Role::Agent).await?;
+                let proof =
+                    tokens(server, &authorities).verify(proof.as_deref(), Role::Agent).await?;
                 (Some(proof), Claimant::Newcomer)
             }
         };
+        if !offer.follows_rotations && authorities.stage() < Stage::Finished {
+            return Err(conflict(
+                "the CA is being rotated, which needs a newer isopod on this machine",
+            ));
+        }
         nodes::check_name(&node.name)?;
         let servers = server.server_urls().borrow().clone();
         let hosts = servers.iter().filter_map(|url| isopod_http::Url::parse(url).ok());
@@ -136,18 +190,24 @@ impl Enrollment {
         reserved.extend(hosts.map(|url| url.host().to_owned()));
         let names = nodes::kubelet_names(&node, request.peer, &reserved)?;
         let lifetime = self.options.lifetime;
-        let certificates = nodes::certify(&self.ca, &node, names, mark, lifetime)?;
+        let certificates = nodes::certify(&authorities, &node, names, mark, lifetime)?;
         nodes::claim(server.storage(), &node.name, &node.password, claimant).await?;
         tracing::info!(node = node.name, peer = %request.peer, "issued a node's certificates");
         let (lifetime_s, settings) = (lifetime.as_secs(), self.options.settings.clone());
-        encode(&Proven {
-            proof,
-            content: NodeGrant { certificates, lifetime_s, settings, servers },
-        })
+        let grant = NodeGrant { certificates, lifetime_s, settings, servers };
+        let content = NodeAnswer { grant, trust: Some(authorities.trust.clone()) };
+        encode(&Proven { proof, content })
     }
 
     async fn join_server(&self, server: &Server, request: Proven<ServerRequest>) -> Result<Value> {
-        let proof = self.tokens(server).verify(request.proof.as_deref(), Role::Server).await?;
+        let authorities = self.authorities(server).await?;
+        let proof =
+            tokens(server, &authorities).verify(request.proof.as_deref(), Role::Server).await?;
+        if authorities.stage() < Stage::Finished {
+            let message = "the CA is being rotated; servers can join after: \
+                           isopod cluster certificate rotate-ca --finish";
+            return Err(ApiError::new(503, "ServiceUnavailable", message));
+        }
         let joiner = request.content;
         nodes::check_name(&joiner.name)?;
         self.check_settings(&joiner)?;
@@ -167,8 +227,11 @@ impl Enrollment {
                 bytes.map_err(|error| ApiError::internal(isopod_base::chain(&error)))?,
             ))
         };
-        let names = if joiner.is_witness { WITNESS_FILES } else { SHARED_FILES };
-        let files = names.iter().map(read).collect::<Result<_>>()?;
+        let names = if joiner.is_witness { WITNESS_FILES } else { ALL_SHARED_FILES };
+        let is_needed = |name: &&&str| {
+            !ROTATION_FILES.contains(name) || self.options.directory.join(name).exists()
+        };
+        let files = names.iter().filter(is_needed).map(read).collect::<Result<_>>()?;
         let membership = match (&self.options.member, joiner.peer) {
             (Some(member), Some(peer)) => Some(member.admit(&joiner, peer).await?.to_bytes()),
             _ => None,
@@ -210,10 +273,11 @@ impl Enrollment {
 
     async fn create_token(&self, server: &Server, new: NewToken) -> Result<Value> {
         let token = new.token.as_deref().map_or_else(|| Ok(Token::generate()), str::parse);
-        let token = token.map_err(ApiError::bad_request)?.pinned_to(self.ca.certificate(), "");
-        let tokens = self.tokens(server);
+        let authorities = self.authorities(server).await?;
+        let token = token.map_err(ApiError::bad_request)?.pinned_to(&authorities.trust.ca, "");
+        let tokens = tokens(server, &authorities);
         tokens.prune().await;
-        let entry = tokens.add(&token, &new).await?;
+        let entry = tokens.add(&token, &new, false).await?;
         let mut entry =
             entry.ok_or_else(|| conflict("this token is or was in use; choose another"))?;
         entry["token"] = token.to_string().into();
@@ -221,8 +285,8 @@ impl Enrollment {
     }
 
     async fn delete_token(&self, server: &Server, id: &str) -> Result<Value> {
-        server.storage().sync().await?;
-        match self.tokens(server).revoke_id(id).await? {
+        let authorities = self.authorities(server).await?;
+        match tokens(server, &authorities).revoke_id(id).await? {
             true => Ok(json!({"id": id})),
             false => Err(ApiError::new(404, "NotFound", format!("no token has the ID {id:?}"))),
         }
@@ -247,6 +311,10 @@ impl Routes for Enrollment {
             }))
         })
     }
+}
+
+fn tokens<'a>(server: &'a Server, authorities: &'a Authorities) -> TokenRecords<'a> {
+    TokenRecords { storage: server.storage(), ca: &authorities.trust.ca }
 }
 
 /// Returns the URLs of the servers, once they differ from those in the query.

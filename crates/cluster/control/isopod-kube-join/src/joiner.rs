@@ -11,8 +11,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::ca::Trust;
 use crate::protocol::{
-    ClusterInfo, NodeGrant, NodeRequest, Proven, ServerGrant, ServerRequest, VERSION,
+    ClusterInfo, NodeAnswer, NodeGrant, NodeOffer, NodeRequest, Proven, ServerGrant, ServerRequest,
+    VERSION,
 };
 use crate::token::Side;
 use crate::{JoinError, Result, SERVER_NAME, Token, sha256_hex};
@@ -21,6 +23,8 @@ const CLOCK_SKEW_MAX_S: u64 = 300;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+/// The pause before a server that lacks a route is asked again.
+const OLD_SERVER_RETRY: Duration = Duration::from_secs(10);
 
 /// A server, and the CA that it must have.
 pub struct Cluster {
@@ -76,6 +80,18 @@ impl Joiner {
         self.join(urls, "node", request).await
     }
 
+    /// Like [`Self::join_node`], for a machine that follows rotations of the CA.
+    #[doc(hidden)]
+    pub async fn join_trusting(
+        &self,
+        urls: &[String],
+        request: &NodeRequest,
+    ) -> Result<(Trust, NodeGrant)> {
+        let offer = NodeOffer { request, follows_rotations: true };
+        let (cluster, NodeAnswer { grant, trust }) = self.join(urls, "node", &offer).await?;
+        Ok((trust.unwrap_or_else(|| Trust::of(&cluster.ca)), grant))
+    }
+
     /// Joins as a server. It waits until the cluster can take one.
     pub async fn join_server(&self, url: &str, request: &ServerRequest) -> Result<ServerGrant> {
         Ok(self.join(&[url.into()], "server", request).await?.1)
@@ -84,7 +100,21 @@ impl Joiner {
     /// Asks one server of a known cluster for new certificates, once. Versions and clocks are not
     /// compared: a node that has joined must not lose its certificate over them.
     pub async fn renew(&self, cluster: &Cluster, request: &NodeRequest) -> Result<NodeGrant> {
-        self.ask(cluster, "node", request).await
+        self.ask(cluster, &cluster.ca, "node", request).await
+    }
+
+    /// Like [`Self::renew`], for a machine that follows rotations of the CA.
+    #[doc(hidden)]
+    pub async fn renew_trusting(
+        &self,
+        url: String,
+        known: &Trust,
+        request: &NodeRequest,
+    ) -> Result<(Trust, NodeGrant)> {
+        let cluster = Cluster { url, ca: known.ca.clone() };
+        let offer = NodeOffer { request, follows_rotations: true };
+        let NodeAnswer { grant, trust } = self.ask(&cluster, &known.bundle, "node", &offer).await?;
+        Ok((trust.unwrap_or_else(|| known.clone()), grant))
     }
 
     async fn join<T: DeserializeOwned>(
@@ -99,7 +129,7 @@ impl Joiner {
             for (url, reported) in urls.iter().zip(&mut reported) {
                 let attempt = async {
                     let cluster = self.discover(url).await?;
-                    let grant = self.ask(&cluster, route, request).await?;
+                    let grant = self.ask(&cluster, &cluster.ca, route, request).await?;
                     Ok((cluster, grant))
                 };
                 match attempt.await {
@@ -119,29 +149,34 @@ impl Joiner {
         let info = info(url).await?;
         if self.token.as_ref().is_some_and(|token| !token.accepts(&info.ca)) {
             return Err(JoinError::Refused(format!(
-                "the token is for another cluster: the CA of {url} has the hash {}",
+                "the token is for another cluster, or from before a rotation of the CA: the CA of \
+                 {url} has the hash {}",
                 sha256_hex(&info.ca)
             )));
         }
         if self.known_ca.as_ref().is_some_and(|known| *known != info.ca) {
             return Err(JoinError::Refused(format!(
                 "{url} is not the cluster that this machine joined before; to leave that one, \
-                 delete the data directory"
+                 delete the data directory. If it is, and this machine has missed a rotation of its \
+                 CA, delete only agent/credentials.json"
             )));
         }
         check_compatibility(&info, VERSION, Timestamp::now().seconds()).map_err(refused)?;
         Ok(Cluster { url: url.into(), ca: info.ca })
     }
 
+    /// Posts to a server whose certificate is from one of the CAs in `bundle`.
     async fn ask<T: DeserializeOwned>(
         &self,
         cluster: &Cluster,
+        bundle: &str,
         route: &str,
         content: &impl Serialize,
     ) -> Result<T> {
         let proof = |side| self.token.as_ref().map(|token| token.proof(side, &cluster.ca));
         let request = Proven { proof: proof(Side::Joiner), content };
-        let grant: Proven<T> = cluster.post(self.identity.clone(), route, &request).await?;
+        let server = Cluster { url: cluster.url.clone(), ca: bundle.into() };
+        let grant: Proven<T> = server.post(self.identity.clone(), route, &request).await?;
         let is_proven = grant.proof.is_some() && grant.proof == proof(Side::Cluster);
         match is_proven || self.known_ca.as_ref() == Some(&cluster.ca) {
             true => Ok(grant.content),
@@ -161,6 +196,18 @@ pub async fn wait_for_servers(client: &Client, known: &[String]) -> Vec<String> 
         let urls = answer.and_then(|answer| Vec::<String>::deserialize(&answer["servers"]).ok());
         match urls {
             Some(urls) if urls != known => return urls,
+            _ => tokio::time::sleep(RETRY_MAX).await,
+        }
+    }
+}
+
+/// Reports the ID of the [`Trust`] that a node has stored, and returns once the cluster has another.
+pub async fn wait_for_other_trust(client: &Client, id: &str) {
+    let path = format!("{ROUTES_PATH}join/trust/{id}");
+    loop {
+        match client.send(Method::POST, &path, &Value::Null).await {
+            Ok(answer) if answer["id"] != id => return,
+            Err(error) if error.is_not_found() => tokio::time::sleep(OLD_SERVER_RETRY).await,
             _ => tokio::time::sleep(RETRY_MAX).await,
         }
     }

@@ -10,6 +10,8 @@
 //! # Ok::<(), isopod_kube_join::JoinError>(())
 //! ```
 
+#[doc(hidden)]
+pub mod ca;
 mod enrollment;
 mod joiner;
 mod member;
@@ -19,6 +21,8 @@ mod token;
 mod token_records;
 
 pub use enrollment::{Enrollment, EnrollmentOptions};
+#[doc(hidden)]
+pub use joiner::wait_for_other_trust;
 pub use joiner::{Cluster, Joiner, wait_for_servers};
 pub use member::{Member, MemberOptions, PeerPort, RaftTiming};
 pub use protocol::{
@@ -41,12 +45,30 @@ pub const SHARED_FILES: &[&str] = &[
     "pki/front-proxy/ca.crt",
     PEER_CA_KEY,
     PEER_CA,
-    "pki/ca.key",
+    CA_KEY,
     CA,
 ];
 
+/// The shared files that exist only during or after a rotation of the CA.
+const ROTATION_FILES: &[&str] = &[RETIRED_CAS, NEXT_CA_KEY, NEXT_CA];
+
+/// The files of rotations, which may be absent, followed by [`SHARED_FILES`].
+#[doc(hidden)]
+pub const ALL_SHARED_FILES: &[&str] = &{
+    let mut all = [""; ROTATION_FILES.len() + SHARED_FILES.len()];
+    let (optional, required) = all.split_at_mut(ROTATION_FILES.len());
+    optional.copy_from_slice(ROTATION_FILES);
+    required.copy_from_slice(SHARED_FILES);
+    all
+};
+
 /// The cluster's CA certificate, relative to the server's directory.
 pub const CA: &str = "pki/ca.crt";
+const CA_KEY: &str = "pki/ca.key";
+const NEXT_CA: &str = "pki/next-ca.crt";
+const NEXT_CA_KEY: &str = "pki/next-ca.key";
+/// The hashes of the CAs that rotations have replaced, one a line.
+const RETIRED_CAS: &str = "pki/retired-cas.sha256";
 const PEER_CA: &str = "pki/peer/ca.crt";
 const PEER_CA_KEY: &str = "pki/peer/ca.key";
 

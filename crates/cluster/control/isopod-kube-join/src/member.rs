@@ -236,26 +236,27 @@ impl Member {
     /// Reports a new address through the others' APIs, because the leader still calls the old one.
     async fn announce(&self, peer: SocketAddr, membership: &Membership) {
         let member = self.store.member_id();
-        let Ok((ca, proof)) = self.peer_proof() else { return };
-        let request = Proven { proof: Some(proof), content: MoveRequest { member, peer } };
         let others = membership.members.values().filter(|other| other.id != member);
         for url in others.flat_map(|other| &other.client_urls) {
-            let cluster = Cluster { url: url.clone(), ca: ca.clone() };
-            if let Ok(Ok::<Value, _>(_)) =
-                timeout(DIAL_TIMEOUT, cluster.post(None, "move", &request)).await
-            {
+            // A witness learns of no rotation of the CA, so the server names its own. The proof
+            // holds only for that one, which makes it useless to an impostor.
+            let report = async {
+                let cluster = Cluster::unverified(url).await?;
+                let proof = Some(self.peer_proof(cluster.ca.as_bytes())?);
+                let request = Proven { proof, content: MoveRequest { member, peer } };
+                cluster.post::<Value>(None, "move", &request).await
+            };
+            if let Ok(Ok(_)) = timeout(DIAL_TIMEOUT, report).await {
                 break;
             }
         }
         sleep(5 * STEP_INTERVAL).await;
     }
 
-    /// Returns the cluster's CA, and the proof of holding the peer CA's key.
-    fn peer_proof(&self) -> Result<(String, String)> {
-        let read = |name| read_file(&self.options.directory.join(name));
-        let ca = String::from_utf8_lossy(&read(CA)?).into_owned();
-        let proof = token::proof(&read(PEER_CA_KEY)?, Side::Joiner, &ca);
-        Ok((ca, proof))
+    /// Returns the proof of holding the peer CA's key, for a server with this cluster CA.
+    fn peer_proof(&self, ca: &[u8]) -> Result<String> {
+        let key = read_file(&self.options.directory.join(PEER_CA_KEY))?;
+        Ok(token::proof(&key, Side::Joiner, &String::from_utf8_lossy(ca)))
     }
 
     /// Records another member's new address.
@@ -263,8 +264,9 @@ impl Member {
         &self,
         request: Proven<MoveRequest>,
     ) -> std::result::Result<(), ApiError> {
+        let ca = read_file(&self.options.directory.join(CA)).map_err(ApiError::internal)?;
         // Comparing digests reveals nothing through timing.
-        let expected = sha256_hex(self.peer_proof().map_err(ApiError::internal)?.1);
+        let expected = sha256_hex(self.peer_proof(&ca).map_err(ApiError::internal)?);
         if request.proof.map(sha256_hex) != Some(expected) {
             return Err(ApiError::new(401, "Unauthorized", "Unauthorized"));
         }

@@ -6,11 +6,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_certificates::{Authority, Profile, Purpose};
+use isopod_certificates::{Profile, Purpose};
 use isopod_kube_apiserver::{ApiError, NODE_PASSWORDS};
 use isopod_kube_storage::{Key, Storage, StorageError, Write};
 use serde_json::json;
 
+use crate::ca::Authorities;
 use crate::protocol::{NodeCertificates, NodeRequest};
 use crate::sha256_hex;
 use crate::token_records::WRITER;
@@ -119,7 +120,7 @@ fn client_start() -> Timestamp {
 
 /// Signs a node's three certificates. Those for clients get `mark` as an alternative name.
 pub(crate) fn certify(
-    ca: &Authority,
+    authorities: &Authorities,
     request: &NodeRequest,
     kubelet_names: Vec<String>,
     mark: Option<String>,
@@ -127,7 +128,10 @@ pub(crate) fn certify(
 ) -> Result<NodeCertificates, ApiError> {
     let sign = |text: &str, name: String, group: Option<&str>, purpose, names| {
         let now = Timestamp::now();
-        let start = if purpose == Purpose::Client { client_start().min(now) } else { now };
+        let (ca, start) = match purpose {
+            Purpose::Client => (&authorities.clients, client_start().min(now)),
+            Purpose::Server => (&authorities.servers, now),
+        };
         let lifetime = start.elapsed_at(now) + lifetime;
         let organization = group.map(str::to_owned);
         let profile = Profile { name, organization, purposes: vec![purpose], names, lifetime };

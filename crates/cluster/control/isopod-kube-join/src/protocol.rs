@@ -6,6 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use crate::ca::Trust;
+
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The flags that hold for the whole cluster, by name.
@@ -80,6 +82,25 @@ pub struct NodeGrant {
     pub settings: Settings,
     /// The URLs of all servers.
     pub servers: Vec<String>,
+}
+
+/// A [`NodeRequest`] as it is sent.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NodeOffer<T> {
+    #[serde(flatten)]
+    pub(crate) request: T,
+    /// Whether the machine follows rotations of the CA, which earlier releases do not.
+    #[serde(default)]
+    pub(crate) follows_rotations: bool,
+}
+
+/// A [`NodeGrant`] as it is sent.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NodeAnswer {
+    #[serde(flatten)]
+    pub(crate) grant: NodeGrant,
+    /// The CAs that belong to the certificates. Earlier releases send none.
+    pub(crate) trust: Option<Trust>,
 }
 
 /// The body of `POST join/server`.

@@ -51,6 +51,12 @@ impl Token {
         self.ca_hash.as_ref().is_none_or(|hash| *hash == sha256_hex(ca))
     }
 
+    /// Returns whether the token pins a CA with one of these hashes, or none.
+    #[doc(hidden)]
+    pub fn accepts_any(&self, hashes: &[String]) -> bool {
+        self.ca_hash.as_ref().is_none_or(|hash| hashes.contains(hash))
+    }
+
     /// Returns the public part of a secret of the form `ID.REST`, as generated ones have it.
     pub fn id(&self) -> Option<&str> {
         let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use isopod_base::times::Timestamp;
 use isopod_kube_apiserver::ApiError;
-use isopod_kube_storage::{Key, Object, Storage, StorageError, Write};
+use isopod_kube_storage::{Key, Object, Revision, Storage, StorageError, Write};
 use serde_json::{Value, json};
 
 use crate::protocol::{NewToken, Role};
@@ -16,7 +16,7 @@ use crate::{Token, sha256_hex};
 
 /// No resource can have this name: a custom one has a dot in it.
 const COLLECTION: &str = "isopod-tokens";
-const CLUSTER_COLLECTION: &str = "isopod-cluster";
+pub(crate) const CLUSTER_COLLECTION: &str = "isopod-cluster";
 pub(crate) const WRITER: &str = "system:apiserver";
 /// An expired token is kept this long, so that its holder can be told why it fails.
 const KEPT_S: i64 = 7 * 24 * 3600;
@@ -25,21 +25,36 @@ const WRONG_TOKEN_DELAY: Duration = Duration::from_millis(500);
 
 /// Returns the certificate of the CA that a datastore's cluster has, once a server has run on it.
 pub fn stored_ca(storage: &Storage) -> Option<String> {
-    let record = storage.get(&Key::new(CLUSTER_COLLECTION, "", "ca"))?;
+    let record = storage.get(&ca_key())?;
     record.value()["certificate"].as_str().map(str::to_owned)
 }
 
-/// Records the CA unless one is recorded, and returns whether the recorded one is this one.
-pub(crate) async fn store_ca(storage: &Storage, ca: &str) -> Result<bool, StorageError> {
-    if stored_ca(storage).is_none() {
-        let record = json!({"metadata": {"name": "ca"}, "certificate": ca});
-        let key = Key::new(CLUSTER_COLLECTION, "", "ca");
-        match storage.put(Write::new(&key, 0, WRITER), &record).await {
-            Err(StorageError::Conflict) => storage.sync().await?,
-            written => drop(written?),
-        }
+/// Records the CA unless one is recorded.
+pub(crate) async fn store_ca(storage: &Storage, ca: &str) -> Result<(), StorageError> {
+    if stored_ca(storage).is_some() {
+        return Ok(());
     }
-    Ok(stored_ca(storage).as_deref() == Some(ca))
+    match put_ca(storage, ca, 0).await {
+        Err(StorageError::Conflict) => storage.sync().await,
+        written => written,
+    }
+}
+
+/// Records another CA, if one is recorded.
+pub(crate) async fn replace_stored_ca(storage: &Storage, ca: &str) -> Result<(), StorageError> {
+    match storage.get(&ca_key()) {
+        Some(stored) => put_ca(storage, ca, stored.revision).await,
+        None => Ok(()),
+    }
+}
+
+async fn put_ca(storage: &Storage, ca: &str, expected: Revision) -> Result<(), StorageError> {
+    let record = json!({"metadata": {"name": "ca"}, "certificate": ca});
+    storage.put(Write::new(&ca_key(), expected, WRITER), &record).await.map(drop)
+}
+
+fn ca_key() -> Key {
+    Key::new(CLUSTER_COLLECTION, "", "ca")
 }
 
 pub(crate) struct TokenRecords<'a> {
@@ -88,6 +103,7 @@ impl TokenRecords<'_> {
         &self,
         token: &Token,
         new: &NewToken,
+        is_revoked: bool,
     ) -> Result<Option<Value>, StorageError> {
         let key = key(&token.proof(Side::Joiner, self.ca));
         if self.storage.get(&key).is_some() {
@@ -99,7 +115,7 @@ impl TokenRecords<'_> {
         let record = json!({"metadata": {"name": digest},
             "id": token.id().unwrap_or(&digest[..ID_LENGTH]), "role": new.role,
             "proof": token.proof(Side::Cluster, self.ca), "description": new.description,
-            "created": time(now_s),
+            "created": time(now_s), "ca": sha256_hex(self.ca), "revoked": is_revoked,
             "expires": (new.ttl_s > 0).then(|| time(now_s + i64::from(new.ttl_s)))});
         match self.storage.put(Write::new(&key, 0, WRITER), &record).await {
             Err(StorageError::Conflict) => Ok(None),
@@ -123,6 +139,22 @@ impl TokenRecords<'_> {
             self.mark_revoked(record).await?;
         }
         Ok(!records.is_empty())
+    }
+
+    pub(crate) fn is_revoked(&self, token: &Token) -> bool {
+        let record = self.storage.get(&key(&token.proof(Side::Joiner, self.ca)));
+        record.is_some_and(|record| record.value()["revoked"] == true)
+    }
+
+    /// Revokes the tokens of other CAs. No proof matches them, but they would still be listed.
+    pub(crate) async fn revoke_foreign(&self) -> Result<(), StorageError> {
+        let own = sha256_hex(self.ca);
+        let mut records = self.storage.all(COLLECTION, "");
+        records.retain(|record| text(record, "ca") != own && record.value()["revoked"] != true);
+        for record in &records {
+            self.mark_revoked(record).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn revoke(&self, token: &Token) -> Result<(), StorageError> {

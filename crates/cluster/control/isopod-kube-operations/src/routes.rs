@@ -211,7 +211,8 @@ impl From<snapshot::Error> for Refusal {
     }
 }
 
-pub(crate) fn refusal(code: u16, message: String) -> Refusal {
+#[doc(hidden)]
+pub fn refusal(code: u16, message: String) -> Refusal {
     Refusal { code, message }
 }
 
@@ -219,7 +220,8 @@ fn unavailable(error: StorageError) -> Refusal {
     refusal(503, error.to_string())
 }
 
-pub(crate) fn no_route() -> Refusal {
+#[doc(hidden)]
+pub fn no_route() -> Refusal {
     refusal(404, "the server could not find the requested resource".into())
 }
 
@@ -227,10 +229,12 @@ fn parse<T: std::str::FromStr>(segment: &str) -> Result<T, Refusal> {
     segment.parse().map_err(|_| refusal(400, format!("{segment:?} is not valid in this path")))
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+#[doc(hidden)]
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|error| refusal(400, format!("invalid body: {error}")))
 }
 
-pub(crate) fn encode(value: &impl Serialize) -> Reply {
+#[doc(hidden)]
+pub fn encode(value: &impl Serialize) -> Reply {
     serde_json::to_vec(value).map(Bytes::from).map_err(|error| refusal(500, error.to_string()))
 }

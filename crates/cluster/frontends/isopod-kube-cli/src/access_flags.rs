@@ -11,7 +11,7 @@ use isopod_kube_apiserver::{
 };
 
 use crate::audit_log::{AuditLog, Rotation};
-use crate::pki::Pki;
+use crate::pki::{BUNDLE, Pki};
 use crate::{admission_config, k3s};
 
 const ANONYMOUS: &str = "anonymous-auth";
@@ -99,7 +99,7 @@ impl AccessFlags {
         let defaults = [
             (BOOTSTRAP_TOKENS, "true".into()),
             ("enable-admission-plugins", "NodeRestriction".into()),
-            ("kubelet-certificate-authority", pki.path("ca.crt").display().to_string()),
+            ("kubelet-certificate-authority", pki.path(BUNDLE).display().to_string()),
             ("kubelet-client-certificate", pki.path("kubelet-client.crt").display().to_string()),
             ("kubelet-client-key", pki.path("kubelet-client.key").display().to_string()),
             ("proxy-client-cert-file", file("client.crt")),

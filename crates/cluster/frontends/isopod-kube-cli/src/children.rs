@@ -8,7 +8,7 @@ use anyhow::Result;
 use isopod_command::{Flag, Parsed};
 
 use crate::kubeconfig::Access;
-use crate::pki::{MASTERS, Pki};
+use crate::pki::{BUNDLE, MASTERS, Pki, SIGNER};
 use crate::supervisor::Child;
 use crate::{agent, component, control, network, offers, process};
 
@@ -50,6 +50,8 @@ impl Parent<'_> {
     }
 
     fn control(&self) -> Result<Vec<OsString>> {
+        // The child looks at the signer when its kubeconfig changes, so that comes second.
+        self.pki.write_signer()?;
         let mut arguments = self.access("control", "system:kube-controller-manager", MASTERS)?;
         arguments.extend(given(self.flags, &[control::FLAGS, control::CLUSTER_CIDR]));
         // The pid file keeps this identity from running twice.
@@ -59,8 +61,8 @@ impl Parent<'_> {
                 "identity",
                 format!("{}_{}", component::node_name(self.flags)?, &place.hex()[..12]),
             ),
-            flag("cluster-signing-cert-file", self.pki.path("ca.crt")),
-            flag("cluster-signing-key-file", self.pki.path("ca.key")),
+            flag("cluster-signing-cert-file", self.pki.path(SIGNER).with_extension("crt")),
+            flag("cluster-signing-key-file", self.pki.path(SIGNER).with_extension("key")),
         ]);
         Ok(arguments)
     }
@@ -114,7 +116,7 @@ impl Parent<'_> {
             flag("bind-address", bind.to_string()),
             flag("tls-cert-file", self.pki.path("offers.crt")),
             flag("tls-private-key-file", self.pki.path("offers.key")),
-            flag("client-ca-file", self.pki.path("ca.crt")),
+            flag("client-ca-file", self.pki.path(BUNDLE)),
         ]);
         Ok(arguments)
     }
@@ -153,7 +155,7 @@ impl NodeProcesses<'_> {
             flag("peer-kubeconfig", self.kubeconfig("addons")),
             flag("tls-cert-file", self.directory.join("pki/kubelet.crt")),
             flag("tls-private-key-file", self.directory.join("pki/kubelet.key")),
-            flag("client-ca-file", self.directory.join("pki/ca.crt")),
+            flag("client-ca-file", self.directory.join("pki").join(BUNDLE)),
         ]);
         Ok(arguments)
     }

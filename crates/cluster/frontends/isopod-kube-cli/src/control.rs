@@ -3,18 +3,21 @@
 mod endpoint;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_kube_client::{Client, Config};
 use isopod_kube_controllers::{Extensions, HelmOptions};
+use isopod_tls::Followed;
 
 use self::endpoint::PortOptions;
 use crate::component::{self, Outcome, path};
-use crate::{Action, host, k3s, process};
+use crate::{Action, host, k3s, machine, process};
 
 const CONTROLLERS_PORT: u16 = 10257;
 const SCHEDULER_PORT: u16 = 10259;
+const CA_POLL: Duration = Duration::from_secs(1);
 
 /// The flags that `isopod server` passes on.
 pub(crate) const FLAGS: &[Flag] = &[
@@ -69,6 +72,7 @@ fn start(
 ) -> Result<impl Future<Output = Outcome> + use<>> {
     let random = || format!("{}_{}", host::hostname(), &isopod_base::id::full()[..12]);
     let identity = flags.get("identity").map_or_else(random, str::to_owned);
+    let ca_changed = await_other_cas(config, flags);
     let controllers = isopod_kube_controllers::Options {
         identity: identity.clone(),
         cluster_cidrs: process::cluster_cidrs(flags)?,
@@ -85,9 +89,36 @@ fn start(
         tokio::select! {
             outcome = controllers, if has_controllers => outcome,
             outcome = scheduler, if has_scheduler => outcome,
+            () = ca_changed, if has_controllers => {
+                tracing::info!("the cluster's CAs have changed; restarting the controllers");
+                Err(machine::restart().into())
+            }
             else => Err("both the controllers and the scheduler are disabled".into()),
         }
     })
+}
+
+/// Pends until a rotation has changed the CAs that the controllers publish or sign with. Only a
+/// kubeconfig that isopod maintains is followed.
+fn await_other_cas(config: &Config, flags: &Parsed) -> impl Future<Output = ()> + use<> {
+    let kubeconfig = path(flags, "kubeconfig").filter(|_| config.source.is_some());
+    let signer = path(flags, "cluster-signing-cert-file");
+    let read_signer = move || signer.as_ref().and_then(|path| std::fs::read(path).ok());
+    let first = (config.ca.clone(), read_signer());
+
+    let has_changed = kubeconfig.and_then(|kubeconfig| {
+        let files = vec![kubeconfig.clone()];
+        let compare = move || {
+            let newest = Config::load(Some(&kubeconfig), None);
+            Ok(newest.is_ok_and(|newest| (newest.ca, read_signer()) != first))
+        };
+        Followed::new(files, compare, |_| {}).ok()
+    });
+    async move {
+        while !has_changed.as_ref().is_some_and(Followed::get) {
+            tokio::time::sleep(CA_POLL).await;
+        }
+    }
 }
 
 fn run_controllers(

@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 use isopod_command::Parsed;
 use isopod_kube_apiserver::{Config, Server, Tls};
+use isopod_kube_join::ca::{Authorities, ClusterCa};
 use isopod_kube_join::{Enrollment, EnrollmentOptions, Member};
 
 use crate::access_flags::{AccessFlags, PROXY_NAME};
@@ -13,7 +15,7 @@ use crate::children::{self, Parent};
 use crate::kubeconfig::Access;
 use crate::membership::Membership;
 use crate::operations::service::Admission;
-use crate::pki::{MASTERS, Pki};
+use crate::pki::{self, BUNDLE, MASTERS, Pki};
 use crate::renewal::Renewal;
 use crate::supervisor::Child;
 use crate::{component, join, process};
@@ -26,7 +28,9 @@ const RETRY_S: i64 = 5;
 pub(crate) struct Credentials<'a> {
     pub(crate) flags: &'a Parsed,
     pub(crate) membership: &'a Membership<'a>,
-    pub(crate) pki: Pki,
+    pub(crate) ca: Arc<ClusterCa>,
+    /// The lifetime of certificates.
+    pub(crate) lifetime: Duration,
     /// The names in the serving certificate.
     pub(crate) names: Vec<String>,
     /// The server's URL on its own machine.
@@ -41,14 +45,14 @@ pub(crate) struct Credentials<'a> {
 
 impl Credentials<'_> {
     /// Issues the API server's certificates, and enters them and the keys in its settings.
-    pub(crate) fn configure(&self, config: &mut Config) -> Result<Tls> {
-        let pki = &self.pki;
-        self.issue_own()?;
-        config.client_ca = pki.ca.certificate().to_owned();
+    pub(crate) fn configure(&self, config: &mut Config, authorities: &Authorities) -> Result<Tls> {
+        let pki = &self.pki(authorities);
+        self.issue_own(authorities)?;
+        config.client_ca = authorities.trust.bundle.clone();
         config.service_account_signing_key = Some(pki.service_account_key()?);
         AccessFlags::for_server(self.flags, pki)?.apply(config)?;
         let (certificate, key) = (pki.path("apiserver.crt"), pki.path("apiserver.key"));
-        Ok(Tls::from_files(&certificate, &key, Some(&pki.path("ca.crt")))?)
+        Ok(Tls::from_files(&certificate, &key, Some(&pki.path(BUNDLE)))?)
     }
 
     /// Publishes the tokens, and adds the routes by which machines join.
@@ -56,32 +60,37 @@ impl Credentials<'_> {
         &self,
         server: &Server,
         member: Option<Arc<Member>>,
-    ) -> Result<()> {
+    ) -> Result<Arc<Enrollment>> {
         let data = self.membership.data;
-        let enrollment = Enrollment::new(EnrollmentOptions {
+        let options = EnrollmentOptions {
             directory: data.join("server"),
             member,
             settings: join::settings(self.flags, crate::server::FLAGS)?,
             serving_names: self.names.clone(),
-            lifetime: self.pki.lifetime,
-        })?;
+            lifetime: self.lifetime,
+        };
+        let enrollment = Arc::new(Enrollment::with_ca(options, Arc::clone(&self.ca)));
         ensure!(self.has_member || enrollment.claim_datastore(server).await?, FOREIGN_DATASTORE);
-        self.membership.publish_tokens(&enrollment, server, self.pki.ca.certificate()).await?;
+        self.membership.publish_tokens(&enrollment, server, &self.ca.current().trust).await?;
         if children::has_node(self.flags) {
             let (name, password) = (component::node_name(self.flags)?, join::node_password(data)?);
             process::patiently(async || enrollment.claim_own_name(server, &name, &password).await)
                 .await?;
         }
-        server.add_routes(Arc::new(Admission(enrollment)));
-        Ok(())
+        server.add_routes(Arc::new(Admission(Arc::clone(&enrollment))));
+        Ok(enrollment)
     }
 
     /// Writes all kubeconfigs with new certificates, and returns the children's command lines.
-    pub(crate) fn write_kubeconfigs(&self, servers: &[String]) -> Result<Vec<Child>> {
-        let (pki, data) = (&self.pki, self.membership.data);
+    pub(crate) fn write_kubeconfigs(
+        &self,
+        servers: &[String],
+        authorities: &Authorities,
+    ) -> Result<Vec<Child>> {
+        let (pki, data) = (&self.pki(authorities), self.membership.data);
         let servers = if servers.len() > 1 { servers } else { &[] };
         let servers: Vec<_> = servers.iter().filter(|url| **url != self.url).cloned().collect();
-        let cluster = Access { url: &self.url, servers: &servers, ca: pki.ca.certificate() };
+        let cluster = Access { url: &self.url, servers: &servers, trust: &authorities.trust };
         let children = Parent { flags: self.flags, pki, data, cluster }.children()?;
         let own = pki.sign_client("system:isopod-server", MASTERS)?;
         cluster.write_internal(&data.join("server").join(OWN_KUBECONFIG), &own)?;
@@ -95,19 +104,28 @@ impl Credentials<'_> {
         Ok(children)
     }
 
-    /// Renews all certificates before they expire, and keeps the kubeconfigs' servers current.
-    /// Everything that uses them follows their files. It does not return.
-    pub(crate) async fn maintain(&self, server: &Server) -> Error {
+    /// Renews all certificates before they expire and when the CAs change, and keeps the
+    /// kubeconfigs' servers current. Everything that uses them follows their files. It does not return.
+    pub(crate) async fn maintain(&self, server: &Server, enrollment: &Enrollment) -> Error {
         let (mut urls, mut renewal) =
-            (server.server_urls(), Renewal::of_new_certificates(self.pki.lifetime));
+            (server.server_urls(), Renewal::of_new_certificates(self.lifetime));
+        let mut cas = self.ca.subscribe();
+        let mut attempted = self.ca.installed();
         loop {
             tokio::select! {
                 Ok(()) = urls.changed() => {}
+                _ = cas.wait_for(|authorities| authorities.trust.id != attempted) => {}
                 () = renewal.due() => {}
             }
             let servers = urls.borrow_and_update().clone();
-            renewal = match self.renew(&servers) {
-                Ok(()) => Renewal::of_new_certificates(self.pki.lifetime),
+            let authorities = self.ca.current();
+            attempted.clone_from(&authorities.trust.id);
+            let renewed = async {
+                self.renew(&servers, &authorities)?;
+                self.install_trust(server, enrollment, &authorities).await
+            };
+            renewal = match renewed.await {
+                Ok(()) => Renewal::of_new_certificates(self.lifetime),
                 Err(error) => {
                     tracing::error!("cannot renew the certificates; retrying: {error:#}");
                     Renewal::in_seconds(RETRY_S)
@@ -116,20 +134,46 @@ impl Credentials<'_> {
         }
     }
 
-    fn renew(&self, servers: &[String]) -> Result<()> {
-        self.issue_own()?;
+    /// Completes this server's part in a stage of a rotation, once its files are written.
+    async fn install_trust(
+        &self,
+        server: &Server,
+        enrollment: &Enrollment,
+        authorities: &Authorities,
+    ) -> Result<()> {
+        let trust = &authorities.trust;
+        if self.ca.installed() != trust.id {
+            server.replace_client_ca(&trust.bundle).await?;
+            self.membership.pin_tokens(enrollment, server, &trust.ca).await?;
+            self.ca.set_installed(trust);
+        }
+        Ok(())
+    }
+
+    fn renew(&self, servers: &[String], authorities: &Authorities) -> Result<()> {
+        self.issue_own(authorities)?;
         if self.has_member {
             self.membership.issue_peer_certificate()?;
         }
-        self.write_kubeconfigs(servers)?;
+        self.write_kubeconfigs(servers, authorities)?;
         tracing::info!(servers = servers.join(","), "renewed the certificates and kubeconfigs");
         Ok(())
     }
 
-    fn issue_own(&self) -> Result<()> {
-        self.pki.issue_server("apiserver", "kube-apiserver", self.names.clone())?;
-        self.pki.issue_client("kubelet-client", "system:apiserver", MASTERS)?;
-        let proxy = Pki::open(&self.pki.path("front-proxy"))?.with_lifetime(self.pki.lifetime);
+    fn issue_own(&self, authorities: &Authorities) -> Result<()> {
+        let pki = self.pki(authorities);
+        pki::write_bundle(&self.directory(), &authorities.trust.bundle)?;
+        pki.issue_server("apiserver", "kube-apiserver", self.names.clone())?;
+        pki.issue_client("kubelet-client", "system:apiserver", MASTERS)?;
+        let proxy = Pki::open(&pki.path("front-proxy"))?.with_lifetime(self.lifetime);
         proxy.issue_proxy_client(PROXY_NAME)
+    }
+
+    fn pki(&self, authorities: &Authorities) -> Pki {
+        Pki::of_cluster(&self.directory(), authorities).with_lifetime(self.lifetime)
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.membership.data.join("server/pki")
     }
 }

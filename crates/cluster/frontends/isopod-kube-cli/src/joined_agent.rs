@@ -1,5 +1,5 @@
 //! `isopod agent --server URL --token TOKEN`: joins a cluster, supervises the node's processes, and
-//! keeps their certificates and their list of servers current.
+//! keeps their certificates, their CAs and their list of servers current.
 //!
 //! `agent/credentials.json` holds all that the machine got. The kubeconfigs and certificate files
 //! are derived from it, so a crash never leaves a certificate without its key.
@@ -13,8 +13,9 @@ use isopod_base::times::Timestamp;
 use isopod_certificates::{Description, Issued, SigningRequest};
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Config};
+use isopod_kube_join::ca::Trust;
 use isopod_kube_join::{
-    Cluster, JoinError, Joiner, NodeCertificates, NodeGrant, NodeRequest, Role, Token,
+    JoinError, Joiner, NodeCertificates, NodeGrant, NodeRequest, Role, Token, wait_for_other_trust,
     wait_for_servers,
 };
 use rustls::pki_types::CertificateDer;
@@ -32,6 +33,7 @@ const CREDENTIALS: &str = "agent/credentials.json";
 const PID_FILE: &str = "agent/supervisor.pid";
 const RENEWAL_RETRY_S: i64 = 2;
 const FUTURE_RETRY_S: i64 = 30;
+const TRUST_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Serialize, Deserialize)]
 struct Credentials {
@@ -39,6 +41,8 @@ struct Credentials {
     /// The URL that the machine was given.
     url: String,
     ca: String,
+    /// All CAs, which the file of an earlier release lacks.
+    trust: Option<Trust>,
     keys: NodeCertificates,
     grant: NodeGrant,
     issued_s: i64,
@@ -133,6 +137,10 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
 }
 
 impl Credentials {
+    fn trust(&self) -> Trust {
+        self.trust.clone().unwrap_or_else(|| Trust::of(&self.ca))
+    }
+
     fn renewal(&self) -> Renewal {
         // Only the server's clock may be ahead, and then this one will never be seen to go back.
         if is_from_the_future(&self.grant.certificates.kubelet) {
@@ -183,15 +191,22 @@ impl Node<'_> {
         let age_s = Timestamp::now().seconds().saturating_sub(saved.issued_s);
         (&saved.name, &saved.url) == (&self.name, &self.url)
             && age_s < saved.grant.lifetime_s as i64
-            && self.token.as_ref().is_none_or(|token| token.accepts(&saved.ca))
+            && self.token.as_ref().is_none_or(|token| token.accepts_any(&saved.trust().hashes))
     }
 
     fn joiner(&self, saved: Option<&Credentials>) -> Joiner {
         let identity = |saved: &Credentials| {
             (saved.grant.certificates.node.clone().into(), saved.keys.node.clone().into())
         };
+        // The machine's flags may still have the token from before a rotation.
+        let repin = |token: &Token| match saved {
+            Some(saved) if token.accepts_any(&saved.trust().hashes) => {
+                token.pinned_to(&saved.ca, "")
+            }
+            _ => token.clone(),
+        };
         Joiner {
-            token: self.token.clone(),
+            token: self.token.as_ref().map(repin),
             known_ca: saved.map(|saved| saved.ca.clone()),
             identity: saved.map(identity),
         }
@@ -217,26 +232,26 @@ impl Node<'_> {
         ))
     }
 
-    fn credentials(&self, ca: String, keys: NodeCertificates, grant: NodeGrant) -> Credentials {
+    fn credentials(&self, trust: Trust, keys: NodeCertificates, grant: NodeGrant) -> Credentials {
         let (name, url) = (self.name.clone(), self.url.clone());
-        Credentials { name, url, ca, keys, grant, issued_s: Timestamp::now().seconds() }
+        let (ca, trust) = (trust.ca.clone(), Some(trust));
+        Credentials { name, url, ca, trust, keys, grant, issued_s: Timestamp::now().seconds() }
     }
 
     async fn join(&self, saved: Option<Credentials>) -> Result<Credentials> {
         let known = saved.as_ref().filter(|saved| saved.url == self.url);
         let urls = known.map_or_else(|| vec![self.url.clone()], Credentials::servers);
         let (request, keys) = self.request()?;
-        let (cluster, grant) = self.joiner(saved.as_ref()).join_node(&urls, &request).await?;
-        Ok(self.credentials(cluster.ca, keys, grant))
+        let (trust, grant) = self.joiner(saved.as_ref()).join_trusting(&urls, &request).await?;
+        Ok(self.credentials(trust, keys, grant))
     }
 
     async fn renew(&self, old: &Credentials) -> Result<Credentials> {
         let (request, keys) = self.request()?;
         let mut failure = JoinError::Unavailable("no server is known".into());
         for url in old.servers() {
-            match self.joiner(Some(old)).renew(&Cluster { url, ca: old.ca.clone() }, &request).await
-            {
-                Ok(grant) => return Ok(self.credentials(old.ca.clone(), keys, grant)),
+            match self.joiner(Some(old)).renew_trusting(url, &old.trust(), &request).await {
+                Ok((trust, grant)) => return Ok(self.credentials(trust, keys, grant)),
                 Err(error @ JoinError::Unavailable(_)) => failure = error,
                 Err(error) => return Err(error.into()),
             }
@@ -247,13 +262,14 @@ impl Node<'_> {
     /// Stores the credentials, and writes the files that the children follow.
     fn install(&self, credentials: &Credentials) -> Result<()> {
         join::write_state(&self.data.join(CREDENTIALS), credentials)?;
-        let Credentials { url, ca, keys, grant: NodeGrant { certificates, .. }, .. } = credentials;
+        let Credentials { url, keys, grant: NodeGrant { certificates, .. }, .. } = credentials;
+        let trust = &credentials.trust();
         let pair = |certificate: &str, key: &str| Issued {
             certificate: certificate.into(),
             key: key.into(),
         };
         let (directory, servers) = (self.data.join("agent"), credentials.servers());
-        let access = Access { url, servers: &servers, ca };
+        let access = Access { url, servers: &servers, trust };
         access.write_internal(
             &directory.join("cred/node.kubeconfig"),
             &pair(&certificates.node, &keys.node),
@@ -262,7 +278,9 @@ impl Node<'_> {
             &directory.join("cred/addons.kubeconfig"),
             &pair(&certificates.network, &keys.network),
         )?;
-        isopod_base::files::replace_volatile(&directory.join("pki/ca.crt"), ca.as_bytes(), 0o644)?;
+        let ca = trust.ca.as_bytes();
+        isopod_base::files::replace_volatile(&directory.join("pki/ca.crt"), ca, 0o644)?;
+        pki::write_bundle(&directory.join("pki"), &trust.bundle)?;
         pki::write_pair(
             &directory.join("pki"),
             "kubelet",
@@ -277,8 +295,16 @@ impl Node<'_> {
         client: &Client,
     ) -> Error {
         let (settings, mut reported) = (credentials.grant.settings.clone(), String::new());
+        // The ID to report. There is none while the files are behind the cluster's CAs.
+        let mut installed = Some(credentials.trust().id);
         loop {
             tokio::select! {
+                () = wait_for_other_trust(client, installed.as_deref().unwrap_or_default()), if installed.is_some() => {
+                    // The pause bounds the rate of renewals, should the servers disagree.
+                    (installed, renewal) = (None, Renewal::in_seconds(0));
+                    tokio::time::sleep(TRUST_DELAY).await;
+                    continue;
+                }
                 servers = wait_for_servers(client, &credentials.grant.servers) => {
                     tracing::info!("the servers are now {}", servers.join(", "));
                     credentials.grant.servers = servers;
@@ -299,14 +325,16 @@ impl Node<'_> {
                 },
             }
             match self.install(&credentials) {
-                Ok(()) if credentials.grant.settings == settings => {}
+                Ok(()) if credentials.grant.settings == settings => {
+                    installed = Some(credentials.trust().id)
+                }
                 Ok(()) => {
                     tracing::info!("the cluster's settings have changed; restarting");
                     return machine::restart();
                 }
                 Err(error) => {
                     tracing::error!("cannot store the node's credentials; retrying: {error:#}");
-                    renewal = Renewal::in_seconds(RENEWAL_RETRY_S);
+                    (installed, renewal) = (None, Renewal::in_seconds(RENEWAL_RETRY_S));
                 }
             }
         }

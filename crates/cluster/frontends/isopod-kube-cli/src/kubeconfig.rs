@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_certificates::Issued;
 use isopod_kube_client::SERVERS_EXTENSION;
+use isopod_kube_join::ca::Trust;
 use serde_json::{Value, json};
 
 /// The file name in the data directory.
@@ -18,7 +19,7 @@ pub(crate) struct Access<'a> {
     pub(crate) url: &'a str,
     /// The servers to fail over to.
     pub(crate) servers: &'a [String],
-    pub(crate) ca: &'a str,
+    pub(crate) trust: &'a Trust,
 }
 
 impl Access<'_> {
@@ -36,8 +37,8 @@ impl Access<'_> {
     }
 
     fn cluster(&self) -> Value {
-        json!({"server": self.url, "certificate-authority-data": STANDARD.encode(self.ca),
-            "extensions": [{"name": SERVERS_EXTENSION, "extension": {"urls": self.servers}}]})
+        json!({"server": self.url, "certificate-authority-data": STANDARD.encode(&self.trust.bundle),
+            "extensions": [{"name": SERVERS_EXTENSION, "extension": {"urls": self.servers, "id": self.trust.cluster_id()}}]})
     }
 }
 

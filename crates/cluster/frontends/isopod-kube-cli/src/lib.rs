@@ -11,6 +11,7 @@ mod access_flags;
 mod admission_config;
 mod agent;
 mod audit_log;
+mod ca_rotation;
 mod children;
 mod client;
 mod component;
@@ -58,8 +59,12 @@ type Action = Command<(), anyhow::Result<()>>;
 
 const USAGE_CODE: i32 = 2;
 /// The groups of `isopod cluster`'s commands.
-const GROUPS: &[isopod_command::Group] =
-    &[operations::secrets_encrypt::GROUP, operations::SNAPSHOT_GROUP, tokens::GROUP];
+const GROUPS: &[isopod_command::Group] = &[
+    operations::certificate::GROUP,
+    operations::secrets_encrypt::GROUP,
+    operations::SNAPSHOT_GROUP,
+    tokens::GROUP,
+];
 
 /// The exit code of a child process, which has printed its own message.
 #[derive(Debug, thiserror::Error)]

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_base::files;
+use isopod_base::{Digest, files};
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::Server;
+use isopod_kube_join::ca::{self, Trust};
 use isopod_kube_join::{
-    CA, Cluster, Enrollment, Joiner, Member, MemberOptions, Role, SHARED_FILES, ServerGrant,
+    ALL_SHARED_FILES, CA, Cluster, Enrollment, Joiner, Member, MemberOptions, Role, ServerGrant,
     ServerRequest, Settings, Token,
 };
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,9 @@ use crate::{children, component, join, machine, process};
 
 /// Exists on a server that joined, in its directory.
 const JOINED: &str = "joined.json";
+/// The files of the default tokens, each with its role and the user that it names.
+const TOKENS: [(&str, Role, &str); 2] =
+    [("token", Role::Server, "server"), ("agent-token", Role::Agent, "node")];
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) const FLAGS: &[Flag] = &[
@@ -156,7 +160,8 @@ impl Membership<'_> {
         let directory = self.data.join("server");
         join::write_state(&directory.join(JOINED), &Joined { settings: grant.settings.clone() })?;
         // The CA's certificate comes last, so that it proves that the rest is complete.
-        for (name, bytes) in SHARED_FILES.iter().filter_map(|name| grant.files.get_key_value(*name))
+        for (name, bytes) in
+            ALL_SHARED_FILES.iter().filter_map(|name| grant.files.get_key_value(*name))
         {
             let path = directory.join(name);
             pki::create_private_directory(path.parent().unwrap_or(&directory))?;
@@ -168,12 +173,22 @@ impl Membership<'_> {
 
     /// Refuses `--server` on a machine that has a cluster of its own, which would ignore it.
     async fn check_same_cluster(&self, url: &str) -> Result<()> {
-        let ca = std::fs::read_to_string(self.data.join("server").join(CA)).unwrap_or_default();
-        let mut is_foreign =
-            join::token(self.flags, "token", true)?.is_some_and(|token| !token.accepts(&ca));
+        let known = ca::known_hashes(&self.data.join("server"))?;
+        let token = join::token(self.flags, "token", true)?;
+        let mut is_foreign = token.is_some_and(|token| !token.accepts_any(&known));
+        // A witness is not told of rotations, and its peers have a CA of their own.
+        if is_foreign && self.flags.on("witness") {
+            tracing::warn!(
+                "--token pins another CA than the one that this witness joined; unless that has \
+                 been rotated, this data directory is of another cluster"
+            );
+            return Ok(());
+        }
         if !self.has_joined() {
             let other = tokio::time::timeout(CHECK_TIMEOUT, Cluster::unverified(url)).await;
-            is_foreign |= matches!(other, Ok(Ok(other)) if other.ca != ca);
+            let is_known =
+                |ca: &str| known.iter().any(|hash| hash == Digest::sha256(ca.as_bytes()).hex());
+            is_foreign |= matches!(other, Ok(Ok(other)) if !is_known(&other.ca));
         }
         if is_foreign {
             bail!(
@@ -190,13 +205,12 @@ impl Membership<'_> {
         &self,
         enrollment: &Enrollment,
         server: &Server,
-        ca: &str,
+        trust: &Trust,
     ) -> Result<()> {
+        let ca = &trust.ca;
         // On a server that joins, `--token` is a credential, and may be one that expires.
         let is_first = !self.has_joined() && join::server_url(self.flags)?.is_none();
-        for (name, role, user) in
-            [("token", Role::Server, "server"), ("agent-token", Role::Agent, "node")]
-        {
+        for (name, role, user) in TOKENS {
             let path = self.data.join("server").join(name);
             let stored = path.exists().then(|| join::read_token(&path)).transpose()?;
             let given = match is_first || role == Role::Agent {
@@ -204,7 +218,7 @@ impl Membership<'_> {
                 false => None,
             };
             ensure!(
-                given.as_ref().is_none_or(|token| token.accepts(ca)),
+                given.as_ref().is_none_or(|token| token.accepts_any(&trust.hashes)),
                 "--{name} is that of another cluster; to join that one, add --server and use an empty data directory"
             );
             let token =
@@ -220,6 +234,25 @@ impl Membership<'_> {
         }
         // k3s's instructions for agents name this file. It fails only if it exists.
         std::os::unix::fs::symlink("agent-token", self.data.join("server/node-token")).ok();
+        Ok(())
+    }
+
+    /// Makes the cluster accept the tokens of the files under a new CA, and writes its hash there.
+    pub(crate) async fn pin_tokens(
+        &self,
+        enrollment: &Enrollment,
+        server: &Server,
+        ca: &str,
+    ) -> Result<()> {
+        for (name, role, user) in TOKENS {
+            let path = self.data.join("server").join(name);
+            let stored = join::read_token(&path)?;
+            let token = stored.pinned_to(ca, user);
+            if token != stored {
+                enrollment.accept_token(server, role, &token, None).await?;
+                files::replace(&path, format!("{token}\n").as_bytes(), 0o600)?;
+            }
+        }
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -10,13 +11,18 @@ use isopod_base::files;
 use isopod_base::times::Timestamp;
 use isopod_certificates::{Authority, Issued, Profile, Purpose};
 use isopod_command::Parsed;
+use isopod_kube_join::ca::{Authorities, CA_DAYS};
 use isopod_kube_operations::rotation::key_file;
 use isopod_kube_storage::EncryptionKey;
 
 /// The group that may do anything.
 pub(crate) const MASTERS: &str = "system:masters";
 
-const CA_DAYS: u32 = 3650;
+/// The file with the CAs that a machine trusts, in its `pki`. During a rotation there are two.
+pub(crate) const BUNDLE: &str = "ca-bundle.crt";
+/// The name of the pair of files with which the controllers sign certificate requests.
+pub(crate) const SIGNER: &str = "csr-signer";
+
 const LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 const LIFETIME_MIN: Duration = Duration::from_secs(10);
 const PRIVATE: u32 = 0o600;
@@ -25,12 +31,34 @@ const PRIVATE: u32 = 0o600;
 /// and before they expire.
 pub(crate) struct Pki {
     directory: PathBuf,
-    pub(crate) ca: Authority,
+    /// The signers of serving and of client certificates. They differ only during a rotation.
+    servers: Arc<Authority>,
+    clients: Arc<Authority>,
     pub(crate) lifetime: Duration,
 }
 
 impl Pki {
+    /// Reads the CA in a directory, after creating it if there is none.
     pub(crate) fn open(directory: &Path) -> Result<Self> {
+        Self::create(directory)?;
+        let ca = Arc::new(Authority::load(&directory.join("ca.crt"), &directory.join("ca.key"))?);
+        Ok(Self {
+            directory: directory.to_owned(),
+            servers: Arc::clone(&ca),
+            clients: ca,
+            lifetime: LIFETIME,
+        })
+    }
+
+    /// Signs with the cluster's CAs at one stage of their rotation.
+    pub(crate) fn of_cluster(directory: &Path, authorities: &Authorities) -> Self {
+        let (servers, clients) =
+            (Arc::clone(&authorities.servers), Arc::clone(&authorities.clients));
+        Self { directory: directory.to_owned(), servers, clients, lifetime: LIFETIME }
+    }
+
+    /// Creates the CA in a directory, unless there is one.
+    pub(crate) fn create(directory: &Path) -> Result<()> {
         create_private_directory(directory)?;
         let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
         // The certificate is written last, so that it proves that the key is complete.
@@ -40,8 +68,7 @@ impl Pki {
             files::replace(&key, ca.key().as_bytes(), PRIVATE)?;
             files::replace(&certificate, ca.certificate().as_bytes(), 0o644)?;
         }
-        let ca = Authority::load(&certificate, &key)?;
-        Ok(Self { directory: directory.to_owned(), ca, lifetime: LIFETIME })
+        Ok(())
     }
 
     pub(crate) fn with_lifetime(self, lifetime: Duration) -> Self {
@@ -83,6 +110,13 @@ impl Pki {
         Ok(issued)
     }
 
+    /// Writes the CA of clients as [`SIGNER`].
+    pub(crate) fn write_signer(&self) -> Result<()> {
+        let signer =
+            Issued { certificate: self.clients.certificate().into(), key: self.clients.key() };
+        write_pair(&self.directory, SIGNER, &signer)
+    }
+
     /// Returns a certificate and key for a user in a group.
     pub(crate) fn sign_client(&self, user: &str, group: &str) -> Result<Issued> {
         // The deletion of a server's Node does not revoke what the server signs for itself.
@@ -105,7 +139,8 @@ impl Pki {
             names,
             lifetime: self.lifetime,
         };
-        Ok(self.ca.issue_profile(&profile, Timestamp::now())?)
+        let ca = if purposes.contains(&Purpose::Server) { &self.servers } else { &self.clients };
+        Ok(ca.issue_profile(&profile, Timestamp::now())?)
     }
 
     /// Returns the path of the P-256 key that signs service account tokens, which it creates once.
@@ -126,6 +161,11 @@ pub(crate) fn lifetime(flags: &Parsed) -> Result<Duration> {
     };
     ensure!(lifetime >= LIFETIME_MIN, "--certificate-lifetime must be at least {LIFETIME_MIN:?}");
     Ok(lifetime)
+}
+
+/// Writes [`BUNDLE`].
+pub(crate) fn write_bundle(directory: &Path, bundle: &str) -> Result<()> {
+    Ok(files::replace_volatile(&directory.join(BUNDLE), bundle.as_bytes(), 0o644)?)
 }
 
 /// Writes `NAME.key` and `NAME.crt`.

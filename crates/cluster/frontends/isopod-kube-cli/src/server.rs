@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::{Config, Server};
 use isopod_kube_client::Client;
+use isopod_kube_join::ca::{self, ClusterCa, Rotation};
 use isopod_kube_join::{CA, Member, Role};
 use isopod_kube_storage::{Embedded, Storage, StorageError};
 
@@ -134,10 +135,13 @@ async fn start(flags: &Parsed) -> Result<()> {
     let flags = &membership.inherited_flags()?;
     let mut config = Config { port: membership.api_port, ..config(flags, bind)? };
     let local = if bind.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bind.ip() };
+    Pki::create(&directory.join("pki"))?;
+    let ca = Arc::new(ClusterCa::open(&directory, Rotation::read(&storage)?)?);
     let credentials = Credentials {
         flags,
         membership: &membership,
-        pki: Pki::open(&directory.join("pki"))?.with_lifetime(pki::lifetime(flags)?),
+        ca: Arc::clone(&ca),
+        lifetime: pki::lifetime(flags)?,
         names: serving_names(flags, &config),
         url: format!("https://{}", SocketAddr::new(local, config.port)),
         kubeconfig: component::path(flags, "write-kubeconfig")
@@ -150,13 +154,14 @@ async fn start(flags: &Parsed) -> Result<()> {
     config.advertise_address = network::api_address(flags, config.advertise_address)?;
     // Joining servers and snapshots get all CAs, also where an external datastore leaves this one unused.
     Pki::open(&directory.join("pki/peer"))?;
-    let tls = credentials.configure(&mut config)?;
+    let authorities = ca.current();
+    let tls = credentials.configure(&mut config, &authorities)?;
     let server = Server::start_hardened(config, hardening, storage)
         .await
         .context("cannot create the system objects")?;
-    credentials.accept_joins(&server, member.clone()).await?;
+    let enrollment = credentials.accept_joins(&server, member.clone()).await?;
     let store = member.as_deref().map(Member::store);
-    service::serve(&server, store, flags, &data)?;
+    service::serve(&server, store, Arc::clone(&ca), flags, &data)?;
     if let Some(member) = &member {
         member.promote().await?;
     }
@@ -164,7 +169,9 @@ async fn start(flags: &Parsed) -> Result<()> {
     if !children::has_node(flags) && !flags.on("disable-agent") {
         tracing::warn!("a node needs root, so this server runs no pods");
     }
-    let children = credentials.write_kubeconfigs(&server.server_urls().borrow().clone())?;
+    let children =
+        credentials.write_kubeconfigs(&server.server_urls().borrow().clone(), &authorities)?;
+    ca.set_installed(&authorities.trust);
     let path = credentials.kubeconfig.display();
     tracing::info!("wrote the kubeconfig; use it with: export KUBECONFIG={path}");
     let own = isopod_kube_client::Config::load(Some(&directory.join(OWN_KUBECONFIG)), None)?;
@@ -174,7 +181,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     let end = process::until_signal(async {
         tokio::select! {
             Some(error) = async { Some(member.as_ref()?.failed().await) } => error.into(),
-            error = credentials.maintain(&server) => error,
+            error = credentials.maintain(&server, &enrollment) => error,
             error = machine.run() => error,
         }
     })?;
@@ -215,7 +222,10 @@ async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Ar
             )
         }
         None => membership.check_is_new()?,
-        stored => ensure!(stored == own_ca, FOREIGN_DATASTORE),
+        Some(_) => {
+            let is_own = ca::is_of_datastore(&storage, &own_ca.unwrap_or_default())?;
+            ensure!(is_own, FOREIGN_DATASTORE);
+        }
     }
     Ok((storage, None))
 }

@@ -17,7 +17,7 @@ pub(crate) use self::authenticate::Authenticator;
 pub(crate) use self::authorize::Authorizer;
 pub(crate) use self::reviews::Reviewer;
 pub(crate) use self::revocation::NodeEpochs;
-pub use self::revocation::{NODE_PASSWORDS, SERVER_NODE_MARK};
+pub use self::revocation::{NODE_EPOCHS, NODE_PASSWORDS, SERVER_NODE_MARK};
 pub(crate) use self::tokens::TokenIssuer;
 
 /// The prefix of the WebSocket subprotocol in which a browser sends its token.

@@ -29,8 +29,10 @@ pub const NODE_PASSWORDS: &str = "isopod-node-passwords";
 /// has the CA's key cannot be locked out.
 #[doc(hidden)]
 pub const SERVER_NODE_MARK: &str = "server.node.isopod.invalid";
+/// The collection with a record for each joined name whose Node has ever been deleted.
+#[doc(hidden)]
+pub const NODE_EPOCHS: &str = "isopod-node-epochs";
 
-const EPOCHS: &str = "isopod-node-epochs";
 const EPOCH_KEY: &str = "isopod.io/node-epoch";
 const EPOCH_SUFFIX: &str = ".node.isopod.invalid";
 
@@ -85,7 +87,7 @@ impl NodeEpochs {
     }
 
     fn node_epoch(&self, name: &str) -> Option<Epoch> {
-        let stored = self.objects.storage.get(&Key::new(EPOCHS, "", name))?;
+        let stored = self.objects.storage.get(&Key::new(NODE_EPOCHS, "", name))?;
         let node = self.objects.find("Node", "", name);
         Epoch::current(&stored, node.as_deref())
     }
@@ -98,7 +100,7 @@ impl NodeEpochs {
             return Ok(());
         }
 
-        let key = Key::new(EPOCHS, "", name);
+        let key = Key::new(NODE_EPOCHS, "", name);
         loop {
             let revision = self.objects.storage.get(&key).map_or(0, |stored| stored.revision);
             let previous = self.node_epoch(name);
@@ -169,7 +171,7 @@ impl NodeEpochs {
     /// its certificate themselves, and then ask about its name.
     pub(crate) fn is_deleted_node(&self, user: &User) -> bool {
         user.node().or(user.addons_node()).is_some_and(|node| {
-            self.objects.storage.get(&Key::new(EPOCHS, "", node)).is_some()
+            self.objects.storage.get(&Key::new(NODE_EPOCHS, "", node)).is_some()
                 && self.objects.find("Node", "", node).is_none()
         })
     }

@@ -7,6 +7,7 @@ use isopod_kube_kinds::Resource;
 use serde_json::{Value, json};
 
 use crate::call::Call;
+use crate::client_ca::ClientCa;
 use crate::objects::Objects;
 use crate::store::Store;
 use crate::verbs::Writer;
@@ -18,6 +19,7 @@ const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kub
 pub(crate) struct SystemObjects {
     /// The settings that the objects publish.
     pub(crate) config: Config,
+    pub(crate) client_ca: ClientCa,
     pub(crate) objects: Objects,
     pub(crate) writer: Arc<Writer>,
     pub(crate) store: Arc<Store>,
@@ -53,6 +55,11 @@ impl SystemObjects {
         )
         .await?;
         self.mark_default_range_ready().await?;
+        self.publish_authentication().await
+    }
+
+    /// Writes the ConfigMap that extension servers read.
+    pub(crate) async fn publish_authentication(&self) -> Result<()> {
         let settings = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
             "data": self.authentication_settings()});
@@ -89,7 +96,7 @@ impl SystemObjects {
 
     /// Returns the data from which extension servers learn how to authenticate their clients.
     fn authentication_settings(&self) -> Value {
-        let mut data = json!({"client-ca-file": self.config.client_ca});
+        let mut data = json!({"client-ca-file": self.client_ca.pem()});
         if let Some(proxy) = &self.config.front_proxy {
             data["requestheader-client-ca-file"] = proxy.ca.as_str().into();
             for (key, list) in [

@@ -20,7 +20,7 @@ const COMPACTION_STEP: Revision = 4096;
 /// Restores deleted system objects, and deletes old Events.
 pub(crate) struct Maintenance {
     pub(crate) objects: Objects,
-    pub(crate) system_objects: SystemObjects,
+    pub(crate) system_objects: Arc<SystemObjects>,
     pub(crate) event_ttl: Duration,
 }
 

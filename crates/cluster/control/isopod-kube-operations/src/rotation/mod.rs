@@ -75,7 +75,7 @@ pub async fn check_server_may_join(storage: &Storage) -> Result<()> {
 
 /// Refuses keys that a swarm's autolock has moved to memory. It saves them only after a delay, in
 /// which a power cut would lose a new one.
-fn check_is_durable(directory: &Path) -> Result<()> {
+pub fn check_is_durable(directory: &Path) -> Result<()> {
     let is_in_memory = rustix::fs::statfs(directory).is_ok_and(|it| it.f_type == TMPFS_MAGIC);
     if directory.is_symlink() && is_in_memory {
         let advice = "run `docker swarm update --autolock=false` first";
@@ -84,6 +84,7 @@ fn check_is_durable(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-fn failed(error: impl std::error::Error + 'static) -> Refusal {
+/// Returns the refusal for a fault of the server.
+pub fn failed(error: impl std::error::Error + 'static) -> Refusal {
     refusal(500, isopod_base::chain(&error).to_string())
 }

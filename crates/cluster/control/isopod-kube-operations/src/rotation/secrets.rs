@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::key_file::{self, KeyBytes};
 use super::{Result, Rotations, check_is_durable, failed};
 use crate::routes::refusal;
-use crate::status::{Role, Server};
+use crate::status::Server;
 
 /// The first segment of the routes.
 pub const ROUTE: &str = "secrets-encrypt";
@@ -181,12 +181,6 @@ impl Rotations {
             }
         }
         Ok(())
-    }
-
-    async fn key_holders(&self, storage: &Storage) -> Result<Vec<Server>> {
-        let mut servers = self.servers(storage).await?;
-        servers.retain(|server| server.role != Role::Witness);
-        Ok(servers)
     }
 
     async fn send_key_order(

@@ -11,26 +11,27 @@ use serde::de::DeserializeOwned;
 
 use super::{Result, Rotations, failed};
 use crate::routes::{LEASES, PREFIX, refusal};
-use crate::status::{self, Server};
+use crate::status::{self, Role, Server};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Rotations {
-    /// Returns all servers and witnesses, this one included.
-    pub(super) async fn servers(&self, storage: &Storage) -> Result<Vec<Server>> {
+    /// Returns all servers, this one included. A witness holds none of the keys.
+    pub async fn key_holders(&self, storage: &Storage) -> Result<Vec<Server>> {
         storage.sync().await?;
         let leases: Vec<_> =
             storage.all(LEASES, "kube-system").iter().map(|lease| lease.parse()).collect();
-        let servers =
+        let mut servers =
             status::servers(&self.name, self.store.as_ref(), &leases, &(self.access)()).await;
         if !servers.iter().any(|server| server.name == self.name) {
             return Err(refusal(503, format!("server {} has not registered yet", self.name)));
         }
+        servers.retain(|server| server.role != Role::Witness);
         Ok(servers)
     }
 
     /// Posts to the route `ROUTE/server` of another server.
-    pub(super) async fn call<T: DeserializeOwned>(
+    pub async fn call<T: DeserializeOwned>(
         &self,
         server: &Server,
         route: &str,
@@ -65,7 +66,7 @@ impl Rotations {
     }
 
     /// Refuses an order for another server, which arrives if two advertise the same address.
-    pub(super) fn check_addressee(&self, name: &str) -> Result<()> {
+    pub fn check_addressee(&self, name: &str) -> Result<()> {
         if name == self.name {
             return Ok(());
         }

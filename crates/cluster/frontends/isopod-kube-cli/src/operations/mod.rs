@@ -1,5 +1,6 @@
 //! The commands of `isopod cluster` that operate a whole cluster.
 
+pub(crate) mod certificate;
 mod places;
 mod restore;
 pub(crate) mod s3_flags;
@@ -24,6 +25,8 @@ use isopod_kube_operations::status::Members;
 use crate::Action;
 
 pub(crate) static COMMANDS: &[&Action] = &[
+    &certificate::ROTATE_CA,
+    &certificate::STATUS,
     &restore::RECOVER,
     &restore::RESTORE,
     &secrets_encrypt::ROTATE_KEYS,
@@ -60,8 +63,11 @@ pub fn upgrade_trial_main(arguments: Vec<OsString>) -> i32 {
 }
 
 fn connect(flags: &Parsed) -> Result<Client> {
-    let config = Config::load(flags.get("kubeconfig").map(Path::new), flags.get("context"))?;
-    Ok(Client::new(&config, "isopod-cluster")?)
+    Ok(Client::new(&config(flags)?, "isopod-cluster")?)
+}
+
+fn config(flags: &Parsed) -> Result<Config> {
+    Ok(Config::load(flags.get("kubeconfig").map(Path::new), flags.get("context"))?)
 }
 
 async fn members(client: &Client) -> Result<Members> {

@@ -11,7 +11,8 @@ use isopod_command::{Flag, Parsed, boolean, text, typed};
 use isopod_kube_apiserver::{ApiError, RouteRequest, RouteResult, Server};
 use isopod_kube_client::Config;
 use isopod_kube_controllers::next_time;
-use isopod_kube_join::{Enrollment, SERVER_NAME, SHARED_FILES};
+use isopod_kube_join::ca::ClusterCa;
+use isopod_kube_join::{ALL_SHARED_FILES, Enrollment, SERVER_NAME};
 use isopod_kube_operations::rotation::{self, Rotations};
 use isopod_kube_operations::routes::{MACHINE_ROUTES, Refusal, Request, Routes};
 use isopod_kube_operations::snapshot::s3::Uploader;
@@ -20,6 +21,8 @@ use isopod_kube_storage::Storage;
 use isopod_store::Store;
 
 use super::s3_flags;
+use crate::ca_rotation::CaRotation;
+use crate::credentials::OWN_KUBECONFIG;
 
 const DEFAULT_SCHEDULE: &str = "0 */12 * * *";
 const DEFAULT_NAME: &str = "etcd-snapshot";
@@ -62,6 +65,7 @@ fn check_schedule(expression: &str) -> Result<(), String> {
 pub(crate) fn serve(
     server: &Arc<Server>,
     store: Option<&Store>,
+    ca: Arc<ClusterCa>,
     flags: &Parsed,
     data: &Path,
 ) -> Result<()> {
@@ -74,7 +78,8 @@ pub(crate) fn serve(
         directory.display()
     );
     let directory = std::path::absolute(directory)?;
-    let snapshots = Arc::new(Snapshots::new(directory, own.clone(), name.clone(), SHARED_FILES));
+    let snapshots =
+        Arc::new(Snapshots::new(directory, own.clone(), name.clone(), ALL_SHARED_FILES));
     let s3 = s3_flags::of_server(flags)?;
     let uploader =
         s3.map(|source| Arc::new(Uploader { source, snapshots: Arc::clone(&snapshots) }));
@@ -85,15 +90,16 @@ pub(crate) fn serve(
     } else if uploader.is_some() {
         tracing::warn!("this server has no schedule, so only snapshots on demand go to S3");
     }
-    let rotations = Rotations {
+    let rotations = Arc::new(Rotations {
         name: name.clone(),
         directory: own.clone(),
         store: store.cloned(),
         access: access(&own),
         files: Default::default(),
-    };
+    });
+    let ca = CaRotation { servers: Arc::clone(&rotations), ca };
     let routes = Routes { name, store: store.cloned(), snapshots, access: access(&own) };
-    server.add_routes(Arc::new(Added { routes, rotations, uploader }));
+    server.add_routes(Arc::new(Added { routes, rotations, ca, uploader }));
     Ok(())
 }
 
@@ -129,20 +135,18 @@ fn start_schedule(
 
 /// Returns a reader of the credentials with which a server calls the others.
 fn access(server_directory: &Path) -> Box<dyn Fn() -> Config + Send + Sync> {
-    let pki = server_directory.join("pki");
+    // One file holds the CAs, the certificate and its key, so they belong together.
+    let kubeconfig = server_directory.join(OWN_KUBECONFIG);
     Box::new(move || {
-        let read = |name: &str| std::fs::read(pki.join(name)).ok();
-        Config {
-            ca: read("ca.crt"),
-            identity: read("kubelet-client.crt").zip(read("kubelet-client.key")),
-            tls_server_name: Some(SERVER_NAME.into()),
-            ..Default::default()
-        }
+        let Config { ca, identity, .. } = Config::load(Some(&kubeconfig), None).unwrap_or_default();
+        // No CA at all would mean the system's.
+        let ca = Some(ca.unwrap_or_default());
+        Config { ca, identity, tls_server_name: Some(SERVER_NAME.into()), ..Default::default() }
     })
 }
 
 /// The routes of joining, which make a new server wait while keys are being handed out.
-pub(crate) struct Admission(pub(crate) Enrollment);
+pub(crate) struct Admission(pub(crate) Arc<Enrollment>);
 
 impl isopod_kube_apiserver::Routes for Admission {
     fn checks_caller(&self, path: &str) -> bool {
@@ -167,7 +171,8 @@ impl isopod_kube_apiserver::Routes for Admission {
 
 struct Added {
     routes: Routes,
-    rotations: Rotations,
+    rotations: Arc<Rotations>,
+    ca: CaRotation,
     uploader: Option<Arc<Uploader>>,
 }
 
@@ -180,6 +185,9 @@ impl Added {
         if let Some(uploader) = &self.uploader
             && let Some(reply) = uploader.respond(storage, request).await
         {
+            return Some(reply);
+        }
+        if let Some(reply) = self.ca.respond(storage, request).await {
             return Some(reply);
         }
         match self.rotations.respond(storage, request).await {

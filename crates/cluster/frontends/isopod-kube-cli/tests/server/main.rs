@@ -1,6 +1,7 @@
 //! `isopod server` and `isopod cluster`, from outside.
 
 mod access;
+mod ca_rotation;
 mod clock;
 mod crash;
 mod custom;

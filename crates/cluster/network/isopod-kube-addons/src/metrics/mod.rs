@@ -92,7 +92,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         return Ok(());
     }
 
-    let ca = Config::load(Some(&server.kubeconfig), None)?.ca.ok_or(Error::NoCa)?;
+    let own_ca = Config::load(Some(&server.kubeconfig), None)?.ca.ok_or(Error::NoCa)?;
     let key = Key::new(NAMESPACE, "extension-apiserver-authentication");
     let authentication = TypedInformer::<ConfigMap>::start(
         client,
@@ -108,24 +108,31 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     let api = Arc::new(api::Api::new(Arc::clone(&context), server));
     let handler: Handler = Arc::new(move |request| Box::pin(Arc::clone(&api).respond(request)));
     let mut _server = None;
-    let mut current = None;
+    let mut listening: Option<(Map, u16)> = None;
     loop {
         queue.next().await;
-        let settings = authentication.get(&key).map(|map| map.data.clone());
-        let Some(data) = settings.as_ref().filter(|_| settings != current) else {
+        let Some(mut proxy) = authentication.get(&key).map(|map| map.data.clone()) else {
             queue.done(&());
             continue;
         };
+        // These CAs also sign this server's certificate. Their rotation needs no new listener.
+        let ca = proxy.remove("client-ca-file").map_or_else(|| own_ca.clone(), String::into_bytes);
         let result = async {
-            let listener = Listener::bind(SocketAddr::new(address, 0), Some(tls(server, data)?))?;
-            let port = listener.address().port();
-            _server = Some(Task::spawn(serve(listener, Arc::clone(&handler))));
+            let port = match &listening {
+                Some((settings, port)) if *settings == proxy => *port,
+                _ => {
+                    let tls = tls(server, &proxy)?;
+                    let listener = Listener::bind(SocketAddr::new(address, 0), Some(tls))?;
+                    let port = listener.address().port();
+                    _server = Some(Task::spawn(serve(listener, Arc::clone(&handler))));
+                    listening = Some((proxy, port));
+                    port
+                }
+            };
             register(client, &slice_name, (address, port), &ca).await;
             Ok::<_, ServeError>(())
         };
-        let result = result.await;
-        current = settings.filter(|_| result.is_ok());
-        settle(&queue, &(), "serve the metrics API", result);
+        settle(&queue, &(), "serve the metrics API", result.await);
     }
 }
 
