@@ -40,14 +40,23 @@ static PINNED_KEYS: [PinnedKey<'_>; 2] = [
 
 /// Returns the lines of `/etc/apk/repositories` for a branch, such as `v3.23` or `edge`.
 pub(crate) fn repositories(mirror: &str, branch: &str) -> Result<[String; 2], Error> {
-    let minor = branch.strip_prefix("v3.").and_then(|minor| minor.parse::<u32>().ok());
-    if !matches!((branch, minor), ("edge" | "latest-stable", _) | (_, Some(OLDEST_MINOR..))) {
+    if !matches!((branch, minor(branch)), ("edge" | "latest-stable", _) | (_, Some(OLDEST_MINOR..)))
+    {
         return Err(Error::Refused(format!(
             "--alpine-branch {branch}: expected edge, latest-stable, or v3.{OLDEST_MINOR} or later"
         )));
     }
     let mirror = mirror.trim_end_matches('/');
     Ok(["main", "community"].map(|section| format!("{mirror}/{branch}/{section}")))
+}
+
+/// Returns the first release of a branch, such as `3.23.0`. `edge` and `latest-stable` have none.
+pub(crate) fn release(branch: &str) -> Option<String> {
+    minor(branch).map(|minor| format!("3.{minor}.0"))
+}
+
+fn minor(branch: &str) -> Option<u32> {
+    branch.strip_prefix("v3.")?.parse().ok()
 }
 
 /// Returns the key that signs Alpine's repositories for an architecture.
@@ -122,6 +131,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join(key.name), "key").unwrap();
         assert_eq!(key.fetch(folder.path().to_str().unwrap()).unwrap(), b"key");
+    }
+
+    #[test]
+    fn the_base_layout_names_the_release_for_scanners() {
+        let tree = crate::baselayout::tree(release("v3.22").as_deref()).unwrap();
+        assert_eq!(tree.text("etc/alpine-release"), "3.22.0\n");
+        assert!(tree.text("etc/os-release").contains("ID_LIKE=alpine\nVERSION_ID=3.22.0\n"));
+        assert_eq!(release("edge"), None);
     }
 
     #[test]

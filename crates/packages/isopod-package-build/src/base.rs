@@ -37,6 +37,8 @@ pub(crate) struct Sources<'a> {
     pub(crate) isobox: Option<&'a str>,
     pub(crate) apk: Option<&'a str>,
     pub(crate) ca_bundle: Option<&'a str>,
+    /// The release of Alpine whose packages the image installs, such as `3.23.0`.
+    pub(crate) alpine_release: Option<String>,
 }
 
 /// Writes the packages and an index into the repository at `path`.
@@ -59,7 +61,7 @@ pub(crate) fn write_repository(
         .map_err(Error::io(isobox.display()))?
         .stdout;
     for built in [
-        layout(),
+        layout(sources.alpine_release.as_deref()),
         toolbox(read(&isobox)?, applets),
         package_manager(read(&apk)?),
         certificates(read(Path::new(bundle))?),
@@ -100,10 +102,11 @@ fn control(name: &str, description: &str, provides: &str) -> Control {
     Control { info, ..Control::default() }
 }
 
-fn layout() -> Result<(Control, Tree), String> {
-    let provides = "alpine-baselayout=3.7.0-r0";
-    let control = control(PACKAGES[0], "Base directories and configuration", provides);
-    Ok((control, crate::baselayout::tree()?))
+fn layout(alpine_release: Option<&str>) -> Result<(Control, Tree), String> {
+    let mut provides = "alpine-baselayout=3.7.0-r0".to_owned();
+    provides.extend(alpine_release.map(|release| format!(" alpine-release={release}-r0")));
+    let control = control(PACKAGES[0], "Base directories and configuration", &provides);
+    Ok((control, crate::baselayout::tree(alpine_release)?))
 }
 
 /// Only the binary and the shell belong to the package. The other links are unowned, as on Alpine,

@@ -112,13 +112,7 @@ const ROOT_CRONTAB: &str = "\
 0 5 1 * * run-parts /etc/periodic/monthly
 ";
 
-const OS_RELEASE: &str = concat!(
-    "NAME=isopod\nID=isopod\nID_LIKE=alpine\nVERSION_ID=",
-    env!("CARGO_PKG_VERSION"),
-    "\nPRETTY_NAME=\"isopod base\"\n"
-);
-
-const FILES: [(&str, &str); 12] = [
+const FILES: [(&str, &str); 11] = [
     ("etc/fstab", ""),
     ("etc/hostname", "localhost\n"),
     (
@@ -127,7 +121,6 @@ const FILES: [(&str, &str); 12] = [
     ),
     ("etc/motd", ""),
     ("etc/nsswitch.conf", "passwd: files\ngroup: files\nshadow: files\nhosts: files dns\n"),
-    ("etc/os-release", OS_RELEASE),
     ("etc/profile", PROFILE),
     ("etc/profile.d/20locale.sh", LOCALE),
     ("etc/protocols", include_str!("baselayout/protocols")),
@@ -136,8 +129,8 @@ const FILES: [(&str, &str); 12] = [
     ("etc/sysctl.conf", ""),
 ];
 
-/// Returns the files of the package `isopod-baselayout`.
-pub(crate) fn tree() -> Result<Tree, String> {
+/// Returns the files of the package `isopod-baselayout`, for a release of Alpine or for none.
+pub(crate) fn tree(alpine_release: Option<&str>) -> Result<Tree, String> {
     let mut tree = Tree::default();
     DIRECTORIES.split_whitespace().try_for_each(|path| tree.directory(path, 0o755))?;
     SPECIAL_DIRECTORIES.iter().try_for_each(|(path, mode)| tree.directory(path, *mode))?;
@@ -145,7 +138,21 @@ pub(crate) fn tree() -> Result<Tree, String> {
     FILES.iter().try_for_each(|(path, text)| tree.write(path, 0o644, *text))?;
     tree.write("etc/crontabs/root", 0o600, ROOT_CRONTAB)?;
     add_accounts(&mut tree)?;
+    add_release(&mut tree, alpine_release)?;
     Ok(tree)
+}
+
+/// Scanners choose their advisories by these files: Grype by `ID_LIKE` and `VERSION_ID`, and Trivy
+/// by `alpine-release`.
+fn add_release(tree: &mut Tree, alpine_release: Option<&str>) -> Result<(), String> {
+    let own = env!("CARGO_PKG_VERSION");
+    let version = alpine_release.unwrap_or(own);
+    let os_release = format!(
+        "NAME=isopod\nID=isopod\nID_LIKE=alpine\nVERSION_ID={version}\nIMAGE_VERSION={own}\n\
+         PRETTY_NAME=\"isopod base\"\n"
+    );
+    tree.write("etc/os-release", 0o644, os_release)?;
+    alpine_release.map_or(Ok(()), |it| tree.write("etc/alpine-release", 0o644, format!("{it}\n")))
 }
 
 fn add_accounts(tree: &mut Tree) -> Result<(), String> {

@@ -271,10 +271,11 @@ fn build_image(flags: &Parsed) -> Result<(), Error> {
 }
 
 fn build_base(flags: &Parsed) -> Result<(), Error> {
-    let sources = base::Sources {
+    let mut sources = base::Sources {
         isobox: flags.get("isobox"),
         apk: flags.get("apk"),
         ca_bundle: flags.get("ca-bundle"),
+        alpine_release: None,
     };
     let scratch = tempfile::tempdir().map_err(Error::io("create a temporary directory"))?;
     let mut contents = Contents {
@@ -288,6 +289,13 @@ fn build_base(flags: &Parsed) -> Result<(), Error> {
         ["alpine-branch", "alpine-mirror", "alpine-keys"].iter().any(|name| flags.given(name));
     if flags.on("alpine") || has_alpine_option {
         add_alpine(flags, &mut contents, scratch.path())?;
+        sources.alpine_release =
+            alpine::release(flags.get("alpine-branch").unwrap_or(alpine::BRANCH));
+        if sources.alpine_release.is_none() {
+            say(
+                "WARNING: vulnerability scanners need a numbered --alpine-branch to match packages",
+            );
+        }
     }
 
     base::write_repository(scratch.path(), &sources, &[])?;

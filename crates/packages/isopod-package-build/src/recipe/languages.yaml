@@ -40,6 +40,42 @@ go/build:
     go build -o "${{targets.contextdir}}/${{inputs.prefix}}/${{inputs.install-dir}}/${{inputs.output}}" \
       "$@" ${{inputs.packages}}
 
+# The recipe's environment supplies Go.
+go/build/v2:
+  needs: {packages: [busybox, ca-certificates-bundle]}
+  inputs:
+    packages: {default: .}
+    output: {}
+    modroot: {default: .}
+    prefix: {default: usr}
+    install-dir: {default: bin}
+    tags: {}
+    toolchaintags: {default: "netgo,osusergo"}
+    ldflags: {}
+    strip: {default: -w}
+    buildmode: {default: default}
+    experiments: {}
+    amd64: {default: v2}
+    arm64: {default: v8.0}
+    extra-args: {}
+    # Go uses a vendor directory by itself, and this version changes no dependencies.
+    vendor: {default: "false"}
+    ignore-untracked-files: {default: "true"}
+  pipeline:
+    - runs: |
+        cd "${{inputs.modroot}}"
+        export GOMODCACHE=/var/cache/gomod GOEXPERIMENT="${{inputs.experiments}}"
+        export GOAMD64="${{inputs.amd64}}" GOARM64="${{inputs.arm64}}"
+        if [ "${{inputs.ignore-untracked-files}}" = true ]; then
+          echo '*' >/tmp/git-ignore
+          export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=core.excludesFile GIT_CONFIG_VALUE_0=/tmp/git-ignore
+        fi
+        set -- -trimpath -buildmode "${{inputs.buildmode}}" -tags "${{inputs.toolchaintags}},${{inputs.tags}}"
+        set -- "$@" -ldflags "${{inputs.strip}} ${{inputs.ldflags}}" ${{inputs.extra-args}}
+        go build -o "${{targets.contextdir}}/${{inputs.prefix}}/${{inputs.install-dir}}/${{inputs.output}}" \
+          "$@" ${{inputs.packages}}
+    - uses: strip
+
 go/install:
   needs: {packages: ["${{inputs.go-package}}", build-base, busybox, ca-certificates-bundle, git]}
   inputs:
@@ -144,3 +180,40 @@ ruby/clean:
     gems="${{targets.contextdir}}$(ruby -e 'print Gem.default_dir')"
     rm -rf "$gems/cache" "$gems/build_info"
     [ ! -d "$gems" ] || find "$gems" \( -name mkmf.log -o -name gem_make.out \) -exec rm {} +
+
+pecl/phpize:
+  needs: {packages: [autoconf, busybox]}
+  inputs:
+    php-config: {default: php-config}
+    prefix: {default: /usr}
+  runs: phpize && ./configure --with-php-config="${{inputs.php-config}}" --prefix="${{inputs.prefix}}"
+
+pecl/install:
+  needs: {packages: [automake, busybox]}
+  inputs:
+    extension: {required: true}
+  runs: |
+    make install INSTALL_ROOT='${{targets.contextdir}}'
+    settings='${{targets.contextdir}}/etc/php/conf.d'
+    mkdir -p "$settings"
+    echo "extension=${{inputs.extension}}.so" >"$settings/${{inputs.extension}}.ini"
+
+R/build:
+  needs: {packages: [R, R-dev, R-doc, busybox]}
+  inputs:
+    # These two only describe the source in `path`.
+    package: {required: true}
+    version: {required: true}
+    path: {default: .}
+  runs: |
+    library='${{targets.contextdir}}/usr/lib/R/library'
+    mkdir -p "$library"
+    R CMD INSTALL --library="$library" "${{inputs.path}}"
+
+npm/install:
+  needs: {packages: [busybox, nodejs, npm]}
+  inputs:
+    package: {required: true}
+    version: {required: true}
+    prefix: {default: "${{targets.contextdir}}/usr"}
+  runs: npm install --global --prefix "${{inputs.prefix}}" "${{inputs.package}}@${{inputs.version}}"

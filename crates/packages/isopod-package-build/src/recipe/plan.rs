@@ -110,6 +110,7 @@ pub(super) fn plan(
 
 fn variables(recipe: &Recipe, arch: &str) -> Result<Strings, String> {
     let package = &recipe.package;
+    let vendor = if arch == "x86_64" { "pc" } else { "unknown" };
     let pairs = [
         ("package.name", package.name.clone()),
         ("package.version", package.version.clone()),
@@ -128,8 +129,12 @@ fn variables(recipe: &Recipe, arch: &str) -> Result<Strings, String> {
                 .map_or(arch, |(_, oci, _)| oci)
                 .to_owned(),
         ),
-        ("host.triplet.gnu", format!("{arch}-unknown-linux-gnu")),
+        ("host.triplet.gnu", format!("{arch}-{vendor}-linux-gnu")),
         ("host.triplet.rust", format!("{arch}-unknown-linux-gnu")),
+        ("cross.triplet.gnu.glibc", format!("{arch}-{vendor}-linux-gnu")),
+        ("cross.triplet.gnu.musl", format!("{arch}-{vendor}-linux-musl")),
+        ("cross.triplet.rust.glibc", format!("{arch}-unknown-linux-gnu")),
+        ("cross.triplet.rust.musl", format!("{arch}-unknown-linux-musl")),
     ];
     let mut variables: Strings = pairs.map(|(key, value)| (key.to_owned(), value)).into();
     let own = substitute_all(&recipe.vars, &variables)?;
@@ -364,6 +369,87 @@ mod tests {
         assert!(error.contains("`run`"), "{error}");
     }
 
+    /// Runs a recipe's scripts on this machine, in a workspace of its own. Returns their output.
+    fn run(rest: &str) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        let workspace = directory.path().to_str().unwrap();
+        let plan = planned(rest, &[]).unwrap();
+        for output in &plan.outputs {
+            let path = format!("{workspace}/{OUTPUT}/{}", output.control.info.name);
+            std::fs::create_dir_all(path).unwrap();
+        }
+
+        let mut text = String::new();
+        for Command { script, .. } in plan.commands {
+            let script = format!("exec 2>&1\n{}", script.replace(WORKSPACE, workspace));
+            let mut shell = std::process::Command::new("sh");
+            shell.args(["-ec", &script]).current_dir(workspace).env_clear();
+            shell.envs([
+                ("PATH", "/usr/bin:/bin"),
+                ("HOME", workspace),
+                ("SOURCE_DATE_EPOCH", "0"),
+            ]);
+            let output = shell.output().unwrap();
+            text += &String::from_utf8_lossy(&output.stdout);
+            if !output.status.success() {
+                return text + "failed";
+            }
+        }
+        text
+    }
+
+    #[test]
+    fn git_checkout_pins_the_source() {
+        // The branch `main` has the commits `one` and `two`, and `fixes` has `one` and `fix`.
+        let checkout = |inputs: &str| {
+            run(&format!(
+                r#"pipeline:
+  - runs: |
+      git config --global user.name a; git config --global user.email a@localhost
+      git init -q -b main origin; cd origin
+      commit() {{ : >$1; git add $1; git commit -qm $1; git rev-parse HEAD >../$1.id; }}
+      commit one; git tag -am v1 v1; commit two; git checkout -qb fixes v1; commit fix
+  - {{uses: git-checkout, with: {{repository: ../origin, destination: source, {inputs}}}}}
+  - runs: cd source; echo files * $(git tag --points-at HEAD)"#
+            ))
+        };
+        for (inputs, expected) in [
+            ("tag: v1, expected-commit: $(cat ../one.id)", "files one v1\n"),
+            ("tag: v1, expected-commit: $(cat ../two.id)", "failed"),
+            ("tag: v1, branch: main", "not both\nfailed"),
+            ("branch: main", "files one two\n"),
+            ("branch: main, expected-commit: $(cat ../one.id)", "files one\n"),
+            ("branch: main, expected-commit: $(cat ../fix.id)", "failed"),
+            ("branch: main, expected-commit: FETCH_HEAD", "expected FETCH_HEAD\nfailed"),
+            ("branch: main, cherry-picks: \"# a\\nfixes/FETCH_HEAD: b\"", "files fix one two\n"),
+        ] {
+            let output = checkout(inputs);
+            assert!(output.ends_with(expected), "{inputs}: {output}");
+        }
+    }
+
+    #[test]
+    fn splits_take_their_files_from_the_right_package() {
+        let output = run(r#"pipeline:
+  - runs: |
+      cd ${{targets.destdir}}; mkdir -p usr/lib/plugins usr/share/doc usr/share/info ../b/usr/bin
+      touch usr/lib/libx.so.1 usr/lib/liby.so.1 usr/lib/plugins/libx.so.1 ../b/usr/bin/b ../b/libb.a
+      touch usr/share/doc/README usr/share/info/a.info usr/share/info/dir
+      ln -s libx.so.1 usr/lib/libx.so; ln -s libx.so.1 usr/lib/plugins/libx.so
+subpackages:
+  - name: b
+  - {name: b-bin, pipeline: [{uses: split/bin}]}
+  - {name: b-static, pipeline: [{uses: split/static, with: {package: b}}]}
+  - {name: dev, pipeline: [{uses: split/dev}]}
+  - {name: libx, pipeline: [{uses: split/lib, with: {patterns: x}}]}
+  - name: doc
+    pipeline: [{uses: split/alldocs}, {runs: "cd melange-out; find * ! -type d | sort"}]"#);
+        let expected = "a/usr/lib/liby.so.1 a/usr/lib/plugins/libx.so a/usr/lib/plugins/libx.so.1 \
+            b-bin/usr/bin/b b-static/libb.a dev/usr/lib/libx.so doc/usr/share/doc/README \
+            doc/usr/share/info/a.info libx/usr/lib/libx.so.1";
+        assert_eq!(Vec::from_iter(output.lines()).join(" "), expected);
+    }
+
     #[test]
     fn language_pipelines_plan_into_valid_scripts() {
         let steps = "pipeline:
@@ -377,11 +463,16 @@ mod tests {
   - uses: python/build-wheel
   - uses: python/install
   - uses: perl/make
-  - uses: perl/cleanup";
+  - uses: perl/cleanup
+  - uses: go/build/v2
+  - uses: pecl/phpize
+  - {uses: pecl/install, with: {extension: a}}
+  - {uses: R/build, with: {package: a, version: 1}}
+  - {uses: npm/install, with: {package: a, version: 1}}";
         let plan = planned(steps, &[]).unwrap();
 
         assert!(plan.needs.contains(&"go-1.24".to_owned()), "{:?}", plan.needs);
-        assert_eq!(plan.commands.len(), 11);
+        assert_eq!(plan.commands.len(), 17);
         for Command { script, .. } in plan.commands {
             let status = std::process::Command::new("sh").args(["-nc", &script]).status().unwrap();
             assert!(status.success(), "{script}");
