@@ -53,12 +53,12 @@ fn boot(host: &Host) -> Result<()> {
         watchdog::configure(host),
         trust::refresh(&host.root),
         network::apply(host),
+        host.root.write(CLOCK_HANDED_OVER, b"", 0o644).map_err(Into::into),
     ] {
         if let Err(error) = outcome {
             tracing::warn!("{error:#}");
         }
     }
-    host.root.write(CLOCK_HANDED_OVER, b"", 0o644)?;
     host.generate_units()?;
     Ok(host.init()?.send(&Request::Reload).map(drop)?)
 }

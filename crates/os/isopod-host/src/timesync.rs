@@ -79,7 +79,10 @@ pub(crate) fn read(root: &Root) -> Result<(Servers, Vec<Finding>)> {
     let mut servers = Servers::default();
     let mut findings = Vec::new();
     for file in [SETTINGS.to_owned()].into_iter().chain(drop_ins) {
-        let notes = match isopod_systemd::parse(&root.read(&file)?) {
+        // The service is not root. Failing on a private file would make every update unhealthy.
+        let text = root.read(&file).map_err(|error| isopod_base::chain(&error).to_string());
+        let lines = text.and_then(|text| isopod_systemd::parse(&text).map_err(|it| it.to_string()));
+        let notes = match lines {
             Ok(lines) => lines.iter().filter_map(|line| servers.assign(line).err()).collect(),
             Err(error) => vec![format!("{error}; the file is not applied")],
         };

@@ -1,11 +1,12 @@
 //! A host in a cloud: user data from a mock of the metadata service, `sudo`, a bridge and a VLAN on
-//! a bond, a socket unit, and a watchdog that resets the machine when init hangs.
+//! a bond, a socket unit, the default units, a firewall, a watchdog that resets the machine when
+//! init hangs, and the power button.
 
 use std::process::Stdio;
 
 use anyhow::{Context, Result};
 use isopod_testkit::{Limited, ProcessGuard};
-use isopod_vm::Nic;
+use isopod_vm::{Nic, Qmp};
 
 use super::{Guest, SYSTEM};
 use crate::metadata::{HETZNER, mock};
@@ -38,8 +39,21 @@ storage:
     - path: /etc/NetworkManager/system-connections/vlan.nmconnection
       contents:
         inline: "[connection]\ntype=vlan\n[vlan]\nid=7\nparent=bond0\n[ipv4]\nmethod=manual\naddress1=10.7.0.1/24"
+    - path: /etc/systemd/timesyncd.conf
+      contents: {inline: "[Time]\nNTP=127.0.0.1"}
+    - path: /etc/sysconfig/nftables.conf
+      contents:
+        inline: |
+          table inet filter {
+            chain input {
+              type filter hook input priority filter
+              ct state established,related accept
+              tcp dport 81 limit rate 9/second log reject with tcp reset
+            }
+          }
 systemd:
   units:
+    - {name: nftables.service, enabled: true}
     - name: note.socket
       enabled: true
       contents: "[Socket]\nListenDatagram=/dev/log\n[Install]\nWantedBy=sockets.target"
@@ -68,7 +82,8 @@ fn a_host_is_provisioned_from_user_data_and_operated_without_root() -> Result<()
 
     let mut machine = guest.machine()?;
     machine.nics.push(Nic::user(Vec::new()));
-    let _machine = ProcessGuard::spawn(machine.command()?.stdin(Stdio::null()))?;
+    machine.qmp = Some(guest.scratch.path("qmp"));
+    let mut process = ProcessGuard::spawn(machine.command()?.stdin(Stdio::null()))?;
     let boots = |count: usize| {
         let is_up = || guest.console().matches("sshd.service started").count() >= count;
         Limited::seconds(900).until("sshd", is_up).context(guest.console())
@@ -78,6 +93,7 @@ fn a_host_is_provisioned_from_user_data_and_operated_without_root() -> Result<()
     guest.expect_as("core", "sudo -i sh -c 'id -u; pwd'", "0 /var/roothome")?;
     guest.expect_as("guest", "sudo id -u; sudo id -g", "0 sudo: guest may not run")?;
     guest.expect_as("core", "logger knock; cat /run/note", "knock")?;
+    check_default_units(&guest)?;
     check_network(&guest)?;
     guest.ssh("core", "sudo isopod-init restart network")?;
     check_network(&guest)?;
@@ -87,7 +103,27 @@ fn a_host_is_provisioned_from_user_data_and_operated_without_root() -> Result<()
     guest.expect_as("core", &format!("sleep 25; {timeout}"), "active 20")?;
     assert_eq!(guest.console().matches("has a timeout of 20 s").count(), 1);
     guest.ssh("core", HANG)?;
-    boots(2)
+    boots(2)?;
+
+    check_default_units(&guest)?;
+    Qmp::connect(&guest.scratch.path("qmp"))?.execute("system_powerdown", serde_json::json!({}))?;
+    Limited::seconds(900).wait(&mut process).with_context(|| guest.console())?;
+    assert!(guest.console().contains("the power button was pressed"), "{}", guest.console());
+    Ok(())
+}
+
+/// A default unit that fails or restarts would make every update fall back.
+fn check_default_units(guest: &Guest) -> Result<()> {
+    let units = "sudo isopod-init status | awk '/^(docker|isopod-journal|isopod-power|nftables|systemd-time)/ \
+        {print $2, $3}'";
+    guest.expect_as("core", units, ["active 0"; 5].join(" ").as_str())?;
+    guest.expect_as("core", "ps -o user,args | grep 'ntp[d]'", "65534 ntpd -n -p 127.0.0.1")?;
+    let ports =
+        "for port in 81 82; do sudo httpd -p $port -h /tmp; nc -z 127.0.0.1 $port; echo $?; done";
+    guest.expect_as("core", &format!("({ports}) 2>/dev/null"), "1 0")?;
+    let paths = "ls /dev/input/event0 /run/systemd/journal/socket /etc/ssl/certs/ca-certificates.crt \
+        >/dev/null && readlink /mnt";
+    guest.expect_as("core", paths, "/var/mnt")
 }
 
 fn check_network(guest: &Guest) -> Result<()> {
