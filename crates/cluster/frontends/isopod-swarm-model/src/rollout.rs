@@ -8,6 +8,7 @@
 //! - The failure action starts when the failures exceed `MaxFailureRatio` of the slots that the
 //!   update has to replace.
 //! - The update is complete when `Monitor` has passed since the last task was running.
+//! - A rollback that has no slot to replace, such as that of a scale, is complete at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -51,6 +52,9 @@ pub fn advance(observed: &Observed<'_>, now: Timestamp) -> Rollout {
         UpdateState::None if keeps_tasks && !update.outdated_slots().is_empty() => {
             update.with_status(&UpdateStatus::new(UpdateState::Updating, "update in progress", now))
         }
+        UpdateState::RollbackStarted if update.has_nothing_to_replace() => {
+            update.with_status(&update.completed())
+        }
         UpdateState::Updating | UpdateState::RollbackStarted => match update.culprit() {
             Some(task) => update.stop(task),
             None => update.progress(),
@@ -82,6 +86,22 @@ impl<'a> Update<'a> {
         let pods = self.observed.task_pods().filter(|pod| !self.observed.is_archived(pod));
         let outdated = pods.filter(|pod| pod.label(labels::REVISION) != Some(&self.revision));
         outdated.map(|pod| self.observed.slot_of(&pod).map(str::to_owned)).collect()
+    }
+
+    /// Returns whether no slot has another revision, and no task has been started yet.
+    fn has_nothing_to_replace(&self) -> bool {
+        let is_superseded = |old: &Task| {
+            self.current_tasks().any(|task| {
+                task.slot == old.slot && (task.created > old.created || task.is(State::Running))
+            })
+        };
+        // A slot whose task has just failed may have no pod for a moment.
+        let tasks = self.observed.tasks();
+        let mut failed = tasks.filter(|task| task.revision != self.revision && task.is_over());
+
+        self.outdated_slots().is_empty()
+            && self.current_tasks().all(|task| task.created < self.began)
+            && failed.all(is_superseded)
     }
 
     /// Returns the slots that had a task of this revision from the start, as after a rollback or

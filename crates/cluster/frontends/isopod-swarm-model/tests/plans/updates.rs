@@ -150,6 +150,35 @@ fn a_failed_rollback_pauses() {
 }
 
 #[test]
+fn a_rollback_with_no_slot_to_replace_monitors_no_task() {
+    let state = |prepare: fn(&mut World)| {
+        let mut world = World::new(&json!({}), &json!({}));
+        world.service.document["UpdateStatus"] =
+            json!({"State": "rollback_started", "StartedAt": at(50).rfc3339()});
+        prepare(&mut world);
+        let rollout = world.observe(|it| rollout::advance(it, at(100)));
+        rollout
+            .record
+            .map_or("rollback_started".into(), |it| Service(&it).update_state().to_owned())
+    };
+
+    assert_eq!(state(|_| {}), "rollback_completed");
+    assert_eq!(state(|world| world.failed("1", 10..11, &[])), "rollback_completed");
+    assert_eq!(state(|world| _ = world.outdated("old", "1")), "rollback_started");
+    assert_eq!(state(|world| world.failed("1", 60..61, &[])), "rollback_paused");
+
+    let after_a_failed_release = state(|world| {
+        let image = |world: &mut World, name: &str| {
+            world.service.document["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = name.into();
+        };
+        image(world, "broken");
+        world.failed("1", 40..41, &[]);
+        image(world, "a");
+    });
+    assert_eq!(after_a_failed_release, "rollback_started");
+}
+
+#[test]
 fn a_start_first_update_that_continues_completes_beside_the_old_task() {
     for (order, expected) in [("start-first", "completed"), ("stop-first", "updating")] {
         let mut world = World::updating(&json!({"FailureAction": "continue", "Order": order}));
