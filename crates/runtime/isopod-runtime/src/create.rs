@@ -192,7 +192,7 @@ pub(crate) fn create(
         conversation::send_terminal(socket, &master)?;
     }
     if !late_groups {
-        state.set_process(child.pid)?;
+        state.set_process(child.pid).map_err(|error| with_last_words(error, &ours))?;
         state.cgroup = undo.cgroup.as_ref().map(|cgroup| cgroup.paths().clone());
     }
     draft
@@ -227,6 +227,16 @@ pub(crate) fn create(
         terminal: conversation.terminal,
         warnings: plan.warnings,
     })
+}
+
+/// Replaces the bare news of the process's death by the reason that it has sent, if any.
+fn with_last_words(error: Error, channel: &Channel) -> Error {
+    if matches!(error, Error::InitDied { .. })
+        && let Ok(Some((ToParent::Failed { text, kind }, _))) = channel.hear()
+    {
+        return Error::Init { text, kind: kind.into() };
+    }
+    error
 }
 
 /// Splits the streams into what the child gets and where a terminal is sent.

@@ -128,6 +128,10 @@ fn make_parent_private(rootfs: &Path) -> Result<()> {
             Ok(()) => return Ok(()),
             // Not the root of a mount: the one that it lies on is further up.
             Err(rustix::io::Errno::INVAL) => {}
+            // Out of reach for the root of a user namespace, so `attach_root` covers `/` instead.
+            Err(rustix::io::Errno::ACCESS) if path.parent().is_some() => {
+                return make_parent_private(Path::new("/"));
+            }
             Err(error) => return Err(Error::file("make private the mount of", path)(error)),
         }
     }
