@@ -18,6 +18,7 @@ use rustix::mount::{
     OpenTreeFlags, UnmountFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string, fsmount,
     fsopen, mount, mount_change, move_mount, open_tree, unmount,
 };
+use rustix::thread::{CapabilitiesSecureBits, Gid, Uid, set_capabilities_secure_bits};
 
 use crate::error::SnapshotError;
 
@@ -61,7 +62,7 @@ pub struct OverlayMount {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct MountOptions<'a> {
     /// A user namespace whose ids the files are to have: the disk keeps the unshifted ones
-    /// (Linux 5.19; 6.15 for overlays).
+    /// (Linux 5.19).
     pub idmap: Option<BorrowedFd<'a>>,
     /// Mount read-only, whatever the snapshot is.
     pub read_only: bool,
@@ -133,8 +134,9 @@ impl OverlayMount {
             // cut in between. After one, nobody asks for that snapshot any more.
             let _ = std::fs::remove_dir_all(upper.join("work/work/incompat"));
         }
-        if options.idmap.is_some() {
-            return self.by_fsopen(options).map_err(failed);
+        if let Some(user_namespace) = options.idmap {
+            let mount = || self.map_layers(user_namespace).and_then(|()| self.by_mount(options));
+            return in_private_namespace(mount).map_err(failed);
         }
         if !NEEDS_LEGACY_MOUNT.load(Ordering::Relaxed) {
             match self.by_fsopen(options) {
@@ -145,6 +147,28 @@ impl OverlayMount {
         let tree = in_private_namespace(|| self.by_mount(options)).map_err(failed)?;
         NEEDS_LEGACY_MOUNT.store(true, Ordering::Relaxed);
         Ok(tree)
+    }
+
+    /// Covers each layer with an idmapped mount of itself, and gives the thread mapped IDs.
+    ///
+    /// Before Linux 6.15, overlayfs takes only layers that are attached. It writes its work
+    /// directory as the user who mounted it, and turns read-only if the mapping lacks that user.
+    fn map_layers(&self, user_namespace: BorrowedFd<'_>) -> io::Result<()> {
+        for path in self.lower.iter().chain(&self.writable) {
+            let tree = clone_tree(path)?;
+            mount_setattr(tree.as_fd(), c"", false, &MountAttr::default(), Some(user_namespace))
+                .map_err(|error| {
+                    let path = path.display();
+                    io::Error::other(format!("{path} cannot be an idmapped mount: {error}"))
+                })?;
+            move_mount(&tree, c"", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+        }
+
+        let Some(upper) = &self.writable else { return Ok(()) };
+        let owner = rustix::fs::stat(upper)?;
+        set_capabilities_secure_bits(CapabilitiesSecureBits::NO_SETUID_FIXUP)?;
+        rustix::thread::set_thread_res_gid(None, Gid::from_raw(owner.st_gid), None)?;
+        Ok(rustix::thread::set_thread_res_uid(None, Uid::from_raw(owner.st_uid), None)?)
     }
 
     fn is_read_only(&self, options: &MountOptions<'_>) -> bool {
@@ -176,10 +200,10 @@ impl OverlayMount {
         let fs = fsopen(c"overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
         fsconfig_set_string(&fs, c"source", c"overlay")?;
         for path in &self.lower {
-            fsconfig_set_string(&fs, c"lowerdir+", short_path(path, options.idmap, &mut pins)?)?;
+            fsconfig_set_string(&fs, c"lowerdir+", short_path(path, &mut pins)?)?;
         }
         if let Some(upper) = &self.writable {
-            let upper = short_path(upper, options.idmap, &mut pins)?;
+            let upper = short_path(upper, &mut pins)?;
             fsconfig_set_string(&fs, c"upperdir", format!("{upper}/fs"))?;
             fsconfig_set_string(&fs, c"workdir", format!("{upper}/work"))?;
         }
@@ -240,20 +264,8 @@ fn in_private_namespace<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) ->
     })
 }
 
-/// The path as `fsconfig` takes it: itself if it is short, else by a descriptor; with an id
-/// mapping, by the descriptor of a mapped mount of it.
-fn short_path(
-    path: &Path,
-    idmap: Option<BorrowedFd<'_>>,
-    pins: &mut Vec<OwnedFd>,
-) -> io::Result<String> {
-    if let Some(user_namespace) = idmap {
-        let fd = clone_tree(path)?;
-        mount_setattr(fd.as_fd(), c"", false, &MountAttr::default(), Some(user_namespace))?;
-        let short = fd_path(&fd);
-        pins.push(fd);
-        return Ok(short);
-    }
+/// The path as `fsconfig` takes it: itself if it is short, else by a descriptor.
+fn short_path(path: &Path, pins: &mut Vec<OwnedFd>) -> io::Result<String> {
     match path.to_str() {
         // Room for the `/work` of the upper directory.
         Some(text) if text.len() + 5 <= FSCONFIG_STRING => Ok(text.to_owned()),

@@ -86,5 +86,12 @@ fn files_take_the_ids_of_a_user_namespace() {
         let fd = opened.unwrap();
         let path = format!("/proc/self/fd/{}/f", fd.as_raw_fd());
         assert_eq!(std::fs::metadata(&path).unwrap().uid(), 100_000, "{kind:?}");
+
+        // This copies the file up, which fails if the overlay has turned read-only.
+        std::os::unix::fs::chown(&path, Some(100_007), None).unwrap();
+        drop(fd);
+        let plain = mounts.open(&MountOptions::default()).unwrap();
+        let path = format!("/proc/self/fd/{}/f", plain.as_raw_fd());
+        assert_eq!(std::fs::metadata(&path).unwrap().uid(), 7, "{kind:?}");
     }
 }
