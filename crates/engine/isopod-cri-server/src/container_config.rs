@@ -12,8 +12,8 @@ use isopod_engine::{
 use isopod_oci::runtime::{Namespace, NamespaceKind};
 use isopod_pods::{PidScope, Sandbox};
 
-use crate::resources;
 use crate::service::Result;
+use crate::{id_mappings, resources};
 
 type Security = v1::LinuxContainerSecurityContext;
 
@@ -72,12 +72,11 @@ fn check(config: &v1::ContainerConfig, security: &Security, sandbox: &Sandbox) -
         "the container has no metadata"
     } else if security.privileged && !sandbox.config.privileged {
         "no privileged container allowed in sandbox"
-    } else if config.mounts.iter().any(|mount| !mount.uid_mappings.is_empty()) {
-        "id-mapped mounts are not supported"
     } else if config.mounts.iter().any(|mount| mount.recursive_read_only && !mount.readonly) {
         "a recursive read-only mount must be read-only"
     } else {
-        return Ok(());
+        let options = security.namespace_options.as_ref();
+        return id_mappings::check_container(options, &config.mounts, sandbox.id_mappings());
     };
     Err(Status::invalid_argument(refusal))
 }
@@ -190,6 +189,7 @@ fn namespaces(security: &Security, sandbox: &Sandbox, directory: &Path) -> Vec<N
         (NamespaceKind::Uts, !pod.host_network),
         (NamespaceKind::Ipc, !pod.host_ipc),
         (NamespaceKind::Pid, joins_pids && pod.pid == PidScope::Pod),
+        (NamespaceKind::User, sandbox.id_mappings().is_some()),
     ];
     let path = |kind: NamespaceKind| Some(directory.join(kind.proc_name()).display().to_string());
     joined

@@ -5,6 +5,7 @@
 
 mod container_config;
 mod containers;
+mod id_mappings;
 mod images;
 mod pod_annotations;
 mod resources;

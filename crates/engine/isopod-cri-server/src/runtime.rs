@@ -53,7 +53,7 @@ impl RuntimeService for Service {
         }
         let features = Some(RuntimeHandlerFeatures {
             recursive_read_only_mounts: true,
-            user_namespaces: false,
+            user_namespaces: isopod_pods::check_user_namespaces().is_ok(),
         });
         let handlers =
             ["", "isopod", "runc"].map(|name| RuntimeHandler { name: name.into(), features });

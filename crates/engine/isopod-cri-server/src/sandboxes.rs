@@ -7,16 +7,21 @@ use isopod_cri::v1::{self, NamespaceMode};
 use isopod_network::Protocol;
 use isopod_pods::{Dns, PidScope, PortMapping, Sandbox, SandboxConfig};
 
+use crate::id_mappings;
 use crate::service::{Result, Service, blocking};
 
 impl Service {
     pub(crate) async fn run_sandbox(self, request: v1::RunPodSandboxRequest) -> Result<String> {
+        let linux = request.config.as_ref().and_then(|config| config.linux.as_ref());
+        let security = linux.and_then(|linux| linux.security_context.as_ref());
+        let users = id_mappings::requested(security.and_then(|it| it.namespace_options.as_ref()))?;
         let mut config = sandbox_config(request)?;
         let task = crate::swarm_task::Task::of(&self.engine, &config)?;
         let swarm = task.map(|task| task.apply_to_sandbox(&mut config)).transpose()?;
 
         let pods = Arc::clone(&self.pods);
-        let id = blocking(move || pods.run_in_swarm(config, swarm.unwrap_or_default())).await?;
+        let id =
+            blocking(move || pods.run_mapped(config, swarm.unwrap_or_default(), users)).await?;
         if let Ok(sandbox) = self.pods.find(&id) {
             self.lend_address(&sandbox).await;
         }
@@ -66,9 +71,6 @@ fn sandbox_config(request: v1::RunPodSandboxRequest) -> Result<SandboxConfig> {
     let linux = config.linux.unwrap_or_default();
     let security = linux.security_context.unwrap_or_default();
     let namespaces = security.namespace_options.unwrap_or_default();
-    if namespaces.userns_options.as_ref().is_some_and(|user| user.mode() != NamespaceMode::Node) {
-        return Err(Status::unimplemented("user namespaces (hostUsers: false) are not supported"));
-    }
     let ports = config.port_mappings.iter().filter(|port| port.host_port != 0);
     Ok(SandboxConfig {
         name: metadata.name,
@@ -151,6 +153,7 @@ pub(crate) fn sandbox_status(sandbox: &Sandbox) -> v1::PodSandboxStatus {
         network: mode(sandbox.config.host_network).into(),
         ipc: mode(sandbox.config.host_ipc).into(),
         pid: pid.into(),
+        userns_options: sandbox.id_mappings().map(id_mappings::report),
         ..Default::default()
     });
     let linux = Some(v1::LinuxPodSandboxStatus { namespaces: Some(v1::Namespace { options }) });

@@ -232,6 +232,9 @@ fn apply_settings(
     create: &mut CreateContainer,
     member: &mut PodMember,
 ) {
+    // As in Docker, a task without a memory limit may swap. A pod's container may not.
+    member.resources.unified.remove("memory.swap.max");
+
     let name = context.task_name();
     create.name = Some(match member.attempt {
         0 => name.to_owned(),

@@ -76,3 +76,5 @@ pub use pods::{PodContainer, PodEvent, PodEventKind, PodMember, TaskContainer};
 pub use spec::apparmor_profile;
 pub use streams::{Attached, InputSink, OutputStream};
 pub use times::parse as parse_time;
+#[doc(hidden)]
+pub use {isopod_oci::runtime::IdMapping, spec::IdMappings};

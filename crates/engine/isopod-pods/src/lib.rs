@@ -23,6 +23,7 @@ mod resolver;
 mod sandbox;
 mod subnets;
 mod swarm;
+mod user_namespace;
 
 pub use init::init_main;
 pub use network::NetworkConfig;
@@ -30,6 +31,7 @@ pub use pods::Pods;
 pub use sandbox::{Dns, PidScope, PortMapping, Sandbox, SandboxConfig};
 pub use subnets::Claim;
 pub use swarm::{EmbeddedDns, Loan, SwarmOptions, Upstream};
+pub use user_namespace::check_user_namespaces;
 
 use isopod_engine::{Error, ErrorKind};
 

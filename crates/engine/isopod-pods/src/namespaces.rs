@@ -1,45 +1,41 @@
 //! A sandbox's directory in the exec root: pinned namespaces, `/dev/shm` and the files of `/etc`.
 
 use std::fs;
-use std::io::Read;
+use std::io::{BufRead, BufReader};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use isopod_engine::{Error, ErrorKind, Result};
+use isopod_engine::{Error, ErrorKind, IdMappings, Result};
 use isopod_network::Namespace;
 use isopod_supervisor::start_ticks;
 use isopod_sys::clone;
 use rustix::mount::{MountFlags, UnmountFlags};
 use rustix::process::{Pid, PidfdFlags, Signal};
 
-use crate::{PidScope, Sandbox, SandboxConfig, failed};
+use crate::{PidScope, Sandbox, SandboxConfig, failed, init, user_namespace};
 
 /// Holds the boot id once the sandbox is complete.
 const READY: &str = "ready";
 /// Holds the id and start time of the pod's init.
 const INIT: &str = "init";
 
-/// As in containerd 2, any user of a pod may listen on any port and ping.
-const NETWORK_DEFAULTS: [(&str, &str); 2] =
-    [("net/ipv4/ip_unprivileged_port_start", "0"), ("net/ipv4/ping_group_range", "0 2147483647")];
-
 /// Creates the directory, its files and the namespaces. Returns the network namespace, if any.
 /// `joined` is the network namespace of the sandbox's pod group, if that exists.
 pub(crate) fn create(
     directory: &Path,
-    config: &SandboxConfig,
+    sandbox: &Sandbox,
     program: &Path,
     joined: Option<&Namespace>,
 ) -> Result<Option<Namespace>> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
     made.map_err(failed(format!("create {}", directory.display())))?;
-    write_files(directory, config)?;
+    write_files(directory, &sandbox.config)?;
     // A thread keeps the namespaces that it unshares, so this one ends with the work.
     let pinned = std::thread::scope(|scope| {
-        scope.spawn(|| pin_all(directory, config, program, joined)).join()
+        scope.spawn(|| pin_all(directory, sandbox, program, joined)).join()
     });
     pinned.map_err(|_| Error::new(ErrorKind::Internal, "a thread of the engine failed"))??;
     let network = Namespace::mounted_at(&directory.join("net"))?;
@@ -51,10 +47,15 @@ pub(crate) fn create(
 
 fn pin_all(
     directory: &Path,
-    config: &SandboxConfig,
+    sandbox: &Sandbox,
     program: &Path,
     joined: Option<&Namespace>,
 ) -> Result<()> {
+    let config = &sandbox.config;
+    let mappings = sandbox.id_mappings();
+    if let Some(mappings) = mappings {
+        user_namespace::create(directory, mappings, program)?;
+    }
     if let Some(network) = joined {
         rustix::thread::move_into_link_name_space(network.as_fd(), None)
             .map_err(failed("enter the network of the pod group"))?;
@@ -66,7 +67,9 @@ fn pin_all(
         ("ipc", clone::NEW_IPC, !config.host_ipc),
     ];
     for (name, flag, _) in own.into_iter().filter(|(.., wanted)| *wanted) {
-        clone::unshare(flag).map_err(failed(format!("create the {name} namespace")))?;
+        if mappings.is_none() {
+            clone::unshare(flag).map_err(failed(format!("create the {name} namespace")))?;
+        }
         pin(&format!("/proc/thread-self/ns/{name}"), &directory.join(name))?;
     }
     if !config.host_network {
@@ -74,9 +77,12 @@ fn pin_all(
             rustix::system::sethostname(config.hostname.as_bytes())
                 .map_err(failed(format!("set the host name {:?}", config.hostname)))?;
         }
-        for (path, value) in NETWORK_DEFAULTS.iter().filter(|_| joined.is_none()) {
-            // The second is refused in a user namespace that lacks some groups.
-            let _ = fs::write(format!("/proc/sys/{path}"), value);
+        if joined.is_none() {
+            // As in containerd 2, any user of a pod may listen on any port and ping. The second is
+            // refused if the engine's own user namespace lacks some groups.
+            let groups = mappings.map_or("0 2147483647".to_owned(), user_namespace::all_groups);
+            let _ = write_sysctl(mappings, "net/ipv4/ip_unprivileged_port_start", "0");
+            let _ = write_sysctl(mappings, "net/ipv4/ping_group_range", &groups);
         }
     }
     if !config.host_ipc {
@@ -87,16 +93,24 @@ fn pin_all(
             .map_err(failed("mount the pod's /dev/shm"))?;
     }
     for (name, value) in &config.sysctls {
-        let path = Path::new("/proc/sys").join(sysctl_path(name, config)?);
-        fs::write(path, value).map_err(failed(format!("set sysctl {name} to {value:?}")))?;
+        let path = sysctl_path(name, config)?;
+        write_sysctl(mappings, &path, value)
+            .map_err(failed(format!("set sysctl {name} to {value:?}")))?;
     }
     if config.pid == PidScope::Pod {
-        start_init(directory, program)?;
+        start_init(directory, program, mappings.is_some())?;
     }
     Ok(())
 }
 
-fn pin(namespace: &str, file: &Path) -> Result<()> {
+fn write_sysctl(mappings: Option<&IdMappings>, path: &str, value: &str) -> std::io::Result<()> {
+    match mappings {
+        Some(mappings) => user_namespace::write_sysctl(mappings, path, value),
+        None => fs::write(Path::new("/proc/sys").join(path), value),
+    }
+}
+
+pub(crate) fn pin(namespace: &str, file: &Path) -> Result<()> {
     fs::write(file, "").map_err(failed(format!("create {}", file.display())))?;
     rustix::mount::mount_bind(namespace, file)
         .map_err(failed(format!("pin a namespace at {}", file.display())))
@@ -124,20 +138,43 @@ pub(crate) fn sysctl_path(name: &str, config: &SandboxConfig) -> Result<String> 
     Err(Error::new(ErrorKind::InvalidParameter, message))
 }
 
-fn start_init(directory: &Path, program: &Path) -> Result<()> {
-    clone::unshare(clone::NEW_PID).map_err(failed("create the pid namespace"))?;
+/// Returns the command `isopod pod-init`, with pipes for its output.
+pub(crate) fn init_command(program: &Path) -> Command {
     let mut command = Command::new(program);
-    command.arg0("isopod").arg("pod-init").env_clear().current_dir("/").stdin(Stdio::null());
-    let spawned = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut child = spawned.map_err(failed("start the pod's init"))?;
-    let pid = child.id().cast_signed();
-    let identity = format!("{pid} {}", start_ticks(pid).unwrap_or_default());
-    let recorded = fs::write(directory.join(INIT), identity).is_ok();
-    if recorded && child.stdout.take().is_some_and(|mut output| output.read_exact(&mut [0]).is_ok())
-    {
-        return pin(&format!("/proc/{pid}/ns/pid"), &directory.join("pid"));
+    command.arg0("isopod").arg("pod-init").env_clear().current_dir("/");
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+fn start_init(directory: &Path, program: &Path, has_user_namespace: bool) -> Result<()> {
+    let mut command = init_command(program);
+    if has_user_namespace {
+        // The user namespace must own the PID namespace, or no container could mount `/proc`.
+        let users = fs::File::open(directory.join("user"));
+        command.arg(init::ENTER).stdin(users.map_err(failed("open the user namespace"))?);
+    } else {
+        clone::unshare(clone::NEW_PID).map_err(failed("create the pid namespace"))?;
     }
-    let _ = child.kill();
+    let mut child = command.spawn().map_err(failed("start the pod's init"))?;
+    let mut output = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+
+    let pid = if has_user_namespace {
+        child.wait().map_err(failed("start the pod's init"))?;
+        output.next().and_then(|line| line.ok()?.parse().ok())
+    } else {
+        Some(child.id().cast_signed())
+    };
+    if let Some(pid) = pid {
+        let identity = format!("{pid} {}", start_ticks(pid).unwrap_or_default());
+        let recorded = fs::write(directory.join(INIT), identity).is_ok();
+        if recorded && output.next().is_some_and(|line| line.is_ok()) {
+            return pin(&format!("/proc/{pid}/ns/pid"), &directory.join("pid"));
+        }
+        // Until it has ended, its standard error stays open.
+        if let Some(pid) = Pid::from_raw(pid) {
+            let _ = rustix::process::kill_process(pid, Signal::KILL);
+        }
+    }
     let complaint = child.wait_with_output().map(|output| output.stderr).unwrap_or_default();
     let complaint = String::from_utf8_lossy(&complaint);
     Err(Error::new(ErrorKind::Internal, format!("the pod's init failed: {}", complaint.trim())))
@@ -218,7 +255,7 @@ pub(crate) fn is_intact(directory: &Path, sandbox: &Sandbox) -> bool {
 pub(crate) fn remove(directory: &Path) -> Result<()> {
     let _ = fs::remove_file(directory.join(READY));
     stop_init(directory);
-    for name in ["net", "uts", "ipc", "pid", "shm"] {
+    for name in ["net", "uts", "ipc", "pid", "user", "shm"] {
         // One that stays mounted makes the removal below fail.
         let _ = rustix::mount::unmount(directory.join(name), UnmountFlags::DETACH);
     }

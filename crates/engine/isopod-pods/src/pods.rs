@@ -6,14 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_engine::{Engine, Error, ErrorKind, Result};
+use isopod_engine::{Engine, Error, ErrorKind, IdMappings, Result};
 use isopod_journal::Batch;
 use isopod_network::{Namespace, Subnet};
 
 use crate::network::{Network, NetworkConfig};
 use crate::resolver::Resolvers;
 use crate::subnets::Subnets;
-use crate::{Sandbox, SandboxConfig, SwarmOptions, cni, failed, groups, namespaces};
+use crate::{
+    Sandbox, SandboxConfig, SwarmOptions, cni, failed, groups, namespaces, user_namespace,
+};
 
 const PREFIX: &str = "sandbox/";
 const NETWORK_KEY: &str = "pod-network";
@@ -158,7 +160,21 @@ impl Pods {
 
     /// Creates a sandbox with a swarm's further settings, and returns its id.
     #[doc(hidden)]
-    pub fn run_in_swarm(&self, config: SandboxConfig, mut swarm: SwarmOptions) -> Result<String> {
+    pub fn run_in_swarm(&self, config: SandboxConfig, swarm: SwarmOptions) -> Result<String> {
+        self.run_mapped(config, swarm, None)
+    }
+
+    /// Creates a sandbox that has a user namespace if there are mappings, and returns its id.
+    #[doc(hidden)]
+    pub fn run_mapped(
+        &self,
+        config: SandboxConfig,
+        mut swarm: SwarmOptions,
+        id_mappings: Option<IdMappings>,
+    ) -> Result<String> {
+        if let Some(mappings) = &id_mappings {
+            user_namespace::check(mappings, &config)?;
+        }
         for name in config.sysctls.keys() {
             namespaces::sysctl_path(name, &config)?;
         }
@@ -172,6 +188,7 @@ impl Pods {
         let _alone = groups::group_of(&config).map(|_| lock(&self.grouping));
         let (mut sandbox, member) = self.reserve(config)?;
         sandbox.swarm = swarm;
+        sandbox.id_mappings = id_mappings;
         let outcome = self.set_up(&mut sandbox, member.as_deref());
         // The record of a failed teardown stays, so that the client can stop and remove it.
         let undone = outcome.is_err()
@@ -222,7 +239,7 @@ impl Pods {
         let directory = self.directory(&sandbox.id);
         let program = self.engine.sealed_program();
         let joined = member.map(|id| self.network_namespace(id)).transpose()?;
-        let namespace = namespaces::create(&directory, &sandbox.config, &program, joined.as_ref())?;
+        let namespace = namespaces::create(&directory, sandbox, &program, joined.as_ref())?;
         if let Some(mut attachment) = sandbox.cni.clone().filter(|_| joined.is_none()) {
             sandbox.addresses = attachment.add(sandbox, &directory.join("net"))?;
             sandbox.cni = Some(attachment);
@@ -317,8 +334,8 @@ impl Pods {
         self.lock().sandboxes.values().map(observed).collect()
     }
 
-    /// The directory that holds `net`, `uts`, `ipc`, `pid`, `shm`, `hostname`, `hosts` and
-    /// `resolv.conf` of a ready sandbox.
+    /// The directory that holds `net`, `uts`, `ipc`, `pid`, `user`, `shm`, `hostname`, `hosts`
+    /// and `resolv.conf` of a ready sandbox.
     pub fn directory(&self, id: &str) -> PathBuf {
         self.engine.config().exec_root.join("pods").join(id)
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use isopod_engine::IdMappings;
 use isopod_network::{Protocol, Publication, Subnet};
 use serde::{Deserialize, Serialize};
 
@@ -110,9 +111,18 @@ pub struct Sandbox {
     /// The sandbox that created the network of this one's pod group, as it was then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) founder: Option<Box<Sandbox>>,
+    /// Present if it has a user namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id_mappings: Option<IdMappings>,
 }
 
 impl Sandbox {
+    /// Returns the mappings of its user namespace, if it has one.
+    #[doc(hidden)]
+    pub fn id_mappings(&self) -> Option<&IdMappings> {
+        self.id_mappings.as_ref()
+    }
+
     /// Returns the ID of the container to which it lends its address now.
     #[doc(hidden)]
     pub fn borrower(&self) -> Option<&str> {

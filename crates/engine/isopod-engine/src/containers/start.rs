@@ -210,9 +210,11 @@ impl Engine {
             self.write_files(record)?;
         }
         super::mounts::make_bind_sources(&record.host)?;
+        let users = spec::PodUserNamespace::of(record)?;
         // One that removes itself does so after a power cut, too. A pod's never starts twice.
         let options = isopod_images::MountOptions {
             volatile: record.host.auto_remove || record.pod.is_some(),
+            idmap: users.as_ref().map(AsFd::as_fd),
             ..isopod_images::MountOptions::default()
         };
         let root = self
@@ -227,7 +229,7 @@ impl Engine {
         if record.pod.is_none() || record.is_task() {
             super::files::furnish(&root);
         }
-        let (spec, prepared) = spec::build(self, record, root.as_fd())?;
+        let (mut spec, prepared) = spec::build(self, record, root.as_fd())?;
         if let (Some(_), Some(process)) = (&record.pod, &spec.process) {
             self.containers.find(&record.id)?.change(|record| {
                 if let Some(member) = &mut record.pod {
@@ -236,6 +238,9 @@ impl Engine {
             });
         }
         let (destinations, mounts): (Vec<_>, Vec<_>) = prepared.into_iter().unzip();
+        if let Some(users) = &users {
+            users.apply(&mut spec, &destinations)?;
+        }
         let mut config = self.supervisor_config(record)?;
         config.mounts = destinations;
         write(&directory.join(file::SPEC), &serde_json::to_vec(&spec).expect("plain data"))?;

@@ -15,6 +15,7 @@ mod resources;
 mod seccomp;
 mod security;
 mod support;
+mod user_namespace;
 
 pub use apparmor::apparmor_profile;
 pub(crate) use apparmor::is_available as has_apparmor;
@@ -27,6 +28,8 @@ pub(crate) use process::{exec_process, exec_user};
 pub(crate) use resources::check as check_resources;
 pub(crate) use security::Security;
 pub(crate) use support::discard_unsupported;
+pub use user_namespace::IdMappings;
+pub(crate) use user_namespace::PodUserNamespace;
 
 use crate::containers::Record;
 use crate::error::Result;
