@@ -60,6 +60,20 @@ impl Cgroups {
             .is_some_and(|names| names.split_ascii_whitespace().any(|name| name == "memory"))
     }
 
+    /// Returns the mode of the host's cgroups, if they account for swap.
+    pub(crate) fn swap_controller(&self) -> Option<Mode> {
+        let mode = self.hierarchy.mode();
+        let is_present = if mode == Mode::V2 {
+            // The top group of all has no limits.
+            let groups = fs::read_dir(&self.hierarchy.v2()?.mountpoint).ok()?;
+            groups.flatten().any(|group| group.path().join("memory.swap.max").exists())
+        } else {
+            let top = &self.hierarchy.v1_mount("memory")?.mountpoint;
+            top.join("memory.memsw.limit_in_bytes").exists()
+        };
+        is_present.then_some(mode)
+    }
+
     /// Returns a pod's `cgroup_parent`.
     pub(crate) fn parent(&self, pod: &Pod) -> String {
         format!("/{}", self.path(&self.names(pod.qos(), Some(pod.uid()))).display())

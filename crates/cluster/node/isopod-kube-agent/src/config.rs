@@ -5,12 +5,14 @@ mod container;
 pub(crate) mod docker;
 mod sandbox;
 mod security;
+pub(crate) mod user_namespace;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub(crate) use container::ContainerRequest;
 use isopod_base::files::FileError;
+use isopod_cgroups::Mode;
 use isopod_cri::v1;
 use isopod_kube_pods::names::HostnameTooLong;
 use isopod_kube_pods::resources::{CPU_PERIOD_US, CgroupLimits};
@@ -51,6 +53,8 @@ pub(crate) enum Error {
     #[error("{annotation}: unknown signal {0:?}", annotation = docker::STOP_SIGNAL)]
     UnknownSignal(String),
     #[error(transparent)]
+    UserNamespace(#[from] user_namespace::Error),
+    #[error(transparent)]
     File(#[from] FileError),
     #[error(transparent)]
     MountPoint(#[from] isopod_kube_volumes::Error),
@@ -73,9 +77,13 @@ pub(crate) fn container_resources(
 ) -> v1::LinuxContainerResources {
     let mut linux = linux_resources(pod.container_limits(spec));
     linux.oom_score_adj = pod.oom_score_adj(spec, agent.machine.memory_bytes());
-    // Pods do not swap.
-    linux.memory_swap_limit_in_bytes =
-        if agent.machine.has_swap { linux.memory_limit_in_bytes } else { 0 };
+    // Pods do not swap, even if the node gets its swap space later. In cgroup v1 the limit is one
+    // on memory and swap together, so it cannot hold for a container without a memory limit.
+    match agent.cgroups.swap_controller() {
+        Some(Mode::V2) => drop(linux.unified.insert("memory.swap.max".to_owned(), "0".to_owned())),
+        Some(_) => linux.memory_swap_limit_in_bytes = linux.memory_limit_in_bytes,
+        None => {}
+    }
     // As with the kubelet, a container does not go on without a process that ran out of memory.
     if agent.cgroups.has_v2_memory() {
         linux.unified.insert("memory.oom.group".to_owned(), "1".to_owned());

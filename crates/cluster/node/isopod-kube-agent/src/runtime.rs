@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
+use isopod_base::lock;
 use isopod_cri::{Client, Code, ImageClient, Response, RuntimeClient, Status, v1};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -27,6 +28,8 @@ pub(crate) struct Runtime {
     pub(crate) version: v1::VersionResponse,
     /// The reason for which pods cannot get a network, if there is one.
     pub(crate) network_problem: watch::Sender<Option<String>>,
+    /// The last answer to `Status`, for the features in it.
+    last_status: Mutex<v1::StatusResponse>,
 }
 
 /// A failed call to the runtime, in the runtime's words.
@@ -82,7 +85,12 @@ impl Runtime {
             let request = v1::VersionRequest { version: "0.1.0".into() };
             match call(client.runtime().version(request)).await {
                 Ok(version) => {
-                    return Self { client, version, network_problem: watch::Sender::new(None) };
+                    let network_problem = watch::Sender::new(None);
+                    let runtime =
+                        Self { client, version, network_problem, last_status: Mutex::default() };
+                    // The first pod needs the features. The node's status asks again and again.
+                    runtime.status().await.ok();
+                    return runtime;
                 }
                 Err(error) if attempts % 300 == 10 => {
                     tracing::warn!(endpoint = %endpoint.display(), "waiting for the container runtime: {error}");
@@ -109,15 +117,25 @@ impl Runtime {
     }
 
     pub(crate) async fn status(&self) -> Result<v1::StatusResponse, CallError> {
-        call(self.pods().status(v1::StatusRequest { verbose: false })).await
+        let status = call(self.pods().status(v1::StatusRequest { verbose: false })).await?;
+        lock(&self.last_status).clone_from(&status);
+        Ok(status)
+    }
+
+    pub(crate) fn last_status(&self) -> v1::StatusResponse {
+        lock(&self.last_status).clone()
+    }
+
+    /// Returns the features of a runtime handler. The default one has no name.
+    pub(crate) fn features_of(&self, handler: &str) -> v1::RuntimeHandlerFeatures {
+        let status = lock(&self.last_status);
+        let found = status.runtime_handlers.iter().find(|it| it.name == handler);
+        found.and_then(|it| it.features).unwrap_or_default()
     }
 
     /// Returns whether the default handler can make mounts read-only recursively.
-    pub(crate) async fn has_recursive_read_only(&self) -> bool {
-        let handlers = self.status().await.unwrap_or_default().runtime_handlers;
-        handlers.iter().any(|it| {
-            it.name.is_empty() && it.features.is_some_and(|it| it.recursive_read_only_mounts)
-        })
+    pub(crate) fn has_recursive_read_only(&self) -> bool {
+        self.features_of("").recursive_read_only_mounts
     }
 
     /// Lists the sandboxes of one pod, or of all.

@@ -18,8 +18,16 @@ use crate::worker::Worker;
 
 /// The keys and values of a ConfigMap or a Secret.
 pub(crate) type Data = BTreeMap<String, Vec<u8>>;
-type Informer = TypedInformer<Data>;
+type Informer = TypedInformer<Content>;
 type Name = (SourceKind, Key);
+
+/// The keys of one object.
+#[derive(Clone)]
+struct Content {
+    data: Data,
+    /// A ConfigMap's `binaryData`, which is for volumes alone.
+    binary_data: Data,
+}
 
 /// The watches of all pods.
 #[derive(Default)]
@@ -42,16 +50,18 @@ fn resource(kind: SourceKind) -> Resource {
     }
 }
 
-fn decoder(kind: SourceKind) -> fn(Value) -> Data {
+fn decoder(kind: SourceKind) -> fn(Value) -> Content {
     match kind {
         SourceKind::ConfigMap => |json| {
             let ConfigMap { data, binary_data, .. } = api::decode(json);
             let texts = data.into_iter().map(|(key, text)| (key, text.into_bytes()));
-            texts.chain(binary_data.into_iter().map(|(key, bytes)| (key, bytes.0))).collect()
+            let binary_data = binary_data.into_iter().map(|(key, bytes)| (key, bytes.0)).collect();
+            Content { data: texts.collect(), binary_data }
         },
         SourceKind::Secret => |json| {
             let Secret { data, .. } = api::decode(json);
-            data.into_iter().map(|(key, bytes)| (key, bytes.0)).collect()
+            let data = data.into_iter().map(|(key, bytes)| (key, bytes.0)).collect();
+            Content { data, binary_data: Data::new() }
         },
     }
 }
@@ -62,6 +72,24 @@ pub(crate) async fn read(
     kind: SourceKind,
     name: &str,
 ) -> Result<Option<Data>, Error> {
+    let content = read_content(worker, kind, name).await?;
+    Ok(content.map(|content| content.data.into_iter().chain(content.binary_data).collect()))
+}
+
+/// Returns those keys of [`read`] that can become environment variables.
+pub(crate) async fn read_variables(
+    worker: &Worker,
+    kind: SourceKind,
+    name: &str,
+) -> Result<Option<Data>, Error> {
+    Ok(read_content(worker, kind, name).await?.map(|content| content.data))
+}
+
+async fn read_content(
+    worker: &Worker,
+    kind: SourceKind,
+    name: &str,
+) -> Result<Option<Content>, Error> {
     let key = Key::new(worker.pod().namespace(), name);
     let informer = subscribe(worker, (kind, key.clone()));
 

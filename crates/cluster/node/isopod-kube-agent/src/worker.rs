@@ -236,8 +236,10 @@ impl Worker {
 
     /// Computes the status, and has it written.
     fn publish(&self) {
-        let runtime = &self.agent.runtime.version.runtime_name;
-        if self.state().refresh_status(runtime, &self.agent.host_ips, Timestamp::now()) {
+        let runtime = &self.agent.runtime;
+        let name = &runtime.version.runtime_name;
+        let is_recursive = runtime.has_recursive_read_only();
+        if self.state().refresh_status(name, is_recursive, &self.agent.host_ips, Timestamp::now()) {
             self.writer.wake();
         }
     }

@@ -243,7 +243,7 @@ pub struct Container {
 
 /// Copies a run between its two types, which differ only in `resources`.
 macro_rules! convert_run {
-    ($run:expr => $($target:ident)::+, $resources:expr) => {{
+    ($run:expr => $($target:ident)::+, $resources:expr $(, $absent:ident)?) => {{
         let run = $run;
         $($target)::+ {
             id: run.id,
@@ -262,6 +262,7 @@ macro_rules! convert_run {
             image_ref: run.image_ref,
             health: run.health,
             resources: $resources(&run.resources),
+            $($absent: None,)?
         }
     }};
 }
@@ -293,7 +294,7 @@ impl Container {
     }
 
     fn typed(&self) -> typed::Container {
-        convert_run!(self.clone() => typed::Container, decode)
+        convert_run!(self.clone() => typed::Container, decode, user)
     }
 }
 
@@ -432,6 +433,7 @@ pub fn pod_status(input: &StatusInput<'_>) -> Value {
         previous: &decode(previous),
         progress,
         runtime,
+        has_recursive_read_only: false,
         host_ips,
         now,
     };

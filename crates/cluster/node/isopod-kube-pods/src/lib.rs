@@ -21,6 +21,7 @@ mod conditions;
 mod downward;
 mod environment;
 mod eviction;
+mod id_ranges;
 pub mod names;
 mod observation;
 mod plan;
@@ -50,6 +51,7 @@ pub mod typed {
     pub use crate::downward::Downward;
     pub use crate::environment::{EnvironmentError, environment_sources};
     pub use crate::eviction::{InvalidThreshold, eviction_victim};
+    pub use crate::id_ranges::{IDS_PER_POD, IdPool, InvalidIdPool};
     pub use crate::observation::{Container, Observation};
     pub use crate::plan::plan;
     pub use crate::pod::{ContainerSpec, Pod, container_hash};

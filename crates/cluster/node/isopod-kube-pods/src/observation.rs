@@ -2,7 +2,7 @@
 
 use isopod_base::times::Timestamp;
 use isopod_kube_types::core::{
-    ContainerStatus, PodStatus, Probe, ResourceRequirements, RestartPolicy,
+    ContainerStatus, ContainerUser, PodStatus, Probe, ResourceRequirements, RestartPolicy,
 };
 
 use crate::pod::{ContainerSpec, Pod, Role, container_hash};
@@ -77,6 +77,8 @@ pub struct Container {
     pub image_ref: String,
     /// The `resources` that are in force.
     pub resources: ResourceRequirements,
+    /// The identity of its first process, if the runtime reports that.
+    pub user: Option<Box<ContainerUser>>,
     /// The results of probes and hooks.
     pub health: Health,
 }
@@ -212,6 +214,7 @@ fn as_lost(spec: &ContainerSpec, reported: &ContainerStatus) -> Option<Container
         message: LOST_MESSAGE.into(),
         image: reported.image.clone(),
         image_ref: reported.image_id.clone(),
+        user: reported.user.clone(),
         ..Container::default()
     };
 

@@ -131,11 +131,18 @@ impl Pod {
         self.spec().resources.as_deref().map(side).map(to_amounts).unwrap_or_default()
     }
 
+    /// Returns the amounts at the pod's level, and where it has none the containers' peak.
+    fn peak(&self, side: Side) -> Amounts {
+        let mut peak = self.peak_of_containers(side);
+        peak.extend(self.pod_level(side));
+        peak
+    }
+
     /// Returns the most that containers running at one time have together.
     ///
     /// An init container runs beside the sidecars before it, and ends before the next container
-    /// starts. All others add up. An amount at the pod's level replaces the result.
-    fn peak(&self, side: Side) -> Amounts {
+    /// starts. All others add up.
+    fn peak_of_containers(&self, side: Side) -> Amounts {
         let mut running = Amounts::new();
         let mut peak = Amounts::new();
         for (role, spec) in self.containers() {
@@ -149,14 +156,25 @@ impl Pod {
                 running = total;
             }
         }
-
-        peak.extend(self.pod_level(side));
         peak
     }
 
     /// Returns the settings of the pod's cgroup.
     pub fn cgroup_limits(&self) -> CgroupLimits {
-        CgroupLimits::new(&self.requests(), &self.limits())
+        // Not even its overhead gives such a pod a weight.
+        let is_best_effort = self.status().qos_class == Some(QosClass::BestEffort);
+        let requests = if is_best_effort { Amounts::new() } else { self.requests() };
+        CgroupLimits::new(&requests, &self.limits())
+    }
+
+    /// Returns the size of the sandbox for a runtime that gives it a virtual machine. Unlike the
+    /// cgroup's settings, it leaves out the overhead and the containers without a limit.
+    #[doc(hidden)]
+    pub fn sandbox_limits(&self) -> CgroupLimits {
+        let limits = self.peak(|resources| &resources.limits);
+        let mut requests = limits.clone();
+        requests.extend(self.peak(|resources| &resources.requests));
+        CgroupLimits::new(&requests, &limits)
     }
 
     /// Returns the settings of a container's cgroup. Pod-level limits apply where it has none.
@@ -194,7 +212,7 @@ impl Pod {
 
     /// Returns a container's `oom_score_adj`: the less memory it requests, the sooner it is killed.
     pub fn oom_score_adj(&self, spec: &ContainerSpec, node_memory_bytes: i64) -> i64 {
-        let request = to_amount(&spec.resources.requests, "memory").unwrap_or(0);
+        let request = self.protected_memory_bytes(spec);
         match self.qos() {
             _ if self.spec().priority_class_name == "system-node-critical" => -997,
             Qos::Guaranteed => -997,
@@ -203,5 +221,26 @@ impl Pod {
                 (1000 - request.saturating_mul(1000) / node_memory_bytes.max(1)).clamp(3, 999)
             }
         }
+    }
+
+    /// Returns the memory request that counts for a container's `oom_score_adj`.
+    ///
+    /// The rules are those of the kubelet's `GetContainerOOMScoreAdjust`. A sidecar is not killed
+    /// before all regular containers, and each container has an equal share of what the pod
+    /// requests beyond its containers.
+    fn protected_memory_bytes(&self, spec: &ContainerSpec) -> i64 {
+        let memory =
+            |spec: &ContainerSpec| to_amount(&spec.resources.requests, "memory").unwrap_or(0);
+        let mut own = memory(spec);
+        if self.container(&spec.name).is_some_and(|(role, _)| role == Role::Sidecar) {
+            own = own.max(self.spec().containers.iter().map(memory).min().unwrap_or(0));
+        }
+
+        let of_pod = self.pod_level(|resources| &resources.requests).remove("memory");
+        let of_containers =
+            self.peak_of_containers(|resources| &resources.requests).remove("memory");
+        let rest = of_pod.unwrap_or(0).saturating_sub(of_containers.unwrap_or(0)).max(0);
+        let count = self.spec().init_containers.len() + self.spec().containers.len();
+        own.saturating_add(rest / i64::try_from(count.max(1)).unwrap_or(i64::MAX))
     }
 }

@@ -71,6 +71,8 @@ pub struct StatusInput<'a> {
     pub previous: &'a PodStatus,
     /// The runtime's name, the scheme of container IDs.
     pub runtime: &'a str,
+    /// Whether the runtime can make mounts read-only recursively.
+    pub has_recursive_read_only: bool,
     /// The node's addresses.
     pub host_ips: &'a [String],
     /// The current time.
@@ -179,6 +181,9 @@ pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
         if stored.volume_mounts.is_empty() {
             container.volume_mounts.clear();
         }
+        if stored.user.is_none() {
+            container.user = None;
+        }
         if stored.allocated_resources.is_empty() {
             container.allocated_resources = Map::new();
         }
@@ -240,6 +245,7 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
         image: latest.map_or(&spec.image, |run| &run.image).clone(),
         image_id: latest.map(|run| run.image_ref.clone()).unwrap_or_default(),
         container_id: latest.map(|run| container_id(run, runtime)).unwrap_or_default(),
+        user: latest.and_then(|run| run.user.clone()),
         restart_count: latest.map_or(0, |run| run.attempt.into()),
         ready: latest.is_some_and(|run| match role {
             Role::Init => run.has_succeeded(),
@@ -250,7 +256,8 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
     };
     if role != Role::Ephemeral {
         status.started = Some(latest.is_some_and(|run| run.has_started(spec)));
-        status.volume_mounts = spec.volume_mounts.iter().map(mount_status).collect();
+        status.volume_mounts =
+            spec.volume_mounts.iter().map(|it| mount_status(input, it)).collect();
         if let Some(run) = latest {
             let in_force =
                 if run.state == State::Running { &run.resources } else { &spec.resources };
@@ -271,30 +278,48 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
     let obstacle = progress.waiting.get(&spec.name).filter(|_| !progress.stopping);
     status.state = match (latest, obstacle) {
         (Some(run), _) if run.state == State::Running && !run.health.in_post_start => running(run),
-        (Some(run), Some(obstacle)) if run.state == State::Exited => {
+        (Some(run), Some(obstacle)) if run.state == State::Exited && run.will_restart(input.pod, role) => {
             status.last_state = terminated(run, runtime);
             waiting(&obstacle.reason, &obstacle.message)
         }
-        (Some(run), None) if run.state == State::Exited => terminated(run, runtime),
+        (Some(run), _) if run.state == State::Exited => terminated(run, runtime),
         (_, Some(obstacle)) => waiting(&obstacle.reason, &obstacle.message),
-        _ if progress.stopped && is_initialized_up_to(input, &spec.name) => lost(),
+        _ if progress.stopped && counts_as_lost(input, role, &spec.name) => lost(),
         _ if input.pod.spec().init_containers.is_empty() => waiting("ContainerCreating", ""),
         _ => waiting("PodInitializing", ""),
     };
     status
 }
 
-/// Returns whether all init containers before this container have succeeded.
-fn is_initialized_up_to(input: &StatusInput<'_>, name: &str) -> bool {
-    let before = input.pod.containers().take_while(|(_, spec)| spec.name != name);
-    before
-        .filter(|(role, _)| *role == Role::Init)
-        .all(|(_, spec)| input.observed.latest(&spec.name).is_some_and(Container::has_succeeded))
+/// Returns whether a stopped pod shows a container that never ran as lost, and not as waiting.
+///
+/// As in the kubelet's `TerminatePod`, that is the first init container, and each regular one once
+/// the initialization was complete.
+fn counts_as_lost(input: &StatusInput<'_>, role: Role, name: &str) -> bool {
+    let StatusInput { pod, observed, previous, .. } = *input;
+    // The API server does not let a terminated container wait again.
+    if reported_status(previous, name).is_some_and(|it| it.state.terminated.is_some()) {
+        return true;
+    }
+
+    let init = &pod.spec().init_containers;
+    if matches!(role, Role::Init | Role::Sidecar) {
+        return init.first().is_some_and(|first| first.name == name);
+    }
+
+    let Some((role, last)) = init.last().and_then(|last| pod.container(&last.name)) else {
+        return true;
+    };
+    observed.latest(&last.name).is_some_and(|run| role == Role::Sidecar || run.has_succeeded())
 }
 
-fn mount_status(mount: &VolumeMount) -> VolumeMountStatus {
+fn mount_status(input: &StatusInput<'_>, mount: &VolumeMount) -> VolumeMountStatus {
     let recursive = match mount.recursive_read_only {
-        Some(RecursiveReadOnly::Enabled) => RecursiveReadOnly::Enabled,
+        Some(RecursiveReadOnly::Enabled | RecursiveReadOnly::IfPossible)
+            if input.has_recursive_read_only =>
+        {
+            RecursiveReadOnly::Enabled
+        }
         _ => RecursiveReadOnly::Disabled,
     };
     VolumeMountStatus {

@@ -56,6 +56,7 @@ impl Unsupported {
             host_network: _,
             host_pid: _,
             host_ipc: _,
+            host_users: _,
             share_process_namespace: _,
             runtime_class_name: _,
             enable_service_links: _,
@@ -84,14 +85,12 @@ impl Unsupported {
             host_aliases,
             resources,
             volumes,
-            host_users,
             resource_claims,
             hostname_override,
             security_context,
             other,
         } = spec;
 
-        self.refuse_if(*host_users == Some(false), "user namespaces (hostUsers: false)");
         self.refuse_if(!resource_claims.is_empty(), "resource claims");
         self.ignore_if(hostname_override.is_some(), "spec", "hostnameOverride");
         self.ignore_unknown("spec", other);

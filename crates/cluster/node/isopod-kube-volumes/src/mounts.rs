@@ -48,10 +48,18 @@ pub fn mount_with_helper(
     output.status.success().then_some(()).ok_or_else(complaint)
 }
 
+/// Mounts a tmpfs that is never swapped out, because it may hold Secrets.
 pub(crate) fn mount_tmpfs(path: &Path, options: &str) -> Result<(), Error> {
-    let options = CString::new(options).map_err(at("mount a tmpfs at", path))?;
-    rustix::mount::mount("tmpfs", path, "tmpfs", MountFlags::empty(), &*options)
-        .map_err(at("mount a tmpfs at", path))
+    let mount = |options: &str| {
+        let options = CString::new(options).map_err(|_| Errno::INVAL)?;
+        rustix::mount::mount("tmpfs", path, "tmpfs", MountFlags::empty(), &*options)
+    };
+    let mounted = match mount(&format!("{options},noswap")) {
+        // The option needs Linux 6.4, and the host's own user namespace.
+        Err(Errno::INVAL) => mount(options),
+        outcome => outcome,
+    };
+    mounted.map_err(at("mount a tmpfs at", path))
 }
 
 pub(crate) fn unmount(path: &Path) -> Result<(), Error> {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use isopod_base::files::FileError;
@@ -25,6 +26,13 @@ use crate::{blocking, sources};
 
 const SERVICES_PATIENCE: Duration = Duration::from_secs(5);
 
+/// The processors' counts of thermal events, by which one container can watch another's load.
+static THERMAL_COUNTERS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let processors = fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
+    let counters = processors.map(|processor| processor.path().join("thermal_throttle"));
+    counters.filter(|path| path.exists()).map(|path| path.display().to_string()).collect()
+});
+
 /// The inputs of one container's configuration.
 pub(crate) struct ContainerRequest<'a> {
     pub(crate) worker: &'a Worker,
@@ -34,6 +42,7 @@ pub(crate) struct ContainerRequest<'a> {
     pub(crate) volumes: &'a Volumes,
     pub(crate) devices: &'a [ContainerEdits],
     pub(crate) image: &'a v1::Image,
+    pub(crate) users: &'a v1::UserNamespace,
     pub(crate) attempt: u32,
     pub(crate) crashes: u32,
 }
@@ -73,7 +82,6 @@ impl ContainerRequest<'_> {
             other: _,
         } = spec;
 
-        let security = self.security()?;
         let environment = self.environment().await?;
         let expand = |words: &[String]| words.iter().map(|word| environment.expand(word)).collect();
 
@@ -84,6 +92,9 @@ impl ContainerRequest<'_> {
         let has_own_hosts = volume_mounts.iter().any(|it| it.mount_path == "/etc/hosts");
         mounts.extend(self.managed_mounts(name, has_own_hosts, termination_message_path)?);
         self.create_nested_mount_points(&mounts)?;
+
+        // The kubelet checks this last, which decides the error of a container with two faults.
+        let security = self.security()?;
 
         let mut labels = pod_labels(pod);
         labels.insert("io.kubernetes.container.name".into(), name.clone());
@@ -118,6 +129,11 @@ impl ContainerRequest<'_> {
         };
         self.devices.iter().for_each(|edits| edits.apply(&mut config));
         super::docker::apply(pod, spec, &mut config)?;
+        // With these, a file has the same owner in the pod as on the node.
+        for mount in &mut config.mounts {
+            mount.uid_mappings.clone_from(&self.users.uids);
+            mount.gid_mappings.clone_from(&self.users.gids);
+        }
         Ok(config)
     }
 
@@ -129,11 +145,14 @@ impl ContainerRequest<'_> {
             seccomp_directory: &options.root_directory.join("seccomp"),
             seccomp_default: options.seccomp_default,
             has_app_armor: app_armor.starts_with(b"Y"),
+            masked_paths: &THERMAL_COUNTERS,
         };
         let mut context =
             security::of_container(pod.spec(), spec, image, &host).map_err(|violation| {
                 Error::Security { violation, pod: pod.describe(), container: spec.name.clone() }
             })?;
+
+        context.namespace_options.get_or_insert_default().userns_options = Some(self.users.clone());
 
         // An ephemeral container joins its target, unless the pod shares its processes anyway.
         if let Some(target) = pod.target_of(&spec.name)
@@ -160,7 +179,7 @@ impl ContainerRequest<'_> {
 
         let mut data = SourceData::new();
         for (kind, name) in environment_sources(self.spec) {
-            let object = sources::read(self.worker, kind, &name).await?;
+            let object = sources::read_variables(self.worker, kind, &name).await?;
             data.extend(object.map(|object| ((kind, name), object)));
         }
 
@@ -234,11 +253,11 @@ impl ContainerRequest<'_> {
                 v1::MountPropagation::PropagationPrivate
             }
         };
-        let is_possible = async || self.worker.agent.runtime.has_recursive_read_only().await;
+        let is_possible = self.worker.agent.runtime.has_recursive_read_only();
         let recursive_read_only = match recursive_read_only {
             None | Some(RecursiveReadOnly::Disabled) => false,
-            Some(RecursiveReadOnly::IfPossible) => is_possible().await,
-            Some(_) if is_possible().await => true,
+            Some(RecursiveReadOnly::IfPossible) => is_possible,
+            Some(_) if is_possible => true,
             Some(_) => return Err(Error::NoRecursiveReadOnly(name.clone())),
         };
 

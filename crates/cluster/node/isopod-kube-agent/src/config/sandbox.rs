@@ -21,6 +21,7 @@ pub(crate) fn sandbox(
     worker: &Worker,
     pod: &Pod,
     attempt: u32,
+    users: v1::UserNamespace,
 ) -> Result<v1::PodSandboxConfig, Error> {
     let agent = &worker.agent;
     let spec = pod.spec();
@@ -54,10 +55,10 @@ pub(crate) fn sandbox(
         annotations: BTreeMap::from_iter(pod.meta().annotations.clone()),
         linux: Some(v1::LinuxPodSandboxConfig {
             cgroup_parent: agent.cgroups.parent(pod),
-            security_context: Some(security::of_sandbox(spec)),
+            security_context: Some(security::of_sandbox(spec, users)),
             sysctls: sysctls.collect(),
             overhead: overhead.map(linux_resources),
-            resources: Some(linux_resources(pod.cgroup_limits())),
+            resources: Some(linux_resources(pod.sandbox_limits())),
         }),
     })
 }

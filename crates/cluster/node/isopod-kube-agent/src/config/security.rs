@@ -35,15 +35,23 @@ pub(super) struct Host<'a> {
     /// Whether a container that names no profile gets the runtime's.
     pub(super) seccomp_default: bool,
     pub(super) has_app_armor: bool,
+    /// The paths to mask that depend on the hardware.
+    pub(super) masked_paths: &'a [String],
 }
 
-pub(super) fn of_sandbox(pod: &PodSpec) -> v1::LinuxSandboxSecurityContext {
+pub(super) fn of_sandbox(
+    pod: &PodSpec,
+    users: v1::UserNamespace,
+) -> v1::LinuxSandboxSecurityContext {
     let context = pod.security_context.as_deref().cloned().unwrap_or_default();
     let lasting = pod.init_containers.iter().chain(&pod.containers).map(|it| &it.security_context);
     let contexts = lasting.chain(pod.ephemeral_containers.iter().map(|it| &it.security_context));
 
     v1::LinuxSandboxSecurityContext {
-        namespace_options: Some(namespaces(pod)),
+        namespace_options: Some(v1::NamespaceOption {
+            userns_options: Some(users),
+            ..namespaces(pod)
+        }),
         selinux_options: context.se_linux_options.as_deref().map(selinux),
         run_as_user: id(context.run_as_user),
         // CRI forbids a group without a user.
@@ -97,8 +105,10 @@ pub(super) fn of_container(
     let group = run_as_group.or(shared.run_as_group);
     let names_user = explicit_user.is_some() || group.is_some();
     let is_masked = proc_mount != Some(ProcMount::Unmasked);
-    let paths =
-        |paths: &[&str]| paths.iter().filter(|_| is_masked).map(|it| (*it).to_owned()).collect();
+    let paths = |usual: &[&str], more: &[String]| {
+        let all = usual.iter().map(|it| (*it).to_owned()).chain(more.iter().cloned());
+        all.filter(|_| is_masked).collect()
+    };
 
     Ok(v1::LinuxContainerSecurityContext {
         capabilities: capabilities.map(|capabilities| v1::Capability {
@@ -123,8 +133,8 @@ pub(super) fn of_container(
         supplemental_groups: supplemental_groups(&shared),
         supplemental_groups_policy: groups_policy(&shared).into(),
         no_new_privs: allow_privilege_escalation == Some(false),
-        masked_paths: paths(&MASKED_PATHS),
-        readonly_paths: paths(&READONLY_PATHS),
+        masked_paths: paths(&MASKED_PATHS, host.masked_paths),
+        readonly_paths: paths(&READONLY_PATHS, &[]),
         seccomp: Some(seccomp(
             seccomp_profile.as_deref().or(shared.seccomp_profile.as_deref()),
             host,
@@ -238,8 +248,12 @@ mod tests {
         let username = if uid.is_some() { String::new() } else { user.to_owned() };
         let image = v1::Image { uid, username, ..Default::default() };
 
-        let host =
-            Host { seccomp_directory: "/profiles".as_ref(), seccomp_default, has_app_armor: false };
+        let host = Host {
+            seccomp_directory: "/profiles".as_ref(),
+            seccomp_default,
+            has_app_armor: false,
+            masked_paths: &["/sys/hot".to_owned()],
+        };
         of_container(&pod, &container, &image, &host)
     }
 
@@ -263,6 +277,13 @@ mod tests {
                 expected.map(|(user, name, group)| (id(user), name.to_owned(), id(group)));
             assert_eq!(found, expected, "{pod} | {container} | {image}");
         }
+    }
+
+    #[test]
+    fn the_hardwares_paths_are_masked_with_the_usual_ones() {
+        let masked = |container| translate("", container, "", false).unwrap().masked_paths;
+        assert_eq!(masked(""), [&MASKED_PATHS[..], &["/sys/hot"]].concat());
+        assert_eq!(masked("procMount: Unmasked"), [""; 0]);
     }
 
     #[test]

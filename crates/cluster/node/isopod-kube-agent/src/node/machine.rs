@@ -13,7 +13,6 @@ pub(crate) struct Machine {
     pub(crate) capacity: Amounts,
     /// The capacity without reservations and eviction thresholds.
     pub(crate) allocatable: Amounts,
-    pub(crate) has_swap: bool,
     pub(crate) booted_at: Timestamp,
 }
 
@@ -45,7 +44,7 @@ impl Machine {
         let statistics = read("/proc/stat");
         let cpus = statistics.lines().filter(|line| line.starts_with("cpu")).count().max(2) - 1;
         let disk_bytes = FileSystem::at(&options.root_directory).unwrap_or_default().capacity_bytes;
-        let [memory_bytes, swap_bytes] = meminfo(["MemTotal", "SwapTotal"]);
+        let [memory_bytes] = meminfo(["MemTotal"]);
         let capacity = [
             ("cpu", cpus as u64 * 1000),
             ("memory", memory_bytes),
@@ -77,7 +76,6 @@ impl Machine {
         Self {
             capacity: amounts(capacity),
             allocatable: amounts(allocatable),
-            has_swap: swap_bytes > 0,
             booted_at: Timestamp::from_nanos(booted_s.unwrap_or(0) * 1_000_000_000),
         }
     }

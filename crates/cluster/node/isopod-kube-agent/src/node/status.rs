@@ -10,7 +10,8 @@ use isopod_kube_client::{Error, Resource};
 use isopod_kube_pods::resources::Amounts;
 use isopod_kube_pods::typed::to_time;
 use isopod_kube_types::core::{
-    ContainerImage, EventType, Node, NodeAddress, NodeAddressType, NodeStatus,
+    ContainerImage, EventType, Node, NodeAddress, NodeAddressType, NodeFeatures,
+    NodeRuntimeHandler, NodeRuntimeHandlerFeatures, NodeStatus,
 };
 use isopod_kube_types::{Condition, ConditionType, Map, Meta, Quantity};
 use tokio::time::Instant;
@@ -217,6 +218,25 @@ fn set_facts(agent: &Agent, status: &mut NodeStatus) {
     status.daemon_endpoints.kubelet_endpoint.port = agent.port.into();
     status.node_info = machine::node_info(&agent.runtime.version);
     status.volumes_in_use = Vec::from_iter(Drivers::volumes_in_use(&agent.options.root_directory));
+
+    let v1::StatusResponse { runtime_handlers, features, .. } = agent.runtime.last_status();
+    status.runtime_handlers = runtime_handlers.into_iter().map(runtime_handler).collect();
+    status.features = features.map(|features| {
+        let supplemental_groups_policy = Some(features.supplemental_groups_policy);
+        Box::new(NodeFeatures { supplemental_groups_policy, ..NodeFeatures::default() })
+    });
+}
+
+fn runtime_handler(handler: v1::RuntimeHandler) -> NodeRuntimeHandler {
+    let v1::RuntimeHandlerFeatures { recursive_read_only_mounts, user_namespaces } =
+        handler.features.unwrap_or_default();
+    let features = NodeRuntimeHandlerFeatures {
+        recursive_read_only_mounts: Some(recursive_read_only_mounts),
+        user_namespaces: Some(user_namespaces),
+        ..NodeRuntimeHandlerFeatures::default()
+    };
+    let features = Some(Box::new(features));
+    NodeRuntimeHandler { name: handler.name, features, ..NodeRuntimeHandler::default() }
 }
 
 fn addresses(agent: &Agent) -> Vec<NodeAddress> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
 use isopod_kube_pods::typed::{Container, ContainerSpec, Health, Observation, Pod, Sandbox, State};
-use isopod_kube_types::core::TerminationMessagePolicy;
+use isopod_kube_types::core::{ContainerUser, LinuxContainerUser, TerminationMessagePolicy};
 use tokio::sync::Mutex;
 
 use super::probes::Prober;
@@ -20,7 +20,7 @@ use crate::runtime::{CallError, Runtime, call};
 
 const MESSAGE_MAX_BYTES: u64 = 4096;
 /// The limit on the termination messages of a whole pod.
-const MESSAGES_MAX_BYTES: u64 = 12 << 10;
+const MESSAGES_MAX_BYTES: usize = 12 << 10;
 
 /// Keeps a pod's observation current, and a prober for each running container.
 pub(super) struct Observer {
@@ -147,10 +147,13 @@ async fn read_container(
     let mut container = to_run(listed, status, spec);
 
     if container.state == State::Exited {
-        let message = termination_message(worker, pod, spec, &container).await;
+        let message = termination_message(worker, spec, &container).await;
         let parts = [container.message.as_str(), &message];
         container.message =
             Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join(": ");
+
+        let share_bytes = MESSAGES_MAX_BYTES / pod.containers().count().max(1);
+        container.message.truncate(container.message.floor_char_boundary(share_bytes));
     }
     Ok(container)
 }
@@ -183,24 +186,29 @@ pub(super) fn to_run(
         image: image.or_else(|| Some(spec?.image.clone())).unwrap_or_default(),
         image_ref: status.image_ref,
         resources: resources.or_else(|| Some(spec?.resources.clone())).unwrap_or_default(),
+        user: status.user.and_then(|user| user.linux).map(to_user),
         health: Health::default(),
     }
+}
+
+fn to_user(user: v1::LinuxContainerUser) -> Box<ContainerUser> {
+    let v1::LinuxContainerUser { uid, gid, supplemental_groups } = user;
+    let linux = LinuxContainerUser { uid, gid, supplemental_groups, ..Default::default() };
+    Box::new(ContainerUser { linux: Some(Box::new(linux)), ..ContainerUser::default() })
 }
 
 /// Returns the end of what a container wrote to its `terminationMessagePath`, or else to its log.
 async fn termination_message(
     worker: &Worker,
-    pod: &Pod,
     spec: Option<&ContainerSpec>,
     container: &Container,
 ) -> String {
-    let limit = MESSAGE_MAX_BYTES.min(MESSAGES_MAX_BYTES / pod.containers().count().max(1) as u64);
     let mut message = Vec::new();
     let path = config::termination_log(&worker.directory, &container.name, container.attempt);
     if let Ok(mut file) = std::fs::File::open(path) {
         let length = file.metadata().map_or(0, |metadata| metadata.len());
-        let start = file.seek(SeekFrom::Start(length.saturating_sub(limit)));
-        start.and_then(|_| file.take(limit).read_to_end(&mut message)).ok();
+        let start = file.seek(SeekFrom::Start(length.saturating_sub(MESSAGE_MAX_BYTES)));
+        start.and_then(|_| file.take(MESSAGE_MAX_BYTES).read_to_end(&mut message)).ok();
     }
 
     let policy = spec.and_then(|spec| spec.termination_message_policy.as_ref());

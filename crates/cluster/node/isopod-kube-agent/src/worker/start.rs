@@ -13,7 +13,7 @@ use isopod_kube_types::node::RuntimeClass;
 use super::Worker;
 use super::error::StepError;
 use super::stop::GracefulStop;
-use crate::config::{self, ContainerRequest};
+use crate::config::{self, ContainerRequest, user_namespace};
 use crate::images::{self, PullFailures};
 use crate::runtime::call;
 use crate::stats::operations::runtime_call;
@@ -81,17 +81,31 @@ impl<'a> Starter<'a> {
         Err(error)
     }
 
+    async fn runtime_handler(&self, pod: &Pod) -> Result<String, StepError> {
+        let Some(name) = &pod.spec().runtime_class_name else { return Ok(String::new()) };
+        let client = &self.worker.agent.client;
+        let key = Key::new("", name);
+        let class: RuntimeClass = api::get(client, &Resource::RUNTIME_CLASSES, &key).await?;
+        Ok(class.handler)
+    }
+
+    /// Builds the configuration of a sandbox, and keeps it for the containers.
+    async fn configure_sandbox(
+        &mut self,
+        pod: &Pod,
+        attempt: u32,
+    ) -> Result<v1::PodSandboxConfig, StepError> {
+        let users = user_namespace::options(self.worker, pod).await.map_err(config::Error::from)?;
+        Ok(self.sandbox.insert(config::sandbox(self.worker, pod, attempt, users)?).clone())
+    }
+
     async fn create_sandbox(&mut self, pod: &Pod, attempt: u32) -> Result<(), StepError> {
         let agent = &self.worker.agent;
-        let mut runtime_handler = String::new();
-        if let Some(name) = &pod.spec().runtime_class_name {
-            let key = Key::new("", name);
-            let class: RuntimeClass =
-                api::get(&agent.client, &Resource::RUNTIME_CLASSES, &key).await?;
-            runtime_handler = class.handler;
-        }
+        let runtime_handler = self.runtime_handler(pod).await?;
+        let features = agent.runtime.features_of(&runtime_handler);
+        user_namespace::check_support(pod, features).map_err(config::Error::from)?;
 
-        let config = self.sandbox.insert(config::sandbox(self.worker, pod, attempt)?).clone();
+        let config = self.configure_sandbox(pod, attempt).await?;
         let logs = &self.worker.log_directory;
         std::fs::create_dir_all(logs).map_err(FileError::at("create", logs))?;
 
@@ -116,8 +130,9 @@ impl<'a> Starter<'a> {
         // An earlier agent may have run the sandbox.
         let sandbox_config = match &self.sandbox {
             Some(config) => config.clone(),
-            None => self.sandbox.insert(config::sandbox(worker, pod, sandbox.attempt)?).clone(),
+            None => self.configure_sandbox(pod, sandbox.attempt).await?,
         };
+        let users = &user_namespace::options(worker, pod).await.map_err(config::Error::from)?;
 
         let image = &self.image(pod, spec, &sandbox_config).await?;
         let allocation = Box::pin(devices::allocate(&worker.agent.devices, pod, spec));
@@ -135,6 +150,7 @@ impl<'a> Starter<'a> {
             volumes,
             devices,
             image,
+            users,
             attempt,
             crashes,
         };
@@ -161,7 +177,10 @@ impl<'a> Starter<'a> {
         let request = v1::StartContainerRequest { container_id: id.clone() };
         let started =
             call(runtime.start_container(request)).inspect(runtime_call("start_container")).await;
-        started.map_err(|error| self.refuse(name, "RunContainerError", error))?;
+        if let Err(error) = started {
+            worker.set_health(&id, |health| health.in_post_start = false);
+            return Err(self.refuse(name, "RunContainerError", error));
+        }
         worker.state().progress.waiting.remove(name);
         worker.normal(name, "Started", &format!("Started container {name}"));
         logs::link_for_collectors(worker, pod, name, &id, attempt);

@@ -180,6 +180,7 @@ impl PodState {
     pub(super) fn refresh_status(
         &mut self,
         runtime: &str,
+        has_recursive_read_only: bool,
         host_ips: &[String],
         now: Timestamp,
     ) -> bool {
@@ -193,6 +194,7 @@ impl PodState {
             progress: &self.progress,
             previous: &self.status,
             runtime,
+            has_recursive_read_only,
             host_ips,
             now,
         });

@@ -35,6 +35,7 @@ impl<'a> Teardown<'a> {
         self.persist(Some("FailedKillPod"), || Box::pin(self.stop_pod())).await;
 
         worker.agent.devices.release(worker.uid());
+        config::user_namespace::release(&worker.directory);
         worker.state().progress.stopped = true;
         worker.publish();
         worker.agent.pods_changed.notify_one();

@@ -78,7 +78,7 @@ fn an_upgrade_restarts_no_container_and_rewrites_no_status() {
         assert!(state.is_current(&pod));
         assert_eq!(plan(state.allocated(), &state.observation(), Timestamp::now()), []);
 
-        state.refresh_status("isopod", &["192.0.2.1".into()], Timestamp::now());
+        state.refresh_status("isopod", true, &["192.0.2.1".into()], Timestamp::now());
         let status = merge_status(pod.status(), state.status());
         assert!(is_stored(&status, pod.status()), "{status:#?}");
     }
@@ -104,7 +104,10 @@ fn a_new_container_gets_the_released_annotations() {
             expected.values_mut().for_each(|it| *it = it.replace("1.500", "1500m"));
 
             let pod_ips = [pod.status().pod_ip.clone()];
-            assert_eq!(annotations::of_run(&pod, spec, &pod_ips, 0, 0), expected);
+            let mut found = annotations::of_run(&pod, spec, &pod_ips, 0, 0);
+            // No agent or engine reads the annotations that have been added since.
+            found.retain(|key, _| !key.contains(".terminationMessage") && !key.ends_with(".ports"));
+            assert_eq!(found, expected);
         }
     }
 }

@@ -33,7 +33,8 @@ fn admission() {
         (sysctl("net/core/somaxconn"), ""),
         (sysctl("kernel.msgmax"), "SysctlForbidden"),
         (sysctl("vm.swappiness"), "SysctlForbidden"),
-        (json!({"hostUsers": false}), "UnsupportedFeature"),
+        (json!({"hostUsers": false}), ""),
+        (json!({"resourceClaims": [{"name": "gpu"}]}), "UnsupportedFeature"),
     ] {
         assert_eq!(
             node.admit(&pod(spec.clone())).err().unwrap_or_default().reason,
@@ -226,7 +227,7 @@ fn a_field_that_is_not_carried_out_is_refused_if_it_guards_and_else_reported() {
             "",
             "spec.containers{c}.lifecycle.stopSignal",
         ),
-        (json!({"hostUsers": false}), "user namespaces (hostUsers: false)", ""),
+        (json!({"hostUsers": false}), "", ""),
         (json!({"securityContext": {"landlock": {}}}), "spec.securityContext.landlock", ""),
         (
             json!({"securityContext": {"seccompProfile": {"type": "Image"}}}),
@@ -286,4 +287,58 @@ fn a_containers_hash_is_the_released_one() {
         container_hash(&typed(json!({"name": "web", "image": "nginx:1", "tty": true}))),
         "b146ad90"
     );
+}
+
+#[test]
+fn sidecars_and_pod_level_requests_count_for_the_oom_score() {
+    let container =
+        |name, memory| json!({"name": name, "resources": {"requests": {"memory": memory}}});
+    let mut sidecar = container("sidecar", "10");
+    sidecar["restartPolicy"] = "Always".into();
+    for (of_pod, expected) in [("0", [980, 900, 900, 700]), ("810", [880, 800, 800, 600])] {
+        let pod = Pod::decode(&json!({"status": {"qosClass": "Burstable"}, "spec": {
+            "resources": {"requests": {"memory": of_pod}},
+            "initContainers": [container("init", "20"), sidecar],
+            "containers": [container("small", "100"), container("large", "300")],
+        }}));
+        let scores = pod.containers().map(|(_, spec)| pod.oom_score_adj(spec, 1000));
+        assert_eq!(Vec::from_iter(scores), expected, "{of_pod}");
+    }
+}
+
+#[test]
+fn a_sandbox_is_sized_without_the_overhead_and_by_the_limits_that_exist() {
+    let limited = json!({"resources": {"requests": {"cpu": "1"}, "limits": {"memory": "64"}}});
+    let pod = pod(json!({"overhead": {"cpu": "1", "memory": "8"}, "containers": [limited, {}]}));
+    let expected = CgroupLimits { cpu_shares: 1024, cpu_quota_us: None, memory_bytes: Some(64) };
+    assert_eq!(pod.sandbox_limits(), expected);
+}
+
+#[test]
+fn a_best_effort_pod_has_the_least_weight_despite_its_overhead() {
+    let spec = json!({"overhead": {"cpu": "1"}, "containers": [{}]});
+    let pod = Pod::decode(&json!({"spec": spec, "status": {"qosClass": "BestEffort"}}));
+    assert_eq!(pod.cgroup_limits().cpu_shares, 2);
+}
+
+#[test]
+fn a_pod_gets_the_lowest_range_that_nobody_has() {
+    const FIRST: u32 = 2_000_224_256;
+    for (file, taken, expected) in [
+        ("", vec![], Ok(Some(FIRST))),
+        ("me:100000:65536", vec![FIRST], Ok(Some(FIRST + 65_536))),
+        ("me:2000224256:65537", vec![], Ok(Some(FIRST + 131_072))),
+        ("kubelet:65536:196608\nme:100000:65536", vec![], Ok(Some(196_608))),
+        ("kubelet:65536:65536", vec![65_536], Ok(None)),
+        ("kubelet:4294901760:65536", vec![], Ok(None)),
+        ("kubelet:0:131072", vec![], Err(InvalidIdPool)),
+        ("kubelet:100000:65536", vec![], Err(InvalidIdPool)),
+        ("kubelet:many", vec![], Err(InvalidIdPool)),
+        ("kubelet:65536:65536\nkubelet:131072:65536", vec![], Err(InvalidIdPool)),
+    ] {
+        let taken = taken.into_iter().collect();
+        let found = IdPool::parse(file, file).map(|pool| pool.first_free(&taken));
+        assert_eq!(found, expected, "{file}");
+    }
+    assert_eq!(IdPool::parse("kubelet:65536:65536", ""), Err(InvalidIdPool));
 }

@@ -115,7 +115,16 @@ fn status(
     now: Timestamp,
 ) -> PodStatus {
     let progress = &Progress { stopping: stopped, stopped, ..Progress::default() };
-    pod_status(&StatusInput { pod, observed, progress, previous, runtime: "r", host_ips: &[], now })
+    pod_status(&StatusInput {
+        pod,
+        observed,
+        progress,
+        previous,
+        runtime: "r",
+        has_recursive_read_only: true,
+        host_ips: &[],
+        now,
+    })
 }
 
 #[test]
@@ -233,4 +242,26 @@ fn a_value_that_does_not_fit_its_type_stops_no_container() {
         let pod = super::pod(json!({"containers": [{"name": "a", "args": vec![7; odd_values]}]}));
         assert_eq!(plan(&pod, &observe("a:running"), at(1001)), [], "{odd_values}");
     }
+}
+
+#[test]
+fn a_stopped_pod_shows_as_lost_only_the_containers_that_the_kubelet_does() {
+    for (names, observed, expected) in [
+        ("a", "", "a"),
+        ("i i2 a", "", "i"),
+        ("i s a", "i:exit=0", ""),
+        ("i a", "i:exit=1", ""),
+        ("i a b", "i:exit=0", "a b"),
+        ("s a", "s:exit=0", "a"),
+    ] {
+        let none = PodStatus::default();
+        let status = status(&pod("Never", names), &observe(observed), true, &none, at(1001));
+        let all = status.init_container_statuses.iter().chain(&status.container_statuses);
+        let lost = all.filter(|it| it.state.terminated.is_some() && it.container_id.is_empty());
+        assert_eq!(Vec::from_iter(lost.map(|it| &*it.name)).join(" "), expected, "{names}");
+    }
+
+    let stored = typed(json!({"containerStatuses": [{"name": "a", "state": {"terminated": {}}}]}));
+    let status = status(&pod("Never", "i a"), &observe(""), true, &stored, at(1001));
+    assert!(status.container_statuses[0].state.terminated.is_some());
 }
