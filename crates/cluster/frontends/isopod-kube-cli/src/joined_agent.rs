@@ -199,7 +199,7 @@ impl Node<'_> {
             (saved.grant.certificates.node.clone().into(), saved.keys.node.clone().into())
         };
         // The machine's flags may still have the token from before a rotation.
-        let repin = |token: &Token| match saved {
+        let repin = |token: &Token| match saved.filter(|saved| !token.accepts(&saved.ca)) {
             Some(saved) if token.accepts_any(&saved.trust().hashes) => {
                 token.pinned_to(&saved.ca, "")
             }
@@ -311,8 +311,8 @@ impl Node<'_> {
                 }
                 () = renewal.due() => match self.renew(&credentials).await {
                     Ok(renewed) => {
-                        tracing::info!("renewed the node's certificates");
                         (renewal, credentials, reported) = (renewed.renewal(), renewed, String::new());
+                        tracing::info!("renewed the node's certificates");
                     }
                     Err(error) => {
                         let cause = format!("{error:#}");
