@@ -80,4 +80,7 @@ CGO_ENABLED=0 go -C "$operators/source" build -mod=mod -gcflags='all=-N -l' -ldf
     github.com/kubernetes-csi/external-resizer/v2/cmd/csi-resizer
 CGO_ENABLED=0 GOBIN="$operators/bin" go install \
     github.com/squat/generic-device-plugin@v0.0.0-20260515115838-2cc50b05d4d2
+# The relay that records CRI requests, for the comparison with the kubelet.
+cp -RT crates/testkit/isopod-cluster-suite/pods/cri-recorder "$operators/cri-recorder"
+CGO_ENABLED=0 go -C "$operators/cri-recorder" build -mod=mod -o "$operators/bin/" .
 export PATH="$PATH:$operators/bin:$operators/venv/bin"
