@@ -20,7 +20,7 @@ use crate::document::PREVIOUS_SPEC;
 use crate::service::{UpdateState, UpdateStatus, roll_back};
 use crate::spec::{FailureAction, UpdateConfig, UpdateOrder};
 use crate::status::State;
-use crate::{Observed, Record, Task, labels};
+use crate::{Observed, Record, Service, Task, labels};
 
 /// The state of a service's update.
 #[derive(Debug, Default)]
@@ -88,20 +88,21 @@ impl<'a> Update<'a> {
         outdated.map(|pod| self.observed.slot_of(&pod).map(str::to_owned)).collect()
     }
 
-    /// Returns whether no slot has another revision, and no task has been started yet.
+    /// Returns whether a rollback keeps the tasks' revision, and finds no slot with another.
     fn has_nothing_to_replace(&self) -> bool {
-        let is_superseded = |old: &Task| {
-            self.current_tasks().any(|task| {
-                task.slot == old.slot && (task.created > old.created || task.is(State::Running))
-            })
-        };
-        // A slot whose task has just failed may have no pod for a moment.
-        let tasks = self.observed.tasks();
-        let mut failed = tasks.filter(|task| task.revision != self.revision && task.is_over());
+        let record = self.observed.service.0;
+        let Some(previous) = PREVIOUS_SPEC.get(&record.document) else { return false };
+        let mut before = record.clone();
+        before.revise(previous, self.now);
 
-        self.outdated_slots().is_empty()
-            && self.current_tasks().all(|task| task.created < self.began)
-            && failed.all(is_superseded)
+        // Between the end of a slot's old task and the start of its new one, no pod is outdated.
+        let is_part_of_rollback = |task: &Task| {
+            task.created >= self.began
+                || task.revision != self.revision && task.ended >= Some(self.began)
+        };
+        Service(&before).revision() == self.revision
+            && self.outdated_slots().is_empty()
+            && !self.observed.tasks().any(is_part_of_rollback)
     }
 
     /// Returns the slots that had a task of this revision from the start, as after a rollback or

@@ -155,6 +155,7 @@ fn a_rollback_with_no_slot_to_replace_monitors_no_task() {
         let mut world = World::new(&json!({}), &json!({}));
         world.service.document["UpdateStatus"] =
             json!({"State": "rollback_started", "StartedAt": at(50).rfc3339()});
+        world.service.document["PreviousSpec"] = world.service.spec().clone();
         prepare(&mut world);
         let rollout = world.observe(|it| rollout::advance(it, at(100)));
         rollout
@@ -167,15 +168,17 @@ fn a_rollback_with_no_slot_to_replace_monitors_no_task() {
     assert_eq!(state(|world| _ = world.outdated("old", "1")), "rollback_started");
     assert_eq!(state(|world| world.failed("1", 60..61, &[])), "rollback_paused");
 
-    let after_a_failed_release = state(|world| {
-        let image = |world: &mut World, name: &str| {
-            world.service.document["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = name.into();
-        };
-        image(world, "broken");
-        world.failed("1", 40..41, &[]);
-        image(world, "a");
+    // In these two, the old task has gone and the new one is still to come.
+    fn set_image(world: &mut World, spec: &str, name: &str) {
+        world.service.document[spec]["TaskTemplate"]["ContainerSpec"]["Image"] = name.into();
+    }
+    assert_eq!(state(|world| set_image(world, "PreviousSpec", "old")), "rollback_started");
+    let after_an_old_task = state(|world| {
+        set_image(world, "Spec", "old");
+        world.failed("1", 10..60, &[]);
+        set_image(world, "Spec", "a");
     });
-    assert_eq!(after_a_failed_release, "rollback_started");
+    assert_eq!(after_an_old_task, "rollback_started");
 }
 
 #[test]
