@@ -120,12 +120,14 @@ impl Credentials<'_> {
             let servers = urls.borrow_and_update().clone();
             let authorities = self.ca.current();
             attempted.clone_from(&authorities.trust.id);
+            // Planned first, so that a clock that goes back during the renewal is noticed.
+            let next = Renewal::of_new_certificates(self.lifetime);
             let renewed = async {
                 self.renew(&servers, &authorities)?;
                 self.install_trust(server, enrollment, &authorities).await
             };
             renewal = match renewed.await {
-                Ok(()) => Renewal::of_new_certificates(self.lifetime),
+                Ok(()) => next,
                 Err(error) => {
                     tracing::error!("cannot renew the certificates; retrying: {error:#}");
                     Renewal::in_seconds(RETRY_S)
