@@ -5,7 +5,8 @@
 //! a Kubernetes namespace and a directory. `tools.sh` defines commands for the cases, and `$CASES`
 //! names their folder. `kubectl` is the program that `isopod_testkit::kubectl` chooses.
 //!
-//! A case that `needs` `long` or `peers` belongs to that tier of `scripts/test`.
+//! A case that `needs` `long` or `peers` belongs to that tier of `scripts/test`. One that needs
+//! `linux-6.3` is skipped on older kernels.
 //!
 //! On Kubernetes' own control plane, the cases of some topics share a cluster. There a case that
 //! needs `alone` runs after the others, by itself. One that needs `standalone` starts the agent

@@ -1,5 +1,6 @@
 //! The cases on `isopod server`, each as a test.
 
+mod debian;
 mod mock;
 mod peers;
 
@@ -21,6 +22,7 @@ fn main() -> Result<ExitCode> {
     for case in hosts::cases()? {
         tests.push(as_root(format!("hosts::{}", case.test_name()), case, hosts::run));
     }
+    tests.extend(debian::tests());
     tests.extend(peers::tests());
     harness::run(tests)
 }
@@ -31,8 +33,20 @@ fn as_root(name: String, case: Case, run: fn(&str, &Case) -> Result<()>) -> Test
             skip(test, "needs root");
             return Ok(());
         }
+        if case.has_need("linux-6.3") && kernel_version()? < [6, 3] {
+            skip(test, "needs Linux 6.3");
+            return Ok(());
+        }
         run(test, &case)
     })
+}
+
+/// Returns the major and minor version of the running kernel.
+fn kernel_version() -> Result<[u32; 2]> {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease")?;
+    let mut numbers = release.split(|character: char| !character.is_ascii_digit());
+    let mut next = || numbers.next().unwrap_or_default().parse();
+    Ok([next()?, next()?])
 }
 
 fn on_one_node(test: &str, case: &Case) -> Result<()> {

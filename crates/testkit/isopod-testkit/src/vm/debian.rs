@@ -35,6 +35,15 @@ const SSH_OPTIONS: [&str; 7] = [
     "-oKexAlgorithms=curve25519-sha256",
 ];
 
+#[derive(Clone, Copy)]
+struct Size {
+    cpus: u32,
+    memory_mib: u64,
+}
+
+const SMALL: Size = Size { cpus: 1, memory_mib: 1536 };
+const LARGE: Size = Size { cpus: 2, memory_mib: 4096 };
+
 /// A running machine with the accounts `root` and `ann`. It is switched off when dropped.
 #[derive(Debug)]
 pub struct Debian {
@@ -57,6 +66,21 @@ impl Debian {
     /// Boots `suite` with the extra `packages`, forwards the TCP `ports`, and waits for SSH. A copy
     /// of the directory `files` is at `/srv`, on a disk: SSH is too slow for large files.
     pub fn boot(suite: &str, packages: &[&str], ports: &[u16], files: &Path) -> Result<Self> {
+        Self::boot_sized(suite, packages, ports, files, SMALL)
+    }
+
+    /// Like [`Self::boot`], with room for several simulated hosts.
+    pub fn boot_large(suite: &str, packages: &[&str], files: &Path) -> Result<Self> {
+        Self::boot_sized(suite, packages, &[], files, LARGE)
+    }
+
+    fn boot_sized(
+        suite: &str,
+        packages: &[&str],
+        ports: &[u16],
+        files: &Path,
+        size: Size,
+    ) -> Result<Self> {
         let started = Instant::now();
         let image = cached_image(suite, packages)?;
         let (network, scratch) = (NetworkSandbox::new()?, temp_dir("debian")?);
@@ -68,7 +92,8 @@ impl Debian {
         let disk = |file: PathBuf| Disk::new(file, DiskFormat::Raw).discarding_writes();
         let arguments = "root=/dev/nvme0n1 rw mitigations=off";
         let mut vm = emulated_machine(image.join("vmlinuz"), None, arguments);
-        (vm.cpu_model, vm.memory_mib) = (Some("qemu64".to_owned()), 1536);
+        vm.cpu_model = Some("qemu64".to_owned());
+        (vm.cpus, vm.memory_mib) = (size.cpus, size.memory_mib);
         vm.console = Console::File(scratch.path().join("console"));
         vm.disks = vec![disk(image.join("root.img")).on(DiskBus::Nvme), disk(files_disk)];
         vm.nics = vec![Nic::new(Network::User { forwards, restricted: true })];
@@ -87,11 +112,16 @@ impl Debian {
 
     /// Logs in as `user`, runs a shell script with `set -ex`, and returns its trimmed output.
     pub fn run(&self, user: &str, script: &str) -> Result<String> {
+        self.run_within(SCRIPT_LIMIT, user, script)
+    }
+
+    /// Like [`Self::run`], for a script that counts as hung only after `seconds`.
+    pub fn run_within(&self, seconds: u64, user: &str, script: &str) -> Result<String> {
         self.log(&format!("{user}$ {}", script.lines().next().unwrap_or_default()));
         let mut ssh = self.network.command("ssh");
         ssh.args(SSH_OPTIONS).arg("-i").arg(self.image.join("key"));
         ssh.arg(format!("{user}@127.0.0.1")).arg(format!("set -ex\n{script}"));
-        succeed(&mut ssh, SCRIPT_LIMIT)
+        succeed(&mut ssh, seconds)
     }
 
     /// Returns the namespace in which the forwarded ports listen on 127.0.0.1.

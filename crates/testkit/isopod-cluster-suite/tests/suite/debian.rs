@@ -1,0 +1,128 @@
+//! The default cases again, inside a stock Debian in a virtual machine: systemd, shared mounts,
+//! cgroup v2, AppArmor, ufw, and a distribution's kernel, which has WireGuard.
+//!
+//! The machine runs a copy of this test program. `ISOPOD_TEST_ONLY` selects cases by a part of
+//! their names, or several parts with spaces between them.
+
+use std::io::Write;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use isopod_cluster_suite::hosts;
+use isopod_testkit::harness::Test;
+use isopod_testkit::suite::script::Case;
+use isopod_testkit::vm::Debian;
+use isopod_testkit::{Limited, isopod, skip, temp_dir};
+
+const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
+const NAT_SCRIPT: &str = "crates/isopod/tests/e2e/wireguard.sh";
+/// What the cases read from the repository.
+const SOURCES: [&str; 5] = [
+    "crates/testkit/isopod-cluster-suite",
+    "crates/operations/isopod-backup/testdata",
+    "examples",
+    "scripts",
+    NAT_SCRIPT,
+];
+const PACKAGES: [&str; 14] = [
+    "bind9-dnsutils",
+    "curl",
+    "docker-registry",
+    "e2fsprogs",
+    "jq",
+    "nftables",
+    "openssh-client",
+    "openssl",
+    "socat",
+    "strace",
+    "tcpdump",
+    "ufw",
+    "wget",
+    "wireguard-tools",
+];
+/// More than a case gives itself, so that it can say where it hangs.
+const CASE_SECONDS: u64 = 2000;
+const NAT_SECONDS: u64 = 5400;
+
+pub(crate) fn tests() -> Vec<Test> {
+    vec![
+        Test::new("long::debian::one_node", |test| {
+            run_cases(test, "", isopod_cluster_suite::cases()?)
+        }),
+        Test::new("long::debian::hosts", |test| run_cases(test, "hosts::", hosts::cases()?)),
+        Test::new("long::debian::agents_behind_nat", run_behind_nat),
+    ]
+}
+
+/// Runs the default ones of `cases`, whose tests' names begin with `prefix`.
+fn run_cases(test: &str, prefix: &str, mut cases: Vec<Case>) -> Result<()> {
+    let Some(machine) = boot(test)? else { return Ok(()) };
+    cases.retain(|case| !["long", "peers", "standalone"].iter().any(|need| case.has_need(need)));
+    let mut names = Vec::from_iter(cases.iter().map(|it| format!("{prefix}{}", it.test_name())));
+    if let Ok(only) = std::env::var("ISOPOD_TEST_ONLY") {
+        names.retain(|name| only.split(' ').any(|part| name.contains(part)));
+    }
+
+    let mut failed = Vec::new();
+    for name in names {
+        let script = format!("ISOPOD_BIN=/srv/isopod /srv/suite --exact {name}");
+        match machine.run_within(CASE_SECONDS, "root", &script) {
+            Ok(output) if output.ends_with("1 passed, 0 failed") => continue,
+            Ok(output) => writeln!(std::io::stderr(), "{output}")?,
+            Err(error) => writeln!(std::io::stderr(), "{error:#}")?,
+        }
+        failed.push(name);
+    }
+    ensure!(failed.is_empty(), "failed on Debian: {}", failed.join(" "));
+    Ok(())
+}
+
+/// The machine has no wireguard-go, so the cluster uses the kernel's WireGuard.
+fn run_behind_nat(test: &str) -> Result<()> {
+    let Some(machine) = boot(test)? else { return Ok(()) };
+    let script = format!(
+        "export ISOPOD_BIN=/srv/isopod HOSTS_TMPFS=1
+         sh /srv/repository/scripts/hosts.sh isolate sh /srv/repository/{NAT_SCRIPT}"
+    );
+    let steps = machine.run_within(NAT_SECONDS, "root", &script)?;
+    Ok(writeln!(std::io::stderr(), "{steps}")?)
+}
+
+/// Boots a machine that has isopod, this program and the sources that it reads.
+fn boot(test: &str) -> Result<Option<Debian>> {
+    if let Some(reason) = Debian::missing_prerequisite() {
+        skip(test, &reason);
+        return Ok(None);
+    }
+
+    let files = temp_dir("files")?;
+    std::fs::copy(isopod(), files.path().join("isopod"))?;
+    std::fs::copy(std::env::current_exe()?, files.path().join("suite"))?;
+    copy_sources(&files.path().join("repository"))?;
+    let machine = Debian::boot_large("bookworm", &PACKAGES, files.path())?;
+
+    // This program knows the sources by the path at which it was built.
+    let repository = Path::new(REPOSITORY).canonicalize()?;
+    let prepare = format!(
+        "mkdir -p '{0}'
+         mount --bind /srv/repository '{0}'
+         systemctl disable --now docker-registry
+         ufw allow 22/tcp
+         ufw --force enable
+         aa-enabled
+         test -f /sys/fs/cgroup/cgroup.controllers",
+        repository.display()
+    );
+    machine.run("root", &prepare)?;
+    Ok(Some(machine))
+}
+
+fn copy_sources(target: &Path) -> Result<()> {
+    std::fs::create_dir(target)?;
+    let mut copy = Command::new("cp");
+    copy.current_dir(REPOSITORY).args(["-a", "--parents"]).args(SOURCES).arg(target);
+    let output = Limited::HANG.output(&mut copy)?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
