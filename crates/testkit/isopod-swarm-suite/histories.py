@@ -115,9 +115,10 @@ def has_raced(theirs):
 
     swarmkit handles that failure in two goroutines. If the restart comes second, it creates a task
     of the restored spec, which the rollback leaves to wait for the restart delay, here an hour.
+    With several tasks updated at once, that can happen to each.
     """
     is_restored = theirs.update == "rollback_completed" and theirs.release.startswith("good")
-    return is_restored and theirs.is_settled and theirs.waiting == 1
+    return is_restored and theirs.is_settled and theirs.waiting > 0
 
 
 def template(release):
