@@ -278,7 +278,9 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
     let obstacle = progress.waiting.get(&spec.name).filter(|_| !progress.stopping);
     status.state = match (latest, obstacle) {
         (Some(run), _) if run.state == State::Running && !run.health.in_post_start => running(run),
-        (Some(run), Some(obstacle)) if run.state == State::Exited && run.will_restart(input.pod, role) => {
+        (Some(run), Some(obstacle))
+            if run.state == State::Exited && run.will_restart(input.pod, role) =>
+        {
             status.last_state = terminated(run, runtime);
             waiting(&obstacle.reason, &obstacle.message)
         }
