@@ -3,7 +3,7 @@
 //! Each field is read and written by itself. One that a newer version has added or changed
 //! therefore survives an update, and hides no other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
@@ -28,12 +28,14 @@ pub const JOB_STATUS: Field<JobStatus> = Field::new("JobStatus");
 pub const UPDATE_STATUS: Field<UpdateStatus> = Field::new("UpdateStatus");
 /// It is only shown.
 pub const SERVICE_STATUS: Field<Value> = Field::new("ServiceStatus");
-/// Whether it has registry credentials. Clients see neither this nor the next two.
+/// Whether it has registry credentials. Clients see neither this nor the next three.
 pub const CREDENTIALS: Field<bool> = Field::new(HAS_CREDENTIALS);
 /// The IDs of the secrets and configs that are templates.
 pub const TEMPLATES: Field<Vec<String>> = Field::new("Templates");
 /// The [`HOME`] of each of its encrypted networks, by the network's ID.
 pub const HOMES: Field<BTreeMap<String, Home>> = Field::new("Homes");
+/// The slots that its update has to replace. An update that an earlier release began has none.
+pub const DIRTY_SLOTS: Field<BTreeSet<String>> = Field::new("DirtySlots");
 
 // Of a network.
 /// The nodes that may use an encrypted network.

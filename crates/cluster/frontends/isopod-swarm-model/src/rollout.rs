@@ -6,7 +6,7 @@
 //! - That task is a failure if it ends before it was running, however long that takes, or within
 //!   `Monitor` after. A task with a health check is running only once it is healthy.
 //! - The failure action starts when the failures exceed `MaxFailureRatio` of the slots that the
-//!   update has to replace.
+//!   update has to replace. Replicas that the same change adds are neither counted nor monitored.
 //! - The update is complete when `Monitor` has passed since the last task was running.
 //! - A rollback that has no slot to replace, such as that of a scale, is complete at once.
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 use isopod_base::times::Timestamp;
 use isopod_kube_types::Meta;
 
-use crate::document::PREVIOUS_SPEC;
+use crate::document::{DIRTY_SLOTS, PREVIOUS_SPEC};
 use crate::service::{UpdateState, UpdateStatus, roll_back};
 use crate::spec::{FailureAction, UpdateConfig, UpdateOrder};
 use crate::status::State;
@@ -41,6 +41,7 @@ pub fn advance(observed: &Observed<'_>, now: Timestamp) -> Rollout {
         observed,
         config: service.update_config(),
         revision: service.revision(),
+        dirty: DIRTY_SLOTS.get(&service.0.document),
         began: status.began().unwrap_or(now),
         status,
         now,
@@ -50,11 +51,13 @@ pub fn advance(observed: &Observed<'_>, now: Timestamp) -> Rollout {
     let keeps_tasks = !service.mode().is_job() && observed.desired_count() > 0;
     match update.status.state {
         UpdateState::None if keeps_tasks && !update.outdated_slots().is_empty() => {
-            update.with_status(&UpdateStatus::new(UpdateState::Updating, "update in progress", now))
+            update.begin(&UpdateStatus::new(UpdateState::Updating, "update in progress", now))
         }
         UpdateState::RollbackStarted if update.has_nothing_to_replace() => {
             update.with_status(&update.completed())
         }
+        // A rollback gets its status where the pods are not known.
+        UpdateState::RollbackStarted if update.is_about_to_begin() => update.begin(&update.status),
         UpdateState::Updating | UpdateState::RollbackStarted => match update.culprit() {
             Some(task) => update.stop(task),
             None => update.progress(),
@@ -68,6 +71,8 @@ struct Update<'a> {
     config: UpdateConfig,
     status: UpdateStatus,
     revision: String,
+    /// The slots to replace. If they are not known, every slot that is not clean is one.
+    dirty: Option<BTreeSet<String>>,
     began: Timestamp,
     now: Timestamp,
 }
@@ -86,6 +91,28 @@ impl<'a> Update<'a> {
         let pods = self.observed.task_pods().filter(|pod| !self.observed.is_archived(pod));
         let outdated = pods.filter(|pod| pod.label(labels::REVISION) != Some(&self.revision));
         outdated.map(|pod| self.observed.slot_of(&pod).map(str::to_owned)).collect()
+    }
+
+    /// Returns the outdated slots, unless there is none or an outdated pod still lacks its slot.
+    fn find_dirty_slots(&self) -> Option<BTreeSet<String>> {
+        let slots: Option<BTreeSet<String>> = self.outdated_slots().into_iter().collect();
+        slots.filter(|slots| !slots.is_empty())
+    }
+
+    fn is_about_to_begin(&self) -> bool {
+        self.dirty.is_none()
+            && self.current_tasks().all(|task| task.created < self.began)
+            && self.find_dirty_slots().is_some()
+    }
+
+    /// Stores the status and the slots to replace. The reconciler does this before it changes the
+    /// workload. Later, the history may no longer tell a replaced slot from an added one.
+    fn begin(&self, status: &UpdateStatus) -> Rollout {
+        let mut rollout = self.with_status(status);
+        if let Some((record, slots)) = rollout.record.as_mut().zip(self.find_dirty_slots()) {
+            DIRTY_SLOTS.set(&mut record.document, slots);
+        }
+        rollout
     }
 
     /// Returns whether a rollback keeps the tasks' revision, and finds no slot with another.
@@ -137,8 +164,11 @@ impl<'a> Update<'a> {
         }
 
         let clean = self.clean_slots();
+        let is_dirty = |slot: &str| {
+            !clean.contains(slot) && self.dirty.as_ref().is_none_or(|dirty| dirty.contains(slot))
+        };
         let mut monitored = BTreeMap::<&String, &Task>::new();
-        for task in self.recent_tasks().filter(|task| !clean.contains(&*task.slot)) {
+        for task in self.recent_tasks().filter(|task| is_dirty(&task.slot)) {
             let first = monitored.entry(&task.slot).or_insert(task);
             if task.created < first.created {
                 *first = task;
@@ -146,7 +176,9 @@ impl<'a> Update<'a> {
         }
         let failures = Vec::from_iter(monitored.into_values().filter(|task| self.has_failed(task)));
 
-        let updated = self.observed.desired_count().saturating_sub(clean.len()).max(1);
+        // A change that also scales down removes some dirty slots in place of updating them.
+        let kept = self.observed.desired_count().saturating_sub(clean.len());
+        let updated = self.dirty.as_ref().map_or(kept, |dirty| dirty.len().min(kept)).max(1);
         let ratio = failures.len() as f32 / updated as f32;
         let is_exceeded = ratio > self.config.max_failure_ratio as f32;
         failures.into_iter().max_by_key(|task| task.ended).filter(|_| is_exceeded)

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::document::{
-    CREDENTIALS, ENDPOINT, Endpoint, HOMES, Home, JOB_STATUS, JobStatus, PREVIOUS_SPEC, SPEC,
-    TEMPLATES, UPDATE_STATUS, Version,
+    CREDENTIALS, DIRTY_SLOTS, ENDPOINT, Endpoint, HOMES, Home, JOB_STATUS, JobStatus,
+    PREVIOUS_SPEC, SPEC, TEMPLATES, UPDATE_STATUS, Version,
 };
 use crate::json::{edit, fill, parse, view};
 use crate::spec::{
@@ -244,6 +244,7 @@ impl Service<'_> {
         CREDENTIALS.remove(&mut document);
         TEMPLATES.remove(&mut document);
         HOMES.remove(&mut document);
+        DIRTY_SLOTS.remove(&mut document);
 
         if with_defaults {
             let defaults = json!({
@@ -319,6 +320,7 @@ pub fn update(service: &mut Record, spec: Value, now: Timestamp) -> Result<()> {
     let previous = service.spec().clone();
     PREVIOUS_SPEC.set(&mut service.document, previous);
     UPDATE_STATUS.remove(&mut service.document);
+    DIRTY_SLOTS.remove(&mut service.document);
     service.revise(spec, now);
     Ok(())
 }

@@ -105,6 +105,31 @@ fn the_failure_ratio_counts_only_the_slots_to_update() {
 }
 
 #[test]
+fn replicas_that_an_update_adds_are_neither_monitored_nor_counted() {
+    let rollback = json!({"State": "rollback_started", "StartedAt": at(0).rfc3339()});
+    for (status, ratio, failed_slot, expected) in [
+        (None, 0.0, "2", "updating"),
+        (None, 0.5, "1", "paused"),
+        (Some(&rollback), 0.0, "2", "rollback_started"),
+        (Some(&rollback), 0.5, "1", "rollback_paused"),
+    ] {
+        let policy = json!({"MaxFailureRatio": ratio});
+        let mut world = World::updating(&policy);
+        world.service.document["Spec"]["RollbackConfig"] = policy;
+        if let Some(status) = status {
+            world.service.document["UpdateStatus"] = status.clone();
+        }
+        world.service = world.observe(|it| rollout::advance(it, at(0))).record.unwrap();
+        assert_eq!(Service(&world.service).describe(false).get("DirtySlots"), None);
+
+        world.failed(failed_slot, 10..11, &[]);
+        let record = world.observe(|it| rollout::advance(it, at(100))).record;
+        let service = Service(record.as_ref().unwrap_or(&world.service));
+        assert_eq!(service.update_state(), expected, "{status:?} {ratio} {failed_slot}");
+    }
+}
+
+#[test]
 fn a_resumed_update_passes_the_slot_that_had_failed() {
     let mut world = World::updating(&json!({}));
     world.failed("2", -50..5, &[]);
