@@ -97,7 +97,7 @@ const APPLETS: &[&str] = &[
 ];
 
 /// Fills `root` with a busybox system: `/bin`, `/etc` with a few users, and the usual empty
-/// directories. The binary is hard-linked when `root` is on the same file system.
+/// directories.
 pub fn busybox_rootfs(root: &Path) -> io::Result<Result<(), BusyboxMissing>> {
     let Some(busybox) = peer("busybox") else {
         return Ok(Err(BusyboxMissing));
@@ -105,10 +105,8 @@ pub fn busybox_rootfs(root: &Path) -> io::Result<Result<(), BusyboxMissing>> {
     for dir in ["bin", "dev", "etc", "home", "proc", "root", "run", "sys", "tmp", "var"] {
         fs::create_dir_all(root.join(dir))?;
     }
-    let target = root.join("bin/busybox");
-    if fs::hard_link(&busybox, &target).is_err() {
-        fs::copy(&busybox, &target)?;
-    }
+    // A hard link would change the ctime of every other test's copy, and fail a `tar` that reads it.
+    fs::copy(&busybox, root.join("bin/busybox"))?;
     for applet in APPLETS {
         symlink("busybox", root.join("bin").join(applet))?;
     }
