@@ -117,6 +117,11 @@ create() {
     wc -l <"$HOSTS_DIR/names" | tee "$host/index" >"$host/number"
     tr -d - </proc/sys/kernel/random/uuid >"$host/etc/machine-id"
     echo "$1" >"$host/etc/hostname"
+    # The real machine's firewall has no rules in a host's namespace, but doctor would read its files.
+    if [ -d /etc/ufw ]; then
+        mkdir "$host/etc/ufw"
+        echo ENABLED=no >"$host/etc/ufw/ufw.conf"
+    fi
     # Nothing listens there, so a query for an outside name fails at once.
     echo "nameserver 192.0.2.254" >"$host/etc/resolv.conf"
     power_on "$1"

@@ -67,11 +67,18 @@ ip link set port2 master home1
 ip link set port3 master home1
 ip link set port4 master home2
 echo 1 >/proc/sys/net/ipv4/ip_forward
-[ ! -d /proc/sys/net/bridge ] || echo 0 >/proc/sys/net/bridge/bridge-nf-call-iptables
+# Once a node has loaded br_netfilter, these chains also see the traffic between neighbours.
 nft -f - <<END
 table ip router {
-    chain out { type nat hook postrouting priority 100; iifname { home1, home2 } masquerade random; }
-    chain in { type filter hook forward priority 0; oifname { home1, home2 } ct state new drop; }
+    chain out {
+        type nat hook postrouting priority 100
+        ip saddr { 198.51.100.0/24, 203.0.113.0/24 } ip daddr 192.0.2.0/24 masquerade random
+    }
+    chain in {
+        type filter hook forward priority 0
+        iifname home1 oifname home1 accept
+        oifname { home1, home2 } ct state new drop
+    }
 }
 END
 # All links, where packets that the router cannot deliver show too. Loopback has the port forwarding.
