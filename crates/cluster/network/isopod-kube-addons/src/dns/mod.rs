@@ -3,6 +3,7 @@
 mod caches;
 mod custom;
 mod networks;
+mod replies;
 mod resolver;
 mod scoped;
 mod wire;

@@ -14,6 +14,7 @@ use isopod_kube_types::discovery::EndpointSlice;
 
 use super::caches::Caches;
 use super::custom::Custom;
+use super::replies::Replies;
 use super::{networks, scoped, wire};
 use crate::informers::{index_slices, slices_of};
 
@@ -24,6 +25,7 @@ pub(super) struct Resolver {
     /// The upstream servers.
     pub(super) servers: Mutex<Vec<SocketAddr>>,
     pub(super) custom: Custom,
+    pub(super) replies: Replies,
     services: TypedInformer<Service>,
     slices: TypedInformer<EndpointSlice>,
     nodes: TypedInformer<NodeView>,
@@ -48,6 +50,7 @@ impl Resolver {
             domain: domain.trim_matches('.').to_ascii_lowercase(),
             servers: Mutex::default(),
             custom: Custom::new(&caches.custom),
+            replies: Replies::default(),
             nodes: caches.nodes.clone(),
             scoped: scoped::Names::new(services.clone(), caches.named_pods.clone()),
             services,
@@ -80,7 +83,8 @@ impl Resolver {
 
 impl Handler for Resolver {
     fn handle(&self, query: &[u8], by_tcp: bool) -> Action {
-        self.custom.handle(query, by_tcp, |query| self.look_up(query, by_tcp))
+        let decide = || self.custom.handle(query, by_tcp, |query| self.look_up(query, by_tcp));
+        if by_tcp { decide() } else { self.replies.get_or(query, decide) }
     }
 
     fn servers_for(&self, received: &[u8], sent: &[u8]) -> Vec<SocketAddr> {

@@ -187,6 +187,7 @@ async fn serve(mut channel: Channel) -> io::Result<()> {
                 for Replicated { cache, object, is_deleted } in objects {
                     caches.get(cache).import(object, is_deleted);
                 }
+                resolver.replies.clear();
             }
             Message::Servers(servers) => *lock(&resolver.servers) = servers,
             Message::Listen => {
