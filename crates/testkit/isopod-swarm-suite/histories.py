@@ -11,6 +11,7 @@ avoids the differences that docs/swarm.md lists for a service whose release is b
 `is_known_to_differ` and `drain`.
 
 One race cannot be avoided. See `has_raced`. A history in which dockerd hits it is run again.
+If it does so in every run, the history cannot be compared, and the next unused seed takes its place.
 """
 
 import collections
@@ -277,14 +278,20 @@ def main():
     engines = [Engine(path) for path in sys.argv[3:5]]
     queue = list(range(first, first + count))
     agreed, repeats = 0, collections.Counter()
+    replaced = []
     while queue:
         more, void = run_batch(engines, queue[:BATCH])
         agreed += more
         repeats.update(void)
         queue = [seed for seed in void if repeats[seed] < MAX_RUNS] + queue[BATCH:]
+        for seed in void:
+            if repeats[seed] == MAX_RUNS:
+                queue.append(first + count + len(replaced))
+                replaced.append(seed)
         print(f"{agreed} agree, {len(queue)} to go", flush=True)
 
     print(f"{agreed} of {count} histories from seed {first} agree; {len(repeats)} were run again")
+    print(f"replaced, since dockerd raced in each of {MAX_RUNS} runs: {replaced or 'none'}")
     sys.exit(agreed != count)
 
 

@@ -225,7 +225,14 @@ impl<'a> Update<'a> {
         }
         let is_job = self.observed.service.mode().is_job();
         let lacks_tasks = !is_job && up.len() + down.len() < self.observed.desired_count();
-        let mut rollout = Rollout { tolerated: down.len(), ..Rollout::default() };
+
+        // A change that also scales down removes the failed slots first. They need no passing.
+        let mut others = BTreeSet::from_iter(outdated.iter().flatten().map(String::as_str));
+        others.extend(&up);
+        let room = self.observed.desired_count().saturating_sub(others.difference(&down).count());
+        let tolerated = if is_job { down.len() } else { down.len().min(room) };
+
+        let mut rollout = Rollout { tolerated, ..Rollout::default() };
         if !outdated.is_empty() || lacks_tasks {
             return rollout;
         }

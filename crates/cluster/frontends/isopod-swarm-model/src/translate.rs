@@ -18,7 +18,7 @@ use isopod_kube_workload as workload;
 use serde_json::{Value, json};
 use workload::{Field, Object, Omission, Workload, object_name};
 
-use crate::document::CREDENTIALS;
+use crate::document::{CREDENTIALS, DIRTY_SLOTS};
 use crate::engine_settings::{self, ServiceIdentity, Settings};
 use crate::json::parse;
 use crate::labels::{self, NAMESPACE};
@@ -31,6 +31,8 @@ use crate::{Error, Mode, Node, Record, Result, Service, container, network, plac
 
 /// The command of a task's probes. The engine answers it from Docker's health check.
 const PROBE_COMMAND: &str = "isopod-task-health";
+/// The annotation by which a Deployment that is scaled down in a rollout keeps its ready pods.
+const KEEP_READY: &str = "isopod.io/keep-ready-pods";
 
 /// Returns the name of the Secret with a service's registry credentials.
 pub fn credentials_name(service: &Record) -> String {
@@ -67,9 +69,21 @@ pub fn translate(
             make_task(template, service, &workload, has_probes);
         }
         adapt(object, is_paused, tolerated);
+        if let Object::Deployment(deployment) = object
+            && keeps_running_tasks(service)
+        {
+            deployment.metadata.annotations.insert(KEEP_READY, "true");
+        }
     }
     network::close_cluster_dns(&mut objects);
     Ok(objects.into_iter().map(Object::encode).collect())
+}
+
+/// Returns whether an update that also scales down must choose between running and failed tasks.
+/// With `start-first`, a slot has both.
+fn keeps_running_tasks(service: Service<'_>) -> bool {
+    DIRTY_SLOTS.get(&service.0.document).is_some()
+        && service.update_config().order != UpdateOrder::StartFirst
 }
 
 /// Gives an object the state of the service's update, and the settings in which swarm differs.

@@ -95,6 +95,26 @@ fn a_deployment_rolls_within_its_bounds_and_its_service_follows() {
 }
 
 #[test]
+fn a_swarm_service_that_scales_down_in_a_rollout_keeps_its_ready_pods() {
+    simulate(|world| {
+        let strategy =
+            json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 2}});
+        let key =
+            world.create(workload("Deployment", json!({"replicas": 4, "strategy": strategy})));
+        world.settle(60);
+        world.patch(&key, upgrade("broken"));
+        world.settle(60);
+        assert_eq!(ready(&world.server), 2);
+
+        let annotations = json!({"isopod.io/keep-ready-pods": "true"});
+        let spec = json!({"replicas": 2, "paused": true});
+        world.patch(&key, json!({"metadata": {"annotations": annotations}, "spec": spec}));
+        world.settle(60);
+        assert_eq!(images(&world.server), ["v1"; 2]);
+    });
+}
+
+#[test]
 fn recreate_never_mixes_versions_and_deletion_follows_its_policy() {
     simulate(|world| {
         world.invariant =

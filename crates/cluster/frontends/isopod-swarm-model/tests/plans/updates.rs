@@ -130,6 +130,14 @@ fn replicas_that_an_update_adds_are_neither_monitored_nor_counted() {
 }
 
 #[test]
+fn an_update_that_scales_down_does_not_pass_a_failed_slot_that_goes() {
+    let mut world = World::updating(&json!({}));
+    world.outdated("other", "2");
+    world.failed("3", -50..5, &[]);
+    assert_eq!(world.rollout(), "updating, 0 tolerated, wake None");
+}
+
+#[test]
 fn a_resumed_update_passes_the_slot_that_had_failed() {
     let mut world = World::updating(&json!({}));
     world.failed("2", -50..5, &[]);

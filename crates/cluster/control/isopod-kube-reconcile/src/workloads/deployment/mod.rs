@@ -24,8 +24,11 @@ const REVISION: &str = "deployment.kubernetes.io/revision";
 const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
 const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
 const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
+/// Swarm services set this to `true`. Scaling down in a rollout then keeps the ready pods.
+const KEEP_READY: &str = "isopod.io/keep-ready-pods";
 /// The annotations that a ReplicaSet does not inherit.
-const NOT_INHERITED: [&str; 6] = [
+const NOT_INHERITED: [&str; 7] = [
+    KEEP_READY,
     REVISION,
     REVISION_HISTORY,
     DESIRED_REPLICAS,

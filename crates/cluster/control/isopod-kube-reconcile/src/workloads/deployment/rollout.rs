@@ -10,7 +10,7 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::apps::ReplicaSet;
 use isopod_kube_types::lean::Pod;
 
-use super::{DESIRED_REPLICAS, Family, MAX_REPLICAS, Strategy, is_empty, size};
+use super::{DESIRED_REPLICAS, Family, KEEP_READY, MAX_REPLICAS, Strategy, is_empty, size};
 use crate::plan::Plan;
 
 /// Returns the size that the new ReplicaSet may grow to from `current`.
@@ -87,6 +87,7 @@ pub(super) fn resize(plan: &mut Plan<'_>, family: &Family<'_>) {
         return;
     }
 
+    let keeps_ready = family.deployment.annotation(KEEP_READY) == Some("true");
     match family.new {
         // The new ReplicaSet alone serves the new size, so the rollout is over.
         Some(new) if size(new) == desired && new.status.available_replicas == desired => {
@@ -94,7 +95,30 @@ pub(super) fn resize(plan: &mut Plan<'_>, family: &Family<'_>) {
                 scale(plan, family, set, if set.uid() == new.uid() { desired } else { 0 });
             }
         }
+        _ if keeps_ready && family.total(size) > family.most_pods() => {
+            shrink_unready_first(plan, family, &active);
+        }
         _ => resize_proportionally(plan, family, active),
+    }
+}
+
+/// Removes the surplus as swarmkit does: ready pods go last.
+fn shrink_unready_first(plan: &mut Plan<'_>, family: &Family<'_>, active: &[&ReplicaSet]) {
+    let mut surplus = family.total(size) - family.most_pods();
+    let mut sizes = Vec::from_iter(active.iter().map(|set| size(set)));
+
+    // A status may lag, so begin with the newest ReplicaSet, which is the likeliest to be broken.
+    for (set, remaining) in active.iter().zip(&mut sizes).rev() {
+        let step = (*remaining - set.status.ready_replicas).max(0).min(surplus);
+        surplus -= step;
+        *remaining -= step;
+    }
+
+    // Of the ready pods, those go that the rollout would replace anyway.
+    for (set, remaining) in active.iter().zip(sizes) {
+        let step = remaining.min(surplus);
+        surplus -= step;
+        scale(plan, family, set, remaining - step);
     }
 }
 
