@@ -1,7 +1,5 @@
 //! The status of a definition: accepted names and conditions.
 
-use std::collections::HashSet;
-
 use serde_json::{Value, json};
 
 use crate::{items, text};
@@ -39,15 +37,14 @@ pub fn next_status(definition: &Value, taken: &[&Value], now: &str) -> Value {
     let mut conflict = None;
     for (field, reason) in NAMES {
         let rivals = if matches!(field, "kind" | "listKind") { &NAMES[3..] } else { &NAMES[..3] };
-        let used: HashSet<_> = taken
-            .iter()
-            .flat_map(|names| rivals.iter().flat_map(|(f, _)| strings(&names[f])))
-            .collect();
-        match strings(&requested[field]).find(|name| used.contains(name)) {
-            Some(name) if status["acceptedNames"][field] != requested[field] => {
-                conflict = Some((reason, format!("{name:?} is already in use")));
-            }
-            _ => status["acceptedNames"][field] = requested[field].clone(),
+        let is_used = |name: &str| {
+            let fields = taken.iter().flat_map(|names| rivals.iter().map(|(f, _)| &names[f]));
+            fields.flat_map(strings).any(|used| used == name)
+        };
+        let is_accepted = status["acceptedNames"][field] == requested[field];
+        match strings(&requested[field]).find(|name| !is_accepted && is_used(name)) {
+            Some(name) => conflict = Some((reason, format!("{name:?} is already in use"))),
+            None => status["acceptedNames"][field] = requested[field].clone(),
         }
     }
 

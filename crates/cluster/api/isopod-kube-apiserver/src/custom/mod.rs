@@ -3,7 +3,7 @@
 mod conversion;
 mod strategy;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use isopod_base::Digest;
@@ -40,7 +40,10 @@ pub(crate) struct Entry {
     pub(crate) stored: Arc<Object>,
     /// The definition without its schemas, and with the status that it should have.
     pub(crate) summary: Value,
+    group: String,
     is_status_stale: bool,
+    /// Whether this revision has all its names. Other definitions then cannot change its status.
+    is_settled: bool,
     /// A digest of the `uid` and the spec.
     digest: Digest,
     /// The digest and the accepted names that `versions` was built from.
@@ -72,7 +75,25 @@ impl Entry {
         summary["metadata"]["managedFields"].take();
         let (source, versions) =
             previous.map(|entry| (entry.source, entry.versions)).unwrap_or_default();
-        Self { stored, summary, is_status_stale: false, digest, source, versions }
+        let group = summary["spec"]["group"].as_str().unwrap_or_default().to_owned();
+        Self {
+            stored,
+            summary,
+            group,
+            is_status_stale: false,
+            is_settled: false,
+            digest,
+            source,
+            versions,
+        }
+    }
+
+    /// `taken` holds the accepted names of the group's other definitions.
+    fn update_status(&mut self, taken: &[&Value], now: &str) {
+        let status = next_status(&self.summary, taken, now);
+        self.is_status_stale |= self.summary["status"] != status;
+        self.summary["status"] = status;
+        self.is_settled = has_condition(&self.summary, "NamesAccepted");
     }
 
     /// Builds the versions again if their source changed, which ends their watches.
@@ -125,32 +146,22 @@ impl Definitions {
     /// so a client that sees `Established` finds the resource.
     pub(crate) fn refresh(&self) {
         let mut by_name = lock(&self.by_name);
-        let mut entries: Vec<Entry> = (self.objects.storage.all(COLLECTION, "").into_iter())
-            .map(|stored| match by_name.remove(stored.name()) {
-                Some(entry) if entry.stored.revision == stored.revision => entry,
-                previous => Entry::new(stored, previous),
-            })
-            .collect();
-        let mut has_changed = !by_name.is_empty();
-        let now = format_time(Timestamp::now().seconds()).unwrap_or_default();
+        let mut has_changed = self.update_entries(&mut by_name);
 
-        for index in 0..entries.len() {
-            let own = &entries[index].summary;
-            let taken: Vec<_> = (entries.iter().enumerate())
-                .filter(|(other, entry)| {
-                    *other != index && entry.summary["spec"]["group"] == own["spec"]["group"]
-                })
-                .map(|(_, entry)| &entry.summary["status"]["acceptedNames"])
-                .collect();
-            let status = next_status(own, &taken, &now);
-            let entry = &mut entries[index];
-            entry.is_status_stale |= entry.summary["status"] != status;
-            entry.summary["status"] = status;
+        let now = format_time(Timestamp::now().seconds()).unwrap_or_default();
+        let unsettled = by_name.iter().filter(|(_, entry)| !entry.is_settled);
+        for name in Vec::from_iter(unsettled.map(|(name, _)| name.clone())) {
+            let Some(mut entry) = by_name.remove(&name) else { continue };
+            let rivals = by_name.values().filter(|other| other.group == entry.group);
+            let taken =
+                Vec::from_iter(rivals.map(|other| &other.summary["status"]["acceptedNames"]));
+            entry.update_status(&taken, &now);
             has_changed |= entry.update_versions();
+            by_name.insert(name, entry);
         }
 
         if has_changed {
-            let versions = entries.iter().flat_map(|entry| &entry.versions);
+            let versions = by_name.values().flat_map(|entry| &entry.versions);
             let mut served: Vec<_> = versions
                 .filter(|(_, is_served)| *is_served)
                 .map(|(served, _)| Arc::clone(served))
@@ -160,8 +171,25 @@ impl Definitions {
             });
             self.objects.registry.set_custom(served);
         }
-        *by_name =
-            entries.into_iter().map(|entry| (entry.stored.name().to_owned(), entry)).collect();
+    }
+
+    /// Gives each stored definition an entry of its revision. Returns whether one was removed.
+    fn update_entries(&self, by_name: &mut BTreeMap<String, Entry>) -> bool {
+        let stored = self.objects.storage.all(COLLECTION, "");
+        for object in &stored {
+            let known = by_name.get(object.name());
+            if known.is_none_or(|entry| entry.stored.revision != object.revision) {
+                let previous = by_name.remove(object.name());
+                by_name.insert(object.name().to_owned(), Entry::new(Arc::clone(object), previous));
+            }
+        }
+
+        let has_removed = by_name.len() > stored.len();
+        if has_removed {
+            let names = HashSet::<&str>::from_iter(stored.iter().map(|object| object.name()));
+            by_name.retain(|name, _| names.contains(name.as_str()));
+        }
+        has_removed
     }
 
     /// Refuses a new custom object whose definition is being deleted. The guard must be held until
