@@ -105,8 +105,9 @@ impl Controller {
     }
 
     fn report(&mut self, ingresses: &[Arc<Ingress>], problems: BTreeSet<Problem>) {
+        let by_key = BTreeMap::from_iter(ingresses.iter().map(|ingress| (ingress.key(), ingress)));
         for Problem { ingress, reason, message } in problems.difference(&self.problems) {
-            if let Some(ingress) = ingresses.iter().find(|other| other.key() == *ingress) {
+            if let Some(ingress) = by_key.get(ingress) {
                 self.context.events.warning(&ingress.reference(), reason, message);
             }
         }
@@ -149,8 +150,17 @@ fn source_addresses(context: &Context, config: &Config) -> BTreeMap<IpAddr, IpAd
 
 /// Lists this node in the status of each Ingress while it has a port.
 async fn keep_status(context: Arc<Context>, is_listening: Arc<AtomicBool>, queue: WorkQueue<()>) {
+    // Until the first update of the routes, the ports are not known.
+    queue.next().await;
+    // Other changes come here after their routes are served.
+    let on_status = queue.clone();
+    context.informers.ingresses().on_change(move |change| {
+        if placement::keeps_settings(change) {
+            on_status.add(());
+        }
+    });
+
     loop {
-        queue.next().await;
         let has_port = is_listening.load(Ordering::Relaxed);
         let addresses = if has_port { context.public_addresses() } else { Vec::new() };
         let mut result = Ok(());
@@ -158,5 +168,6 @@ async fn keep_status(context: Arc<Context>, is_listening: Arc<AtomicBool>, queue
             result = result.and(status::publish(&context, &*ingress, &addresses).await);
         }
         settle(&queue, &(), "write the status of Ingresses", result);
+        queue.next().await;
     }
 }

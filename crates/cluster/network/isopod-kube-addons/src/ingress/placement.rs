@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use isopod_kube_auth::{INGRESS_LABEL, serves_ingresses_by_label};
-use isopod_kube_client::Key;
+use isopod_kube_client::{Key, TypedChange};
 use isopod_kube_network::{NodeView, unknown_fields};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::networking::{Ingress, IngressClass, IngressClassSpec};
@@ -50,13 +50,19 @@ pub(crate) fn serving_nodes(context: &Context) -> Vec<Arc<NodeView>> {
 }
 
 /// Calls `changed` when an Ingress, a class or a node's label changes, and waits for their lists.
+///
+/// An Ingress's status does not count. Each node writes it, and a call costs a pass over all Ingresses.
 pub(crate) async fn on_placement_change(
     context: &Context,
     changed: impl Fn() + Clone + Send + 'static,
 ) {
     let informers = &context.informers;
     let on_ingress = changed.clone();
-    informers.ingresses().on_change(move |_| on_ingress());
+    informers.ingresses().on_change(move |change| {
+        if !keeps_settings(change) {
+            on_ingress();
+        }
+    });
     let on_class = changed.clone();
     informers.ingress_classes().on_change(move |_| on_class());
     informers.nodes().on_change(move |change| {
@@ -83,6 +89,14 @@ pub(super) fn report_ignored_fields(context: &Context) {
             events.ignored_fields(&class.reference(), &fields);
         }
     });
+}
+
+/// Returns whether a change leaves all that routes and certificates depend on.
+pub(super) fn keeps_settings(change: &TypedChange<Ingress>) -> bool {
+    let (Some(old), Some(new)) = (&change.old, &change.new) else { return false };
+    old.metadata.uid == new.metadata.uid
+        && old.metadata.annotations == new.metadata.annotations
+        && old.spec == new.spec
 }
 
 fn label(node: &NodeView) -> Option<&str> {

@@ -280,6 +280,15 @@ fn middlewares_and_the_nodes_label_take_effect() {
         let status =
             || node.get("Ingress", "app")["status"]["loadBalancer"]["ingress"][0]["ip"].clone();
         eventually("the status", NODE_IP, status);
+        let app = node.get("Ingress", "app");
+        let (metadata, spec) = (&app["metadata"], &app["spec"]);
+        let annotations = &metadata["annotations"];
+        node.apply(&format!(
+            "{{kind: Ingress, metadata: {{name: app, annotations: {annotations}}}, spec: {spec},
+            status: {{loadBalancer: null}}}}"
+        ));
+        eventually("the status that another client removed", NODE_IP, status);
+
         node.apply("{kind: Node, metadata: {name: edge, labels: {node-restriction.kubernetes.io/ingress: 'true'}}}");
         eventually("a closed port", true, || TcpStream::connect("127.0.0.1:80").is_err());
         eventually("an empty status", true, || status().is_null());
