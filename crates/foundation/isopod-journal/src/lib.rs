@@ -100,9 +100,21 @@ impl Journal {
     /// All keys that begin with `prefix`, in order, with their values.
     #[must_use]
     pub fn scan(&self, prefix: &str) -> Vec<(String, Arc<[u8]>)> {
+        self.scan_where(prefix, |_| true)
+    }
+
+    /// As [`Journal::scan`], for the values that `select` accepts. Commits wait while it runs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scan_where(
+        &self,
+        prefix: &str,
+        select: impl Fn(&[u8]) -> bool,
+    ) -> Vec<(String, Arc<[u8]>)> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
         map.range(prefix.to_owned()..)
             .take_while(|(key, _)| key.starts_with(prefix))
+            .filter(|(_, value)| select(value))
             .map(|(key, value)| (key.clone(), Arc::clone(value)))
             .collect()
     }

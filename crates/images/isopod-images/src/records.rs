@@ -38,8 +38,19 @@ pub(crate) fn scan<T: DeserializeOwned>(
     journal: &Journal,
     prefix: &str,
 ) -> Result<Vec<(String, T)>, RecordError> {
+    scan_containing(journal, prefix, "")
+}
+
+/// As [`scan`], for the records whose JSON contains `text`. The others are not decoded, which
+/// is most of a scan's time.
+pub(crate) fn scan_containing<T: DeserializeOwned>(
+    journal: &Journal,
+    prefix: &str,
+    text: &str,
+) -> Result<Vec<(String, T)>, RecordError> {
+    let finder = memchr::memmem::Finder::new(text);
     journal
-        .scan(prefix)
+        .scan_where(prefix, |bytes| finder.find(bytes).is_some())
         .into_iter()
         .map(|(key, bytes)| {
             let value = decode(&key, &bytes)?;

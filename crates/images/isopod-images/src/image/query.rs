@@ -40,7 +40,7 @@ impl Images {
         self.consistently(|| {
             let target = self.find(name)?.ok_or_else(not_found)?;
             let record = self.record_of(&target)?.ok_or_else(not_found)?;
-            self.describe(&record, platform, &self.names_by_target()?)
+            self.describe(&record, platform, &self.names_of(&target)?)
         })
     }
 
@@ -59,7 +59,8 @@ impl Images {
             if !select(&record) {
                 continue;
             }
-            match self.describe(&record, None, &names) {
+            let own = names.get(&record.target.digest).map(Vec::as_slice).unwrap_or_default();
+            match self.describe(&record, None, own) {
                 Ok(image) => images.push(image),
                 // One damaged image must not hide the others; `verify` names it too.
                 Err(error @ (ImageError::Document { .. } | ImageError::Content(_))) => {
@@ -148,10 +149,7 @@ impl Images {
     /// The image of a target, if it is here.
     pub(crate) fn image(&self, target: &Digest) -> Result<Option<Image>, ImageError> {
         match self.record_of(target)? {
-            Some(record) => {
-                let names = self.names_by_target()?;
-                self.describe(&record, None, &names).map(Some)
-            }
+            Some(record) => self.describe(&record, None, &self.names_of(target)?).map(Some),
             None => Ok(None),
         }
     }
@@ -191,7 +189,11 @@ impl Images {
         if self.record_of(digest)?.is_some() {
             return Ok(Some(digest.clone()));
         }
-        let images = self.list()?;
+        let mut images = self.with_id(|id| id == digest)?;
+        if images.is_empty() {
+            // Only an index's documents tell which manifests it has.
+            images = self.list()?;
+        }
         let found = images
             .into_iter()
             .filter(|image| image.id == *digest || image.manifest.digest == *digest)
@@ -201,10 +203,7 @@ impl Images {
 
     fn find_prefix(&self, prefix: &str) -> Result<Option<Digest>, ImageError> {
         let mut found: Option<Image> = None;
-        for image in self.list()? {
-            if !image.id.hex().starts_with(prefix) {
-                continue;
-            }
+        for image in self.with_id(|id| id.hex().starts_with(prefix))? {
             if found.as_ref().is_some_and(|known| known.id != image.id) {
                 return Err(ImageError::Ambiguous { prefix: prefix.to_owned() });
             }
@@ -215,9 +214,24 @@ impl Images {
         Ok(found.map(|image| image.target.digest))
     }
 
-    pub(super) fn names_by_target(
-        &self,
-    ) -> Result<BTreeMap<Digest, Vec<(String, Timestamp)>>, ImageError> {
+    /// Returns the images whose ID `select` accepts. Of the others it reads only the documents of
+    /// those whose record has no ID.
+    fn with_id(&self, select: impl Fn(&Digest) -> bool) -> Result<Vec<Image>, ImageError> {
+        let may_match = |record: &ImageRecord| record.id.as_ref().is_none_or(&select);
+        let mut images = self.consistently(|| self.describe_where(may_match))?;
+        images.retain(|image| select(&image.id));
+        Ok(images)
+    }
+
+    /// Returns a target's names, each with the time at which it was given.
+    pub(super) fn names_of(&self, target: &Digest) -> Result<Vec<(String, Timestamp)>, ImageError> {
+        let journal = &self.inner.journal;
+        let found = records::scan_containing::<NameRecord>(journal, records::NAME, target.hex())?;
+        let own = found.into_iter().filter(|(_, record)| record.target == *target);
+        Ok(own.map(|(name, record)| (name, record.tagged)).collect())
+    }
+
+    fn names_by_target(&self) -> Result<BTreeMap<Digest, Vec<(String, Timestamp)>>, ImageError> {
         let mut names: BTreeMap<Digest, Vec<(String, Timestamp)>> = BTreeMap::new();
         for (name, record) in records::scan::<NameRecord>(&self.inner.journal, records::NAME)? {
             names.entry(record.target).or_default().push((name, record.tagged));
@@ -229,9 +243,8 @@ impl Images {
         &self,
         record: &ImageRecord,
         platform: Option<&Platform>,
-        names: &BTreeMap<Digest, Vec<(String, Timestamp)>>,
+        own: &[(String, Timestamp)],
     ) -> Result<Image, ImageError> {
-        let own = names.get(&record.target.digest).map(Vec::as_slice).unwrap_or_default();
         let label =
             own.first().map_or_else(|| record.target.digest.to_string(), |(name, _)| name.clone());
         let wanted = platform.unwrap_or(&record.platform);

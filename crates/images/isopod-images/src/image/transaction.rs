@@ -551,7 +551,7 @@ impl Transaction {
                 .delete(format!("{}{old}", records::IMAGE))
                 .put(format!("{}{}", records::IMAGE, new.digest), records::encode(&record));
         }
-        for (name, tagged) in self.images.names_by_target()?.remove(old).unwrap_or_default() {
+        for (name, tagged) in self.images.names_of(old)? {
             let record = NameRecord { target: new.digest.clone(), tagged };
             batch = batch.put(format!("{}{name}", records::NAME), records::encode(&record));
         }
