@@ -26,6 +26,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(300);
 /// The node stays Ready this long without its runtime, which is enough for a restart.
 const RUNTIME_PATIENCE: Duration = Duration::from_secs(30);
 const IMAGES_MAX: usize = 50;
+/// The longest time between two lists of the images, as in the kubelet's image cache.
+const IMAGES_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Each pressure condition, with its reason and message when it is false and when it is true.
 const PRESSURES: [(ConditionType, [(&str, &str); 2]); 3] = [
@@ -56,6 +58,7 @@ const PRESSURES: [(ConditionType, [(&str, &str); 2]); 3] = [
 pub(super) struct Reporter {
     written_at: Option<Instant>,
     runtime_down_since: Option<Instant>,
+    images_listed_at: Option<Instant>,
     /// The pod CIDRs and the MTU that the runtime has been given.
     configured: (String, Option<u32>),
 }
@@ -101,9 +104,17 @@ impl Reporter {
         }
 
         let is_due = self.written_at.is_none_or(|time| time.elapsed() >= HEARTBEAT_INTERVAL);
+        let are_images_due =
+            self.images_listed_at.is_none_or(|time| time.elapsed() >= IMAGES_INTERVAL);
+        if updated.status != node.status || is_due || are_images_due {
+            self.images_listed_at = Some(Instant::now());
+            if let Some(images) = images(agent).await {
+                updated.status.images = images;
+            }
+        }
+
         if updated.status != node.status || is_due {
-            // These two change all the time, and so are written only together with something else.
-            updated.status.images = images(agent).await;
+            // The heartbeat changes all the time, and so is written only with something else.
             for condition in &mut updated.status.conditions.0 {
                 if own.iter().any(|it| it.r#type == condition.r#type) {
                     condition.last_heartbeat_time = Some(now);
@@ -271,10 +282,10 @@ fn quantity(name: &str, amount: i64) -> Quantity {
     text.parse().unwrap_or_default()
 }
 
-/// Returns the largest images, for the scheduler's locality score.
-async fn images(agent: &Agent) -> Vec<ContainerImage> {
+/// Returns the largest images, for the scheduler's locality score and for `up --cluster`.
+async fn images(agent: &Agent) -> Option<Vec<ContainerImage>> {
     let listed = call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await;
-    let mut images = listed.unwrap_or_default().images;
+    let mut images = listed.ok()?.images;
     images.retain(|image| !image.repo_tags.is_empty() || !image.repo_digests.is_empty());
     images.sort_by_key(|image| std::cmp::Reverse(image.size));
 
@@ -283,5 +294,5 @@ async fn images(agent: &Agent) -> Vec<ContainerImage> {
         size_bytes: i64::try_from(image.size).unwrap_or(i64::MAX),
         ..ContainerImage::default()
     };
-    images.iter().take(IMAGES_MAX).map(entry).collect()
+    Some(images.iter().take(IMAGES_MAX).map(entry).collect())
 }
