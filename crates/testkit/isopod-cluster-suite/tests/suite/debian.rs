@@ -1,5 +1,5 @@
-//! The default cases again, inside a stock Debian in a virtual machine: systemd, shared mounts,
-//! cgroup v2, AppArmor, ufw, and a distribution's kernel, which has WireGuard.
+//! The default and the long cases again, inside a stock Debian in a virtual machine: systemd, shared
+//! mounts, cgroup v2, AppArmor, ufw, and a distribution's kernel, which has WireGuard.
 //!
 //! The machine runs a copy of this test program. `ISOPOD_TEST_ONLY` selects cases by a part of
 //! their names, or several parts with spaces between them.
@@ -43,31 +43,61 @@ const PACKAGES: [&str; 14] = [
 ];
 /// More than a case gives itself, so that it can say where it hangs.
 const CASE_SECONDS: u64 = 2000;
+const LONG_CASE_SECONDS: u64 = 7400;
 const NAT_SECONDS: u64 = 5400;
+
+/// The cases that one test runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tier {
+    Default,
+    Long,
+}
+
+impl Tier {
+    /// Returns `None` for a case that needs the originals, which the machine does not have.
+    fn of(case: &Case) -> Option<Self> {
+        if case.has_need("peers") || case.has_need("standalone") {
+            return None;
+        }
+        Some(if case.has_need("long") { Self::Long } else { Self::Default })
+    }
+}
 
 pub(crate) fn tests() -> Vec<Test> {
     vec![
-        Test::new("long::debian::one_node", |test| {
-            run_cases(test, "", isopod_cluster_suite::cases()?)
-        }),
-        Test::new("long::debian::hosts", |test| run_cases(test, "hosts::", hosts::cases()?)),
+        Test::new("long::debian::one_node", |test| run_on_one_node(test, Tier::Default)),
+        Test::new("long::debian::one_node_long", |test| run_on_one_node(test, Tier::Long)),
+        Test::new("long::debian::hosts", |test| run_on_hosts(test, Tier::Default)),
+        Test::new("long::debian::hosts_long", |test| run_on_hosts(test, Tier::Long)),
         Test::new("long::debian::agents_behind_nat", run_behind_nat),
     ]
 }
 
-/// Runs the default ones of `cases`, whose tests' names begin with `prefix`.
-fn run_cases(test: &str, prefix: &str, mut cases: Vec<Case>) -> Result<()> {
+fn run_on_one_node(test: &str, tier: Tier) -> Result<()> {
+    run_cases(test, tier, "", isopod_cluster_suite::cases()?)
+}
+
+fn run_on_hosts(test: &str, tier: Tier) -> Result<()> {
+    run_cases(test, tier, "hosts::", hosts::cases()?)
+}
+
+/// Runs one tier of `cases`, whose tests' names begin with `prefix`.
+fn run_cases(test: &str, tier: Tier, prefix: &str, mut cases: Vec<Case>) -> Result<()> {
     let Some(machine) = boot(test)? else { return Ok(()) };
-    cases.retain(|case| !["long", "peers", "standalone"].iter().any(|need| case.has_need(need)));
+    cases.retain(|case| Tier::of(case) == Some(tier));
     let mut names = Vec::from_iter(cases.iter().map(|it| format!("{prefix}{}", it.test_name())));
     if let Ok(only) = std::env::var("ISOPOD_TEST_ONLY") {
         names.retain(|name| only.split(' ').any(|part| name.contains(part)));
     }
 
+    let seconds = match tier {
+        Tier::Default => CASE_SECONDS,
+        Tier::Long => LONG_CASE_SECONDS,
+    };
     let mut failed = Vec::new();
     for name in names {
         let script = format!("ISOPOD_BIN=/srv/isopod /srv/suite --exact {name}");
-        match machine.run_within(CASE_SECONDS, "root", &script) {
+        match machine.run_within(seconds, "root", &script) {
             Ok(output) if output.ends_with("1 passed, 0 failed") => continue,
             Ok(output) => writeln!(std::io::stderr(), "{output}")?,
             Err(error) => writeln!(std::io::stderr(), "{error:#}")?,
