@@ -25,7 +25,7 @@ const SOURCES: [&str; 5] = [
     "scripts",
     NAT_SCRIPT,
 ];
-const PACKAGES: [&str; 14] = [
+const PACKAGES: [&str; 15] = [
     "bind9-dnsutils",
     "curl",
     "docker-registry",
@@ -34,6 +34,7 @@ const PACKAGES: [&str; 14] = [
     "nftables",
     "openssh-client",
     "openssl",
+    "skopeo",
     "socat",
     "strace",
     "tcpdump",
