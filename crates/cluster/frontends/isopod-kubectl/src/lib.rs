@@ -246,6 +246,9 @@ fn is_not_found(error: &anyhow::Error) -> bool {
 
 fn report(error: &anyhow::Error) {
     match error.downcast_ref() {
+        Some(refusal @ Error::Status(_)) if refusal.reason() == "Unauthorized" => {
+            notice(format!("error: You must be logged in to the server ({refusal})"))
+        }
         Some(refusal @ Error::Status(_)) => {
             notice(format!("Error from server ({}): {refusal}", refusal.reason()))
         }
