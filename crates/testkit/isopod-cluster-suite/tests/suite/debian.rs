@@ -8,12 +8,12 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_cluster_suite::hosts;
 use isopod_testkit::harness::Test;
 use isopod_testkit::suite::script::Case;
 use isopod_testkit::vm::Debian;
-use isopod_testkit::{Limited, isopod, skip, temp_dir};
+use isopod_testkit::{Limited, isopod, peer, skip, temp_dir};
 
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const NAT_SCRIPT: &str = "crates/isopod/tests/e2e/wireguard.sh";
@@ -130,6 +130,9 @@ fn boot(test: &str) -> Result<Option<Debian>> {
     let files = temp_dir("files")?;
     std::fs::copy(isopod(), files.path().join("isopod"))?;
     std::fs::copy(std::env::current_exe()?, files.path().join("suite"))?;
+    // Debian's package would also start dockerd. The swarm's cases need only the client.
+    let docker = peer("docker").context("needs the docker command")?;
+    std::fs::copy(docker, files.path().join("docker"))?;
     copy_sources(&files.path().join("repository"))?;
     let machine = Debian::boot_large("bookworm", &PACKAGES, files.path())?;
 
@@ -138,6 +141,7 @@ fn boot(test: &str) -> Result<Option<Debian>> {
     let prepare = format!(
         "mkdir -p '{0}'
          mount --bind /srv/repository '{0}'
+         ln -s /srv/docker /usr/local/bin/
          systemctl disable --now docker-registry
          ufw allow 22/tcp
          ufw --force enable
