@@ -1,42 +1,9 @@
 # Sourced by scripts/test --peers: installs the peers that Debian lacks, from conda-forge.
 
-command -v micromamba >/dev/null || fail "scripts/test --peers needs micromamba on PATH"
 need containernetworking-plugins openssh-sftp-server tcpdump vagrant wireguard-go wireguard-tools
-prefix=$target/peers
-packages="docker-buildx docker-compose kubernetes-client=1.34.3 kubernetes-helm
-    kubernetes-node=1.34.3 kubernetes-server=1.34.3 opentofu=1.11 prometheus restic seaweedfs"
-if [ "$(cat "$prefix/.packages" 2>/dev/null)" != "$packages" ]; then
-    note "installing: $packages"
-    # shellcheck disable=SC2086
-    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge $packages
-    echo "$packages" >"$prefix/.packages"
-fi
-export PATH="$prefix/bin:$PATH"
-
-# A current dockerd, unpacked from Debian's suite forky. It runs on the host's C library and runc.
-# apt gets lists of its own for this, so the host never sees that suite's packages.
-dockerd=$target/dockerd
-if [ ! -e "$dockerd/.complete" ]; then
-    note "installing: dockerd and containerd of Debian forky"
-    rm -rf "$dockerd"
-    mkdir -p "$dockerd/apt/lists/partial" "$dockerd/apt/none"
-    # shellcheck disable=SC2016
-    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror forky main" \
-        >"$dockerd/apt/sources.list"
-    for step in update 'download docker.io containerd tini-static'; do
-        # shellcheck disable=SC2086
-        (cd "$dockerd/apt" && apt-get -qq -o APT::Sandbox::User=root -o Dir::Cache="$PWD" \
-            -o Dir::Etc::SourceList="$PWD/sources.list" -o Dir::Etc::SourceParts="$PWD/none" \
-            -o Dir::State::Lists="$PWD/lists" -o Dir::State::status=/dev/null $step)
-    done
-    for package in "$dockerd"/apt/*.deb; do
-        dpkg-deb -x "$package" "$dockerd"
-    done
-    rm -rf "$dockerd/apt"
-    touch "$dockerd/.complete"
-fi
-export PATH="$dockerd/usr/sbin:$dockerd/usr/bin:$PATH"
+. scripts/current-peers.sh
+use_conda_peers
+use_current_dockerd
 
 # Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
 export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"

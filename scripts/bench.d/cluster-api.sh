@@ -1,12 +1,10 @@
 # Sourced by scripts/bench: `isopod server` beside kube-apiserver with etcd, driven by curl.
-# kube-apiserver 1.34 must be on PATH. PODS, WATCHERS and EVENTS change the load.
+# PODS, WATCHERS and EVENTS change the load.
 # shellcheck disable=SC2086,SC2154 # Commands are kept in variables, some of them by scripts/bench.
 
-if ! command -v kube-apiserver >/dev/null; then
-    note "cluster: skipped, because kube-apiserver is not on PATH (conda-forge: kubernetes-server)"
-    exit 0
-fi
-need etcd-server iproute2 curl
+need iproute2 curl
+use_conda_peers
+use_current_etcd
 say "Cluster: isopod beside $(kube-apiserver --version) with $(etcd --version | head -n 1)"
 
 pods=${PODS:-10000} watchers=${WATCHERS:-1000} events=${EVENTS:-200} lists=20
@@ -109,10 +107,9 @@ measure isopod "$started"
 started=$(now_ms)
 start etcd --data-dir "$work/etcd"
 await $inside curl --fail --noproxy 127.0.0.1 http://127.0.0.1:2379/health
-# Streaming lists need a newer etcd than Debian's.
 start kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address 192.0.2.1 \
     --tls-cert-file "$pki/apiserver.crt" --tls-private-key-file "$pki/apiserver.key" \
-    --client-ca-file "$pki/ca.crt" --authorization-mode Node,RBAC --feature-gates WatchList=false \
+    --client-ca-file "$pki/ca.crt" --authorization-mode Node,RBAC \
     --service-cluster-ip-range 10.43.0.0/16 --service-account-issuer https://kubernetes.default.svc \
     --service-account-key-file "$pki/apiserver.crt" \
     --service-account-signing-key-file "$pki/apiserver.key"
@@ -130,7 +127,7 @@ paste -d ' ' "$work/isopod.results" "$work/kubernetes.results" |
         printf "  %-36s %9.2f ms  %9.2f ms   (at most 1000 ms: %s)\n", "ready", $1, $6,
             $1 <= 1000 ? "held" : "NOT held"
         row("idle memory", 2, 1, "MiB", 0.15)
-        row("CPU per pod created", 3, pods, "ms", 0.15)
+        row("CPU per pod created", 3, pods, "ms", 0.1)
         row("CPU per list of " pods " pods", 4, lists, "ms", 0.2)
-        row("CPU per event to " watchers " watchers", 5, events, "ms", 0.2)
+        row("CPU per event to " watchers " watchers", 5, events, "ms", 0.15)
     }'

@@ -1,11 +1,9 @@
 # Sourced by scripts/bench: a whole cluster of one node, beside Kubernetes' control plane and kubelet
-# on containerd. Kubernetes 1.34 must be on PATH. Memory is the proportional set size.
+# on containerd. Memory is the proportional set size.
 
-if ! command -v kubelet >/dev/null || ! command -v kube-apiserver >/dev/null; then
-    note "cluster-node: skipped, because Kubernetes is not on PATH (conda-forge: kubernetes-server, kubernetes-node)"
-    exit 0
-fi
-need etcd-server containerd runc containernetworking-plugins busybox-static iproute2 curl procps
+need containerd runc containernetworking-plugins busybox-static iproute2 curl procps
+use_conda_peers
+use_current_etcd
 say "One node: isopod beside $(kubelet --version) on $(containerd --version | cut -d' ' -f1,3)"
 
 cd "$work" || exit
@@ -39,7 +37,7 @@ paste -d ' ' isopod.results kubernetes.results | awk '
     {
         row("idle memory", 1, 1024, "MiB", 80, 0)
         row("idle share of a core", 2, 10, "%", 0.5, 0)
-        row("memory per pod", 3, 1024, "MiB", 0.1, 1)
+        row("memory per pod", 3, 1024, "MiB", 0.08, 1)
         row("create to Ready", 4, 1, "ms", 0.25, 1)
         row("CPU per pod scheduled", 5, 1000, "ms", 0.1, 1)
     }'

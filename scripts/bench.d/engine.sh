@@ -1,5 +1,6 @@
 # Sourced by scripts/bench: the engine beside dockerd, both driven by the same docker command.
 
+use_current_dockerd
 say "Engine: isopod beside $(dockerd --version | cut -d, -f1)"
 need wrk
 
@@ -69,7 +70,7 @@ sleep 2
 idle=$(our_memory)
 awk -v rss="$idle" 'BEGIN { printf "  idle engine: %.1f MiB PSS (at most 35: %s)\n", rss / 1024, rss / 1024 <= 35 ? "held" : "NOT held" }'
 
-compare "docker run --rm on the bridge" 0.15 "$ours run --rm box true" "$theirs run --rm box true"
+compare "docker run --rm on the bridge" 0.08 "$ours run --rm box true" "$theirs run --rm box true"
 
 # many COMMAND: 32 at once, median of five rounds in milliseconds.
 many() {
@@ -80,7 +81,7 @@ many() {
         echo $(($(now_ms) - begin))
     done | sort -n | sed -n 3p
 }
-report "32 of them at once" 0.15 "$(many "$ours")" "$(many "$theirs")"
+report "32 of them at once" 0.08 "$(many "$ours")" "$(many "$theirs")"
 
 for docker in "$ours" "$theirs"; do $docker run --detach --name target box sleep 86400 >/dev/null; done
 # Or whoever comes first pays for clearing away the containers above.
@@ -112,8 +113,8 @@ export DOCKER_BUILDKIT=0
 for docker in "$ours" "$theirs"; do $docker build --quiet "$area/cached" >/dev/null 2>&1; done
 hyperfine -N --style none --warmup 3 --runs 10 --export-json "$work/result.json" "docker --version" >/dev/null 2>&1
 note "the docker command alone takes $(medians "$work/result.json" | cut -c1-5) ms of each of these"
-compare "docker build, twelve steps from the cache" 0.2 "$ours build --quiet $area/cached" "$theirs build --quiet $area/cached"
-compare "the same by isopod's own command" 0.2 "$isopod build --quiet $area/cached" "$theirs build --quiet $area/cached"
+compare "docker build, twelve steps from the cache" 0.15 "$ours build --quiet $area/cached" "$theirs build --quiet $area/cached"
+compare "the same by isopod's own command" 0.15 "$isopod build --quiet $area/cached" "$theirs build --quiet $area/cached"
 RUNS=3 compare "docker build, three independent stages" 0.5 \
     "$ours build --quiet --no-cache $area/stages" "$theirs build --quiet --no-cache $area/stages"
 

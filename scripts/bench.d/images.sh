@@ -1,6 +1,7 @@
 # Sourced by scripts/bench: loading an archive and pulling from a registry, beside docker.
 
-say "Images: isopod beside dockerd and docker-registry"
+use_current_dockerd
+say "Images: isopod beside $(dockerd --version | cut -d, -f1) and docker-registry"
 need skopeo tar
 
 images=$work/images
@@ -113,7 +114,7 @@ their_docker tag bench-debian localhost:5000/bench-debian
 their_docker push --quiet localhost:5000/bench-debian >/dev/null || fail "docker push failed"
 ours_pull() { inside "$isopod" pull --quiet localhost:5000/bench-debian; }
 theirs_pull() { their_docker pull --quiet localhost:5000/bench-debian; }
-report "pull from a registry on loopback" 0.5 "$(rounds ours_clean ours_pull)" "$(rounds theirs_clean theirs_pull)"
+report "pull from a registry on loopback" 0.2 "$(rounds ours_clean ours_pull)" "$(rounds theirs_clean theirs_pull)"
 
 ours_clean >/dev/null 2>&1 || :
 "$isopod" system shutdown >/dev/null

@@ -1,15 +1,15 @@
 # Sourced by scripts/bench: `isopod infra` beside OpenTofu, on terraform_data resources made by
-# `count` and in a chain of blocks. SIZE is their number. Without tofu on PATH, only the growth
-# with ten times the resources is measured.
+# `count` and in a chain of blocks. SIZE is their number.
 
 need time
+use_conda_peers
 size=${SIZE:-1000}
 runs=${RUNS:-3}
 area=$work/infra
 export CHECKPOINT_DISABLE=1
 ours="$isopod infra"
-theirs=$(command -v tofu) && theirs="unshare --net $theirs" || theirs=
-say "Infra: isopod beside $([ -n "$theirs" ] && $theirs version | head -n 1 || echo 'nothing (tofu is not on PATH)')"
+theirs="unshare --net tofu"
+say "Infra: isopod beside $($theirs version | head -n 1)"
 
 # configuration count|chain SIZE
 configuration() {
@@ -45,13 +45,11 @@ for shape in count chain; do
         title="${command%% *}, $size by $shape"
         # shellcheck disable=SC2086
         small=$(measure "$ours" "$shape" "$size" "$runs" $command)
-        if [ -n "$theirs" ]; then
-            # OpenTofu takes most of a minute for the chain, so it runs once.
-            # shellcheck disable=SC2086
-            peer=$(measure "$theirs" "$shape" "$size" 1 $command)
-            report "$title" "$bar" "${small% *}" "${peer% *}"
-            report "$title: memory" 0.25 $((${small#* } / 1024)) $((${peer#* } / 1024)) | sed 's/ ms/ MB/g'
-        fi
+        # OpenTofu takes most of a minute for the chain, so it runs once.
+        # shellcheck disable=SC2086
+        peer=$(measure "$theirs" "$shape" "$size" 1 $command)
+        report "$title" "$bar" "${small% *}" "${peer% *}"
+        report "$title: memory" 0.25 $((${small#* } / 1024)) $((${peer#* } / 1024)) | sed 's/ ms/ MB/g'
         # The state of a chain names n²/2 dependencies, so three times the blocks are nine times the
         # state. Ten times as many would be 1.8 GB.
         factor=10 growth="ten times as many"

@@ -50,7 +50,7 @@ jq --slurpfile container "$ISOPOD_EXEC_ROOT/containers/$any/config.json" \
 
 ours="$isopod_runtime --root $runtime_state/ours"
 theirs="runc --root $runtime_state/theirs"
-compare "run of a static true" 0.15 "$ours run --bundle $work/bundle ours" "$theirs run --bundle $work/bundle theirs"
+compare "run of a static true" 0.12 "$ours run --bundle $work/bundle ours" "$theirs run --bundle $work/bundle theirs"
 compare "the same with docker's filter" 0.15 "$ours run --bundle $work/filtered ours" "$theirs run --bundle $work/filtered theirs"
 
 # many COMMAND BUNDLE: 32 at once, median of five rounds in milliseconds.

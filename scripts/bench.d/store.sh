@@ -1,6 +1,7 @@
 # Sourced by scripts/bench: the store beside etcd, driven by the same client on the same two cores.
 
-need etcd-server etcd-client iproute2 jq
+need etcd-client iproute2 jq
+use_current_etcd
 # The packages that are built already are named too, so that no dependency is built anew for others.
 release --package isopod --package isobox --package isopod-store-suite \
     --package isopod-store --bin isopod-store-load --example durable_puts
@@ -177,8 +178,8 @@ compare_members() {
     both "linearizable range of a key, 1,000 clients" range
     ratio "throughput" least 1.6 $rate
     both "put, 1,000 clients" put
-    ratio "server CPU" most 0.55 $cpu
-    ratio "throughput" least 1.35 $rate
+    ratio "server CPU" most 0.28 $cpu
+    ratio "throughput" least 2 $rate
     both "transactions that create a key, 1,000 clients" create
     ratio "server CPU" most 0.35 $cpu
     ratio "throughput" least 2.5 $rate

@@ -73,8 +73,8 @@ done
 for baseline in bare bridged; do
     awk -v title="one TCP stream: pods, $baseline VXLAN link" -v pods="$(median pods.rates)" \
         -v plain="$(median $baseline.rates)" 'BEGIN {
-        printf "  %-46s %5.1f Gbit/s %5.1f Gbit/s   ratio %.3f  (at least 0.9: %s)\n",
-            title, pods, plain, pods / plain, (pods / plain >= 0.9 ? "held" : "NOT held")
+        printf "  %-46s %5.1f Gbit/s %5.1f Gbit/s   ratio %.3f  (at least 0.95: %s)\n",
+            title, pods, plain, pods / plain, (pods / plain >= 0.95 ? "held" : "NOT held")
     }'
 done
 hosts power-off b plain-a plain-b
