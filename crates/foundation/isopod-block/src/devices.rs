@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use isopod_sys::requests::{PartitionChange, change_partition};
 
 use crate::partitions::{Names, Table, dimensions};
-use crate::probe;
+use crate::{identifiers, probe};
 
 const SYSFS: &str = "/sys/class/block";
 
@@ -75,6 +75,14 @@ impl Device {
         self.attribute("serial").or_else(|| self.attribute("device/serial"))
     }
 
+    /// Returns the names that udev gives the device in `/dev/disk/by-id`.
+    pub fn identifiers(&self) -> Vec<String> {
+        let disk = self.disk().unwrap_or_else(|| self.clone());
+        let suffix = self.number().map(|number| format!("-part{number}")).unwrap_or_default();
+        let names = identifiers::of(&Path::new(SYSFS).join(disk.name));
+        names.into_iter().map(|name| name + &suffix).collect()
+    }
+
     /// Tells whether the device, or a partition of it, is mounted, swap or part of a mapping.
     pub fn is_busy(&self) -> bool {
         use rustix::fs::{Mode, OFlags, open};
@@ -130,7 +138,7 @@ impl Device {
 }
 
 /// Finds the node that a path names. A missing `/dev/disk/by-*` link is looked up by label, UUID,
-/// partition label, partition UUID or virtio serial number.
+/// partition label, partition UUID or identifier.
 pub fn resolve(path: &str) -> Option<PathBuf> {
     if let Ok(node) = fs::canonicalize(path) {
         return Some(node);
@@ -144,12 +152,7 @@ pub fn resolve(path: &str) -> Option<PathBuf> {
             "uuid" => signature().is_some_and(|found| found.uuid.eq_ignore_ascii_case(&value)),
             "partlabel" => device.names().is_some_and(|names| names.label == value),
             "partuuid" => device.names().is_some_and(|it| it.uuid.eq_ignore_ascii_case(&value)),
-            "id" => {
-                let disk = device.disk().unwrap_or_else(|| device.clone());
-                let suffix = device.number().map(|number| format!("-part{number}"));
-                let suffix = suffix.unwrap_or_default();
-                disk.serial().is_some_and(|serial| value == format!("virtio-{serial}{suffix}"))
-            }
+            "id" => device.identifiers().contains(&value),
             _ => false,
         }
     };

@@ -5,6 +5,9 @@
 //! ```
 
 pub mod devices;
+#[doc(hidden)]
+pub mod fsck;
+mod identifiers;
 pub mod partitions;
 pub mod probe;
 pub mod uuid;

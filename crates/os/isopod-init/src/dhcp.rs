@@ -10,7 +10,6 @@ use anyhow::{Context, Result, ensure};
 use isopod_base::Backoff;
 use isopod_dhcp::frames::{End, Frames};
 use isopod_dhcp::packet::{self, Packet, code};
-use isopod_init_config::RESOLV_CONF;
 use isopod_init_config::network::{CLOCK_HANDED_OVER, DHCP_TIME_SERVERS, READY_FILE};
 use rustix::event::{PollFd, PollFlags};
 use rustix::time::{ClockId, Timespec};
@@ -18,7 +17,7 @@ use rustix::time::{ClockId, Timespec};
 use crate::boot::kernel_argument;
 use crate::console::{report, say};
 use crate::static_network::{Link, StaticNetwork};
-use crate::{dhcp6, links};
+use crate::{dhcp6, links, resolver};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 const CLIENT_PORT: u16 = 68;
@@ -222,8 +221,7 @@ fn apply_names(reply: &Packet, static_resolver: &str) -> Result<()> {
             .map(|it| format!("nameserver {}\n", Ipv4Addr::from(*it)));
         let search = name(code::DOMAIN).filter(|_| !static_resolver.contains("search "));
         let lines: String = servers.chain(search.map(|it| format!("search {it}\n"))).collect();
-        // Containers bind this file, so it is rewritten in place.
-        fs::write(RESOLV_CONF, format!("{static_resolver}{lines}{}", dhcp6::resolver_lines()))?;
+        resolver::update(|_| Ok(format!("{static_resolver}{lines}{}", dhcp6::resolver_lines())))?;
     }
     if let Some(hostname) =
         name(code::HOST_NAME).filter(|_| rustix::system::uname().nodename() == c"isopod")

@@ -9,12 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
-use isopod_init_config::RESOLV_CONF;
 
 use crate::boot::sorted_entries;
 use crate::console::{report, say};
-use crate::links;
 use crate::static_network::Link;
+use crate::{links, resolver};
 
 /// A link to this program, which `udhcpc6` runs.
 pub(crate) const HELPER: &str = "/run/isopod/dhcp6-event";
@@ -81,15 +80,18 @@ pub(crate) fn handle_event() -> Result<()> {
     let servers = variable("dns");
     let servers = servers.split(' ').filter_map(|server| server.parse::<Ipv6Addr>().ok());
     let lines: String = servers.map(|server| format!("nameserver {server}\n")).collect();
-    let former = resolver_lines();
-    fs::create_dir_all(LEASES)?;
-    fs::write(lease_file(&link.name), format!("{address}\n{lines}"))?;
 
-    let current = fs::read_to_string(RESOLV_CONF).unwrap_or_default();
-    let new = resolver_lines();
-    let is_other = |line: &&str| former.lines().chain(new.lines()).all(|own| own != *line);
-    let others: String = current.lines().filter(is_other).flat_map(|line| [line, "\n"]).collect();
-    Ok(fs::write(RESOLV_CONF, others + &new)?)
+    // The leases change under the file's lock too, because each device has a helper of its own.
+    Ok(resolver::update(|current| {
+        let former = resolver_lines();
+        fs::create_dir_all(LEASES)?;
+        fs::write(lease_file(&link.name), format!("{address}\n{lines}"))?;
+
+        let new = resolver_lines();
+        let is_other = |line: &&str| former.lines().chain(new.lines()).all(|own| own != *line);
+        let others: String = current.lines().filter(is_other).flat_map(|it| [it, "\n"]).collect();
+        Ok(others + &new)
+    })?)
 }
 
 /// Returns the lines that all leases add to `resolv.conf`.

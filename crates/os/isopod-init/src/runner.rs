@@ -7,6 +7,7 @@ use std::os::unix::net::UnixDatagram;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use isopod_block::fsck;
 use isopod_init_config::extended::UnitFile;
 use isopod_init_config::{Command, KillMode, Kind, Mount, Output};
 use isopod_sys::signal_fd::SignalFd;
@@ -333,6 +334,10 @@ impl Runner<'_> {
             })?;
             if matches!(kind, "" | "auto") {
                 kind = mounts::detect_type(&device)?;
+            }
+            if !mount.options.iter().any(|option| option == "ro") {
+                let cmdline = std::fs::read_to_string("/proc/cmdline").unwrap_or_default();
+                fsck::check(fsck::E2FSCK.as_ref(), &cmdline, &device)?;
             }
             source = device.to_string_lossy().into_owned();
         }

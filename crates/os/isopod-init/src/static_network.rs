@@ -9,7 +9,7 @@ use isopod_init_config::network::{Device, DeviceKind, Interface, NETWORK_SETTING
 
 use crate::boot::sorted_entries;
 use crate::console::{report, say};
-use crate::{dhcp6, links, virtual_links};
+use crate::{dhcp6, links, predictable_names, resolver, virtual_links};
 
 const DEVICES: &str = "/sys/class/net";
 
@@ -53,6 +53,7 @@ impl StaticNetwork {
         let mut dynamic = Vec::new();
         // Setting up a device can create VLANs.
         while let Some(link) = self.next_link() {
+            self.resolve_predictable_names(&link);
             if self.configure(&link) {
                 dynamic.push(link.clone());
             }
@@ -80,6 +81,24 @@ impl StaticNetwork {
         let created = self.settings.devices.iter().map(|device| directory(&device.name));
         let is_new = |path: &PathBuf| !self.links.iter().any(|link| path.ends_with(&link.name));
         hardware.chain(created).filter(is_new).find_map(|path| Link::at(&path))
+    }
+
+    /// Makes the settings that name a device as udev would, such as `ens3`, apply to it.
+    fn resolve_predictable_names(&mut self, link: &Link) {
+        let names = predictable_names::of(Path::new("/sys"), &link.name, &link.own_mac_address);
+        for interface in self.settings.profiles.iter_mut().map(|profile| &mut profile.interface) {
+            let is_selected = names.iter().any(|it| interface.matches(it, &link.own_mac_address));
+            if is_selected && !interface.names.is_empty() {
+                interface.names.push(link.name.clone());
+            }
+        }
+        for device in &mut self.settings.devices {
+            if let DeviceKind::Vlan { parent: Some(parent), .. } = &mut device.kind
+                && names.contains(parent)
+            {
+                parent.clone_from(&link.name);
+            }
+        }
     }
 
     /// Configures a device, and returns whether DHCP is to run on it.
@@ -129,7 +148,8 @@ impl StaticNetwork {
             self.resolver += &format!("search {}\n", interface.search_domains.join(" "));
         }
         if !self.resolver.is_empty() {
-            report(fs::write(RESOLV_CONF, &self.resolver).context(RESOLV_CONF));
+            let text = |_: &str| Ok(format!("{}{}", self.resolver, dhcp6::resolver_lines()));
+            report(resolver::update(text).context(RESOLV_CONF));
         }
     }
 }
