@@ -34,6 +34,7 @@ impl System {
                 &mut tree,
             )?;
         }
+        self.copy_firmware(&mut tree)?;
         self.pack(tree)
     }
 

@@ -140,7 +140,7 @@ fn select_modules(
 }
 
 /// Unpacks one of the two archives in a `.deb`, which is an ar archive.
-fn deb_member(deb: &[u8], stem: &str) -> Result<Tree, Error> {
+pub(crate) fn deb_member(deb: &[u8], stem: &str) -> Result<Tree, Error> {
     let invalid = || Error::Input("not a complete Debian package".into());
     let mut rest = deb.strip_prefix(b"!<arch>\n").ok_or_else(invalid)?;
     loop {

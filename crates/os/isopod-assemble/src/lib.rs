@@ -17,6 +17,7 @@
 mod builtin;
 mod cache;
 mod error;
+mod firmware;
 mod formats;
 mod initrd;
 mod kernel;

@@ -1,9 +1,9 @@
-//! ISO 9660 (ECMA-119) with one directory and an El Torito entry for UEFI.
+//! ISO 9660 (ECMA-119) with one directory and El Torito entries for UEFI and the BIOS.
 //!
 //! An MBR in the system area lists the boot image as an EFI system partition, so that the file
 //! also boots from a USB stick.
 
-use crate::{Error, put};
+use crate::{Error, grub, put};
 
 const SECTOR: usize = 2048;
 const PRIMARY_DESCRIPTOR: usize = 16;
@@ -14,6 +14,7 @@ const L_PATH_TABLE: usize = 20;
 const M_PATH_TABLE: usize = 21;
 const ROOT_DIRECTORY: usize = 22;
 const FIRST_DATA: usize = 32;
+const PLATFORM_BIOS: u8 = 0;
 const PLATFORM_EFI: u8 = 0xef;
 const DIRECTORY_FLAG: u8 = 2;
 
@@ -23,11 +24,37 @@ const DIRECTORY_FLAG: u8 = 2;
 /// the image does not boot. Names have at most 30 letters, digits, dots, dashes and underscores.
 /// Linux shows them in lower case.
 pub fn iso(label: &str, boot_image: &[u8], files: &[(&str, &[u8])]) -> Result<Vec<u8>, Error> {
+    write_iso(label, boot_image, None, files)
+}
+
+/// Like [`iso`], but the image also boots with a BIOS. `loader` is GRUB's `boot_hybrid.img`,
+/// followed by its image in the format `i386-pc-eltorito`.
+pub fn hybrid_iso(
+    label: &str,
+    boot_image: &[u8],
+    loader: &[u8],
+    files: &[(&str, &[u8])],
+) -> Result<Vec<u8>, Error> {
+    if boot_image.is_empty() {
+        return Err(Error::Format("a hybrid ISO needs a boot image for UEFI".into()));
+    }
+    write_iso(label, boot_image, Some(loader), files)
+}
+
+fn write_iso(
+    label: &str,
+    boot_image: &[u8],
+    bios_loader: Option<&[u8]>,
+    files: &[(&str, &[u8])],
+) -> Result<Vec<u8>, Error> {
     Error::check_size("the ISO label", label.len() as u64, 32)?;
     let mut image = vec![0; FIRST_DATA * SECTOR];
     let mut records = Vec::new();
     let boot = (!boot_image.is_empty()).then_some(("efiboot.img", boot_image));
-    for (name, data) in boot.iter().chain(files) {
+    let bios_sector = FIRST_DATA + boot_image.len().div_ceil(SECTOR);
+    let bios = bios_loader.map(|loader| grub::for_iso(loader, bios_sector)).transpose()?;
+    let bios_file = bios.as_ref().map(|(_, image)| ("biosboot.img", image.as_slice()));
+    for (name, data) in boot.iter().chain(&bios_file).chain(files) {
         Error::check_size(&format!("{name} in an ISO"), data.len() as u64, u32::MAX.into())?;
         let identifier = identifier(name)?;
         let record = directory_record(identifier.as_bytes(), image.len() / SECTOR, data.len(), 0);
@@ -54,8 +81,8 @@ pub fn iso(label: &str, boot_image: &[u8], files: &[(&str, &[u8])]) -> Result<Ve
         put(&mut record, 7, b"EL TORITO SPECIFICATION");
         put(&mut record, 71, &(BOOT_CATALOG as u32).to_le_bytes());
         write(BOOT_RECORD, &record);
-        write(BOOT_CATALOG, &boot_catalog(boot_image.len()));
-        write(0, &master_boot_record(boot_image.len()));
+        write(BOOT_CATALOG, &boot_catalog(boot_image.len(), bios.is_some().then_some(bios_sector)));
+        write(0, &master_boot_record(boot_image.len(), bios.as_ref().map(|(code, _)| &code[..])));
     }
     write(if boot.is_some() { TERMINATOR } else { BOOT_RECORD }, &descriptor(255));
     Ok(image)
@@ -107,24 +134,45 @@ fn directory_record(name: &[u8], sector: usize, size: usize, flags: u8) -> Vec<u
     record
 }
 
-fn boot_catalog(boot_bytes: usize) -> [u8; 64] {
-    let mut catalog = [0; 64];
-    let first = [1, PLATFORM_EFI];
+fn boot_catalog(boot_bytes: usize, bios_sector: Option<usize>) -> Vec<u8> {
+    // From 32 MiB on the count does not fit. UEFI reads 0 as "to the end of the disc".
+    let uefi = boot_entry(FIRST_DATA, u16::try_from(boot_bytes / 512).unwrap_or(0));
+    let Some(bios_sector) = bios_sector else {
+        return [validation_entry(PLATFORM_EFI), uefi].concat();
+    };
+
+    // A BIOS reads only the first entry, and UEFI looks for a section of its own.
+    let mut last_section = [0; 32];
+    put(&mut last_section, 0, &[0x91, PLATFORM_EFI, 1]);
+    [validation_entry(PLATFORM_BIOS), boot_entry(bios_sector, 4), last_section, uefi].concat()
+}
+
+fn validation_entry(platform: u8) -> [u8; 32] {
+    let mut catalog = [0; 32];
+    let first = [1, platform];
     let last = [0x55, 0xaa];
     let sum = u16::from_le_bytes(first).wrapping_add(u16::from_le_bytes(last));
     put(&mut catalog, 0, &first);
     put(&mut catalog, 28, &sum.wrapping_neg().to_le_bytes());
     put(&mut catalog, 30, &last);
-    catalog[32] = 0x88; // Bootable, without emulation.
-    // From 32 MiB on the count does not fit. UEFI reads 0 as "to the end of the disc".
-    put(&mut catalog, 38, &u16::try_from(boot_bytes / 512).unwrap_or(0).to_le_bytes());
-    put(&mut catalog, 40, &(FIRST_DATA as u32).to_le_bytes());
     catalog
 }
 
-fn master_boot_record(boot_bytes: usize) -> [u8; 512] {
+/// Returns an entry that loads `count` units of 512 bytes.
+fn boot_entry(sector: usize, count: u16) -> [u8; 32] {
+    let mut entry = [0; 32];
+    entry[0] = 0x88; // Bootable, without emulation.
+    put(&mut entry, 6, &count.to_le_bytes());
+    put(&mut entry, 8, &(sector as u32).to_le_bytes());
+    entry
+}
+
+fn master_boot_record(boot_bytes: usize, bios_code: Option<&[u8]>) -> [u8; 512] {
     let mut record = [0; 512];
-    put(&mut record, 446, &[0, 0xfe, 0xff, 0xff, PLATFORM_EFI, 0xfe, 0xff, 0xff]);
+    put(&mut record, 0, bios_code.unwrap_or_default());
+    // Some BIOSes skip a disk without an active partition.
+    let status = if bios_code.is_some() { 0x80 } else { 0 };
+    put(&mut record, 446, &[status, 0xfe, 0xff, 0xff, PLATFORM_EFI, 0xfe, 0xff, 0xff]);
     put(&mut record, 454, &((FIRST_DATA * SECTOR / 512) as u32).to_le_bytes());
     put(&mut record, 458, &(boot_bytes.div_ceil(512) as u32).to_le_bytes());
     put(&mut record, 510, &[0x55, 0xaa]);

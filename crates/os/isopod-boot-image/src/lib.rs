@@ -21,6 +21,8 @@ mod disk;
 mod erofs;
 mod error;
 mod fat;
+#[doc(hidden)]
+pub mod grub;
 mod iso;
 mod qcow2;
 mod sparse;
@@ -35,13 +37,13 @@ pub use disk::{Partition, Uuid, gpt_disk};
 pub use erofs::erofs;
 pub use error::Error;
 pub use fat::{fat, fat_size};
-pub use iso::iso;
+pub use iso::{hybrid_iso, iso};
 pub use qcow2::write_qcow2;
 pub use sparse::SparseImage;
 pub use squashfs::squashfs;
 pub use tar::{MAX_ARCHIVE_BYTES, write_tar};
 pub use tree::{Content, Node, Tree};
-pub use uki::{Architecture, Uki};
+pub use uki::{Architecture, Uki, uki_section};
 pub use verity::Verity;
 
 /// One mebibyte, the alignment of partitions.

@@ -1,6 +1,7 @@
 //! `build`: a release of the host OS, and its installer and box.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -8,11 +9,11 @@ use isopod_assemble::{
     Cache, DEFAULT_MODULES, Format, KernelImage, OutputOptions, Outputs, System, canonical_name,
 };
 use isopod_boot_image::{Uki, squashfs};
-use isopod_command::{Operands, Parsed, list, text};
+use isopod_command::{Operands, Parsed, boolean, list, text};
 use isopod_linuxkit::Config;
 use isopod_update::{Directory, Source};
 
-use crate::{Action, image, preload, say, vagrant_box};
+use crate::{Action, bios, image, preload, say, vagrant_box};
 
 /// The modules for the networks of the host, containers and pods, and for synced folders.
 const NETWORK_MODULES: &str = "nf_tables nft_* nf_log_syslog nf_nat nf_conntrack_netlink br_netfilter vxlan \
@@ -46,6 +47,9 @@ pub(crate) static BUILD: Action = Action {
         text("kernel", ' ', "Make the file's kernel image from a Debian kernel package")
             .named("PACKAGE"),
         list("module", 'm', "Additional modules for --kernel: names or patterns").named("NAME"),
+        list("firmware", ' ', "Debian package with firmware for the kernel's modules")
+            .named("PACKAGE"),
+        boolean("bios", ' ', "Also boot without UEFI, by this machine's GRUB"),
         list("image", ' ', "Container image that hosts load at boot").named("SOURCE"),
         text("iso", ' ', "Also write an installer").named("FILE"),
         text("box", ' ', "Also write a box for isopod devbox").named("FILE"),
@@ -67,19 +71,39 @@ fn build(flags: &Parsed) -> Result<()> {
     let cache = Cache::new(cache_directory(flags)?);
     prepare_kernel(flags, config.kernel.image(), &cache)?;
     let mut system = System::assemble(&config, &cache)?;
+    for package in flags.list("firmware") {
+        let deb = fs::read(package).with_context(|| format!("cannot read {package}"))?;
+        let count = system.add_firmware(&deb).with_context(|| package.to_owned())?;
+        ensure!(
+            count > 0,
+            "no module of this kernel uses a file of {package}: add its driver with --module"
+        );
+    }
+    let bios_loader = flags.on("bios").then(|| bios::disk_loader(&system)).transpose()?;
     let program = flags.get("program").map_or_else(std::env::current_exe, |it| Ok(it.into()))?;
     image::add_programs(&mut system, &program, version)?;
     let mut root = system.root.clone();
     image::add_host(&mut root)?;
     preload::add_images(&mut root, flags.list("image"), &cache)?;
     let release = write_release(&system, &squashfs(&root)?, version, directory)?;
+    release.set_bios_loader(bios_loader.as_deref())?;
     let mut outputs = Outputs::default();
     if let Some(path) = flags.get("box") {
         vagrant_box::write(&release, Path::new(path), &mut outputs)?;
     }
     if let Some(path) = flags.get("iso") {
         image::add_installer(&mut system.root, directory)?;
-        Format::Iso.write_main(&system, &OutputOptions::default(), path.as_ref(), &mut outputs)?;
+        if bios_loader.is_some() {
+            let iso = bios::installer(&system)?;
+            outputs.create(path.as_ref(), &|mut file| Ok(file.write_all(&iso)?))?;
+        } else {
+            Format::Iso.write_main(
+                &system,
+                &OutputOptions::default(),
+                path.as_ref(),
+                &mut outputs,
+            )?;
+        }
     }
     outputs.commit()?;
     let size = release.release().files_size();

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use isopod_block::devices::Device;
 use isopod_block::partitions::Table;
-use isopod_block::probe;
+use isopod_block::{fsck, probe};
 use isopod_ignition_config::Filesystem;
 use isopod_sys::requests::{RESIZE_EXT4, exchange};
 use isopod_update::DATA_PARTITION;
@@ -47,6 +47,7 @@ pub(crate) fn mount_data(host: &Host) -> Result<()> {
             Filesystem { device, label, options, format: "ext4".into(), ..Filesystem::default() };
         isopod_ignition::create_filesystems(&[data])?;
     }
+    fsck::check(&host.path(fsck::E2FSCK)?, &host.cmdline()?, &device)?;
     mount(&device, &var, "ext4", MountFlags::NOATIME, None)
         .context("cannot mount the data partition")?;
     let block_bytes = rustix::fs::statvfs(&var)?.f_bsize;

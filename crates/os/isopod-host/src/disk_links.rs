@@ -78,13 +78,7 @@ fn links(device: &Device) -> Vec<PathBuf> {
     if let Some(partition) = device.names() {
         names.extend([("partlabel", partition.label), ("partuuid", partition.uuid.to_lowercase())]);
     }
-    let disk = device.disk().unwrap_or_else(|| device.clone());
-    if let Some(serial) =
-        disk.serial().filter(|_| disk.path().display().to_string().starts_with("/dev/vd"))
-    {
-        let suffix = device.number().map(|number| format!("-part{number}")).unwrap_or_default();
-        names.push(("id", format!("virtio-{serial}{suffix}")));
-    }
+    names.extend(device.identifiers().into_iter().map(|name| ("id", name)));
 
     names.retain(|(_, name)| !matches!(name.as_str(), "" | "." | ".."));
     names.iter().map(|(kind, name)| format!("{LINKS}/by-{kind}/{}", escape(name)).into()).collect()

@@ -104,6 +104,7 @@ pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -
         root.insert("usr/bin/isopod", Node::file(program, 0o755))?;
     }
     add(root, "usr/bin/docker", Node::symlink("isopod"))?;
+    crate::fsck::install(root)?;
     // Units are written for systems on which /bin and /usr/bin are one directory.
     for (from, to) in
         [("bin", "usr/bin"), ("usr/bin", "bin"), ("sbin", "usr/sbin"), ("usr/sbin", "sbin")]
@@ -138,6 +139,8 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
         add(root, &format!("usr/lib/systemd/system/{name}"), Node::file(text, 0o644))?;
     }
     crate::sudo::install(root)?;
+    add(root, "usr/bin/toolbox", Node::file(include_str!("units/toolbox.sh"), 0o755))?;
+    add(root, "bin/toolbox", Node::symlink("/usr/bin/toolbox"))?;
     add(root, "etc/isopod/health.d/cluster", Node::file(CLUSTER_HEALTH, 0o755))?;
     let unit = |name: &str, kind, after: &str| Unit {
         start: vec![Command::new(["/usr/bin/isopod", "host", name])],

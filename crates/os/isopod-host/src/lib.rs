@@ -8,6 +8,7 @@
 
 mod agent;
 mod apply;
+mod bios;
 mod boot;
 mod build;
 mod check;
@@ -16,6 +17,7 @@ mod data;
 mod diff;
 mod disk_links;
 mod firewall;
+mod fsck;
 mod host;
 mod ignition;
 mod image;

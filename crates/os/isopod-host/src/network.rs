@@ -10,6 +10,9 @@ use isopod_systemd::read_network;
 use crate::host::{Host, drop_ins};
 use crate::lint::Finding;
 
+/// The starts of the kernel's names for Ethernet devices, and of those of udev's that init knows.
+const NAME_PREFIXES: [&str; 6] = ["eth", "eno", "ens", "enp", "enP", "enx"];
+
 /// Returns the settings, and the parts of the files that are not honoured.
 pub(crate) fn read(root: &Root) -> Result<(Settings, Vec<Finding>)> {
     let mut files = Vec::new();
@@ -27,8 +30,8 @@ pub(crate) fn read(root: &Root) -> Result<(Settings, Vec<Finding>)> {
     let (settings, mut notes) = read_network(&files);
     let can_match = |pattern: &String| {
         let mut created = settings.devices.iter().map(|device| device.name.as_str());
-        pattern.starts_with("eth")
-            || matches(pattern, "eth0")
+        NAME_PREFIXES.iter().any(|prefix| pattern.starts_with(prefix))
+            || ["eth0", "ens3"].iter().any(|name| matches(pattern, name))
             || created.any(|it| matches(pattern, it))
     };
     let mut unmatched = Vec::new();
@@ -43,7 +46,7 @@ pub(crate) fn read(root: &Root) -> Result<(Settings, Vec<Finding>)> {
         }
     }
     notes.extend(unmatched.into_iter().map(|(file, subject)| {
-        (file.clone(), format!("{subject} matches no device: they are named eth0, eth1 and so on"))
+        (file.clone(), format!("{subject} matches no device: use a name like eth0 or enp1s0"))
     }));
 
     let findings = notes.into_iter().map(|(file, message)| Finding { file, message }).collect();

@@ -76,6 +76,12 @@ fn install(flags: &Parsed) -> Result<()> {
     let disk = &flags.operands[0];
     let config =
         flags.given("ignition").then(|| load(&flags.text("ignition"), flags, true)).transpose()?;
+    // In the installer, the machine that runs this command is the one that will boot the disk.
+    let has_bios = !flags.given("from") && !Path::new("/sys/firmware/efi").exists();
+    ensure!(
+        !has_bios || release.bios_loader()?.is_some(),
+        "this machine has started without UEFI, which the release needs: build it with --bios"
+    );
     let config = config.map(|document| document.json().to_string());
     isopod_update::install(
         Path::new(disk),

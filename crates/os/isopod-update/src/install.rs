@@ -14,9 +14,9 @@ use isopod_boot_image::{Architecture, MIB, Node, Tree, Uuid, fat};
 use crate::entry::{Entry, KernelArguments, Slot};
 use crate::release::{Directory, Source};
 use crate::slots::ENTRIES;
-use crate::{Result, refuse};
+use crate::{Result, bios, refuse};
 
-/// The number of the data partition, which is the last.
+/// The number of the data partition, which is the last on the disk.
 pub const DATA_PARTITION: usize = 6;
 /// The place on the ESP of a configuration for the first boot.
 pub const INSTALLED_CONFIG: &str = "isopod/config.ign";
@@ -40,13 +40,16 @@ pub fn install(disk: &Path, source: &Directory, config: Option<&[u8]>, wipe: boo
     if sector_bytes != 512 {
         return Err(refuse("only disks with logical sectors of 512 bytes are supported"));
     }
-    let mut table = lay_out(source, bytes)?;
+    let bios_loader = source.bios_loader()?;
+    bios_loader.as_deref().map(bios::check_loader).transpose()?;
+    let mut table = lay_out(source, bytes, bios_loader.is_some())?;
     let release = source.release();
     // Check the whole release before the disk loses anything.
     for blob in [&release.root, &release.verity] {
         source.copy(blob, &mut std::io::sink())?;
     }
-    let esp = fat(&esp_files(source, config)?, "ISOPOD-ESP", table.parts[0].sectors * 512)?;
+    let files = esp_files(source, config, bios_loader.is_some())?;
+    let esp = fat(&files, "ISOPOD-ESP", table.parts[0].sectors * 512)?;
     devices::wipe(&file).map_err(failed())?;
     file.write_all_at(&esp.to_vec(), table.parts[0].start * 512).map_err(failed())?;
     for part in &table.parts[3..DATA_PARTITION] {
@@ -55,6 +58,9 @@ pub fn install(disk: &Path, source: &Directory, config: Option<&[u8]>, wipe: boo
     for (index, blob) in Slot::A.partitions().into_iter().zip([&release.root, &release.verity]) {
         file.seek(SeekFrom::Start(table.parts[index].start * 512)).map_err(failed())?;
         source.copy(blob, &mut file)?;
+    }
+    if let Some(loader) = &bios_loader {
+        bios::write_loader(&file, loader).map_err(failed())?;
     }
     file.sync_all().and_then(|()| table.write(&file)).map_err(failed())?;
     Ok(device.map_or(Ok(()), |device| device.update_partitions(&file, &table)).map_err(failed())?)
@@ -75,12 +81,14 @@ fn contents(file: &File, disk: &Path) -> std::io::Result<Option<String>> {
 }
 
 /// Returns the table. Slots leave room for releases of twice the size.
-fn lay_out(source: &Directory, disk_bytes: u64) -> Result<Table> {
+fn lay_out(source: &Directory, disk_bytes: u64, with_bios: bool) -> Result<Table> {
     let release = source.release();
     let [root_id, verity_id] =
         release.partition_ids().ok_or_else(|| refuse("invalid root hash"))?;
     let root_bytes = release.root.size.saturating_mul(2).clamp(MIN_ROOT_BYTES, 1 << 40);
-    let esp_bytes = release.kernel.size.saturating_mul(4).clamp(MIN_ESP_BYTES, 1 << 30);
+    // GRUB needs a second copy of each kernel.
+    let kernel_copies = if with_bios { 8 } else { 4 };
+    let esp_bytes = release.kernel.size.saturating_mul(kernel_copies).clamp(MIN_ESP_BYTES, 1 << 30);
     let root = Uuid::root(architecture(source));
     let verity = Uuid::root_verity(architecture(source));
     let mut table = Table::new(true, disk_bytes, 512);
@@ -103,6 +111,16 @@ fn lay_out(source: &Directory, disk_bytes: u64) -> Result<Table> {
             Part { start, sectors, guid, id, label: label.into(), ..Part::default() };
         start += sectors;
     }
+    if with_bios {
+        table.parts[DATA_PARTITION] = Part {
+            start: bios::FIRST_SECTOR,
+            sectors: bios::SECTORS,
+            guid: uuid::mixed(bios::PARTITION_TYPE.to_be_bytes()),
+            id: uuid::mixed(uuid::random()),
+            label: "isopod-bios".into(),
+            ..Part::default()
+        };
+    }
     let needed_mib = start * 512 / MIB + 1;
     if disk_bytes < needed_mib * MIB {
         return Err(refuse(format!("the disk is too small: it needs {needed_mib} MiB")));
@@ -118,11 +136,17 @@ fn architecture(source: &Directory) -> Architecture {
     }
 }
 
-fn esp_files(source: &Directory, config: Option<&[u8]>) -> Result<Tree> {
+fn esp_files(source: &Directory, config: Option<&[u8]>, with_bios: bool) -> Result<Tree> {
     let mut kernel = Vec::new();
     source.copy(&source.release().kernel, &mut kernel)?;
-    let (name, entry) = Entry::new(Slot::A, source.release(), &KernelArguments::default()).render();
+    let entry = Entry::new(Slot::A, source.release(), &KernelArguments::default());
     let mut tree = Tree::default();
+    if with_bios {
+        for (path, bytes) in bios::first_files(&entry, &kernel)? {
+            tree.insert(path, Node::file(bytes, 0o644))?;
+        }
+    }
+    let (name, entry) = entry.render();
     tree.insert(
         architecture(source).default_boot_path(),
         Node::file(source.boot_loader()?, 0o644),

@@ -11,6 +11,7 @@
 //! # Ok::<(), isopod_update::Error>(())
 //! ```
 
+mod bios;
 mod entry;
 mod install;
 mod registry;
@@ -18,6 +19,8 @@ mod release;
 mod signature;
 mod slots;
 
+#[doc(hidden)]
+pub use bios::{BIOS_DIRECTORY, BIOS_MODULES};
 pub use entry::{Entry, KernelArguments, Slot};
 pub use install::{DATA_PARTITION, INSTALLED_CONFIG, install};
 pub use registry::{Remote, publish};

@@ -15,6 +15,7 @@ use crate::{Result, refuse};
 const FORMAT: u64 = 1;
 const DESCRIPTION: &str = "release.json";
 const BOOT_LOADER: &str = "loader.efi";
+const BIOS_LOADER: &str = "loader.bios";
 
 /// The description of a release. Its bytes are what is signed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct Release {
     pub verity: Blob,
     /// The unified kernel image.
     pub kernel: Blob,
+    /// Whether the release keeps GRUB's files on the ESP in step with the boot entries.
+    #[serde(default)]
+    pub(crate) supports_bios: bool,
 }
 
 /// One file of a release.
@@ -141,6 +145,7 @@ impl Directory {
             root: blob(root),
             verity: blob(&verity.hash_image),
             kernel: blob(kernel),
+            supports_bios: true,
         };
         let description = serde_json::to_vec_pretty(&release).map_err(refuse)?;
         Release::parse(&description)?;
@@ -161,6 +166,27 @@ impl Directory {
         let file = path.join(DESCRIPTION);
         let description = fs::read(&file).map_err(FileError::at("read", &file))?;
         Ok(Self { path: path.into(), release: Release::parse(&description)?, description })
+    }
+
+    /// Adds the loader with which installations also boot without UEFI, or removes an earlier one.
+    /// It is GRUB's boot sector, followed by its core image.
+    pub fn set_bios_loader(&self, loader: Option<&[u8]>) -> Result<()> {
+        let file = self.path.join(BIOS_LOADER);
+        match loader {
+            Some(loader) => isopod_base::files::replace(&file, loader, 0o644)?,
+            None if file.exists() => {
+                fs::remove_file(&file).map_err(FileError::at("remove", &file))?
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the loader for a BIOS, if the release has one.
+    pub fn bios_loader(&self) -> Result<Option<Vec<u8>>> {
+        let file = self.path.join(BIOS_LOADER);
+        let loader = file.exists().then(|| fs::read(&file)).transpose();
+        Ok(loader.map_err(FileError::at("read", &file))?)
     }
 
     pub(crate) fn boot_loader(&self) -> Result<Vec<u8>> {

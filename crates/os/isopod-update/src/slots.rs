@@ -13,7 +13,7 @@ use isopod_block::uuid;
 
 use crate::entry::{Entry, KernelArguments, Slot, root_hash};
 use crate::release::Source;
-use crate::{Result, refuse};
+use crate::{Result, bios, refuse};
 
 /// The boots that a new release gets. More than one, so that a power cut does not reject it.
 const TRIES: u32 = 3;
@@ -25,6 +25,8 @@ pub struct Slots {
     running: Slot,
     /// Sorted by the loader's preference, the best first.
     entries: Vec<Entry>,
+    grub: Option<bios::Files>,
+    is_bios_boot: bool,
     _lock: Option<File>,
 }
 
@@ -34,7 +36,9 @@ impl Slots {
         let entries = read_entries(esp)?;
         let running = entries.iter().find(|entry| entry.root_hash() == root_hash(cmdline));
         let running = running.ok_or_else(|| refuse("the running system is in neither slot"))?.slot;
-        Ok(Self { esp: esp.into(), running, entries, _lock: None })
+        let grub = bios::Files::on(esp);
+        let is_bios_boot = bios::has_booted(cmdline);
+        Ok(Self { esp: esp.into(), running, entries, grub, is_bios_boot, _lock: None })
     }
 
     /// Like [`Self::read`], but first waits for other processes that change the slots.
@@ -78,6 +82,11 @@ impl Slots {
         if release.architecture != std::env::consts::ARCH {
             return Err(refuse(format!("the release is for {}", release.architecture)));
         }
+        if self.is_bios_boot && !release.supports_bios {
+            return Err(refuse(
+                "this host boots with a BIOS: build the release with a newer isopod",
+            ));
+        }
         if self.running().root_hash() == Some(&release.root_hash) {
             return Err(refuse("the release has the same root image as the running one"));
         }
@@ -110,6 +119,9 @@ impl Slots {
         source.copy(&release.kernel, &mut kernel)?;
         kernel.sync_all().map_err(FileError::at("sync", &path))?;
         sync_directory(&self.esp.join("isopod"))?;
+        if let Some(grub) = &self.grub {
+            grub.unpack_kernel(slot)?;
+        }
         self.promote(Entry { tries_left: Some(TRIES), ..Entry::new(slot, release, arguments) })
     }
 
@@ -160,6 +172,9 @@ impl Slots {
     /// Writes an entry with the highest generation, then deletes its slot's other entries.
     fn promote(&mut self, mut entry: Entry) -> Result<()> {
         entry.generation = self.entries.iter().map(|entry| entry.generation).max().unwrap_or(0) + 1;
+        if let Some(grub) = &self.grub {
+            grub.add_state(&entry)?;
+        }
         let (name, text) = entry.render();
         replace(&self.esp.join(ENTRIES).join(&name), text.as_bytes(), 0o644)?;
         self.remove_entries(entry.slot, &name)
@@ -173,7 +188,13 @@ impl Slots {
             fs::remove_file(&path).map_err(FileError::at("remove", &path))?;
         }
         sync_directory(&self.esp.join(ENTRIES))?;
-        self.entries = read_entries(&self.esp)?;
+
+        let former = std::mem::replace(&mut self.entries, read_entries(&self.esp)?);
+        if let Some(grub) = &self.grub {
+            let is_gone = |old: &u64| self.entries.iter().all(|entry| entry.generation != *old);
+            let generations = former.iter().map(|entry| entry.generation);
+            generations.filter(is_gone).for_each(|generation| grub.remove_state(generation));
+        }
         Ok(())
     }
 }
@@ -187,6 +208,12 @@ fn read_entries(esp: &Path) -> Result<Vec<Entry>> {
         Entry::parse(file.file_name().to_str()?, &fs::read_to_string(file.path()).ok()?)
     };
     let mut entries: Vec<_> = files.filter_map(read).collect();
+    if let Some(grub) = bios::Files::on(esp) {
+        for entry in &mut entries {
+            let attempts = grub.attempts(entry.generation);
+            entry.tries_left = entry.tries_left.map(|tries| tries.saturating_sub(attempts));
+        }
+    }
     entries.sort_by_key(|entry| (entry.tries_left == Some(0), std::cmp::Reverse(entry.generation)));
     Ok(entries)
 }

@@ -9,7 +9,7 @@ use isopod_init_config::sudoers::SUDOERS_DIRECTORY;
 use super::{Finding, Texts, real_path};
 
 /// The files that the host's own programs read.
-const READ: [&str; 32] = [
+const READ: [&str; 34] = [
     "/etc/NetworkManager/system-connections/*.nmconnection",
     "/etc/cni/*",
     "/etc/containers/systemd/*.container",
@@ -18,6 +18,8 @@ const READ: [&str; 32] = [
     "/etc/group",
     "/etc/hostname",
     "/etc/hosts",
+    "/etc/default/toolbox",
+    "/etc/e2fsck.conf",
     "/etc/isopod/*",
     "/etc/machine-id",
     "/etc/modules-load.d/*.conf",
@@ -45,7 +47,7 @@ const READ: [&str; 32] = [
 ];
 
 /// Files that other systems act on by themselves, and what applies here instead.
-const UNREAD: [(&str, &str); 16] = [
+const UNREAD: [(&str, &str); 15] = [
     ("/etc/zincati/*", "updates are set in /etc/isopod/host.yaml"),
     ("/etc/flatcar/*", "updates are set in /etc/isopod/host.yaml"),
     ("/etc/docker/daemon.json", "the engine reads /etc/isopod/daemon.json"),
@@ -59,7 +61,6 @@ const UNREAD: [(&str, &str); 16] = [
         "/etc/pki/ca-trust/source/b*",
         "no CA can be distrusted: replace the bundle in /etc/ssl/certs",
     ),
-    ("*/.toolboxrc", "there is no toolbox container"),
     ("*/extensions/*.raw", "system extensions are not supported"),
     ("*/.config/systemd/*", "there are no user units"),
     ("*/.config/containers/*", "there are no user units"),

@@ -13,6 +13,8 @@ const ARGUMENTS: [&str; 5] = ["coreos.", "flatcar.", "ostree.", "rd.", "systemd.
 /// The links to the other systems' own partitions.
 const PARTITIONS: [&str; 6] =
     ["label/boot", "label/oem", "label/root", "partlabel/boot", "partlabel/oem", "partlabel/root"];
+/// The starts of the names in `/dev/disk/by-id`. udev's have a digit after `scsi-`.
+const IDENTIFIERS: [&str; 7] = ["nvme-", "scsi-0", "scsi-1", "scsi-2", "scsi-3", "virtio-", "wwn-"];
 /// The types of file systems that have no module in the standard image.
 const FILE_SYSTEMS: [&str; 9] =
     ["btrfs", "ceph", "cifs", "glusterfs", "nfs", "nfs4", "smb3", "xfs", "zfs"];
@@ -81,10 +83,9 @@ fn device_problem(config: &Config, device: &str) -> Option<String> {
     if link == "id/coreos-boot-disk" {
         return Some("the boot disk has no room for further partitions: use another disk".into());
     }
-    if kind == "path" || (kind == "id" && !name.starts_with("virtio-")) {
-        return Some(format!(
-            "this host has no {device}: use a label, a UUID or a virtio serial number"
-        ));
+    if kind == "path" || (kind == "id" && !IDENTIFIERS.iter().any(|it| name.starts_with(it))) {
+        let kinds = IDENTIFIERS.join(", ");
+        return Some(format!("this host has no {device}: use a label, a UUID or an ID ({kinds})"));
     }
 
     let storage = &config.storage;

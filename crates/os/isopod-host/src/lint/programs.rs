@@ -12,8 +12,16 @@ use super::{Texts, real_path};
 
 /// The toolbox's links. The image has each in `/usr` too.
 const APPLETS: &str = include_str!("applets.txt");
-const OWN_PROGRAMS: [&str; 5] =
-    ["bin/docker", "bin/isobox", "bin/isopod", "bin/sudo", "sbin/isopod-init"];
+const OWN_PROGRAMS: [&str; 8] = [
+    "bin/docker",
+    "bin/isobox",
+    "bin/isopod",
+    "bin/sudo",
+    "bin/toolbox",
+    "sbin/e2fsck",
+    "sbin/fsck.ext4",
+    "sbin/isopod-init",
+];
 
 const SEARCH_PATH: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
 

@@ -79,3 +79,83 @@ fn a_release_holds_its_images_and_becomes_a_box() -> Result<()> {
     assert_eq!(shell(&scratch, list_setuid)?, "-rwsr-xr-x squashfs-root/usr/bin/sudo\n");
     Ok(())
 }
+
+/// A module that names its firmware, and a package that has it as a link.
+const FIRMWARE_PACKAGES: &str = r#"
+modules=kernel/lib/modules/1/kernel/drivers/scsi
+mkdir -p kernel/boot $modules firmware/usr/lib/firmware/card other/usr
+echo kernel >kernel/boot/vmlinuz-1
+echo '__attribute__((section(".modinfo"))) const char info[] = "firmware=card/a.bin";' | gcc -xc -c -o $modules/mpt3sas.ko -
+(cd firmware/usr/lib/firmware; echo wanted >b.bin; echo unwanted >c.bin; ln -s ../b.bin card/a.bin)
+for name in kernel firmware other; do
+    mkdir -m 755 $name/DEBIAN
+    printf 'Package: %s\nVersion: 1\nArchitecture: %s\n' $name $(dpkg --print-architecture) >$name/DEBIAN/control
+    dpkg-deb --build $name >/dev/null 2>&1
+done"#;
+
+#[test]
+fn a_release_gets_the_firmware_that_its_modules_name() -> Result<()> {
+    let scratch = Scratch::new()?;
+    scratch.write("host.yml", SYSTEM.replace(", tar: none", ""))?;
+    scratch.write("stand-in", "not a program")?;
+    add_image(&scratch, "isopod/shell", "bin/sh")?;
+    shell(&scratch, FIRMWARE_PACKAGES)?;
+
+    shell(&scratch, &format!("isopod {BUILD} --kernel kernel.deb --firmware firmware.deb"))?;
+    let root =
+        "unsquashfs -q -n -d files release/root.img lib/firmware; cd files/lib; grep -r . firmware";
+    assert_eq!(shell(&scratch, root)?, "firmware/card/a.bin:wanted\n");
+    // A disk's driver needs its firmware before the root is mounted.
+    let uki = std::fs::read(scratch.path("release/kernel.efi"))?;
+    scratch.write("initrd", isopod_boot_image::uki_section(&uki, ".initrd").unwrap_or_default())?;
+    let early = "gzip -d <initrd | cpio --quiet -i --to-stdout '*firmware/card/a.bin'";
+    assert_eq!(shell(&scratch, early)?, "wanted\n");
+
+    let message = shell(&scratch, &format!("! isopod {BUILD} --firmware other.deb"))?;
+    assert!(message.contains("no module of this kernel uses a file of other.deb"), "{message}");
+    Ok(())
+}
+
+/// Runs GRUB until it gives up, and returns its count for the first entry. The kernels are
+/// stand-ins, so each attempt fails at once.
+#[cfg(target_arch = "x86_64")]
+fn attempts_after_a_bios_boot(scratch: &Scratch) -> Result<String> {
+    let mut qemu = Command::new("qemu-system-x86_64");
+    qemu.args("-accel tcg -nographic -nic none -drive file=disk,format=raw,if=virtio".split(' '));
+    let console = std::fs::File::create(scratch.path("console"))?;
+    qemu.current_dir(scratch.path("")).stdin(std::process::Stdio::null()).stdout(console);
+    let _qemu = isopod_testkit::ProcessGuard::spawn(&mut qemu)?;
+    let text = || {
+        String::from_utf8_lossy(&std::fs::read(scratch.path("console")).unwrap_or_default())
+            .into_owned()
+    };
+    Limited::seconds(120)
+        .until("GRUB to give up", || text().contains("no release"))
+        .map_err(|error| error.context(text()))?;
+    shell(scratch, "mtype -i disk@@1M ::isopod/bios/1.env | grep attempts")
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn grub_counts_the_attempts_of_an_entry_on_trial() -> Result<()> {
+    let scratch = Scratch::new()?;
+    scratch.write("host.yml", SYSTEM)?;
+    scratch.write("stand-in", "not a program")?;
+    add_image(&scratch, "isopod/kernel:host", "kernel")?;
+    add_image(&scratch, "isopod/shell", "bin/sh")?;
+    let install = "rm -f disk; truncate -s 1G disk; isopod host install --from release disk; sgdisk -v -p disk";
+    let table = shell(&scratch, &format!("isopod {BUILD} --bios; {install}"))?;
+    assert!(table.contains("No problems found") && table.contains("EF02"), "{table}");
+    assert_eq!(attempts_after_a_bios_boot(&scratch)?, "attempts=0\n");
+
+    // The entry is tried once because it has attempts left, and once as the last resort.
+    shell(&scratch, "mren -i disk@@1M ::loader/entries/isopod-1.conf isopod-1+3.conf")?;
+    assert_eq!(attempts_after_a_bios_boot(&scratch)?, "attempts=2\n");
+    shell(&scratch, "mkdir esp; mcopy -s -i disk@@1M '::*' esp")?;
+    let options = shell(&scratch, "sed -n 's/^options //p' esp/loader/entries/*")?;
+    let slots = isopod_update::Slots::read(&scratch.path("esp"), &options)?;
+    assert_eq!(slots.running().tries_left, Some(1));
+
+    assert!(!shell(&scratch, &format!("isopod {BUILD}; {install}"))?.contains("EF02"));
+    Ok(())
+}

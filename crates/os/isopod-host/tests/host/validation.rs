@@ -98,7 +98,7 @@ storage:
     - {path: /etc/app/app.conf, contents: {inline: "a"}}
     - {path: /etc/sysctl.d/a.conf, contents: {inline: "a.b = 1"}}
     - {path: /etc/ssh/sshd_config.d/a.conf, contents: {inline: "PasswordAuthentication yes"}}
-    - {path: /etc/systemd/network/a.network, contents: {inline: "[Match]\nName=ens3"}}
+    - {path: /etc/systemd/network/a.network, contents: {inline: "[Match]\nName=wlan0"}}
     - {path: /var/opt/run, contents: {inline: "#!/bin/bash\nif systemctl a; then echo curl; fi"}}
     - {path: /home/core/.config/systemd/user/a.service}
     - {path: /etc/systemd/system/b.service, contents: {inline: "[Service]\nExecStart=podman ps"}}
@@ -193,7 +193,7 @@ fn validate_names_what_only_other_hosts_have() -> Result<()> {
         ("kernel_arguments: {should_exist: [quiet, flatcar.autologin]}".into(), "reads flatcar"),
         ("ignition: {config: {replace: {source: 's3://a/b'}}}".into(), "error: $.ignition.config"),
         ("storage: {disks: [{device: /dev/disk/by-id/coreos-boot-disk}]}".into(), "no room"),
-        ("storage: {disks: [{device: /dev/disk/by-id/wwn-1}]}".into(), "use a label"),
+        ("storage: {disks: [{device: /dev/disk/by-id/ata-1}]}".into(), "use a label"),
         ("storage: {filesystems: [{device: /dev/disk/by-label/ROOT}]}".into(), "no partition ROOT"),
         (
             "storage: {links: [{path: /etc/resolv.conf, target: /run/systemd/a}]}".into(),

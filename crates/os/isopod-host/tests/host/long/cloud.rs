@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use isopod_testkit::{Limited, ProcessGuard};
 use isopod_vm::{Nic, Qmp};
 
-use super::{Guest, SYSTEM};
+use super::{Firmware, Guest, SYSTEM};
 use crate::metadata::{HETZNER, mock};
 
 const CONFIG: &str = r#"
@@ -67,7 +67,7 @@ const HANG: &str = "sudo sh -c 'sync; cd /sys/fs/cgroup; mkdir hang; echo 1 >han
 
 #[test]
 fn a_host_is_provisioned_from_user_data_and_operated_without_root() -> Result<()> {
-    let guest = Guest::new()?;
+    let guest = Guest::new(Firmware::Uefi)?;
     let config = CONFIG.replace("KEY", guest.scratch.read("login.pub")?.trim());
     // In QEMU's network, 10.0.2.2 is the loopback interface of the machine that runs the test.
     let url = format!("http://10.0.2.2:{}", mock(&[(HETZNER, 200, &config)])?);

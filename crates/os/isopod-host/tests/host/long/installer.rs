@@ -7,9 +7,9 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result};
 use isopod_testkit::{Limited, ProcessGuard};
-use isopod_vm::{Console, Disk, DiskFormat};
+use isopod_vm::{Console, Disk, DiskBus, DiskFormat};
 
-use super::{Guest, SYSTEM};
+use super::{Firmware, Guest, SYSTEM};
 use crate::free_address;
 
 const DRIVE_CONFIG: &str = r#"
@@ -43,7 +43,7 @@ storage:
 
 #[test]
 fn a_machine_goes_from_the_iso_to_pods() -> Result<()> {
-    let guest = Guest::new()?;
+    let guest = Guest::new(Firmware::Uefi)?;
     let address = free_address()?;
     let url = format!("http://{}", address.replace("127.0.0.1", "10.0.2.2"));
     let config = DRIVE_CONFIG.replace("KEY", guest.scratch.read("login.pub")?.trim());
@@ -63,7 +63,7 @@ fn a_machine_goes_from_the_iso_to_pods() -> Result<()> {
     let mut httpd = std::process::Command::new(isopod_testkit::isobox());
     httpd.args(["httpd", "-f", "-p", &address, "-h"]).arg(guest.scratch.path("www"));
     let _httpd = ProcessGuard::spawn(&mut httpd)?;
-    install(&guest)?;
+    install(&guest, Disk::cdrom(guest.scratch.path("host.iso")), "holds 6 partitions")?;
 
     let mut machine = guest.machine()?;
     machine.disks.push(Disk::new(guest.scratch.path("extra"), DiskFormat::Raw));
@@ -83,10 +83,33 @@ fn a_machine_goes_from_the_iso_to_pods() -> Result<()> {
     check_pods(&guest)
 }
 
-/// Boots the ISO, and types the command that its console suggests.
-fn install(guest: &Guest) -> Result<()> {
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn one_installer_boots_with_both_firmwares_from_a_cd_and_a_stick() -> Result<()> {
+    let mut guest = Guest::new(Firmware::Bios)?;
+    guest.scratch.write("host.yml", SYSTEM)?;
+    guest
+        .prepare("build --version 1 --kernel linux-image-*.deb --iso host.iso host.yml release")?;
+
+    let iso = guest.scratch.path("host.iso");
+    for (firmware, medium) in [
+        (Firmware::Bios, Disk::cdrom(&iso)),
+        (Firmware::Bios, Disk::new(&iso, DiskFormat::Raw)),
+        (Firmware::Uefi, Disk::cdrom(&iso)),
+    ] {
+        guest.firmware = firmware;
+        guest.prepare("rm -f disk; truncate -s 2G disk")?;
+        install(&guest, medium, "holds 7 partitions")?;
+    }
+    Ok(())
+}
+
+/// Boots the ISO, and types the command that its console suggests twice.
+fn install(guest: &Guest, medium: Disk, refusal: &str) -> Result<()> {
     let mut machine = guest.machine()?;
-    machine.disks.push(Disk::cdrom(guest.scratch.path("host.iso")));
+    // SeaBIOS tries only the first hard disk.
+    let target = if medium.bus == DiskBus::Cdrom { "vda" } else { "vdb" };
+    machine.disks.insert(0, medium);
     machine.console = Console::Stdio;
     let console = File::create(guest.scratch.path("console"))?;
     let mut qemu = ProcessGuard::spawn(machine.command()?.stdin(Stdio::piped()).stdout(console))?;
@@ -97,8 +120,8 @@ fn install(guest: &Guest) -> Result<()> {
             .context(guest.console())
     };
     await_text("To install")?;
-    for expected in ["Installed version 1", "holds 6 partitions"] {
-        writeln!(keyboard, "isopod host install /dev/vda")?;
+    for expected in ["Installed version 1", refusal] {
+        writeln!(keyboard, "isopod host install /dev/{target}")?;
         await_text(expected)?;
     }
     Ok(())

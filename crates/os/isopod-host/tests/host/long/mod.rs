@@ -1,6 +1,7 @@
 //! The host OS in emulated machines.
 
 mod cloud;
+mod examples;
 mod installer;
 mod updates;
 
@@ -17,16 +18,23 @@ use crate::{Scratch, free_address};
 
 const SYSTEM: &str = include_str!("../../../../../../examples/os/host.yml");
 
+#[derive(Clone, Copy)]
+enum Firmware {
+    Uefi,
+    Bios,
+}
+
 struct Guest {
+    firmware: Firmware,
     scratch: Scratch,
     ssh_port: u16,
 }
 
 impl Guest {
     /// Prepares a directory with the programs, a kernel package and the SSH key `login`.
-    fn new() -> Result<Self> {
+    fn new(firmware: Firmware) -> Result<Self> {
         let ssh_port = free_address()?.rsplit(':').next().context("no port")?.parse()?;
-        let guest = Self { scratch: Scratch::new()?, ssh_port };
+        let guest = Self { firmware, scratch: Scratch::new()?, ssh_port };
         // A release build in the guest shortens the tests a lot.
         let release = std::env::var_os("ISOPOD_GUEST_BIN").map(Into::into);
         std::os::unix::fs::symlink(isopod_testkit::isopod(), guest.scratch.path("isopod"))?;
@@ -47,7 +55,8 @@ impl Guest {
     /// Runs a script on the test's side, in which `build` builds a release.
     fn prepare(&self, script: &str) -> Result<()> {
         let mut shell = Command::new("sh");
-        let build = r#"build() { ./isopod host build --program guest "$@"; }"#;
+        let flag = if matches!(self.firmware, Firmware::Bios) { "--bios" } else { "" };
+        let build = format!(r#"build() {{ ./isopod host build --program guest {flag} "$@"; }}"#);
         shell.args(["-ec", &format!("{build}; {script}")]).current_dir(self.scratch.path(""));
         shell.envs([
             ("ISOPOD_INIT_BIN", "./isopod-init"),
@@ -61,7 +70,9 @@ impl Guest {
 
     fn machine(&self) -> Result<Machine> {
         let mut machine = Machine::new(Architecture::HOST, Accelerator::Tcg);
-        machine.uefi = Some(Uefi::find(Architecture::HOST)?);
+        if matches!(self.firmware, Firmware::Uefi) {
+            machine.uefi = Some(Uefi::find(Architecture::HOST)?);
+        }
         machine.disks.push(Disk::new(self.scratch.path("disk"), DiskFormat::Raw));
         machine.nics.push(Nic::user(vec![Forward::tcp(self.ssh_port, 22)]));
         machine.console = Console::File(self.scratch.path("console"));

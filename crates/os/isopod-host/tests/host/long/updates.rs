@@ -5,7 +5,7 @@ use std::process::Stdio;
 use anyhow::Result;
 use isopod_testkit::ProcessGuard;
 
-use super::{Guest, SYSTEM};
+use super::{Firmware, Guest, SYSTEM};
 
 const CONFIG: &str = r#"
 variant: fcos
@@ -43,8 +43,8 @@ const FAILING_CHECK: &str = "  - {path: etc/isopod/health.d/check, symlink: /bin
 const COUNT_BOOTS: &str = "cat $(docker volume inspect -f '{{.Mountpoint}}' data)/log | wc -l";
 
 /// Builds versions 1 to 3, of which the last is unhealthy, and installs the first.
-fn installed_guest() -> Result<Guest> {
-    let guest = Guest::new()?;
+fn installed_guest(firmware: Firmware) -> Result<Guest> {
+    let guest = Guest::new(firmware)?;
     guest.scratch.write("good.yml", SYSTEM)?;
     guest.scratch.write("broken.yml", format!("{SYSTEM}{FAILING_CHECK}"))?;
     guest.scratch.write("config.bu", CONFIG)?;
@@ -68,7 +68,17 @@ fn power_on(guest: &Guest) -> Result<ProcessGuard> {
 
 #[test]
 fn a_host_provisions_updates_rolls_back_and_survives_power_cuts() -> Result<()> {
-    let guest = installed_guest()?;
+    update_and_cut_power(Firmware::Uefi)
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn so_does_a_host_with_a_bios() -> Result<()> {
+    update_and_cut_power(Firmware::Bios)
+}
+
+fn update_and_cut_power(firmware: Firmware) -> Result<()> {
+    let guest = installed_guest(firmware)?;
     let mut machine = power_on(&guest)?;
     let (_registry, address) = guest.scratch.registry()?;
     guest.prepare(&format!(

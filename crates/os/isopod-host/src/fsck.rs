@@ -1,0 +1,25 @@
+//! The image's checker of ext4 file systems.
+
+use anyhow::Result;
+use isopod_block::fsck::E2FSCK;
+use isopod_boot_image::{Node, Tree};
+
+const INSTALLED: [&str; 2] = ["/usr/sbin/e2fsck.static", "/sbin/e2fsck.static"];
+/// A clock that is wrong at boot is no damage of the file system.
+const SETTINGS: &str = "[options]\nbroken_system_clock = true\n";
+
+/// Adds the build machine's static e2fsck to an image, unless the system has one of its own.
+pub(crate) fn install(root: &mut Tree) -> Result<()> {
+    if root.follow(E2FSCK).is_some() {
+        return Ok(());
+    }
+    let Some(program) = INSTALLED.iter().find_map(|path| std::fs::read(path).ok()) else {
+        tracing::warn!("the release cannot check its file systems: install e2fsck-static");
+        return Ok(());
+    };
+    root.insert(E2FSCK, Node::file(program, 0o755))?;
+    for name in ["fsck.ext2", "fsck.ext3", "fsck.ext4"] {
+        root.insert(format!("sbin/{name}"), Node::symlink("e2fsck"))?;
+    }
+    Ok(root.insert("etc/e2fsck.conf", Node::file(SETTINGS, 0o644))?)
+}
