@@ -23,6 +23,8 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-transfer",
         ],
     ),
+    // The base image has one binary for its shell and its package manager.
+    ("toolbox", &["isopod-apk-cli"]),
     // Confined workers run under a seccomp filter.
     ("shared", &["isopod-seccomp"]),
     (

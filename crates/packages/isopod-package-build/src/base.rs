@@ -50,7 +50,11 @@ pub(crate) fn write_repository(
     let directory = path.join(host_arch());
     let read = |path: &Path| std::fs::read(path).map_err(Error::io(path.display()));
     let isobox = program(sources.isobox, "isobox")?;
-    let apk = program(sources.apk, "apk")?;
+    let apk = if sources.apk.is_none() && has_apk(&isobox) {
+        None
+    } else {
+        Some(read(&program(sources.apk, "apk")?)?)
+    };
     let bundle = sources.ca_bundle.or(CA_BUNDLES.into_iter().find(|path| Path::new(path).exists()));
     let bundle = bundle.ok_or_else(|| {
         Error::Refused("this host has no CA certificates: pass --ca-bundle".to_owned())
@@ -63,13 +67,19 @@ pub(crate) fn write_repository(
     for built in [
         layout(sources.alpine_release.as_deref()),
         toolbox(read(&isobox)?, applets),
-        package_manager(read(&apk)?),
+        package_manager(apk),
         certificates(read(Path::new(bundle))?),
     ] {
         let (control, tree) = built.map_err(Error::Refused)?;
         package::write(&directory, control, &tree, keys)?;
     }
     repository::write_index(&directory, keys).map(drop)
+}
+
+/// Tells whether a toolbox was built with `apk`.
+fn has_apk(isobox: &Path) -> bool {
+    let output = Command::new(isobox).args(["apk", "--version"]).output();
+    output.is_ok_and(|output| output.status.success())
 }
 
 /// Returns the path of a program that is installed beside this one.
@@ -129,17 +139,19 @@ fn toolbox(binary: Vec<u8>, applets: Vec<u8>) -> Result<(Control, Tree), String>
     Ok((control, tree))
 }
 
-fn package_manager(binary: Vec<u8>) -> Result<(Control, Tree), String> {
+/// Without a binary of its own, `apk` is a link to the toolbox.
+fn package_manager(binary: Option<Vec<u8>>) -> Result<(Control, Tree), String> {
+    let provides = "apk-tools=3.0.6-r0 cmd:apk=3.0.6-r0";
+    let mut control = control(PACKAGES[2], "Alpine-compatible package manager", provides);
     let mut tree = Tree::default();
-    tree.write("sbin/apk", 0o755, binary)?;
-    Ok((
-        control(
-            PACKAGES[2],
-            "Alpine-compatible package manager",
-            "apk-tools=3.0.6-r0 cmd:apk=3.0.6-r0",
-        ),
-        tree,
-    ))
+    match binary {
+        Some(binary) => tree.write("sbin/apk", 0o755, binary)?,
+        None => {
+            tree.symlink("sbin/apk", "../bin/isobox")?;
+            control.info.depends = PACKAGES[1].into();
+        }
+    }
+    Ok((control, tree))
 }
 
 fn certificates(bundle: Vec<u8>) -> Result<(Control, Tree), String> {

@@ -126,7 +126,8 @@ pub(crate) static PACKAGE: [Command; 6] = [
                 text("out-dir", NO_LETTER, "Also add the image's packages to this repository")
                     .named("DIR"),
                 text("isobox", NO_LETTER, "Use this toolbox binary").named("FILE"),
-                text("apk", NO_LETTER, "Use this apk binary").named("FILE"),
+                text("apk", NO_LETTER, "Use this apk binary instead of the toolbox's")
+                    .named("FILE"),
                 text("ca-bundle", NO_LETTER, "Use these CA certificates instead of the host's")
                     .named("FILE"),
             ],

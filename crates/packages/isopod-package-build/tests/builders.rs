@@ -65,6 +65,21 @@ fn images_are_reproducible_and_locked() {
 }
 
 #[test]
+fn the_base_image_has_a_binary_for_apk_only_if_the_toolbox_lacks_it() {
+    check(
+        r#"cp key isopod-apk; ln "$ISOPOD" isopod 2>/dev/null || cp "$ISOPOD" isopod
+        printf '#!/bin/sh\n[ "$1" = apk ] || echo bin/ls\n' >with-apk; chmod +x with-apk
+        for toolbox in with-apk /bin/busybox; do
+            ./isopod package base --isobox $toolbox --ca-bundle key -o base.tar 2>/dev/null
+            tar -xOf base.tar "$(tar -xOf base.tar manifest.json | cut -d'"' -f8)" >layer
+            tar -tvf layer sbin/apk | awk '{print $1, $NF}'
+        done"#,
+        "lrwxrwxrwx ../bin/isobox
+        -rwxr-xr-x sbin/apk",
+    );
+}
+
+#[test]
 fn debian_packages_are_converted_and_snapshots_keep_old_versions() {
     check(
         r#"deb() {

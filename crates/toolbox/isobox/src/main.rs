@@ -3,6 +3,8 @@
 //! The name that it was called by decides, or the first argument. No thread, no async runtime.
 
 mod front;
+#[cfg(feature = "packages")]
+mod packages;
 
 use std::process::ExitCode;
 
@@ -49,5 +51,7 @@ static USAGE: [u8; PACKED.length] = PACKED.bytes();
 static APPLETS: [Applet; ALL.len()] = without_usage(ALL);
 
 fn main() -> ExitCode {
+    #[cfg(feature = "packages")]
+    packages::run_if_called();
     ExitCode::from(front::main(Registry::new(&APPLETS, &USAGE), std::env::args_os()))
 }
