@@ -12,6 +12,10 @@ use std::process::ExitCode;
 
 use parts::PARTS;
 
+#[cfg(feature = "cluster")]
+#[global_allocator]
+static ALLOCATOR: isopod_sys::mimalloc::Selectable = isopod_sys::mimalloc::Selectable;
+
 fn main() -> ExitCode {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let code = match isopod_command::find_part(PARTS, &mut arguments) {

@@ -60,6 +60,29 @@ pub fn limit_thread_caches(bytes: u16) -> io::Result<()> {
     Err(error)
 }
 
+/// Gives the heap's free pages back to the system, and in a process with one thread the unused part
+/// of its stack too. It is meant for a process that has done its set-up and will mostly wait.
+#[inline(never)] // The margin is measured from a frame of its own.
+pub fn release_unused() {
+    /// The stack below this function that stays, for the calls that it makes.
+    const MARGIN_BYTES: usize = 8 << 10;
+    /// The kernel maps nothing else within a megabyte below the main stack.
+    const RELEASED_BYTES: usize = 256 << 10;
+
+    // SAFETY: malloc_trim takes a number, and may be called at any time.
+    unsafe { libc::malloc_trim(0) };
+
+    let is_main_thread = rustix::thread::gettid() == rustix::process::getpid();
+    if is_main_thread && crate::clone::is_single_threaded() {
+        let here = 0_u8;
+        let end = (&raw const here).addr() - MARGIN_BYTES;
+        let start = end - end % rustix::param::page_size() - RELEASED_BYTES;
+        // SAFETY: the range is below every live frame of the only stack. Its unmapped part makes
+        // the call fail, but only after the rest has been released.
+        unsafe { libc::madvise(start as *mut libc::c_void, RELEASED_BYTES, libc::MADV_DONTNEED) };
+    }
+}
+
 fn set(parameter: libc::c_int, value: libc::c_int) -> io::Result<()> {
     // SAFETY: mallopt takes two numbers, and may be called at any time.
     match unsafe { libc::mallopt(parameter, value) } {

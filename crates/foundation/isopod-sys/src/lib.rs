@@ -2,6 +2,8 @@
 
 pub mod exit_info;
 pub mod mapping;
+#[doc(hidden)]
+pub mod mimalloc;
 pub mod mount_attr;
 
 pub mod bpf;

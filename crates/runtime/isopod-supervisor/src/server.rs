@@ -21,6 +21,9 @@ use std::time::{Duration, Instant};
 /// The timeout for the engine to start the supervisor's container.
 const START_LIMIT: Duration = Duration::from_secs(60);
 
+/// The age at which a supervisor frees memory. Short-lived containers do not pay for that.
+const RELEASE_DELAY: Duration = Duration::from_secs(2);
+
 /// Most connections at once.
 const CLIENT_LIMIT: usize = 1024;
 
@@ -47,6 +50,8 @@ pub(crate) struct Server {
     pub(crate) log_failed: bool,
     /// Whether the start was confirmed although `execve` failed; the container ends at once.
     pub(crate) exec_failed: bool,
+    /// The time at which the memory that the start needed goes back to the system.
+    release_at: Option<Instant>,
 }
 
 /// The source of a polled event.
@@ -81,6 +86,7 @@ impl Server {
             born: Instant::now(),
             log_failed: false,
             exec_failed: false,
+            release_at: Some(Instant::now() + RELEASE_DELAY),
         })
     }
 
@@ -127,6 +133,11 @@ impl Server {
             self.close_drained_execs();
             self.flush_outlet(false);
             self.cut_off_stalled();
+            if self.running.is_some()
+                && self.release_at.take_if(|at| *at <= Instant::now()).is_some()
+            {
+                isopod_sys::allocator::release_unused();
+            }
             self.clients.retain(|client| !client.is_finished());
             self.sessions.retain(|session| session.key.is_none() || !session.is_over());
         }
@@ -210,7 +221,8 @@ impl Server {
         let stall = self.clients.iter().filter_map(Client::deadline).min();
         let drain = self.sessions.iter().filter_map(|session| session.drain_deadline).min();
         let retry = self.log.outlet.as_ref().and_then(Outlet::retry_at);
-        let until = [start, stall, drain, retry].into_iter().flatten().min()?;
+        let release = self.release_at.filter(|_| self.running.is_some());
+        let until = [start, stall, drain, retry, release].into_iter().flatten().min()?;
         let wait = until.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
         Timespec::try_from(wait).ok()
     }

@@ -52,11 +52,15 @@ impl Spool {
     pub(crate) fn open(path: &Path, log: &mut Log) -> io::Result<Self> {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let file = rustix::fs::open(path, flags, Mode::from_raw_mode(0o600))?;
+        let has_predecessor = rustix::fs::fstat(&file)?.st_size > 0;
         rustix::fs::ftruncate(&file, 2 * LANE_BYTES as u64)?;
         let mapping = SharedMapping::new(file.as_fd(), 2 * LANE_BYTES)?;
         let mut spool = Self { mapping, _file: file };
-        for lane in 0..2 {
-            spool.recover(lane, log)?;
+        // A new file stays untouched, so that a silent container needs none of its pages.
+        if has_predecessor {
+            for lane in 0..2 {
+                spool.recover(lane, log)?;
+            }
         }
         Ok(spool)
     }

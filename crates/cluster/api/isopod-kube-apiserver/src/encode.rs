@@ -1,7 +1,8 @@
 //! Responses: content negotiation, and the encodings of objects, lists and watch events.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER};
@@ -77,6 +78,13 @@ pub(crate) struct Encoder {
     include: String,
     /// Whether stored bytes can be sent as they are.
     is_direct: bool,
+}
+
+struct SharedFrame {
+    /// It keeps the object's address from being used again.
+    object: Weak<Object>,
+    kind: &'static str,
+    bytes: Bytes,
 }
 
 impl Encoder {
@@ -228,6 +236,24 @@ impl Encoder {
             _ if self.is_direct => json_frame(out, kind, object.json()),
             _ => json_frame(out, kind, self.transform(object, is_first).to_string().as_bytes()),
         }
+    }
+
+    /// Returns an event's frame, if it is the stored JSON, as for most watchers. A change wakes
+    /// them together, so each thread keeps the last frame that it made.
+    pub(crate) fn shared_event(&self, kind: &'static str, object: &Arc<Object>) -> Option<Bytes> {
+        thread_local!(static LAST: RefCell<Option<SharedFrame>> = const { RefCell::new(None) });
+        if !self.is_direct || self.format != Format::Json {
+            return None;
+        }
+        LAST.with_borrow_mut(|last| {
+            last.take_if(|last| last.object.as_ptr() != Arc::as_ptr(object) || last.kind != kind);
+            let frame = last.get_or_insert_with(|| {
+                let mut bytes = Vec::new();
+                json_frame(&mut bytes, kind, object.json());
+                SharedFrame { object: Arc::downgrade(object), kind, bytes: bytes.into() }
+            });
+            Some(frame.bytes.clone())
+        })
     }
 
     /// Appends a BOOKMARK event with this metadata.

@@ -7,9 +7,11 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::TransportError;
+use crate::page::Page;
 use crate::token::BearerToken;
 use crate::transport::Transport;
 use crate::{Body, Config, ConfigError, Error, Key, Object, Query, Resource, Upgraded, Watch};
@@ -113,10 +115,13 @@ impl Client {
         resource: &Resource,
         query: &Query,
     ) -> Result<(Vec<Value>, String), Error> {
-        self.list_trimmed(resource, query, |_| {}).await
+        self.list_trimmed::<_, Value>(resource, query, |_| {}).await
     }
 
-    pub(crate) async fn list_trimmed<L: Default + Extend<Value>>(
+    pub(crate) async fn list_trimmed<
+        L: Default + Extend<Value>,
+        T: DeserializeOwned + Into<Value>,
+    >(
         &self,
         resource: &Resource,
         query: &Query,
@@ -125,17 +130,18 @@ impl Client {
         let (mut objects, mut next) = (L::default(), String::new());
         loop {
             let path = query.path(resource, &[("limit", PAGE_SIZE), ("continue", &next)]);
-            let mut page = self.send(Method::GET, &path, &Value::Null).await?;
-            let items = page.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take);
-            for mut object in items.into_iter().flatten().filter(Value::is_object) {
+            let page: Page<T> =
+                self.exchange(Method::GET, &path, (JSON, JSON), &Value::Null).await?;
+            for mut object in page.items.into_iter().flatten().map(T::into).filter(Value::is_object)
+            {
                 object["apiVersion"] = resource.api_version.as_ref().into();
                 object["kind"] = resource.kind.as_ref().into();
                 trim(&mut object);
                 objects.extend([object]);
             }
-            page["metadata"]["continue"].text().clone_into(&mut next);
+            page.metadata["continue"].text().clone_into(&mut next);
             if next.is_empty() {
-                return Ok((objects, page["metadata"]["resourceVersion"].text().to_owned()));
+                return Ok((objects, page.metadata["resourceVersion"].text().to_owned()));
             }
         }
     }
@@ -205,13 +211,13 @@ impl Client {
         self.exchange(Method::GET, path, (JSON, accept), &Value::Null).await
     }
 
-    async fn exchange(
+    async fn exchange<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         (content_type, accept): (&'static str, &'static str),
         body: &Value,
-    ) -> Result<Value, Error> {
+    ) -> Result<T, Error> {
         let headers = [(CONTENT_TYPE, content_type), (ACCEPT, accept)];
         let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
         let body = if body.is_null() { Vec::new() } else { serde_json::to_vec(body)? };

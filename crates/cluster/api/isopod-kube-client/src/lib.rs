@@ -34,6 +34,7 @@ mod informer;
 #[doc(hidden)]
 pub mod kubeconfig;
 mod packed;
+mod page;
 mod queue;
 mod recorder;
 mod reflector;
@@ -57,6 +58,8 @@ pub use isopod_kube_schema::{Key, LabelSelector, Object};
 pub use packed::PackedList;
 pub use queue::WorkQueue;
 pub use recorder::Recorder;
+#[doc(hidden)]
+pub use reflector::reflect_unmanaged;
 pub use reflector::{Update, reflect};
 pub use resource::{Query, Resource};
 pub use transport::{Body, Upgraded};

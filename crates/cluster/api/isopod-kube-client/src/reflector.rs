@@ -3,8 +3,10 @@
 use std::time::{Duration, Instant};
 
 use isopod_base::Backoff;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::page::Unmanaged;
 use crate::{Client, Error, Event, Object, Query, Resource};
 
 const RETRY_MIN: Duration = Duration::from_millis(50);
@@ -27,6 +29,27 @@ pub async fn reflect<L: Default + Extend<Value> + Send>(
     resource: Resource,
     query: Query,
     trim: fn(&mut Value),
+    sink: impl FnMut(Update<L>) + Send,
+) {
+    reflect_as::<L, Value>(client, resource, query, trim, sink).await;
+}
+
+/// Like [`reflect`] for all objects, for a caller that does not read `managedFields`. Listed objects
+/// lack them.
+pub async fn reflect_unmanaged<L: Default + Extend<Value> + Send>(
+    client: Client,
+    resource: Resource,
+    sink: impl FnMut(Update<L>) + Send,
+) {
+    reflect_as::<L, Unmanaged>(client, resource, Query::default(), |_| {}, sink).await;
+}
+
+/// `T` is the type as which a listed object is parsed.
+async fn reflect_as<L: Default + Extend<Value> + Send, T: DeserializeOwned + Into<Value>>(
+    client: Client,
+    resource: Resource,
+    query: Query,
+    trim: fn(&mut Value),
     mut sink: impl FnMut(Update<L>) + Send,
 ) {
     let mut version = None;
@@ -34,7 +57,7 @@ pub async fn reflect<L: Default + Extend<Value> + Send>(
     loop {
         let began = Instant::now();
         let result =
-            list_and_watch(&client, &resource, &query, trim, &mut sink, &mut version).await;
+            list_and_watch::<L, T>(&client, &resource, &query, trim, &mut sink, &mut version).await;
         if began.elapsed() > RETRY_MAX {
             pause = RETRY_MIN;
         }
@@ -59,7 +82,7 @@ pub async fn reflect<L: Default + Extend<Value> + Send>(
     }
 }
 
-async fn list_and_watch<L: Default + Extend<Value> + Send>(
+async fn list_and_watch<L: Default + Extend<Value> + Send, T: DeserializeOwned + Into<Value>>(
     client: &Client,
     resource: &Resource,
     query: &Query,
@@ -70,7 +93,7 @@ async fn list_and_watch<L: Default + Extend<Value> + Send>(
     let version = match version {
         Some(version) => version,
         None => {
-            let (objects, listed) = client.list_trimmed(resource, query, trim).await?;
+            let (objects, listed) = client.list_trimmed::<L, T>(resource, query, trim).await?;
             sink(Update::Listed(objects, listed.parse().unwrap_or_default()));
             version.insert(listed)
         }

@@ -61,7 +61,15 @@ struct Collection {
 
 impl Collection {
     fn events_after(&self, revision: Revision) -> impl DoubleEndedIterator<Item = &Event> {
-        self.events.range(self.events.partition_point(|event| event.object.revision <= revision)..)
+        // Most watchers lack only the newest event, and a search would touch many cold objects.
+        let is_seen = |event: &Event| event.object.revision <= revision;
+        let start = match self.events.len().checked_sub(2) {
+            Some(index) if is_seen(&self.events[index]) => {
+                index + 1 + usize::from(is_seen(&self.events[index + 1]))
+            }
+            _ => self.events.partition_point(is_seen),
+        };
+        self.events.range(start..)
     }
 
     fn trim(&mut self, through: Revision) {
@@ -204,7 +212,13 @@ impl Cache {
     pub(crate) fn watch(self: &Arc<Self>, collection: &str, revision: Revision) -> Watch {
         let changed =
             self.write().collections.entry(collection.to_owned()).or_default().changed.subscribe();
-        Watch { cache: Arc::clone(self), collection: collection.to_owned(), revision, changed }
+        Watch {
+            cache: Arc::clone(self),
+            collection: collection.to_owned(),
+            revision,
+            changed,
+            is_drained: false,
+        }
     }
 }
 
@@ -214,6 +228,8 @@ pub struct Watch {
     collection: String,
     revision: Revision,
     changed: watch::Receiver<()>,
+    /// Whether the last poll took all events, so that `changed` tells of any further one.
+    is_drained: bool,
 }
 
 impl Watch {
@@ -226,6 +242,7 @@ impl Watch {
     pub fn poll(&mut self) -> Result<Vec<Event>> {
         let state = self.cache.read();
         self.changed.mark_unchanged();
+        self.is_drained = false;
         let collection = &state.collections[&self.collection];
         if self.revision < collection.dropped.max(state.floor) {
             return Err(StorageError::Compacted);
@@ -239,17 +256,21 @@ impl Watch {
             events.push(event.clone());
         }
         self.revision = self.revision.max(state.revision);
+        self.is_drained = true;
         Ok(events)
     }
 
     /// Waits for at least one event. Cancel safe.
     pub async fn next(&mut self) -> Result<Vec<Event>> {
         loop {
+            // A poll takes the lock that all watchers share, so none is made in vain.
+            if self.is_drained {
+                self.changed.changed().await.map_err(StorageError::unavailable)?;
+            }
             let events = self.poll()?;
             if !events.is_empty() {
                 return Ok(events);
             }
-            self.changed.changed().await.map_err(StorageError::unavailable)?;
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_client::{Client, Event, Recorder, Resource, Update, reflect};
+use isopod_kube_client::{Client, Event, Recorder, Resource, Update, reflect_unmanaged};
 use isopod_kube_reconcile::{
     Answer, Collection, Manager, Millis, Observed, Query, Task, Work, Write,
 };
@@ -80,13 +80,7 @@ impl Watches {
                 let sender = self.sender.clone();
                 let collection = Arc::new(collection.clone());
                 let sink = move |update| drop(sender.send((collection.clone(), update)));
-                self.tasks.spawn(reflect(
-                    self.client.clone(),
-                    resource,
-                    Default::default(),
-                    |_| {},
-                    sink,
-                ))
+                self.tasks.spawn(reflect_unmanaged(self.client.clone(), resource, sink))
             });
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isopod_kube_client::{Event, Object, Query, Resource, Update, reflect};
+use isopod_kube_client::{Event, Object, Resource, Update, reflect_unmanaged};
 use isopod_kube_planner::{Observed, Planner};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -46,7 +46,7 @@ pub(crate) async fn drive(executor: &Executor, metrics: &Metrics) {
         let sender = sender.clone();
         let kind = resource.kind.clone();
         let sink = move |update: Update<List>| drop(sender.send((kind.clone(), update)));
-        watches.spawn(reflect(executor.client.clone(), resource, Query::default(), |_| {}, sink));
+        watches.spawn(reflect_unmanaged(executor.client.clone(), resource, sink));
     };
     WATCHED.into_iter().for_each(&mut watch);
     let mut unlisted: Vec<_> = WATCHED.into_iter().map(|resource| resource.kind).collect();

@@ -57,7 +57,7 @@ pub(crate) static COMMAND: Action = Action {
     details: "Start it through a link named kube-apiserver. Secrets are not encrypted in this mode.",
     flags: &[FLAGS, access_flags::FLAGS],
     operands: Operands::None,
-    run: |(), flags| process::run(flags.int("v") >= Some(3), start(&flags)),
+    run: |(), flags| process::run_api_server(flags.int("v") >= Some(3), start(&flags)),
     ..Action::DEFAULT
 };
 

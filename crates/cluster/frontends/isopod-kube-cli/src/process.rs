@@ -21,6 +21,15 @@ const MAPPED_FROM_BYTES: u32 = 256 << 10;
 const START_ATTEMPTS: u32 = 3;
 const DATASTORE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Like [`run`], for the API server, which mostly parses and copies objects.
+pub(crate) fn run_api_server(
+    is_verbose: bool,
+    server: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    isopod_sys::mimalloc::enable();
+    run(is_verbose, server)
+}
+
 /// Runs the server's future on a multi-threaded runtime, with logging.
 pub(crate) fn run(is_verbose: bool, server: impl Future<Output = Result<()>>) -> Result<()> {
     log::to_stderr(if is_verbose { log::LevelFilter::DEBUG } else { log::LevelFilter::INFO }, true);

@@ -97,7 +97,7 @@ pub(crate) static COMMAND: Action = Action {
     ],
     flags: FLAGS,
     operands: Operands::None,
-    run: |(), flags| process::run(flags.on("debug"), start(&flags)),
+    run: |(), flags| process::run_api_server(flags.on("debug"), start(&flags)),
     ..Action::DEFAULT
 };
 

@@ -57,6 +57,8 @@ impl Launcher {
     ) -> Result<Launched> {
         let failed = |what: &str| Error::io(format!("{what} in {}", directory.display()));
         let listener = listen(directory).map_err(failed("make the supervisor's socket"))?;
+        // No working directory is set: with one, a static program forks instead of using
+        // posix_spawn(3), and so copies its page tables. The supervisor enters its own directory.
         let mut command = Command::new(format!("/proc/self/fd/{}", self.program.as_raw_fd()));
         command
             .arg0("isopod")
@@ -64,7 +66,6 @@ impl Launcher {
             .arg(mode.as_str())
             .arg(directory)
             .env_clear()
-            .current_dir("/")
             .stdin(OwnedFd::from(listener))
             .stdout(passed.map_or_else(Stdio::null, Stdio::from))
             .stderr(Stdio::null());

@@ -148,6 +148,11 @@ impl Watcher {
             if self.node.as_ref().is_some_and(|node| self.reader.epochs.was_revoked_since(node)) {
                 return None;
             }
+            if out.is_empty()
+                && let Some(frame) = self.take_shared_event()
+            {
+                return Some(frame);
+            }
             self.write_pending(&mut out);
             if !out.is_empty() {
                 return Some(out.into());
@@ -156,21 +161,37 @@ impl Watcher {
                 return None;
             }
             tokio::select! {
-                            biased;
-                            () = &mut self.timer => self.tick(&mut out).await,
-                            events = self.cursor.next() => match events {
-                                Ok(events) => self.events = self.convert(events, &mut out).await.into_iter(),
-                                Err(_) => {
-            let version = self.cursor.revision();
-            let current = self.reader.objects.storage.revision();
-                                    let error = ApiError::expired(format!("too old resource version: {version} ({current})"));
-                                    self.encoder.frame(&mut out, "ERROR", &error.status());
-                                    self.has_ended = true;
-                                }
-                            },
-                            () = &mut self.stopped => self.has_ended = true,
-                        }
+                biased;
+                () = &mut self.timer => self.tick(&mut out).await,
+                events = self.cursor.next() => match events {
+                    Ok(events) => self.events = self.convert(events, &mut out).await.into_iter(),
+                    Err(_) => self.expire(&mut out),
+                },
+                () = &mut self.stopped => self.has_ended = true,
+            }
         }
+    }
+
+    /// Ends a watch that has fallen out of the window of events.
+    fn expire(&mut self, out: &mut Vec<u8>) {
+        let version = self.cursor.revision();
+        let current = self.reader.objects.storage.revision();
+        let error = ApiError::expired(format!("too old resource version: {version} ({current})"));
+        self.encoder.frame(out, "ERROR", &error.status());
+        self.has_ended = true;
+    }
+
+    /// Takes the only pending event, if its frame need not be made for this watcher alone.
+    fn take_shared_event(&mut self) -> Option<Bytes> {
+        let [event] = self.events.as_slice() else { return None };
+        let kind = match &event.previous {
+            _ if event.deleted || !self.filter.matches(&event.object) => return None,
+            Some(previous) if self.filter.matches(previous) => "MODIFIED",
+            _ => "ADDED",
+        };
+        let frame = self.encoder.shared_event(kind, &event.object)?;
+        self.events.next();
+        Some(frame)
     }
 
     /// Passes events through the conversion webhook, if there is one. A failure ends the watch.
