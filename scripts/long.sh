@@ -45,7 +45,9 @@ use_release_build() {
 }
 
 part_tests() {
-    need faketime qemu-user tcpdump wireguard-go wireguard-tools
+    need faketime qemu-user tcpdump wireguard-go wireguard-tools qemu-system-arm qemu-user-static
+    # Built here, where no test's time limit applies.
+    [ "$(uname -m)" != x86_64 ] || step "The arm64 package builds" scripts/package --arch arm64 --fast "$target/arm64"
     step "The default and the long tests" cargo xtask test "$@"
 }
 

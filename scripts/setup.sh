@@ -110,17 +110,31 @@ build_parts() {
     isopod=$target/$(rustc -vV | sed -n 's/^host: //p')/quick/isopod
 }
 
-# build: makes the release binaries; $isopod is the main one's path afterwards.
+# cross_toolchain CPU DEBIAN_ARCHITECTURE: prepares cargo to build for another processor.
+cross_toolchain() {
+    need "gcc-$(echo "$1" | tr _ -)-linux-gnu" "libc6-dev-$2-cross"
+    triple=$1-unknown-linux-gnu
+    if [ ! -d "$(rustc --print target-libdir --target "$triple")" ]; then
+        command -v rustup >/dev/null || fail "this Rust has no standard library for $triple: install it first"
+        rustup target add "$triple"
+    fi
+    export "CARGO_TARGET_$(echo "$triple" | tr a-z- A-Z_)_LINKER=$1-linux-gnu-gcc"
+}
+
+# build [CPU DEBIAN_ARCHITECTURE]: makes the release binaries, by default for this machine. $isopod is
+# the main one's path afterwards.
+# shellcheck disable=SC2120
 build() {
-    ! use_built || return 0
+    [ $# != 0 ] || ! use_built || return 0
     need gcc libc6-dev
     have_rust
+    triple=$(rustc --print host-tuple)
+    [ $# = 0 ] || cross_toolchain "$@"
     say "Building all of isopod, optimised (the first time takes over 20 minutes on two cores)"
     scripts/build-dashboard
-    release --package isopod
+    release --target "$triple" --package isopod
     # A build of their own keeps the features that isopod needs out of the small binaries.
-    release --package isobox --package isopod-apk-cli --package isopod-init
-    triple=$(rustc -vV | sed -n 's/^host: //p')
+    release --target "$triple" --package isobox --package isopod-apk-cli --package isopod-init
     isopod=$target/$triple/release/isopod
     note "$isopod: $(($(wc -c <"$isopod") / 1024)) KiB, one static file"
 }

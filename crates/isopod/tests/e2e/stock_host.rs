@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use isopod_testkit::vm::Debian;
-use isopod_testkit::{Limited, skip, temp_dir};
+use isopod_testkit::{Limited, peer, skip, temp_dir};
 
 /// An account that runs the project, and the port that it publishes.
 #[derive(Clone, Copy)]
@@ -17,6 +17,8 @@ struct Account {
 
 const ROOT: Account = Account { user: "root", port: 8080 };
 const ANN: Account = Account { user: "ann", port: 8081 };
+/// More than a first release build takes.
+const BUILD_SECONDS: u64 = 5400;
 /// Rootless ports are ordinary sockets of the host, so ufw has to allow them.
 const ENABLE_UFW: &str = "ufw allow 22,8081/tcp; ufw --force enable; loginctl enable-linger ann";
 
@@ -120,6 +122,31 @@ mod long {
         host.as_ref().map_or(Ok(()), check_pods)
     }
 
+    #[test]
+    fn the_arm64_package_runs_a_project_with_seccomp_and_a_pod() -> Result<()> {
+        let Some(host) = Host::boot_arm64()? else { return Ok(()) };
+        host.record_state_and_install()?;
+        assert_eq!(
+            host.run(ROOT, "uname -m; isopod version -f '{{.Server.Arch}}'")?,
+            "aarch64\narm64"
+        );
+        host.bring_up(ROOT)?;
+        host.check_confinement()?;
+
+        let seccomp = r#"isopod exec shop-web-1 awk '/^Seccomp:/ {print $2}' /proc/1/status
+             isopod exec shop-web-1 unshare -U true || echo denied
+             isopod run --rm --security-opt seccomp=unconfined --security-opt apparmor=unconfined base unshare -U true"#;
+        assert_eq!(host.run(ROOT, seccomp)?, "2\ndenied");
+        let toolbox = "isopod package base --ca-bundle /dev/null >&2
+             isopod run --rm isopod/base sh -c 'apk --print-arch; seq 100 | gzip | zcat | sort -n | tail -n 1'";
+        assert_eq!(host.run(ROOT, toolbox)?, "aarch64\n100");
+
+        host.run(ROOT, "isopod down /srv/shop")?;
+        host.start_pod()?;
+        assert_eq!(host.in_pod("timeout 120 wget -qO- http://web:8080/owner")?, "root");
+        host.check_uninstall("")
+    }
+
     /// A pod with limits and a volume is reachable, and survives the server's restart and a reboot.
     fn check_pods(host: &Host) -> Result<()> {
         host.start_pod()?;
@@ -163,9 +190,27 @@ impl Host {
         }
         let files = temp_dir("files")?;
         package(files.path())?;
-        let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/stock_host");
-        succeed(Command::new("cp").arg("-r").arg(project).arg(files.path().join("shop")))?;
+        copy_project(files.path())?;
         Ok(Some(Self(Debian::boot(suite, packages, &[8080, 8081, 8082], files.path())?)))
+    }
+
+    /// Boots an arm64 machine that has a cross-built package in `/srv`. `ISOPOD_ARM64_BINARIES`
+    /// names a folder with programs that are built already.
+    fn boot_arm64() -> Result<Option<Self>> {
+        let emulator =
+            peer("qemu-system-aarch64").is_none().then(|| "needs qemu-system-arm".into());
+        if let Some(reason) = Debian::missing_prerequisite().or(emulator) {
+            skip("the package on arm64", &reason);
+            return Ok(None);
+        }
+        let files = temp_dir("files")?;
+        let mut script = package_script();
+        if let Some(binaries) = std::env::var_os("ISOPOD_ARM64_BINARIES") {
+            script.arg("--binaries").arg(binaries);
+        }
+        succeed_within(BUILD_SECONDS, script.args(["--arch", "arm64"]).arg(files.path()))?;
+        copy_project(files.path())?;
+        Ok(Some(Self(Debian::boot_arm64("bookworm", &["e2fsprogs"], &[8080], files.path())?)))
     }
 
     fn record_state_and_install(&self) -> Result<()> {
@@ -344,14 +389,27 @@ fn package(directory: &Path) -> Result<()> {
     for (name, path) in [("isopod", super::isopod()), ("isobox", isopod_testkit::isobox())] {
         std::os::unix::fs::symlink(path.canonicalize()?, binaries.path().join(name))?;
     }
+    succeed(package_script().arg("--binaries").args([binaries.path(), directory]))
+}
+
+fn package_script() -> Command {
     let mut script =
         Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/package"));
-    script.args(["--fast", "--format", "deb", "--binaries"]).args([binaries.path(), directory]);
-    succeed(&mut script)
+    script.args(["--fast", "--format", "deb"]);
+    script
+}
+
+fn copy_project(directory: &Path) -> Result<()> {
+    let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/stock_host");
+    succeed(Command::new("cp").arg("-r").arg(project).arg(directory.join("shop")))
 }
 
 fn succeed(command: &mut Command) -> Result<()> {
-    let output = Limited::seconds(600).output(command)?;
+    succeed_within(600, command)
+}
+
+fn succeed_within(seconds: u64, command: &mut Command) -> Result<()> {
+    let output = Limited::seconds(seconds).output(command)?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use isopod_vm::{Console, Disk, DiskBus, DiskFormat, Forward, Network, Nic};
+use isopod_vm::{Architecture, Console, Disk, DiskBus, DiskFormat, Forward, Network, Nic};
 
 use super::{IN_OWN_SESSION, SETPRIV, emulated_machine, kernel};
 use crate::{Limited, NetworkSandbox, ProcessGuard, TempDir, is_root, peer, temp_dir};
@@ -36,13 +36,24 @@ const SSH_OPTIONS: [&str; 7] = [
 ];
 
 #[derive(Clone, Copy)]
-struct Size {
+struct Hardware {
+    architecture: Architecture,
     cpus: u32,
     memory_mib: u64,
 }
 
-const SMALL: Size = Size { cpus: 1, memory_mib: 1536 };
-const LARGE: Size = Size { cpus: 2, memory_mib: 4096 };
+const SMALL: Hardware = Hardware { architecture: Architecture::X86_64, cpus: 1, memory_mib: 1536 };
+const LARGE: Hardware = Hardware { cpus: 2, memory_mib: 4096, ..SMALL };
+const ARM64: Hardware = Hardware { architecture: Architecture::Aarch64, ..SMALL };
+
+/// Runs a command as the root of a user namespace that has the host's IDs, and of a PID namespace.
+const IN_USER_NAMESPACE: &str = r#"
+unshare --user sleep 600 & holder=$!
+until [ "$(readlink /proc/$holder/ns/user)" != "$(readlink /proc/self/ns/user)" ]; do sleep 0.1; done
+for map in uid_map gid_map; do echo '0 0 65536' >/proc/$holder/$map; done
+exec 9</proc/$holder/ns/user; kill $holder
+exec nsenter --user=/proc/self/fd/9 unshare --mount --pid --kill-child --mount-proc "$@"
+"#;
 
 /// A running machine with the accounts `root` and `ann`. It is switched off when dropped.
 #[derive(Debug)]
@@ -74,15 +85,20 @@ impl Debian {
         Self::boot_sized(suite, packages, &[], files, LARGE)
     }
 
+    /// Like [`Self::boot`], on an emulated arm64 processor.
+    pub fn boot_arm64(suite: &str, packages: &[&str], ports: &[u16], files: &Path) -> Result<Self> {
+        Self::boot_sized(suite, packages, ports, files, ARM64)
+    }
+
     fn boot_sized(
         suite: &str,
         packages: &[&str],
         ports: &[u16],
         files: &Path,
-        size: Size,
+        hardware: Hardware,
     ) -> Result<Self> {
         let started = Instant::now();
-        let image = cached_image(suite, packages)?;
+        let image = cached_image(hardware.architecture, suite, packages)?;
         let (network, scratch) = (NetworkSandbox::new()?, temp_dir("debian")?);
         let forwards = [22].iter().chain(ports).map(|&port| Forward::tcp(port, port)).collect();
         let files_disk = scratch.path().join("files.img");
@@ -91,14 +107,17 @@ impl Debian {
         succeed(&mut mke2fs, BUILD_LIMIT)?;
         let disk = |file: PathBuf| Disk::new(file, DiskFormat::Raw).discarding_writes();
         let arguments = "root=/dev/nvme0n1 rw mitigations=off";
-        let mut vm = emulated_machine(image.join("vmlinuz"), None, arguments);
-        vm.cpu_model = Some("qemu64".to_owned());
-        (vm.cpus, vm.memory_mib) = (size.cpus, size.memory_mib);
+        let mut vm =
+            emulated_machine(hardware.architecture, image.join("vmlinuz"), None, arguments);
+        // The oldest processors that we support. A Raspberry Pi 4 has the second.
+        let is_x86 = hardware.architecture == Architecture::X86_64;
+        vm.cpu_model = Some(if is_x86 { "qemu64" } else { "cortex-a72" }.to_owned());
+        (vm.cpus, vm.memory_mib) = (hardware.cpus, hardware.memory_mib);
         vm.console = Console::File(scratch.path().join("console"));
         vm.disks = vec![disk(image.join("root.img")).on(DiskBus::Nvme), disk(files_disk)];
         vm.nics = vec![Nic::new(Network::User { forwards, restricted: true })];
         let mut command = network.command(SETPRIV);
-        command.args(IN_OWN_SESSION).arg("qemu-system-x86_64");
+        command.args(IN_OWN_SESSION).arg(hardware.architecture.program());
         command.args(vm.arguments()?).stdin(Stdio::null());
         let qemu = ProcessGuard::spawn(&mut command)?;
         let machine = Self { _qemu: qemu, network, image, scratch, started };
@@ -153,10 +172,10 @@ impl Debian {
 }
 
 /// Returns the directory with the image, which is built if it is not in the cache.
-fn cached_image(suite: &str, packages: &[&str]) -> Result<PathBuf> {
+fn cached_image(architecture: Architecture, suite: &str, packages: &[&str]) -> Result<PathBuf> {
     let cache = kernel::cache_dir()?.with_file_name("debian");
     let mut hasher = DefaultHasher::new();
-    (BUILD_SCRIPT, packages).hash(&mut hasher);
+    (BUILD_SCRIPT, architecture.oci_name(), packages).hash(&mut hasher);
     let image = cache.join(format!("{suite}-{:016x}", hasher.finish()));
     fs::create_dir_all(&cache).with_context(|| format!("cannot make {}", cache.display()))?;
     let lock = File::create(image.with_extension("lock"))?;
@@ -167,8 +186,15 @@ fn cached_image(suite: &str, packages: &[&str]) -> Result<PathBuf> {
     let work = tempfile::Builder::new().prefix("build-").tempdir_in(&cache)?;
     // The namespace keeps the bootstrap's mounts from outliving it.
     let mut build = Command::new("unshare");
-    build.args(["--mount", "sh", "-c", BUILD_SCRIPT, "debian.sh"]);
-    build.arg(work.path()).arg(suite).args(packages);
+    build.arg("--mount");
+    let is_registered =
+        Path::new(&format!("/proc/sys/fs/binfmt_misc/qemu-{architecture}")).exists();
+    if architecture != Architecture::HOST && !is_registered {
+        build.args(["sh", "-ec", IN_USER_NAMESPACE, "sh"]);
+        build.env("REGISTER_EMULATOR", format!("/usr/lib/binfmt.d/qemu-{architecture}.conf"));
+    }
+    build.args(["sh", "-c", BUILD_SCRIPT, "debian.sh"]);
+    build.arg(work.path()).args([architecture.oci_name(), suite]).args(packages);
     succeed(&mut build, BUILD_LIMIT).with_context(|| format!("cannot build Debian {suite}"))?;
     fs::rename(work.keep(), &image)?;
     Ok(image)

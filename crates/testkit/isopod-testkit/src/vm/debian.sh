@@ -1,20 +1,27 @@
 #!/bin/sh
 # Builds a stock Debian system for a virtual machine.
 #
-#   debian.sh DIRECTORY SUITE [PACKAGE...]
+#   debian.sh DIRECTORY ARCHITECTURE SUITE [PACKAGE...]
 #
 # Leaves in DIRECTORY: root.img (ext4), vmlinuz, and the SSH key that logs in as root and as the
 # ordinary user `ann`.
 set -eu
-out=$1 suite=$2
-shift 2
+out=$1 architecture=$2 suite=$3
+shift 3
 tree=$out/tree
 
+# The packages' scripts of another architecture run under emulation. A host with systemd has
+# registered the emulator. On others the caller has made a user namespace, which gets its own table.
+if [ -n "${REGISTER_EMULATOR:-}" ]; then
+    mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc
+    grep '^:' "$REGISTER_EMULATOR" >/proc/sys/fs/binfmt_misc/register
+fi
+
 # The kernel boots without an initramfs: it has drivers for ext4 and NVMe.
-INITRD=No mmdebstrap --quiet --mode=root --variant=apt \
+INITRD=No mmdebstrap --quiet --mode=root --variant=apt --architectures="$architecture" --skip=check/qemu \
     --dpkgopt=force-unsafe-io \
     --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
-    --include="linux-image-cloud-amd64 systemd-sysv udev dbus dbus-user-session libpam-systemd" \
+    --include="linux-image-cloud-$architecture systemd-sysv udev dbus dbus-user-session libpam-systemd" \
     --include="apparmor kmod procps iproute2 openssh-server busybox-static uidmap slirp4netns $*" \
     "$suite" "$tree"
 

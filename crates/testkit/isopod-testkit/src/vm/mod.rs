@@ -168,7 +168,8 @@ impl Vm {
         let dir = crate::temp_dir("vm")?;
         let initrd = dir.path().join("initrd");
         std::fs::write(&initrd, self.initrd(job)?).context("cannot write the initrd")?;
-        let mut machine = emulated_machine(self.kernel.image.clone(), Some(initrd), "");
+        let mut machine =
+            emulated_machine(Architecture::X86_64, self.kernel.image.clone(), Some(initrd), "");
         machine.memory_mib = job.memory_mib.into();
         machine.exit_on_reboot = true;
         if let Some(mib) = job.disk_mib {
@@ -217,13 +218,19 @@ const IN_OWN_SESSION: [&str; 7] = [
     "sh",
 ];
 
-/// Describes an emulated x86-64 machine that boots `image` with the extra kernel `arguments`.
+/// Describes an emulated machine that boots `image` with the extra kernel `arguments`.
 ///
 /// It has one processor. With two it is no faster, and on a busy host one spins while the other waits.
-fn emulated_machine(image: PathBuf, initrd: Option<PathBuf>, arguments: &str) -> Machine {
-    let mut machine = Machine::new(Architecture::X86_64, Accelerator::Tcg);
+fn emulated_machine(
+    architecture: Architecture,
+    image: PathBuf,
+    initrd: Option<PathBuf>,
+    arguments: &str,
+) -> Machine {
+    let mut machine = Machine::new(architecture, Accelerator::Tcg);
     let timers = machine.accelerator.kernel_arguments(machine.architecture);
-    let cmdline = format!("console=ttyS0 quiet panic=-1 reboot=t {timers} {arguments}");
+    let console = architecture.serial_device();
+    let cmdline = format!("console={console} quiet panic=-1 reboot=t {timers} {arguments}");
     machine.kernel = Some(Kernel { image, initrd, cmdline });
     machine
 }

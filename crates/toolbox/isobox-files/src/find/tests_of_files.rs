@@ -143,7 +143,8 @@ impl Test {
                             .and_then(isobox_applet::tree::entries)
                             .is_ok_and(|entries| entries.is_empty())
             }
-            Self::Links(count) => count.holds(stat.st_nlink),
+            #[allow(clippy::useless_conversion, reason = "it has 32 bits on arm64")]
+            Self::Links(count) => count.holds(stat.st_nlink.into()),
             Self::Inode(count) => count.holds(stat.st_ino),
             Self::Same(device, inode) => (stat.st_dev, stat.st_ino) == (*device, *inode),
             Self::FileSystem(devices) => devices.contains(&stat.st_dev),
