@@ -1813,7 +1813,8 @@ else
 # deep nesting is an error, also on a small stack
 $ rep() { yes -- "$1" | head -n "$2" | tr -d '\n'; }
 $ try() { echo "$1" >s; for kb in 8192 512; do (ulimit -s $kb; sh s 2>&1 | grep -c -e 'too deep' -e 'too complex'); done; }
-$ { for open in '( ' '{ ' '! ' 'if ' 'f() ' 'command ' ': $(: ' ': ${a:-'; do try "$(rep "$open" 20000):"; done
+$ { for open in '( ' '{ ' '! ' 'if ' 'f() ' ': $(: ' ': ${a:-'; do try "$(rep "$open" 20000):"; done
+$ try "$(rep 'command ' 100000):"
 $ for open in '(' '-' '1**' 'a=' '1?'; do try "let '$(rep "$open" 20000)1'"; done
 $ try "[[ $(rep '! ' 20000) a ]]"; try 'f() { f; }; f'; try 'a="eval \$a"; eval $a'; try '. ./s'; } | uniq -c | tr -s ' '
  34 1
