@@ -10,8 +10,11 @@ say "Devbox: isopod beside $(vagrant --version)"
     "$isopod" devbox box build tiny ../root.tar --kernel "$kernel" >/dev/null
 
     # Vagrant's docker provider is the only one that answers without a hypervisor's daemon.
+    # It only asks whether `docker version` succeeds, which `true` does in Vagrant's favour.
     alone="unshare --map-root-user --net"
-    mkdir small
+    mkdir small stand-ins
+    ln -s /bin/true stand-ins/docker
+    PATH=$PWD/stand-ins:$PATH
     echo 'Vagrant.configure("2") { |c| c.vm.provider("docker") { |d| d.image = "none" } }' >small/Vagrantfile
     for command in status "validate --ignore-provider"; do
         (cd small && WARMUP=1 RUNS=3 compare "$command" 0.02 "$alone $isopod devbox $command" "$alone vagrant $command")

@@ -9,7 +9,7 @@ cd "$work" || exit 1
 "$isopod" package base --output base.tar
 "$isopod" package base --output again.tar 2>/dev/null
 cmp base.tar again.tar || fail "isopod/base is not reproducible"
-note "isopod/base: at most 3.5 MB compressed and 7 MB unpacked; apk is $(($(wc -c <"$apk") / 1024)) KiB"
+note "isopod/base: at most 4 MB compressed"
 
 # measure COMMAND [PREPARATION]: prints the median wall time and the mean CPU time in milliseconds.
 measure() {

@@ -8,7 +8,7 @@ release --package isopod --package isobox --package isopod-store-suite \
 say "Store: isopod beside $(etcd --version | head -n 1)"
 
 area=$work/store
-programs=$(dirname "$isopod")
+programs=$target/$(rustc --print host-tuple)/release
 load=$programs/isopod-store-load
 seconds=${DURATION:-3}
 runs=${RUNS:-3}
