@@ -159,8 +159,9 @@ fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String>
         ("ipv4", "method") if matches!(value, "auto" | "manual" | "disabled") => {
             interface.dhcp = value == "auto";
         }
-        // No profile is ever given up, and units wait for an address for a limited time only.
-        ("ipv4" | "ipv6", "may-fail") => _ = boolean(value)?,
+        // Units wait for an IPv4 address in either case, and never for an IPv6 one.
+        ("ipv4", "may-fail") => _ = boolean(value)?,
+        ("ipv6", "may-fail") if boolean(value)? => {}
         ("ipv6", "addr-gen-mode") if matches!(value, "eui64" | "0") => {}
         // The kernel takes addresses from router advertisements by itself.
         ("ipv6", "method") if matches!(value, "auto" | "dhcp" | "manual" | "ignore") => {
