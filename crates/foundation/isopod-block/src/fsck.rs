@@ -65,6 +65,7 @@ impl Options {
 ///
 /// As under systemd, `fsck.mode=` and `fsck.repair=` in `cmdline` change that, and a file system
 /// passes if it is mounted already or has no checker.
+#[expect(clippy::print_stderr, reason = "it runs at boot, where e2fsck writes to the console too")]
 pub fn check(e2fsck: &Path, cmdline: &str, device: &Path) -> io::Result<()> {
     let (options, unknown) = Options::parse(cmdline);
     for word in unknown {

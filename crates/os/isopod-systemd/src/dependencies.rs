@@ -7,6 +7,7 @@ use isopod_init_config::extended::{Extensions, UnitFile};
 use isopod_init_config::{Kind, NETWORK_UNIT, Unit};
 
 use crate::Note;
+use crate::devices;
 use crate::directory::{Entry, UnitDirectory};
 use crate::names::{Specifiers, suffix};
 use crate::settings::Settings;
@@ -127,6 +128,16 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
             (Some(Entry::Masked), _) => {}
             // It is read as the service of its name.
             (Some(_), "container") => {}
+            (None, "device") if devices::path_of(&name).is_some() => {
+                let UnitDirectory { hostname, machine_id, .. } = directory;
+                let specifiers = Specifiers { name: &name, hostname, machine_id };
+                if configured.contains(name.as_str()) {
+                    note("a device's settings have no effect".into());
+                }
+                if let Ok(settings) = Settings::read(&[], &specifiers) {
+                    units.insert(name, settings);
+                }
+            }
             (None, _) if configured.contains(name.as_str()) => {
                 note("this system has no such unit, so its settings have no effect".into());
             }
@@ -195,7 +206,7 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
         "docker.socket" | "containerd.service" | "podman.socket" => Some("docker.service".into()),
         // Their work is done before any unit starts.
         _ if is_boot_target(name) || name.starts_with("systemd-") => None,
-        _ if suffix(name) == "device" => None,
+        _ if suffix(name) == "device" && !known.contains(name) => None,
         _ => Some(name.clone()),
     };
     for (name, Settings { unit, notes, default_dependencies, activates, .. }) in units {
@@ -206,7 +217,10 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
         if suffix(name) == "target" && *default_dependencies {
             unit.after.extend(unit.wants.iter().chain(&unit.requires).cloned());
         }
+        // A mount waits for its device by itself, and only one without an order delays services.
+        let is_mount = unit.mount.is_some();
         for list in [&mut unit.after, &mut unit.before, &mut unit.wants, &mut unit.requires] {
+            list.retain(|other| !is_mount || suffix(other) != "device");
             let names: BTreeSet<_> = list.iter().filter_map(resolve).collect();
             *list = names.into_iter().filter(|other| other != name).collect();
         }

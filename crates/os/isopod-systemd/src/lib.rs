@@ -18,6 +18,7 @@
 mod calendar;
 mod conditions;
 mod dependencies;
+mod devices;
 mod directory;
 mod manager;
 mod names;

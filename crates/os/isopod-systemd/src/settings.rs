@@ -5,6 +5,7 @@ use isopod_init_config::socket::SocketUnit;
 use isopod_init_config::{Command, KillMode, Kind, Mount, Output, Restart, Unit};
 
 use crate::conditions::{Checks, as_basic};
+use crate::devices;
 use crate::names::{Specifiers, suffix};
 use crate::sandbox::{SandboxKeys, process_key};
 use crate::syntax::Assignment;
@@ -329,11 +330,18 @@ impl Settings {
             "mount" => (unit.kind, unit.mount) = (Kind::Mount, Some(mount.clone())),
             "swap" => {
                 (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true);
-                unit.start = vec![Command::new(["swapon", &mount.source])];
+                let is_device = mount.source.starts_with("/dev/");
+                unit.start.extend(is_device.then(|| devices::wait_for(&mount.source)));
+                unit.start.push(Command::new(["swapon", &mount.source]));
                 unit.stop = vec![Command::new(["swapoff", &mount.source])];
                 if !mount.options.is_empty() {
                     self.notes.push("Options= is not supported for swap and is ignored".into());
                 }
+            }
+            "device" => {
+                (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true);
+                unit.start.extend(devices::path_of(&unit.name).map(|it| devices::wait_for(&it)));
+                self.default_dependencies = false;
             }
             _ => (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true),
         }
