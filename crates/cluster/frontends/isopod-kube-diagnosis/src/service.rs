@@ -6,13 +6,17 @@ use crate::Cluster;
 use crate::model::{Labels, Object, Pod, Port, Service, ServicePort, Typed};
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// Marks the virtual IP of a compose or swarm service, whose one port is a placeholder.
+const ALL_PORTS: &str = "isopod.io/all-ports";
 /// The backends whose sockets are compared with a port. Replicas are alike.
 const SAMPLED_PODS: usize = 3;
 
 impl Cluster {
     pub(crate) fn service(&self, service: Typed<'_, Service>) -> Vec<Problem> {
         let mut problems = self.endpoints(service);
-        for port in &service.spec.ports {
+        let annotations = &service.object.metadata.annotations;
+        let has_all_ports = annotations.get(ALL_PORTS).is_some_and(|value| value == "true");
+        for port in service.spec.ports.iter().filter(|_| !has_all_ports) {
             problems.extend(self.target_port(service, port));
             problems.extend(self.closed_by_policy(service, port));
         }

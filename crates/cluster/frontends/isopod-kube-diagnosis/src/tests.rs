@@ -142,6 +142,17 @@ fn changed(change: Change) -> Shop {
 }
 
 #[test]
+fn the_placeholder_port_of_a_virtual_ip_is_no_problem() {
+    let mut shop = Shop::new();
+    let spec = json!({"selector": {"app": "db"}, "clusterIP": "10.43.0.8", "ports": [{"port": 9}]});
+    shop.objects.push(object("Service", "db--vip", json!({"spec": spec})));
+    assert_eq!(shop.survey().problems.len(), 1);
+
+    shop.get("Service/db--vip")["metadata"]["annotations"] = json!({"isopod.io/all-ports": "true"});
+    assert_eq!(shop.survey().problems.len(), 0);
+}
+
+#[test]
 fn each_breakage_has_its_cause() {
     let cases: &[(Change, &str)] = &[
         (|it| it.web = listening("0.0.0.0:3000"), "targetPort 8080, but pod/web listens on 3000"),

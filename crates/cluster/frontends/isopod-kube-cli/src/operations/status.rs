@@ -125,7 +125,7 @@ async fn remove(flags: &Parsed) -> Result<()> {
     let members = super::members(&client).await?;
     let server = members.servers.iter().find(|server| server.name == *name).with_context(|| {
         format!(
-            "the cluster has no server {name}; an agent is removed with: kubectl delete node {name}"
+            "the cluster has no server {name}; an agent is removed with: isopod kubectl delete node {name}"
         )
     })?;
     ensure!(members.servers.len() > 1, "{name} is the only server");
@@ -139,6 +139,6 @@ async fn remove(flags: &Parsed) -> Result<()> {
     let path = format!("{PREFIX}members/{}", isopod_http::encode(name));
     client.send(Method::DELETE, &path, &Value::Null).await?;
     say(&format!(
-        "Removed {name}. Once its machine is off, free its pods with: kubectl delete node {name}"
+        "Removed {name}. Once its machine is off, free its pods with: isopod kubectl delete node {name}"
     ))
 }
