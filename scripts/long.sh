@@ -44,7 +44,24 @@ use_release_build() {
     export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
 }
 
+# build_released: makes the programs and the package of de186f59, unoptimised, in $ISOPOD_RELEASED.
+build_released() (
+    [ ! -d "$ISOPOD_RELEASED" ] || exit 0
+    tree=$ISOPOD_RELEASED-sources
+    mkdir -p "$tree/out"
+    git archive de186f59 | tar -C "$tree" -x || exit
+    cd "$tree" || exit
+    export CARGO_TARGET_DIR="$tree/target" CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=true CARGO_INCREMENTAL=0
+    cargo build --locked --package isopod --package isobox || exit
+    cp target/*/debug/isopod target/*/debug/isobox out/ || exit
+    scripts/package --fast --format deb --binaries out out || exit
+    mv out "$ISOPOD_RELEASED"
+    rm -rf "$tree"
+)
+
 part_tests() {
+    export ISOPOD_RELEASED="$target/de186f59"
+    step "The release that the upgrades start from builds" build_released
     need faketime qemu-user tcpdump wireguard-go wireguard-tools qemu-system-arm qemu-user-static
     # Built here, where no test's time limit applies.
     [ "$(uname -m)" != x86_64 ] || step "The arm64 package builds" scripts/package --arch arm64 --fast "$target/arm64"
@@ -72,9 +89,13 @@ part_release() {
 part_demos() {
     use_release_build
     step "Three hosts form a cluster, lose a machine, and update their OS under traffic" scripts/demo os-update
+    step "The guestbook runs on the engine" scripts/demo
     step "The guestbook's compose file runs on the engine and on a cluster" scripts/demo compose-cluster
     step "Twenty releases over SSH lose no request, on the engine and on a cluster" scripts/demo deploy
     step "PostgreSQL survives the loss of its machine" scripts/demo backup
+    for demo in cluster devbox ha infra iso-to-pod offers os packages; do
+        step "The demo $demo" scripts/demo "$demo"
+    done
 }
 
 part_fuzz() {
@@ -86,9 +107,11 @@ part_fuzz() {
         mkdir -p "fuzz/corpus/$fuzzer"
         [ ! -d "fuzz/seeds/$fuzzer" ] || cp "fuzz/seeds/$fuzzer"/* "fuzz/corpus/$fuzzer"
         # cargo-fuzz wants unstable flags of the compiler; a stable one takes them under this name.
-        # The sanitizer needs the C library as a shared one, unlike the product.
+        # libFuzzer needs the C library as a shared one, unlike the product. The parsers are safe
+        # Rust, in which a sanitizer would only halve the number of inputs.
         step "Fuzz $fuzzer for $minutes minutes" env RUSTC_BOOTSTRAP=1 RUSTFLAGS="-C relocation-model=pic" \
-            cargo fuzz run "$fuzzer" -- -max_total_time=$((minutes * 60)) -timeout=10 -rss_limit_mb=2048 -max_len=65536
+            cargo fuzz run --sanitizer none "$fuzzer" -- \
+            -max_total_time=$((minutes * 60)) -timeout=10 -rss_limit_mb=2048 -max_len=65536
     done
 }
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_testkit::vm::Debian;
 use isopod_testkit::{Limited, peer, skip, temp_dir};
 
@@ -123,6 +123,45 @@ mod long {
     }
 
     #[test]
+    fn debian_12_upgrades_the_package_of_de186f59_under_traffic() -> Result<()> {
+        let Some(host) = Host::boot_released()? else { return Ok(()) };
+        let container = Account { user: "root", port: 8082 };
+        host.record_state_and_install()?;
+        host.start_pod()?;
+        let serve = "isopod run -d --restart always --stop-timeout 0 -p 8082:80 -v data:/data base \
+             sh -c 'echo root >/data/owner; exec httpd -f -h /data'";
+        host.run(ROOT, serve)?;
+        host.0.wait_for("the container", || host.get(container, "owner").is_some())?;
+        // Without the children that answer requests.
+        let processes =
+            "comm -23 <(pgrep httpd | sort) <(pgrep --parent $(pgrep -d, httpd) | sort)";
+        let before = host.run(ROOT, processes)?;
+
+        let upgrade = "dpkg --install /srv/new/isopod_*.deb
+             for unit in isopod isopod-server; do
+                 until test /proc/$(systemctl show -P MainPID $unit)/exe -ef /usr/bin/isopod; do sleep 1; done
+             done
+             until isopod cluster status --check; do sleep 1; done
+             isopod kubectl create job later --image base -- true
+             isopod kubectl wait job/later --for condition=Complete --timeout 600s";
+        let failures = std::thread::scope(|scope| {
+            let upgrade = scope.spawn(|| host.run(ROOT, upgrade));
+            let mut failures = 0;
+            while !upgrade.is_finished() {
+                let answers = [ROOT, container].map(|account| host.get(account, "owner"));
+                failures += answers.iter().filter(|it| it.as_deref() != Some("root")).count();
+            }
+            upgrade.join().expect("no panic").map(|_| failures)
+        })?;
+        assert_eq!(failures, 0);
+        assert_eq!(host.run(ROOT, processes)?, before);
+        assert_eq!(host.in_pod("timeout 120 wget -qO- http://web:8080/owner")?, "root");
+
+        host.reboot(&[ROOT])?;
+        host.0.wait_for("the container", || host.get(container, "owner").is_some())
+    }
+
+    #[test]
     fn the_arm64_package_runs_a_project_with_seccomp_and_a_pod() -> Result<()> {
         let Some(host) = Host::boot_arm64()? else { return Ok(()) };
         host.record_state_and_install()?;
@@ -192,6 +231,23 @@ impl Host {
         package(files.path())?;
         copy_project(files.path())?;
         Ok(Some(Self(Debian::boot(suite, packages, &[8080, 8081, 8082], files.path())?)))
+    }
+
+    /// Boots a machine that has the package of `ISOPOD_RELEASED` in `/srv`, and ours in `/srv/new`.
+    fn boot_released() -> Result<Option<Self>> {
+        if let Some(reason) = Debian::missing_prerequisite() {
+            skip("the upgrade of the package", &reason);
+            return Ok(None);
+        }
+        let released = std::env::var_os("ISOPOD_RELEASED")
+            .context("ISOPOD_RELEASED is not set: scripts/test --long builds that release")?;
+        let files = temp_dir("files")?;
+        let name = "isopod_0.1.0_amd64.deb";
+        std::fs::copy(Path::new(&released).join(name), files.path().join(name))?;
+        package(&files.path().join("new"))?;
+        copy_project(files.path())?;
+        let packages = ["e2fsprogs", "ufw"];
+        Ok(Some(Self(Debian::boot("bookworm", &packages, &[8080, 8082], files.path())?)))
     }
 
     /// Boots an arm64 machine that has a cross-built package in `/srv`. `ISOPOD_ARM64_BINARIES`
