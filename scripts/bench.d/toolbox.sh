@@ -27,7 +27,7 @@ done
 versus() {
     name=$1
     shift
-    hyperfine --style none --warmup 1 --runs "${RUNS:-7}" --export-json "$work/result.json" \
+    hyperfine --style none --warmup 1 --runs "${RUNS:-3}" --export-json "$work/result.json" \
         "$isobox $name $* >/dev/null" "/bin/busybox $name $* >/dev/null" "$name $* >/dev/null" \
         >/dev/null 2>"$work/hyperfine.log" || {
         note "$name $*: $(head -n 1 "$work/hyperfine.log")"
