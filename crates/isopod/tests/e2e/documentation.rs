@@ -2,7 +2,8 @@
 //!
 //! Each document gets an engine and a network of its own, and `isopod`, `isopod-runtime` and `isobox`
 //! on its PATH. The pages for newcomers get nothing else. The others find `rootfs.tar` (busybox), and
-//! the image `demo` made of it. Blocks marked `console` are not run.
+//! the image `demo` made of it. Blocks marked `console` are not run. A page that starts a cluster
+//! gets a whole simulated host.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,21 +12,41 @@ use std::process::Command;
 use isopod_testkit::skip;
 
 const FOR_NEWCOMERS: [&str; 3] = ["README.md", "getting-started.md", "guide.md"];
+const WITH_A_CLUSTER: [&str; 3] = ["cluster.md", "cluster-compose.md", "swarm.md"];
+const IMPORT_DEMO: &str = "isopod import -c 'CMD [\"/bin/sh\"]' rootfs.tar demo\n";
 
 #[test]
 fn every_command_in_the_documentation_works() {
-    let name = "every_command_in_the_documentation_works";
+    check_pages("every_command_in_the_documentation_works", false);
+}
+
+#[test]
+fn every_command_about_a_cluster_works() {
+    check_pages("every_command_about_a_cluster_works", true);
+}
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn starts_cluster(document: &Path) -> bool {
+    WITH_A_CLUSTER.iter().any(|name| document.ends_with(name))
+}
+
+/// Runs either the pages that start a cluster, or the others.
+fn check_pages(name: &str, with_cluster: bool) {
     if !rustix::process::geteuid().is_root() {
         return skip(name, "containers with limits need root");
     }
     if !Path::new("/bin/busybox").exists() {
         return skip(name, "busybox-static is not installed");
     }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = repository();
     let mut documents = vec![root.join("README.md")];
     let guide = std::fs::read_dir(root.join("docs")).expect("docs exists");
     documents.extend(guide.map(|entry| entry.expect("reads").path()));
     documents.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
+    documents.retain(|path| starts_cluster(path) == with_cluster);
     documents.sort();
     let failures: Vec<String> = documents.iter().filter_map(|path| run(path).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
@@ -39,28 +60,22 @@ fn run(document: &Path) -> Result<(), String> {
     }
     let dir = tempfile::tempdir().expect("temporary directory");
     let path = prepare(dir.path());
-    // A backup must not find this machine's own settings or cluster.
-    let hide = "for own in /etc/isopod /var/lib/isopod; do [ ! -d $own ] || mount -t tmpfs tmpfs $own || exit; done\n";
-    let prelude = "ip link set lo up; trap 'isopod ps -aq | xargs -r isopod rm -f >/dev/null; isopod system shutdown >/dev/null 2>&1' EXIT; set -ex\n";
     let image = if FOR_NEWCOMERS.iter().any(|name| document.ends_with(name)) {
         "rm -r rootfs rootfs.tar\n"
     } else {
-        "isopod import -c 'CMD [\"/bin/sh\"]' rootfs.tar demo\n"
+        IMPORT_DEMO
     };
-    let output = Command::new("timeout")
-        .args(["1200", "unshare", "--net", "--mount", "sh", "-c"])
-        .arg(format!("{hide}{prelude}{image}{script}"))
-        .current_dir(dir.path())
-        .env("PATH", format!("{}:{}", path.display(), std::env::var("PATH").unwrap_or_default()))
-        .env("HOME", dir.path())
-        .env("ISOPOD_DATA_ROOT", dir.path().join("data"))
-        .env("ISOPOD_EXEC_ROOT", dir.path().join("exec"))
-        .env("ISOPOD_HOST", format!("unix://{}/s.sock", dir.path().display()))
-        // On a busy machine, the store may need more than the default 5 s to start or to sync.
-        .envs([("ETCDCTL_DIAL_TIMEOUT", "60s"), ("ETCDCTL_COMMAND_TIMEOUT", "60s")])
-        .stdin(std::process::Stdio::null())
-        .output()
-        .expect("sh runs");
+    let script = format!("set -ex\n{image}{script}");
+    let mut command = Command::new("timeout");
+    command.arg("1200").current_dir(dir.path()).stdin(std::process::Stdio::null());
+    command
+        .env("PATH", format!("{}:{}", path.display(), std::env::var("PATH").unwrap_or_default()));
+    if starts_cluster(document) {
+        on_a_host(&mut command, &script);
+    } else {
+        with_own_engine(&mut command, dir.path(), &script);
+    }
+    let output = command.output().expect("sh runs");
     if output.status.success() {
         return Ok(());
     }
@@ -71,6 +86,29 @@ fn run(document: &Path) -> Result<(), String> {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     ))
+}
+
+/// Completes the command so that the script has a host to itself, with the default paths.
+fn on_a_host(command: &mut Command, script: &str) {
+    let boot = r#"unset KUBECONFIG; hosts create a && on a sh -c "$0""#;
+    command.arg(repository().join("scripts/hosts.sh")).args(["isolate", "sh", "-c", boot, script]);
+    command.env("ISOPOD_BIN", super::isopod()).env("HOSTS_TMPFS", "1");
+}
+
+/// Completes the command so that the script has a network, and an engine in `dir`.
+fn with_own_engine(command: &mut Command, dir: &Path, script: &str) {
+    // A backup must not find this machine's own settings or cluster.
+    let hide = "for own in /etc/isopod /var/lib/isopod; do [ ! -d $own ] || mount -t tmpfs tmpfs $own || exit; done\n";
+    let prelude = "ip link set lo up; trap 'isopod ps -aq | xargs -r isopod rm -f >/dev/null; isopod system shutdown >/dev/null 2>&1' EXIT\n";
+    command
+        .args(["unshare", "--net", "--mount", "sh", "-c"])
+        .arg(format!("{hide}{prelude}{script}"))
+        .env("HOME", dir)
+        .env("ISOPOD_DATA_ROOT", dir.join("data"))
+        .env("ISOPOD_EXEC_ROOT", dir.join("exec"))
+        .env("ISOPOD_HOST", format!("unix://{}/s.sock", dir.display()))
+        // On a busy machine, the store may need more than the default 5 s to start or to sync.
+        .envs([("ETCDCTL_DIAL_TIMEOUT", "60s"), ("ETCDCTL_COMMAND_TIMEOUT", "60s")]);
 }
 
 /// Puts `rootfs.tar` and a `bin` with isopod's names into `dir`; returns the latter.
