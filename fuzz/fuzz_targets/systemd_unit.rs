@@ -10,6 +10,8 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
         directory.entries.insert(name.into(), Entry::File(text.into()));
     }
     translate(&directory);
-    read_network(&["a.netdev", "b.network", "c.nmconnection"].map(|it| (it.into(), text.into())));
+    let _ = read_network(
+        &["a.netdev", "b.network", "c.nmconnection"].map(|it| (it.into(), text.into())),
+    );
     Manager::default().read(text);
 });
