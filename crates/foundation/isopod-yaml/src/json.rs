@@ -23,6 +23,9 @@ impl Node {
             Value::Float(number) if number.fract() == 0.0 && number.abs() < i64::MAX as f64 => {
                 Json::from(*number as i64)
             }
+            Value::Float(number) if (i64::MAX as f64..u64::MAX as f64).contains(number) => {
+                Json::from(*number as u64)
+            }
             Value::Float(number) => Json::from(*number),
             Value::String(text) => Json::from(text.as_str()),
             Value::Sequence(items) => items.iter().map(Node::to_json).collect::<Result<_>>()?,
