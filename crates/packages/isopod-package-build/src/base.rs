@@ -7,7 +7,7 @@ use isopod_apk_db::Error;
 use isopod_apk_format::{Control, PackageInfo, Script, SigningKey, host_arch};
 
 use crate::tree::Tree;
-use crate::{package, repository};
+use crate::{elf, package, repository, say};
 
 /// The packages that the image's world names.
 pub(crate) const PACKAGES: [&str; 4] =
@@ -64,9 +64,13 @@ pub(crate) fn write_repository(
         .output()
         .map_err(Error::io(isobox.display()))?
         .stdout;
+    let binary = read(&isobox)?;
+    if let Some(warning) = missing_library(&isobox, &binary) {
+        say(format!("warning: {warning}"));
+    }
     for built in [
         layout(sources.alpine_release.as_deref()),
-        toolbox(read(&isobox)?, applets),
+        toolbox(binary, applets),
         package_manager(apk),
         certificates(read(Path::new(bundle))?),
     ] {
@@ -74,6 +78,16 @@ pub(crate) fn write_repository(
         package::write(&directory, control, &tree, keys)?;
     }
     repository::write_index(&directory, keys).map(drop)
+}
+
+/// Describes what a dynamically linked toolbox, as from a plain `cargo install`, lacks in the image.
+fn missing_library(path: &Path, binary: &[u8]) -> Option<String> {
+    let library = elf::linkage(binary)?.needed.into_iter().next()?;
+    Some(format!(
+        "{} needs {library}, which the image lacks, so no command will start in it. \
+         Install a static isobox: see docs/installation.md",
+        path.display()
+    ))
 }
 
 /// Tells whether a toolbox was built with `apk`.
@@ -161,4 +175,16 @@ fn certificates(bundle: Vec<u8>) -> Result<(Control, Tree), String> {
     let mut control = control(PACKAGES[3], "CA certificates of the host that built the image", "");
     control.info.license = "MPL-2.0".into();
     Ok((control, tree))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_dynamically_linked_toolbox_gets_a_warning() {
+        let warning = |path: &str| missing_library(path.as_ref(), &std::fs::read(path).unwrap());
+        assert!(warning("/bin/true").unwrap().starts_with("/bin/true needs libc.so.6"));
+        assert_eq!(warning("/proc/self/exe"), None);
+    }
 }
