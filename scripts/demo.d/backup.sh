@@ -164,6 +164,5 @@ say "6. restic reads the repository without isopod"
 show restic check --read-data
 show restic restore latest --target "$shared/files"
 show ls "$shared/files" "$shared/files/volumes/shop_data/pg/PG_VERSION"
-# A dump is saved as a stream with the size 0, which Debian 12's restic restores as an empty file.
-restic dump latest /dumps/shop-db-1 | grep -q 'PostgreSQL database cluster dump complete' ||
-    fail "restic did not read the whole dump"
+grep -q 'PostgreSQL database cluster dump complete' "$shared/files/dumps/shop-db-1" ||
+    fail "restic did not restore the whole dump"

@@ -17,6 +17,7 @@
 //! ```
 
 mod backend;
+mod cipher;
 mod compare;
 mod error;
 mod extract;
@@ -26,6 +27,7 @@ mod node;
 mod reader;
 mod replace;
 mod repository;
+mod sizes;
 mod source;
 mod store;
 #[cfg(test)]

@@ -11,8 +11,6 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use aes256ctr_poly1305aes::Aes256CtrPoly1305Aes;
-use aes256ctr_poly1305aes::aead::Aead;
 use isopod_base::Digest;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
@@ -21,6 +19,7 @@ use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 
 use crate::backend::{Backend, id_of};
+use crate::cipher::Cipher;
 use crate::{Error, Result};
 
 /// Others ignore a lock of this age.
@@ -30,7 +29,6 @@ const TRUSTED_SECONDS: i64 = 20 * 60;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The time for a rival's lock to show in a listing.
 const SETTLE_TIME: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 200 });
-const NONCE_BYTES: usize = 16;
 /// The first byte of a file that is compressed with zstd.
 const COMPRESSED: u8 = 2;
 const MAX_RECORD_BYTES: usize = 1 << 20;
@@ -57,7 +55,7 @@ pub(crate) struct Lease(Arc<AtomicI64>);
 
 struct Holder {
     backend: Arc<Backend>,
-    cipher: Aes256CtrPoly1305Aes,
+    cipher: Cipher,
     access: Access,
     path: Mutex<String>,
     lease: Lease,
@@ -85,9 +83,7 @@ impl Lease {
 
 impl Lock {
     pub(crate) fn acquire(backend: Arc<Backend>, key: &MasterKey, access: Access) -> Result<Self> {
-        let key = [&key.encrypt[..], &key.mac.k, &key.mac.r].concat();
-        let key: [u8; 64] = key.try_into().expect("the library has opened the repository with it");
-        let cipher = Aes256CtrPoly1305Aes::new(&key.into());
+        let cipher = Cipher::new(key);
         let holder =
             Holder { backend, cipher, access, path: Mutex::default(), lease: Lease::default() };
 
@@ -140,9 +136,7 @@ impl Holder {
         let now = Timestamp::now();
         let record = Record::own(now, self.access);
         let json = serde_json::to_vec(&record).expect("a record has only plain fields");
-        let nonce = isopod_base::id::random_bytes::<NONCE_BYTES>();
-        let sealed = self.cipher.encrypt(&nonce.into(), &json[..]).expect("a record is short");
-        let content = [&nonce[..], &sealed].concat();
+        let content = self.cipher.encrypt(&json);
 
         let path = format!("locks/{}", Digest::sha256(&content).hex());
         let mut current = lock(&self.path);
@@ -198,8 +192,7 @@ impl Holder {
             content => content.map_err(self.backend.storage_error("read", path))?,
         };
         let decode = || {
-            let (nonce, sealed) = content.split_first_chunk::<NONCE_BYTES>()?;
-            let plain = self.cipher.decrypt(&(*nonce).into(), sealed).ok()?;
+            let plain = self.cipher.decrypt(&content)?;
             let json = match plain.split_first()? {
                 (&COMPRESSED, packed) => zstd::bulk::decompress(packed, MAX_RECORD_BYTES).ok()?,
                 _ => plain,

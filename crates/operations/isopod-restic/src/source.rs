@@ -3,7 +3,7 @@
 //! The archiver only logs what it cannot read, so each failure is noted in a [`Report`].
 
 use std::io::{self, BufReader, Cursor, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -13,10 +13,14 @@ use rustic_core::repofile::{Metadata, Node, NodeType};
 use rustic_core::{ReadSource, ReadSourceEntry, RusticResult};
 
 use crate::backend::Backend;
+use crate::sizes::Sizes;
 use crate::walk::{Visit, Walk};
 use crate::{Error, Result};
 
 const BUFFER_BYTES: usize = 128 << 10;
+/// The size of an immutable stream until it is read. With 0 it would match the snapshots of
+/// releases that recorded no sizes, and never get one.
+const UNKNOWN_SIZE: u64 = 1;
 
 /// Starts a stream. A failure of its producer must be an error of `read`, not an early end.
 pub type Opener = Box<dyn FnOnce() -> io::Result<Box<dyn Read + Send>> + Send>;
@@ -45,6 +49,10 @@ impl Part {
     pub fn new(path: impl Into<PathBuf>, content: Content) -> Self {
         Self { path: path.into(), content }
     }
+
+    pub(crate) fn is_immutable(&self) -> bool {
+        matches!(self.content, Content::Immutable(_))
+    }
 }
 
 /// The outcome of reading a source.
@@ -54,6 +62,8 @@ pub(crate) struct Report {
     pub(crate) warnings: Vec<String>,
     /// The number of entries that are not directories.
     pub(crate) files: u64,
+    /// The sizes of the streams that were read.
+    pub(crate) stream_sizes: Sizes,
 }
 
 #[derive(Clone)]
@@ -61,6 +71,8 @@ pub(crate) struct Context {
     pub(crate) backend: Arc<Backend>,
     pub(crate) report: Arc<Mutex<Report>>,
     pub(crate) transferred: Arc<AtomicU64>,
+    /// The sizes of the immutable streams that a parent snapshot has.
+    pub(crate) known_sizes: Sizes,
 }
 
 pub(crate) struct Source {
@@ -81,6 +93,13 @@ pub(crate) struct FileReader {
     reader: Box<dyn Read + Send>,
     path: PathBuf,
     context: Context,
+}
+
+/// A stream that notes its size in the report.
+struct Measured {
+    stream: Box<dyn Read + Send>,
+    path: PathBuf,
+    report: Arc<Mutex<Report>>,
 }
 
 impl Source {
@@ -150,8 +169,12 @@ impl Entries {
                     let size = bytes.len() as u64;
                     (Box::new(|| Ok(Box::new(Cursor::new(bytes)))), size, Timestamp::now())
                 }
-                Content::Stream(opener) => (opener, 0, Timestamp::now()),
-                Content::Immutable(opener) => (opener, 0, Timestamp::UNIX_EPOCH),
+                Content::Stream(opener) => (self.measured(&path, opener), 0, Timestamp::now()),
+                // The archiver skips a file whose size and time are as in the parent.
+                Content::Immutable(opener) => {
+                    let size = self.context.known_sizes.get(&path).unwrap_or(&UNKNOWN_SIZE);
+                    (self.measured(&path, opener), *size, Timestamp::UNIX_EPOCH)
+                }
             };
 
             let time = Some(time);
@@ -180,9 +203,23 @@ impl Entries {
         ReadSourceEntry { path, node, open }
     }
 
+    fn measured(&self, path: &Path, opener: Opener) -> Opener {
+        let path = path.to_owned();
+        let report = self.context.report.clone();
+        Box::new(|| Ok(Box::new(Measured { stream: opener()?, path, report })))
+    }
+
     fn reader(&self, path: PathBuf, opener: Opener) -> FileReader {
         let reader = Box::new(io::empty());
         FileReader { opener: Some(opener), reader, path, context: self.context.clone() }
+    }
+}
+
+impl Read for Measured {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.stream.read(buffer)?;
+        *lock(&self.report).stream_sizes.entry(self.path.clone()).or_default() += count as u64;
+        Ok(count)
     }
 }
 

@@ -206,6 +206,33 @@ fn what_cannot_be_read_leaves_no_snapshot() {
 }
 
 #[test]
+fn streams_have_their_sizes() {
+    let fixture = Fixture::new();
+    let repository = &fixture.repository;
+    let lock = repository.lock(Access::Shared).expect("lock");
+    let opener = |size: u64| -> crate::Opener {
+        Box::new(move || Ok(Box::new(io::repeat(b'x').take(size))))
+    };
+
+    let mut parent = None;
+    for (dump_size, image_size) in [(3_000_000, 700), (0, 5), (12, 5)] {
+        let mut writer = repository.writer(&lock, parent.as_ref()).expect("writer");
+        writer.add(vec![Part::new("/dumps/db", Content::Stream(opener(dump_size)))]).expect("add");
+        let image = Part::new("/images/a.tar", Content::Immutable(opener(image_size)));
+        writer.add(vec![image]).expect("add");
+        let snapshot = writer.commit("host", &[]).expect("commit");
+
+        let reader = repository.reader(&snapshot).expect("reader");
+        for (path, size) in [("/dumps/db", dump_size), ("/images/a.tar", 700)] {
+            assert_eq!(reader.node(Path::new(path)).expect("node").meta.size, size, "{path}");
+            assert_eq!(fixture.read(&snapshot, path).len() as u64, size, "{path}");
+        }
+        parent = Some(snapshot);
+    }
+    assert_eq!(repository.check(true).expect("check"), [""; 0]);
+}
+
+#[test]
 fn changes_are_read_again_and_immutable_streams_are_not() {
     let fixture = Fixture::new();
     let repository = &fixture.repository;

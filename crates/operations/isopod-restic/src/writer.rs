@@ -9,6 +9,7 @@ use rustic_core::jiff::Zoned;
 use rustic_core::repofile::{SnapshotFile, SnapshotSummary};
 use rustic_core::{BackupOptions, IndexedIdsStatus};
 
+use crate::sizes::{self, Sizes};
 use crate::source::{Context, Source};
 use crate::{Error, Lock, Part, Repository, Result, Snapshot};
 
@@ -23,6 +24,8 @@ pub struct Writer<'a> {
     /// The steps whose data is in the repository but not in the snapshot.
     preloaded: Vec<SnapshotFile>,
     added: Vec<SnapshotFile>,
+    /// The sizes of the streams that the steps have read.
+    stream_sizes: Sizes,
 
     warnings: BTreeSet<String>,
 }
@@ -42,6 +45,7 @@ impl<'a> Writer<'a> {
             parent: parent.cloned(),
             preloaded: Vec::new(),
             added: Vec::new(),
+            stream_sizes: Sizes::new(),
 
             warnings: BTreeSet::new(),
         };
@@ -83,9 +87,14 @@ impl<'a> Writer<'a> {
         let mut summary = SnapshotSummary::default();
         // Steps share only the directories above their parts, and those are all alike.
         let merged = self.indexed().merge_trees(&trees, &|_, _| Ordering::Equal, &mut summary);
+        let mut tree = self.repository.explained(merged)?;
+        if !self.stream_sizes.is_empty() {
+            self.load_index()?;
+            tree = sizes::record(self.repository, self.indexed(), tree, &self.stream_sizes)?;
+        }
 
         let mut file = SnapshotFile {
-            tree: self.repository.explained(merged)?,
+            tree,
             time: self.began.clone(),
             program_version: concat!("isopod ", env!("CARGO_PKG_VERSION")).to_owned(),
             parent: self.parent.as_ref().map(|parent| parent.0.id),
@@ -126,6 +135,7 @@ impl<'a> Writer<'a> {
             backend: backend.clone(),
             report: Arc::default(),
             transferred: self.repository.transferred(),
+            known_sizes: self.known_sizes(&parts),
         };
         let report = context.report.clone();
 
@@ -154,7 +164,18 @@ impl<'a> Writer<'a> {
         }
 
         self.warnings.extend(report.warnings);
+        self.stream_sizes.extend(report.stream_sizes);
         Ok(step)
+    }
+
+    /// Returns the sizes that the parent snapshot has recorded for the immutable parts.
+    fn known_sizes(&self, parts: &[Part]) -> Sizes {
+        let known = |part: &Part| {
+            let root = self.parent.as_ref()?.0.tree;
+            let node = self.indexed().node_from_path(root, &part.path).ok()?;
+            (node.meta.size > 0).then(|| (part.path.clone(), node.meta.size))
+        };
+        parts.iter().filter(|part| part.is_immutable()).filter_map(known).collect()
     }
 
     fn load_index(&mut self) -> Result<()> {
