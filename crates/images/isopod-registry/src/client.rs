@@ -11,7 +11,7 @@ use crate::config::{Config, is_loopback};
 use crate::credentials::Credentials;
 use crate::endpoint::{Endpoint, Servers};
 use crate::error::Error;
-use crate::reference::Reference;
+use crate::reference::{DEFAULT_DOMAIN, Reference};
 
 /// Speaks to registries. Cheap to clone; clones share connections and tokens.
 #[derive(Clone)]
@@ -216,12 +216,40 @@ impl Repository {
                 }
             }
         }
+        if self.is_base_image_on_hub() {
+            return Err(Error::BaseImageIsLocal);
+        }
         self.call(call).await
+    }
+
+    /// Every machine builds `isopod/base` itself. On Docker Hub, anyone could publish that name.
+    fn is_base_image_on_hub(&self) -> bool {
+        let hub = Endpoint::of_registry(DEFAULT_DOMAIN, None);
+        self.reference.path() == "isopod/base" && self.origin().authority == hub.authority
     }
 }
 
 impl std::fmt::Debug for Repository {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Repository({})", self.reference)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_base_image_on_docker_hub_is_refused() {
+        let client = Client::new(Config::default()).unwrap();
+        for (name, is_refused) in [
+            ("isopod/base", true),
+            ("index.docker.io/isopod/base:1", true),
+            ("isopod/base-image", false),
+            ("registry.example/isopod/base", false),
+        ] {
+            let repository = client.repository(&name.parse().unwrap(), None);
+            assert_eq!(repository.is_base_image_on_hub(), is_refused, "{name}");
+        }
     }
 }

@@ -42,6 +42,11 @@ pub enum Error {
         #[source]
         source: Answer,
     },
+    /// `isopod/base` would have come from Docker Hub.
+    #[error(
+        "isopod/base is not on Docker Hub: run `isopod package base` on this machine to build it"
+    )]
+    BaseImageIsLocal,
     /// The server has no file at an address.
     #[error("Get {url:?}: 404 Not Found")]
     NoFile {
@@ -173,6 +178,7 @@ impl Error {
             Self::ManifestNotFound { .. }
                 | Self::PullDenied { .. }
                 | Self::RepositoryNotFound { .. }
+                | Self::BaseImageIsLocal
                 | Self::NoFile { .. }
         ) || self.answer().is_some_and(|answer| answer.status == 404)
     }
