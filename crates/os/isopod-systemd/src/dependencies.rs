@@ -217,10 +217,15 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
         if suffix(name) == "target" && *default_dependencies {
             unit.after.extend(unit.wants.iter().chain(&unit.requires).cloned());
         }
-        // A mount waits for its device by itself, and only one without an order delays services.
-        let is_mount = unit.mount.is_some();
+        let is_unknown_device =
+            |other: &&String| suffix(other) == "device" && !known.contains(*other);
+        for device in unit.wants.iter().chain(&unit.requires).filter(is_unknown_device) {
+            notes.push(format!("it cannot wait for {device}, and starts without it"));
+        }
+        // A mount waits for its own device by itself.
+        let source = unit.mount.as_ref().map(|mount| mount.source.clone());
         for list in [&mut unit.after, &mut unit.before, &mut unit.wants, &mut unit.requires] {
-            list.retain(|other| !is_mount || suffix(other) != "device");
+            list.retain(|other| source.is_none() || devices::path_of(other) != source);
             let names: BTreeSet<_> = list.iter().filter_map(resolve).collect();
             *list = names.into_iter().filter(|other| other != name).collect();
         }
@@ -241,7 +246,9 @@ fn order_after_mounts(units: &mut Units) {
     let mut mounts = Vec::new();
     for (name, Settings { unit, .. }) in units.iter() {
         if let Some(mount) = &unit.mount {
-            let waits = delayed.contains(name) || !unit.after.is_empty();
+            // A device waits for no unit, so it closes no cycle.
+            let follows_a_unit = unit.after.iter().any(|other| suffix(other) != "device");
+            let waits = delayed.contains(name) || follows_a_unit;
             mounts.push((name.clone(), mount.target.clone(), waits));
         }
     }

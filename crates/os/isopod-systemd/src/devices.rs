@@ -8,10 +8,15 @@ use crate::names::unescape;
 const WAIT: &str = r#"for _ in $(seq 450); do [ ! -e "$0" ] || exit 0; sleep 0.2; done
 echo "the device $0 did not appear" >&2; exit 1"#;
 
-/// Returns the path in `/dev` that a unit's name stands for, such as `dev-sdb.device`.
+/// Returns the path that exists while a unit's device does, such as `/dev/sdb` for `dev-sdb.device`.
 pub(crate) fn path_of(unit: &str) -> Option<String> {
-    let below = unit.strip_prefix("dev-")?.strip_suffix(".device")?;
-    Some(format!("/dev/{}", unescape(below)))
+    let stem = unit.strip_suffix(".device")?;
+    if let Some(interface) = stem.strip_prefix("sys-subsystem-net-devices-") {
+        // Interfaces keep the kernel's names here, so one of udev's would never appear.
+        let is_udev_name = ["en", "wlp", "wlx"].iter().any(|start| interface.starts_with(start));
+        return (!is_udev_name).then(|| format!("/sys/class/net/{}", unescape(interface)));
+    }
+    Some(format!("/dev/{}", unescape(stem.strip_prefix("dev-")?)))
 }
 
 /// Returns a command that ends when the device exists, and fails if it does not appear.
@@ -24,14 +29,18 @@ mod tests {
     use isopod_init_config::Unit;
 
     use super::*;
-    use crate::{Entry, UnitDirectory, translate};
+    use crate::{Entry, Note, UnitDirectory, translate};
 
-    fn units(files: &[(&str, &str)]) -> Vec<Unit> {
+    fn translated(files: &[(&str, &str)]) -> (Vec<Unit>, Vec<Note>) {
         let mut directory = UnitDirectory::default();
         for (name, text) in files {
             directory.entries.insert((*name).into(), Entry::File((*text).into()));
         }
-        let (units, notes) = translate(&directory);
+        translate(&directory)
+    }
+
+    fn units(files: &[(&str, &str)]) -> Vec<Unit> {
+        let (units, notes) = translated(files);
         assert_eq!(notes, []);
         units
     }
@@ -44,6 +53,31 @@ mod tests {
         let units = units(&[("format.service", &service)]);
         assert_eq!(units[0].start, [wait_for("/dev/disk/by-label/data")]);
         assert_eq!([&units[1].requires, &units[1].after], [&[device]; 2]);
+    }
+
+    #[test]
+    fn a_service_waits_for_the_interface_that_it_requires() {
+        let service =
+            "[Unit]\nRequires=sys-subsystem-net-devices-eth1.device\n[Service]\nExecStart=true";
+        let units = units(&[("a.service", service)]);
+        assert_eq!(units[1].start, [wait_for("/sys/class/net/eth1")]);
+    }
+
+    #[test]
+    fn a_device_that_cannot_be_awaited_is_reported() {
+        for device in ["sys-subsystem-net-devices-ens3.device", "sys-module-fuse.device"] {
+            let service = format!("[Unit]\nRequires={device}\n[Service]\nExecStart=true");
+            let (_, notes) = translated(&[("a.service", &service)]);
+            assert!(notes.len() == 1 && notes[0].message.contains(device), "{notes:?}");
+        }
+    }
+
+    #[test]
+    fn a_mount_waits_for_another_device_and_services_still_follow_it() {
+        let mount = "[Unit]\nRequires=dev-sdc.device\nAfter=dev-sdc.device\n[Mount]\nWhat=/dev/sdb\nWhere=/srv";
+        let units = units(&[("a.service", "[Service]\nExecStart=true"), ("srv.mount", mount)]);
+        assert_eq!(units[0].after, ["srv.mount"]);
+        assert_eq!([&units[2].requires, &units[2].after], [&["dev-sdc.device"]; 2]);
     }
 
     #[test]
