@@ -2,8 +2,8 @@
 //!
 //! Each document gets an engine and a network of its own, and `isopod`, `isopod-runtime` and `isobox`
 //! on its PATH. The pages for newcomers get nothing else. The others find `rootfs.tar` (busybox), and
-//! the image `demo` made of it. Blocks marked `console` are not run. A page that starts a cluster
-//! gets a whole simulated host.
+//! the image `demo` made of it. Blocks marked `console` are not run. A page that starts a cluster,
+//! or assumes one, gets a whole simulated host.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,10 @@ use std::process::Command;
 use isopod_testkit::skip;
 
 const FOR_NEWCOMERS: [&str; 3] = ["README.md", "getting-started.md", "guide.md"];
-const WITH_A_CLUSTER: [&str; 3] = ["cluster.md", "cluster-compose.md", "swarm.md"];
+const WITH_A_CLUSTER: [&str; 4] = ["cluster.md", "cluster-compose.md", "offers.md", "swarm.md"];
+const ON_A_RUNNING_SERVER: [&str; 3] = ["cluster-api.md", "cluster-operations.md", "kubectl.md"];
+const START_SERVER: &str = "isopod server >server.log 2>&1 &
+until isopod kubectl get serviceaccount default 2>/dev/null; do sleep 1; done\n";
 const IMPORT_DEMO: &str = "isopod import -c 'CMD [\"/bin/sh\"]' rootfs.tar demo\n";
 
 #[test]
@@ -30,7 +33,7 @@ fn repository() -> PathBuf {
 }
 
 fn starts_cluster(document: &Path) -> bool {
-    WITH_A_CLUSTER.iter().any(|name| document.ends_with(name))
+    WITH_A_CLUSTER.iter().chain(&ON_A_RUNNING_SERVER).any(|name| document.ends_with(name))
 }
 
 /// Runs either the pages that start a cluster, or the others.
@@ -65,7 +68,9 @@ fn run(document: &Path) -> Result<(), String> {
     } else {
         IMPORT_DEMO
     };
-    let script = format!("set -ex\n{image}{script}");
+    let needs_server = ON_A_RUNNING_SERVER.iter().any(|name| document.ends_with(name));
+    let server = if needs_server { START_SERVER } else { "" };
+    let script = format!("set -ex\n{image}{server}{script}");
     let mut command = Command::new("timeout");
     command.arg("1200").current_dir(dir.path()).stdin(std::process::Stdio::null());
     command
