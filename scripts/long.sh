@@ -1,5 +1,5 @@
 # Sourced by scripts/test --long: the long tests, the release build, demos, fuzzing and soaks.
-# A step that has passed is skipped until the sources change, so an interrupted run goes on.
+# A step or a test that has passed is skipped until the sources change, so an interrupted run goes on.
 
 passed=0
 failed=0
@@ -65,19 +65,45 @@ part_tests() {
     need faketime qemu-user tcpdump wireguard-go wireguard-tools qemu-system-arm qemu-user-static
     # Built here, where no test's time limit applies.
     [ "$(uname -m)" != x86_64 ] || step "The arm64 package builds" scripts/package --arch arm64 --fast "$target/arm64"
-    step "The default and the long tests" cargo xtask test "$@"
+    step "The default and the long tests" cargo xtask test --resume "$target/long-passed-${sources%% *}.txt" "$@"
+}
+
+# document_api NAME: reads a tar archive of sources, and writes rustdoc's JSON to $api/NAME.
+# cargo-semver-checks would do that itself, but with a cold build of its own for every crate.
+document_api() (
+    rm -rf "${api:?}/$1" "$api/sources"
+    mkdir -p "$api/sources"
+    # With their old times, the files would look unchanged beside the other version's artifacts.
+    tar -C "$api/sources" --touch -x || exit
+    cd "$api/sources" || exit
+    export CARGO_TARGET_DIR="$api/target" RUSTC_BOOTSTRAP=1
+    export RUSTDOCFLAGS='-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow'
+    cargo doc --quiet --locked --workspace --lib --no-deps || exit
+    mv "$api/target/$(rustc --print host-tuple)/doc" "$api/$1"
+)
+
+# compare_api COMMIT: checks each released crate against that commit.
+compare_api() {
+    api=$target/api
+    [ -d "$api/$1" ] || git archive "$1" | document_api "$1" || return
+    git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -c |
+        document_api current || return
+    broken=
+    for crate in $(cut -d: -f1 xtask/golden/released-api.txt | uniq); do
+        # A crate may be newer than the commit.
+        [ -f "$api/$1/$crate.json" ] || continue
+        cargo semver-checks --quiet --release-type minor --baseline-rustdoc "$api/$1/$crate.json" \
+            --current-rustdoc "$api/current/$crate.json" || broken="$broken $crate"
+    done
+    [ -z "$broken" ] || note "incompatible:$broken"
+    [ -z "$broken" ]
 }
 
 # tidy compares names and types with the last release. This adds bounds and trait implementations.
 part_api() {
     released=0ba05a46
     command -v cargo-semver-checks >/dev/null || cargo install --quiet --locked cargo-semver-checks@0.49.0
-    packages=$(cut -d: -f1 xtask/golden/released-api.txt | uniq | tr _ - | sed 's/^/--package=/')
-    # It understands neither the target `host-tuple` nor the static flags of .cargo/config.toml.
-    # shellcheck disable=SC2086
-    step "The crates' APIs are compatible with $released" env RUSTFLAGS= cargo semver-checks \
-        --target "$(rustc --print host-tuple)" --baseline-rev "$released" \
-        --release-type minor --default-features $packages
+    step "The crates' APIs are compatible with $released" compare_api "$released"
 }
 
 part_release() {

@@ -5,6 +5,7 @@ mod doctests;
 mod jobs;
 mod options;
 mod plan;
+mod record;
 mod report;
 mod schedule;
 mod times;
@@ -23,6 +24,7 @@ use build::Build;
 use jobs::Job;
 use options::{Options, Scope};
 use plan::{Plan, Tier};
+use record::Record;
 use report::Outcome;
 use schedule::Scheduler;
 use times::Times;
@@ -65,6 +67,12 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     jobs.retain(|job| options.includes(job));
     let reports_lints = options.tiers.contains(&Tier::Default) && options.matches(LINTS);
     ensure!(reports_lints || !jobs.is_empty(), "no test is selected");
+    let record = options.record.map(Record::open).transpose()?;
+    if let Some(record) = &record {
+        let selected = jobs.len();
+        jobs.retain(|job| !record.has(&job.id));
+        print(&format!("{} tests and checks passed earlier\n", selected - jobs.len()));
+    }
     for job in &mut jobs {
         job.command.envs(variables.clone());
     }
@@ -75,7 +83,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     jobs.sort_by_key(|job| Reverse((job.group.is_some(), times.elapsed(&job.id), job.weight)));
 
     print(&format!("Running {} tests and checks\n", jobs.len()));
-    let mut outcomes = scheduler(&options, &logs).run(jobs)?;
+    let mut outcomes = scheduler(&options, &logs, record.as_ref()).run(jobs)?;
     times.write(&outcomes, &times_file)?;
     if reports_lints {
         outcomes.push(lints(&build, &logs)?);
@@ -124,12 +132,16 @@ fn compile(
     Ok(build)
 }
 
-fn scheduler<'a>(options: &Options<'_>, logs: &'a Path) -> Scheduler<'a> {
+fn scheduler<'a>(
+    options: &Options<'_>,
+    logs: &'a Path,
+    record: Option<&'a Record>,
+) -> Scheduler<'a> {
     let processors = std::thread::available_parallelism().map_or(2, usize::from);
     let capacity = u32::try_from(processors * 100).unwrap_or(u32::MAX);
     // A virtual machine shares the processors with all tests, and may last about as long.
     let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 3600 } else { 7200 });
-    Scheduler { capacity, max_jobs: options.max_jobs, limit, logs }
+    Scheduler { capacity, max_jobs: options.max_jobs, limit, logs, record }
 }
 
 const LINTS: &str = "check/lints";

@@ -1,5 +1,7 @@
 //! The arguments of `cargo xtask test`.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, bail, ensure};
 
 use super::jobs::Job;
@@ -22,6 +24,8 @@ pub(super) struct Options<'a> {
     pub(super) tiers: Vec<Tier>,
     /// The most jobs at a time, whatever their weights.
     pub(super) max_jobs: usize,
+    /// The file that lists the tests which need not run again.
+    pub(super) record: Option<&'a Path>,
 }
 
 impl<'a> Options<'a> {
@@ -31,6 +35,7 @@ impl<'a> Options<'a> {
         let mut filters = Vec::new();
         let mut tiers = Vec::new();
         let mut max_jobs = usize::MAX;
+        let mut record = None;
 
         let mut words = arguments.iter().copied();
         while let Some(word) = words.next() {
@@ -40,6 +45,7 @@ impl<'a> Options<'a> {
                 "--peers" => tiers.push(Tier::Peers),
                 "--filter" => filters.push(value()?),
                 "--jobs" => max_jobs = value()?.parse().context("--jobs takes a number")?,
+                "--resume" => record = Some(Path::new(value()?)),
                 "-p" | "--package" => crates.push(value()?),
                 _ if !word.starts_with('-') && area.is_none() => area = Some(word),
                 _ => bail!("unexpected argument {word}: see scripts/test --help"),
@@ -56,7 +62,7 @@ impl<'a> Options<'a> {
             Some(area) if crates.is_empty() => Scope::Area(area),
             Some(area) => bail!("name either the area {area} or crates with -p, not both"),
         };
-        Ok(Self { scope, filters, tiers, max_jobs })
+        Ok(Self { scope, filters, tiers, max_jobs, record })
     }
 
     pub(super) fn includes(&self, job: &Job) -> bool {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::jobs::Job;
+use super::record::Record;
 use super::report::Outcome;
 use crate::print;
 
@@ -22,6 +23,7 @@ pub(super) struct Scheduler<'a> {
     /// The time after which a job counts as hung and is killed.
     pub(super) limit: Duration,
     pub(super) logs: &'a Path,
+    pub(super) record: Option<&'a Record>,
 }
 
 struct Running {
@@ -52,6 +54,9 @@ impl Scheduler<'_> {
                 if let Some(outcome) = self.poll(&mut running[index])? {
                     if !outcome.success {
                         print(&format!("  FAILED {} ({})\n", outcome.id, outcome.log.display()));
+                    }
+                    if let Some(record) = self.record {
+                        record.add(&outcome)?;
                     }
                     running.remove(index);
                     outcomes.push(outcome);
@@ -159,6 +164,7 @@ mod tests {
             max_jobs: 3,
             limit: Duration::from_secs(600),
             logs: logs.path(),
+            record: None,
         };
         let mut outcomes = scheduler.run(jobs).expect("runs");
         outcomes.sort_by(|left, right| left.id.cmp(&right.id));
@@ -172,8 +178,13 @@ mod tests {
     #[test]
     fn jobs_start_in_order_while_their_weights_fit() {
         let logs = tempfile::tempdir().expect("a directory");
-        let scheduler =
-            Scheduler { capacity: 200, max_jobs: 3, limit: Duration::MAX, logs: logs.path() };
+        let scheduler = Scheduler {
+            capacity: 200,
+            max_jobs: 3,
+            limit: Duration::MAX,
+            logs: logs.path(),
+            record: None,
+        };
         let job = |&weight: &u32| Job {
             id: "a".into(),
             command: Command::new("true"),
