@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! == the name of the case
-//! differs: why dockerd 20.10 does not do it (the case is not run there)
+//! differs: why dockerd does not do it (the case is not run there)
 //! docker run -d --name web -p 8080:80 bb %serve web
 //! outside %fetch 10.9.0.1:8080
 //! > web

@@ -36,8 +36,9 @@ stats = c.stats(stream=False)
 assert stats["memory_stats"]["usage"] > 0 and stats["pids_stats"]["current"] == 1, stats
 assert c.top()["Processes"][0][-1] == "sleep 1000"
 c.pause(); c.reload(); assert c.status == "paused"; c.unpause()
-c.rename("other"); c.reload(); assert c.name == "other"
 c.stop(timeout=1)
+# Without its default bridge, as here, dockerd cannot rename a container that runs.
+c.rename("other"); c.reload(); assert c.name == "other"
 assert c.wait()["StatusCode"] == 137
 c.start(); c.kill(); c.wait(); c.remove()
 try:

@@ -12,7 +12,8 @@
 //!   that OpenTofu keeps, and create none that OpenTofu does not.
 //! - OpenTofu stores no dependency for a reference by key, if only another instance of the module
 //!   writes that key. isopod stores it, and goes on without it here.
-//! - The errors in [`WRONG_KEY`] count as a failed provisioner, on either side.
+//! - The errors in [`WRONG_KEY`] count as a failed provisioner, on either side. isopod's order is read
+//!   from its calls of the provider, which such a deletion never makes, so waits may be missing then.
 //! - The deletions of an address with both a current and a deposed object are left out of the order.
 //!
 //! With an even seed each engine keeps its own state. With an odd one they start from isopod's and
@@ -128,6 +129,7 @@ impl Pair<'_> {
         let transcripts = [step::step(&self.tofu, flags), step::step(&self.library, flags)];
         let has_wrong_key = |text: &String| WRONG_KEY.iter().any(|error| text.contains(error));
         tally.reworded += usize::from(transcripts.iter().any(has_wrong_key));
+        let hides_operations = has_wrong_key(&transcripts[1]);
         let [transcript, own_transcript] = transcripts
             .map(|text| WRONG_KEY.iter().fold(text, |text, error| text.replace(error, FAILURE)));
         let mut after = self.library.read(STATE);
@@ -163,6 +165,9 @@ impl Pair<'_> {
         }
         let mut missing = only_in(&expected, &actual);
         let mut extra = only_in(&actual, &expected);
+        if hides_operations {
+            missing.retain(|line| !line.starts_with("order "));
+        }
 
         let is_equal = missing.is_empty() && extra.is_empty();
         if !is_equal && opentofu_loses_a_dependency(&self.library.plan_json(), &before) {

@@ -31,6 +31,7 @@ fn on_dockerd() -> Result<()> {
     let besides = match peer_version("dockerd") {
         Some([20, _]) => include_str!("../../exceptions-dockerd-20.txt"),
         Some([26, _]) => include_str!("../../exceptions-dockerd-26.txt"),
+        Some([28, _]) => include_str!("../../exceptions-dockerd-28.txt"),
         Some(_) => return skipped(name, "there is no list of exceptions for this version"),
         None => return skipped(name, "dockerd is not installed"),
     };

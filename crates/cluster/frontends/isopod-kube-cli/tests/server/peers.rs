@@ -122,6 +122,9 @@ fn under_the_name_kube_apiserver_it_shares_an_etcd_with_another_server() -> Resu
     let (store, members, port) =
         (format!("http://{}", free()?), format!("http://{}", free()?), free()?.port());
     let mut cluster = Cluster::start(&[])?;
+    // A server refuses an empty datastore while it has the CA of a cluster that has run.
+    cluster.kill()?;
+    std::fs::remove_dir_all(cluster.path("server"))?;
     let mut command = cluster.command(etcd);
     command.args([
         "--listen-client-urls",
