@@ -63,8 +63,9 @@ part_tests() {
     export ISOPOD_RELEASED="$target/de186f59"
     step "The release that the upgrades start from builds" build_released
     need faketime qemu-user tcpdump wireguard-go wireguard-tools qemu-system-arm qemu-user-static
-    # Built here, where no test's time limit applies.
+    # Built here, where no test's time limit applies. With a test's variables, cargo would start over.
     [ "$(uname -m)" != x86_64 ] || step "The arm64 package builds" scripts/package --arch arm64 --fast "$target/arm64"
+    export ISOPOD_ARM64_BINARIES="$target/aarch64-unknown-linux-gnu/release"
     step "The default and the long tests" cargo xtask test --resume "$target/long-passed-${sources%% *}.txt" "$@"
 }
 
