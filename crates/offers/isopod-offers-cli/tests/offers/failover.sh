@@ -16,11 +16,21 @@ patiently has_agents 4
 on b cat /var/lib/isopod/cluster/server/pki/ca.crt >/run/ca.crt
 hosts kubeconfig b
 
-answer() { curl -s --cacert /run/ca.crt -o /dev/null -w '%{http_code} %{redirect_url}' --json '{}' "https://$1:5050/api/v1/scheduler"; }
-[ "$(answer 192.0.2.1)" = "401 " ]
-[ "$(answer 192.0.2.2)" = "307 https://192.0.2.1:5050/api/v1/scheduler" ]
-[ "$(curl -s -o /dev/null -w '%{http_code}' http://192.0.2.4:5051/api/v1/executor)" = 403 ]
-isopod offers agents --master https://192.0.2.3:5050
+# answers EXPECTED CURL_ARGUMENT...: compares a response's status and redirect.
+answers() {
+    expected=$1
+    shift
+    actual=$(curl -s --cacert /run/ca.crt -o /dev/null -w '%{http_code} %{redirect_url}' "$@") || true
+    echo "$* answers '$actual', expected '$expected'" >&2
+    [ "$actual" = "$expected" ]
+}
+
+# A machine's node can be ready before its master or its executor API listens.
+scheduler=5050/api/v1/scheduler
+patiently answers "401 " --json '{}' "https://192.0.2.1:$scheduler"
+patiently answers "307 https://192.0.2.1:$scheduler" --json '{}' "https://192.0.2.2:$scheduler"
+patiently answers "403 " http://192.0.2.4:5051/api/v1/executor
+patiently isopod offers agents --master https://192.0.2.3:5050
 
 # The tasks of a machine that is off end only when it returns, so they keep to the others.
 isopod kubectl cordon a
