@@ -4,7 +4,6 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 
 use isopod_testkit::Limited;
 
@@ -54,19 +53,19 @@ fn published_key() -> Option<PathBuf> {
 
 /// Returns the directory with the boxes, which are built if they are not in the cache.
 fn cached_boxes(key: &Path) -> PathBuf {
-    // A second test waits for the boxes that the first is building.
-    static BUILDING: Mutex<()> = Mutex::new(());
-    let _building = BUILDING.lock();
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    fs::create_dir_all(cache).unwrap();
+    // A second test, also in another process, waits for the boxes that the first is building.
+    let building = fs::File::create(cache.join("stock-box.lock")).unwrap();
+    building.lock().unwrap();
 
     let mut hasher = DefaultHasher::new();
     BUILD_SCRIPT.hash(&mut hasher);
-    let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let boxes = cache.join(format!("stock-box-{:016x}", hasher.finish()));
     if boxes.exists() {
         return boxes;
     }
 
-    fs::create_dir_all(cache).unwrap();
     let work = tempfile::tempdir_in(cache).unwrap();
     // The namespace keeps the bootstrap's mounts from outliving it.
     let mut build = Command::new("unshare");
