@@ -116,19 +116,35 @@ fn a_release_gets_the_firmware_that_its_modules_name() -> Result<()> {
     Ok(())
 }
 
+/// The text on the BIOS's serial console. On a busy machine the BIOS moves the cursor between
+/// any two letters, so its escape sequences are removed.
+#[cfg(target_arch = "x86_64")]
+fn bios_text(console: &[u8]) -> String {
+    let console = String::from_utf8_lossy(console);
+    let mut pieces = console.split("\x1b[");
+    let before_first = pieces.next();
+    let after_each = pieces.filter_map(|piece| Some(piece.split_once(char::is_alphabetic)?.1));
+    before_first.into_iter().chain(after_each).collect()
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn a_message_of_the_bios_is_found_across_cursor_movements() {
+    assert_eq!(bios_text(b"no r\x1b[10;12H\x1b[10;13Helease\x1b[10"), "no release");
+}
+
 /// Runs GRUB until it gives up, and returns its count for the first entry. The kernels are
 /// stand-ins, so each attempt fails at once.
 #[cfg(target_arch = "x86_64")]
 fn attempts_after_a_bios_boot(scratch: &Scratch) -> Result<String> {
     let mut qemu = Command::new("qemu-system-x86_64");
     qemu.args("-accel tcg -nographic -nic none -drive file=disk,format=raw,if=virtio".split(' '));
+    // GRUB reboots a minute after it has given up, which would count further attempts.
+    qemu.arg("-no-reboot");
     let console = std::fs::File::create(scratch.path("console"))?;
     qemu.current_dir(scratch.path("")).stdin(std::process::Stdio::null()).stdout(console);
     let _qemu = isopod_testkit::ProcessGuard::spawn(&mut qemu)?;
-    let text = || {
-        String::from_utf8_lossy(&std::fs::read(scratch.path("console")).unwrap_or_default())
-            .into_owned()
-    };
+    let text = || bios_text(&std::fs::read(scratch.path("console")).unwrap_or_default());
     Limited::seconds(120)
         .until("GRUB to give up", || text().contains("no release"))
         .map_err(|error| error.context(text()))?;
