@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::store::{Folder, Sftp, Store};
 use crate::{
-    Access, Content, Difference, Error, Part, Relay, Repository, Result, Retention, Snapshot,
+    Access, Content, Difference, Error, Part, Relay, Repository, Result, Retention, Snapshot, sizes,
 };
 
 const SFTP_SERVER: &str = "/usr/lib/openssh/sftp-server";
@@ -229,6 +229,40 @@ fn streams_have_their_sizes() {
         }
         parent = Some(snapshot);
     }
+    assert_eq!(repository.check(true).expect("check"), [""; 0]);
+}
+
+#[test]
+fn an_image_that_was_stored_without_its_size_gets_it() {
+    let fixture = Fixture::new();
+    let repository = &fixture.repository;
+    let lock = repository.lock(Access::Shared).expect("lock");
+    let path = Path::new("/images/a.tar");
+    let back_up = |parent: Option<&Snapshot>| {
+        let opener: crate::Opener = Box::new(|| Ok(Box::new(io::repeat(b'x').take(700))));
+        let mut writer = repository.writer(&lock, parent).expect("writer");
+        writer.add(vec![Part::new(path, Content::Immutable(opener))]).expect("add");
+        writer.commit("host", &[]).expect("commit")
+    };
+    let size_in = |snapshot: &Snapshot| {
+        repository.reader(snapshot).expect("reader").node(path).expect("node").meta.size
+    };
+
+    // Up to 8f62b60e, a snapshot had the content of a stream and the size 0.
+    let mut sizeless = back_up(None).0;
+    repository.backend.begin(lock.lease());
+    let indexed = repository.reopen().and_then(|it| it.to_indexed_ids()).expect("index");
+    let zero = sizes::Sizes::from([(path.to_owned(), 0)]);
+    sizeless.tree = sizes::record(repository, &indexed, sizeless.tree, &zero).expect("record");
+    indexed.save_snapshots(vec![sizeless.clone()]).expect("save");
+    sizeless.id = repository.backend.publish().expect("publish").into();
+    let sizeless = Snapshot(sizeless);
+    assert_eq!(size_in(&sizeless), 0);
+    assert_eq!(fixture.read(&sizeless, "/images/a.tar").len(), 700);
+
+    let next = back_up(Some(&sizeless));
+    assert_eq!(size_in(&next), 700);
+    assert_eq!(size_in(&back_up(Some(&next))), 700);
     assert_eq!(repository.check(true).expect("check"), [""; 0]);
 }
 
