@@ -5,6 +5,7 @@ mod containers;
 mod engine;
 mod files;
 mod mounts;
+mod moved;
 mod namespaces;
 mod objects;
 mod selection;
@@ -36,7 +37,7 @@ const FLAGS: &[Flag] = &[
     FROM_HOST,
     text("kubeconfig", ' ', "Kubeconfig for --namespace and --claim (default: the server's)"),
     list("namespace", 'n', "Restore only this namespace, with its claims"),
-    list("project", ' ', "Restore only this compose project"),
+    list("project", ' ', "Restore only this compose project of the engine"),
     boolean("rejoin", ' ', "Of several servers, restore this one without the cluster's state"),
     text("remote", ' ', "Restore on this SSH destination instead of this machine"),
     list("volume", ' ', "Restore only this volume"),
@@ -115,7 +116,9 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     note(format!("Backup {} of {}, taken {time}", backup.short_id(), backup.machine.host));
 
     let reader = repository.reader(&backup.snapshot)?;
-    let manifest = selection.apply(Manifest::read(&reader)?)?;
+    let manifest = Manifest::read(&reader)?;
+    moved::check(&reader, &manifest, flags.list("project"))?;
+    let manifest = selection.apply(manifest)?;
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 
     let session = Session {

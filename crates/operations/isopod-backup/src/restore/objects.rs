@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use isopod_kube_client::Object;
+use isopod_restic::Reader;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -42,6 +43,12 @@ struct List {
     items: Vec<Value>,
 }
 
+/// Returns a namespace's objects as they were saved.
+pub(super) fn saved(reader: &Reader<'_>, namespace: &str) -> Result<Vec<Value>> {
+    let list: List = serde_json::from_slice(&reader.read(&namespace_path(namespace))?)?;
+    Ok(list.items)
+}
+
 /// Returns the selected objects, ready to create and in the order for that.
 pub(super) fn selected(session: &Session<'_>, selection: &Selection) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
@@ -51,13 +58,13 @@ pub(super) fn selected(session: &Session<'_>, selection: &Selection) -> Result<V
             continue;
         }
 
-        let list: List = serde_json::from_slice(&session.reader.read(&namespace_path(namespace))?)?;
+        let all = saved(session.reader, namespace)?;
         let is_selected = |object: &Value| match kind(object) {
             "Namespace" => true,
             "PersistentVolumeClaim" => selection.includes_claim(namespace, object.name()),
             _ => is_whole,
         };
-        objects.extend(prepare_all(list.items.into_iter().filter(is_selected).collect()));
+        objects.extend(prepare_all(all.into_iter().filter(is_selected).collect()));
     }
     Ok(objects)
 }
