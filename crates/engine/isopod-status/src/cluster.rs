@@ -154,13 +154,13 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
 /// Returns the number of ready pods, and of those that should be.
 fn count_pods(flag: &str) -> (usize, usize) {
     let active = "--field-selector=status.phase!=Succeeded,status.phase!=Failed";
-    let table =
-        ask(&["kubectl", "get", "pods", "-A", "--no-headers", active, flag]).unwrap_or_default();
+    // The column READY shows the last report of a lost node, and only the condition is corrected.
+    let format = r#"--output=jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}{"\n"}{end}"#;
+    let lines = ask(&["kubectl", "get", "pods", "-A", format, active, flag]).unwrap_or_default();
     let is_ready = |line: &str| {
-        let mut cells = line.split_whitespace().skip(2);
-        let (ready, all) = cells.next()?.split_once('/')?;
-        (cells.next()? != "Terminating").then_some(ready == all)
+        let (ready, deleted_at) = line.split_once(',')?;
+        deleted_at.is_empty().then_some(ready == "True")
     };
-    let pods = Vec::from_iter(table.lines().filter_map(is_ready));
+    let pods = Vec::from_iter(lines.lines().filter_map(is_ready));
     (pods.iter().filter(|is_ready| **is_ready).count(), pods.len())
 }

@@ -32,7 +32,12 @@ impl Connection {
 
     /// Returns whether the command line names an engine that is not behind a local socket.
     pub(crate) fn is_named_remote(&self) -> bool {
-        self.is_named && matches!(self.client.endpoint, Endpoint::Tcp(_))
+        self.is_named && self.remote_address().is_some()
+    }
+
+    /// Returns the engine's address if it is not behind a local socket.
+    pub(crate) fn remote_address(&self) -> Option<&Endpoint> {
+        Some(&self.client.endpoint).filter(|endpoint| matches!(endpoint, Endpoint::Tcp(_)))
     }
 
     /// Returns the client, or fails if the engine is not running.

@@ -138,7 +138,10 @@ async fn everything(
 ) -> Result<Vec<(&'static str, Report)>> {
     let mut reports = Vec::new();
     if let Ok(client) = connection.client() {
-        let report = examine(client, &Subject::All).await?;
+        let mut report = examine(client, &Subject::All).await?;
+        if let Some(report) = report.as_mut().filter(|_| connection.is_named_remote()) {
+            report.skip("that machine's cluster; run `isopod explain` there");
+        }
         reports.extend(report.map(|report| ("containers", connection.address(report))));
     }
     // An engine that is named may be on another machine, and the cluster is not meant then.

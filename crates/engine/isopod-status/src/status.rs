@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
+use isopod_client::Endpoint;
 use isopod_command::output::{print_json, sanitize, stdout};
 use isopod_command::{Flag, Parsed, boolean, list};
 use isopod_diagnosis::Certificate;
@@ -39,6 +40,9 @@ const PARTS: [&str; 14] = [
     "disk",
     "certificates",
 ];
+
+/// The parts that the Engine API reports. The others are found on this machine.
+const ENGINE_PARTS: [&str; 5] = ["engine", "containers", "projects", "swarm", "certificates"];
 
 const CHECK_FLAGS: &[Flag] = &[
     boolean(
@@ -169,14 +173,19 @@ fn run(flags: &Parsed) -> Result<i32> {
         return alerter.run(|| collect(flags)).map(|()| 0);
     }
 
-    let mut reports = collect(flags)?;
+    let reports = collect(flags)?;
     let code = if is_check { exit_code(&reports, required) } else { 0 };
     if is_json {
         print_json(&reports)?;
-    } else {
-        let stopped = Vec::from_iter(reports.extract_if(.., |it| it.state == State::Stopped));
-        write!(stdout(), "{}", screen(&reports, &stopped)?)?;
+        return Ok(code);
     }
+
+    let connection = Connection::from_flags(flags).ok();
+    let text = match connection.as_ref().and_then(Connection::remote_address) {
+        Some(address) => screen_of_two_machines(reports, address)?,
+        None => screen(reports)?,
+    };
+    write!(stdout(), "{text}")?;
     Ok(code)
 }
 
@@ -218,9 +227,21 @@ fn exit_code(reports: &[Report], required: &[String]) -> i32 {
     if any(State::Unknown) { UNKNOWN } else { 0 }
 }
 
-fn screen(reports: &[Report], stopped: &[Report]) -> Result<String> {
+/// Keeps a server's engine apart from this machine's parts, which could pass for the server's.
+fn screen_of_two_machines(mut reports: Vec<Report>, address: &Endpoint) -> Result<String> {
+    let remote = Vec::from_iter(reports.extract_if(.., |it| ENGINE_PARTS.contains(&it.part)));
+    Ok(format!(
+        "On {address}:\n{}Not checked: its cluster, backups and disks. Run `isopod status` there.\n\n\
+         On this machine:\n{}",
+        screen(remote)?,
+        screen(reports)?
+    ))
+}
+
+fn screen(mut reports: Vec<Report>) -> Result<String> {
+    let stopped = Vec::from_iter(reports.extract_if(.., |it| it.state == State::Stopped));
     let mut text = String::new();
-    for Report { part, state, summary, notes, .. } in reports {
+    for Report { part, state, summary, notes, .. } in &reports {
         let state = format!("{state:?}").to_lowercase();
         writeln!(text, "{part:11} {state:10}{}", sanitize(summary))?;
         let more = notes.len().checked_sub(NOTES_MAX).filter(|more| *more > 0);

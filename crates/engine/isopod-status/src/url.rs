@@ -251,6 +251,9 @@ impl Outcome {
             Self::Status(404) if route.is_known => {
                 "The route works, but the program has no such path."
             }
+            Self::Status(502..=504) if !route.is_local && !route.is_known => {
+                "A proxy answers, but its backend does not. Run this command on that machine."
+            }
             Self::Status(502..=504) => {
                 "A proxy answers, but its backend does not. Run `isopod explain`."
             }
@@ -289,6 +292,13 @@ mod tests {
             let endpoint = Endpoint::parse(text, 0).expect("an endpoint");
             assert_eq!(remote_host(&endpoint).as_deref(), expected);
         }
+    }
+
+    #[test]
+    fn a_backend_on_another_machine_is_explained_there() {
+        let url = Url::parse("https://shop.example.com/").expect("a URL");
+        let cause = Outcome::Status(502).cause(&url, &Route::default()).expect("a cause");
+        assert!(cause.advice.ends_with("on that machine."), "{}", cause.advice);
     }
 
     #[test]

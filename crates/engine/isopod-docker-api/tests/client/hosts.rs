@@ -49,6 +49,14 @@ fn commands_reach_an_engine_over_ssh() {
     let explain = "DOCKER_HOST=unix:///absent isopod -H ssh://server.test explain job";
     assert!(script(&daemon, explain).contains("code 7"));
 
+    let everything = script(&daemon, "isopod -H ssh://server.test explain 2>&1");
+    assert!(everything.contains("checked: that machine's cluster"), "{everything}");
+
+    let status = script(&daemon, "isopod status -H ssh://server.test");
+    let (there, here) = status.split_once("On this machine:").expect("a part for each machine");
+    assert!(there.starts_with("On ssh://server.test:\nengine "), "{status}");
+    assert!(there.contains("Not checked: its cluster") && here.contains("devbox"), "{status}");
+
     let unknown = script(&daemon, "! isopod -H ssh://other.test ps 2>&1");
     assert!(unknown.contains("unknown host other.test"), "{unknown}");
 
