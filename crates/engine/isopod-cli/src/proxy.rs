@@ -84,7 +84,7 @@ const COLUMNS: Columns = Columns {
         ("Backends", "BACKENDS"),
         ("Certificate", "CERTIFICATE"),
     ],
-    table: "table {{.URL}}\t{{.Service}}\t{{.Backends}}\t{{.Certificate}}",
+    table: "{{.URL}}\t{{.Service}}\t{{.Backends}}\t{{.Certificate}}",
 };
 
 /// Reads [`ACME_FLAGS`]. The file is read here, since the engine may be on another machine.

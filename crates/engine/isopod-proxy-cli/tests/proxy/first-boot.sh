@@ -77,7 +77,7 @@ kill -KILL "$engine"
 wait "$engine" || :
 eval "$ask_public"
 start_engine
-"$ISOPOD" proxy ls
+test "$("$ISOPOD" proxy ls | cut -d ' ' -f 1 | xargs)" = 'URL https://app.localhost/ https://shop.example.com/'
 test "$(process serve)" = "$second"
 
 # A limited socket needs the permission to publish, and never reaches the settings.
