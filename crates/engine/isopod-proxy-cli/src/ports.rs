@@ -91,7 +91,7 @@ fn explain(port: Port, address: SocketAddr, error: &io::Error) -> anyhow::Error 
     let cause = match error.kind() {
         ErrorKind::AddrInUse => {
             "the port is in use, by another program, a container or a cluster's Ingress. Free it \
-             (`isopod down`, if the project itself publishes it), or choose another"
+             (`isopod down --cluster=false`, if the project itself publishes it), or choose another"
                 .to_owned()
         }
         ErrorKind::PermissionDenied => {

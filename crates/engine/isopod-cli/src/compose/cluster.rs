@@ -97,6 +97,29 @@ pub(super) async fn locate(
     Ok(Location::Engine(project, services))
 }
 
+/// Warns if `up` is about to start on the engine a project that runs on the machine's cluster.
+pub(super) async fn warn_of_second_copy(
+    session: &Session,
+    flags: &Parsed,
+    project: &Project,
+) -> Result<()> {
+    if !all_containers(&session.client, &project.name).await?.is_empty() {
+        return Ok(());
+    }
+
+    let existing = Existing { project: project.clone(), services: Vec::new(), is_by_name: false };
+    // The engine works without the cluster, whose part has printed the cause of a failure.
+    let found = ClusterProject::find(session, flags, &existing, IfUnreachable::Warn).await;
+    if found.ok().flatten().is_some_and(|it| it.listing.has_services) {
+        warn(format!(
+            "{} runs on the cluster: add --cluster to update it there. Without that flag, `up` \
+             starts a second copy on the engine, with other volumes",
+            project.name
+        ));
+    }
+    Ok(())
+}
+
 impl ClusterProject {
     /// Looks at the cluster that the flags name. Without `--cluster`, that is only one of which
     /// the engine's machine is a node: `$KUBECONFIG` may lead to somebody's production.

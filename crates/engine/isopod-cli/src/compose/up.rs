@@ -208,6 +208,10 @@ async fn run(
 ) -> Result<i32> {
     let (project, services) = load(&session, &flags, &flags.operands, checkout).await?;
     check_flags(&project, &flags)?;
+    // `compose create` has no --cluster.
+    if !no_start {
+        cluster::warn_of_second_copy(&session, &flags, &project).await?;
+    }
     let options = UpOptions {
         services,
         scale: scale(&project, flags.list("scale"))?,

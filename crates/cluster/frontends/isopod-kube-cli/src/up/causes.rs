@@ -1,26 +1,60 @@
 //! The causes for which `up` is still waiting, as `isopod explain` finds them from the API.
 
 use std::collections::HashSet;
+use std::fmt::{self, Display, Formatter};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use isopod_command::Parsed;
 use isopod_command::output::sanitize;
+use isopod_diagnosis::quote;
 use isopod_kube_client::{Client, Object, Query, Resource};
 use isopod_kube_diagnosis::{Finding, KINDS, Snapshot};
 use serde_json::Value;
 
+use super::server;
+
 /// The pause between two diagnoses. A healthy start is over before the first.
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// The start of an advised `isopod kubectl` command that reaches the cluster of this `up`.
+#[derive(Clone)]
+pub(super) struct Kubectl(String);
+
+impl Kubectl {
+    pub(super) fn from_flags(flags: &Parsed) -> Self {
+        if let Ok(Some(host)) = server::ssh_host(flags) {
+            return Self(format!("isopod -H {} kubectl", quote(&host.to_string())));
+        }
+
+        let spell = |name| Some(format!(" --{name} {}", quote(flags.get(name)?)));
+        let given = String::from_iter(["kubeconfig", "context"].into_iter().filter_map(spell));
+        Self(format!("isopod kubectl{given}"))
+    }
+
+    /// Returns the two lines of a finding, each after a line break.
+    pub(super) fn describe(&self, Finding { object, problem, advice }: &Finding) -> String {
+        let advice = advice.replace("`isopod kubectl", &format!("`{self}"));
+        format!("\n  {object}: {}\n    {}", sanitize(problem), sanitize(&advice))
+    }
+}
+
+impl Display for Kubectl {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
 /// Prints the causes of a long wait, each once.
 pub(super) struct Narrator {
+    kubectl: Kubectl,
     last: Instant,
     printed: HashSet<String>,
 }
 
 impl Narrator {
-    pub(super) fn new() -> Self {
-        Self { last: Instant::now(), printed: HashSet::new() }
+    pub(super) fn new(kubectl: Kubectl) -> Self {
+        Self { kubectl, last: Instant::now(), printed: HashSet::new() }
     }
 
     /// Returns whether it is time for another diagnosis.
@@ -32,7 +66,8 @@ impl Narrator {
     pub(super) async fn narrate(&mut self, client: &Client, objects: &[&Value]) {
         for finding in diagnose(client, objects).await {
             if self.printed.insert(finding.problem.clone()) {
-                writeln!(std::io::stderr(), "{}", describe(&finding).trim_start_matches('\n')).ok();
+                let lines = self.kubectl.describe(&finding);
+                writeln!(std::io::stderr(), "{}", lines.trim_start_matches('\n')).ok();
             }
         }
         self.last = Instant::now();
@@ -60,9 +95,4 @@ pub(super) async fn diagnose(client: &Client, objects: &[&Value]) -> Vec<Finding
         findings.extend(own.flat_map(|object| snapshot.diagnose(object)));
     }
     findings
-}
-
-/// Returns the two lines of a finding, each after a line break.
-pub(super) fn describe(Finding { object, problem, advice }: &Finding) -> String {
-    format!("\n  {object}: {}\n    {}", sanitize(problem), sanitize(advice))
 }

@@ -185,7 +185,8 @@ async fn up(flags: &Parsed) -> Result<()> {
         writeln!(stdout(), "{} applied", manifest.label())?;
         applied.push((resource, object));
     }
-    readiness::wait(&client, &mut applied, wait_timeout(flags)).await?;
+    let kubectl = causes::Kubectl::from_flags(flags);
+    readiness::wait(&client, &mut applied, wait_timeout(flags), kubectl).await?;
     readiness::print_urls(&client, &connection.address(), &applied).await
 }
 

@@ -74,6 +74,8 @@ fn state(pod: &Value, now: i64) -> (&'static str, String) {
         ("removing", "Removal In Progress".to_owned())
     } else if state["running"].is_object() {
         let health = match status["ready"] == true {
+            // The container's state is the node's last report. The controllers correct the pod's.
+            true if !pod.is_condition_true("Ready") => " (node unreachable)",
             _ if pod["spec"]["containers"][0]["readinessProbe"].is_null() => "",
             true => " (healthy)",
             false => " (unhealthy)",
@@ -118,6 +120,14 @@ mod tests {
 
     use super::*;
 
+    fn shown(container: Value, pod_is_ready: &str) -> String {
+        let conditions = json!([{"type": "Ready", "status": pod_is_ready}]);
+        let pod = json!({"spec": {"containers": [{"readinessProbe": {}}]},
+            "status": {"containerStatuses": [container], "conditions": conditions}});
+        let (state, status) = state(&pod, 5);
+        format!("{state}: {status}")
+    }
+
     #[test]
     fn a_pod_has_the_state_of_a_container() {
         let time = "1970-01-01T00:00:00Z";
@@ -136,10 +146,10 @@ mod tests {
             (json!({"state": waiting}), "pending: ErrImagePull"),
             (Value::Null, "pending: Pending"),
         ] {
-            let pod = json!({"spec": {"containers": [{"readinessProbe": {}}]},
-                "status": {"containerStatuses": [status]}});
-            let (state, status) = state(&pod, 5);
-            assert_eq!(format!("{state}: {status}"), expected);
+            assert_eq!(shown(status, "True"), expected);
         }
+
+        let stale = json!({"state": running, "ready": true});
+        assert_eq!(shown(stale, "False"), "running: Up 5 seconds (node unreachable)");
     }
 }

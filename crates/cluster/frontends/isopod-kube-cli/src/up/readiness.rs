@@ -8,7 +8,7 @@ use isopod_command::output::{sanitize, stdout};
 use isopod_kube_client::{Client, Object, Query, Resource};
 use serde_json::Value;
 
-use super::causes::{self, Narrator};
+use super::causes::{self, Kubectl, Narrator};
 use super::manifests::label;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -17,9 +17,10 @@ pub(super) async fn wait(
     client: &Client,
     applied: &mut [(Resource, Value)],
     timeout: Duration,
+    kubectl: Kubectl,
 ) -> Result<()> {
     let began = Instant::now();
-    let mut narrator = Narrator::new();
+    let mut narrator = Narrator::new(kubectl);
     for index in 0..applied.len() {
         let name = label(&applied[index].1);
         if !is_ready(&applied[index].1) {

@@ -190,7 +190,11 @@ impl History {
                 rollout::apply_object(client, object).await?;
             }
             self.save(client, &name, &old).await;
-            writeln!(stderr(), "{} keeps its previous release", old.current.service)?;
+            writeln!(
+                stderr(),
+                "{} keeps its previous release; the failed pods and their logs are deleted",
+                old.current.service
+            )?;
             self.records.insert(name.clone(), old);
 
             // A release whose `up` was interrupted may be serving, and its pods mount its Secrets.

@@ -20,6 +20,7 @@ use isopod_kube_compose::{Application, PROJECT_LABEL, Target, convert};
 use isopod_kube_workload::{label_value, object_name};
 use serde_json::{Value, json};
 
+use super::causes::Kubectl;
 use super::engine::Engine;
 use super::manifests::{Folder, label};
 use super::server::{self, Policy};
@@ -173,7 +174,8 @@ async fn release(
     history: &mut History,
     flags: &Parsed,
 ) -> Result<()> {
-    let outcome = rollout::deploy(client, application, query, history, wait_timeout(flags)).await;
+    let (timeout, kubectl) = (wait_timeout(flags), Kubectl::from_flags(flags));
+    let outcome = rollout::deploy(client, application, query, history, timeout, &kubectl).await;
     if outcome.is_err()
         && let Err(error) = history.withdraw(client).await
     {

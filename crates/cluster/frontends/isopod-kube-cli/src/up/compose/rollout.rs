@@ -18,7 +18,7 @@ use super::super::manifests::label;
 use super::super::{MANAGER, logs, readiness};
 use super::history::History;
 use super::{resource_of, warn};
-use crate::up::causes;
+use crate::up::causes::{self, Kubectl};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time for which a service must stay ready. A program that fails at once is ready for a moment.
@@ -104,10 +104,11 @@ pub(super) async fn deploy(
     query: &Query,
     history: &mut History,
     timeout: Duration,
+    kubectl: &Kubectl,
 ) -> Result<()> {
     let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
     let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
-    let mut narrator = causes::Narrator::new();
+    let mut narrator = causes::Narrator::new(kubectl.clone());
     loop {
         let pods = client.list(&Resource::PODS, query).await?;
         let mut waiting = None;
@@ -132,7 +133,8 @@ pub(super) async fn deploy(
             stages.insert(name, stage);
             let is_settled = stage.is_settled(ready_since.entry(name).or_default(), Instant::now());
             if stage == Stage::Failed {
-                let message = format!("{name} failed{}", explain(client, component, query).await);
+                let cause = explain(client, component, query, kubectl).await;
+                let message = format!("{name} failed{cause}");
                 ensure!(is_optional(application, component), "{message}");
                 warn(message);
             } else if stage.meets(goal) && is_settled {
@@ -147,7 +149,7 @@ pub(super) async fn deploy(
         }
         let Some(first) = waiting else { return Ok(()) };
         if began.elapsed() > timeout {
-            let cause = explain(client, first, query).await;
+            let cause = explain(client, first, query, kubectl).await;
             bail!("{} is not ready after {} s{cause}", first.name, timeout.as_secs());
         }
         if narrator.is_due() {
@@ -301,11 +303,16 @@ async fn current(client: &Client, component: &Component) -> Option<Value> {
 }
 
 /// Returns the lines of `isopod explain` for a service, each after a line break.
-async fn explain(client: &Client, component: &Component, query: &Query) -> String {
+async fn explain(
+    client: &Client,
+    component: &Component,
+    query: &Query,
+    kubectl: &Kubectl,
+) -> String {
     let applied = controller(component);
     let snapshot = causes::snapshot(client, &query.namespace).await;
     let findings = current(client, component).await.map(|object| snapshot.diagnose(&object));
-    let mut text = String::from_iter(findings.iter().flatten().map(causes::describe));
+    let mut text = String::from_iter(findings.iter().flatten().map(|it| kubectl.describe(it)));
     let exits_cleanly = |pod: &Value| {
         pod.label(WORKLOAD_LABEL) == Some(&component.object_name)
             && pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["exitCode"] == 0
@@ -327,7 +334,7 @@ async fn explain(client: &Client, component: &Component, query: &Query) -> Strin
         text += "\n  Its last output:";
         text.extend(output.lines().map(|line| format!("\n    {}", sanitize(line))));
     }
-    format!("{text}\n  Its log: isopod kubectl logs -n {} {}", query.namespace, label(applied))
+    format!("{text}\n  Its log: {kubectl} logs -n {} {}", query.namespace, label(applied))
 }
 
 /// Prints the domains and the published ports, once they are open.
