@@ -69,16 +69,20 @@ impl TokenRecords<'_> {
         let Some(proof) = proof else {
             return refuse("this machine has no valid certificate; start it with --token".into());
         };
+        let (file, command) = if role == Role::Server {
+            ("server/token", "isopod cluster token create --role server")
+        } else {
+            ("server/agent-token", "isopod cluster token create")
+        };
+
         self.storage.sync().await?;
         let Some(record) = self.storage.get(&key(proof)) else {
             tokio::time::sleep(WRONG_TOKEN_DELAY).await;
-            return refuse(
-                "the token is wrong; copy server/token or server/agent-token from a server's data \
-                 directory, or run: isopod cluster token create"
-                    .into(),
-            );
+            return refuse(format!(
+                "the token is wrong; copy {file} from a server's data directory, or run: {command}"
+            ));
         };
-        let (id, advice) = (text(&record, "id"), "get another with: isopod cluster token create");
+        let (id, advice) = (text(&record, "id"), format!("get another with: {command}"));
         if record.value()["revoked"] == true {
             return refuse(format!("the token {id} was revoked; {advice}"));
         }
@@ -90,8 +94,7 @@ impl TokenRecords<'_> {
         }
         if role == Role::Server && text(&record, "role") != "server" {
             let message = format!(
-                "the token {id} joins only agents; a server needs server/token, or one from: \
-                 isopod cluster token create --role server"
+                "the token {id} joins only agents; a server needs {file}, or one from: {command}"
             );
             return Err(ApiError::new(403, "Forbidden", message));
         }

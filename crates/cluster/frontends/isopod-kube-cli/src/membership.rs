@@ -21,6 +21,8 @@ use crate::{children, component, join, machine, process};
 
 /// Exists on a server that joined, in its directory.
 const JOINED: &str = "joined.json";
+/// `isopod restore --rejoin` leaves it in the server's directory, and joining removes it.
+const MUST_JOIN: &str = "must-join";
 /// The files of the default tokens, each with its role and the user that it names.
 const TOKENS: [(&str, Role, &str); 2] =
     [("token", Role::Server, "server"), ("agent-token", Role::Agent, "node")];
@@ -61,6 +63,13 @@ impl Membership<'_> {
     /// The CA is a cluster's identity. Nodes would trust this server, and delete their pods.
     pub(crate) fn check_is_new(&self) -> Result<()> {
         let directory = self.data.join("server");
+        ensure!(
+            !directory.join(MUST_JOIN).exists(),
+            "this machine was restored with --rejoin, and must join its cluster: give --server and \
+             --token\nTo begin a new cluster instead: delete {}",
+            directory.join(MUST_JOIN).display()
+        );
+
         // The server writes both only after its store has begun.
         let has_run = ["pki/apiserver.crt", "token"].iter().all(|it| directory.join(it).exists());
         ensure!(
@@ -126,6 +135,8 @@ impl Membership<'_> {
                     "this machine has no store yet, and must join a cluster: give --server and --token"
                 );
                 self.check_is_new()?;
+                // A cluster that is begun by mistake would be in the way of the join that was meant.
+                self.check_own_token(&ca::known_hashes(&options.directory)?)?;
             }
         }
         self.issue_peer_certificate()?;
@@ -167,8 +178,20 @@ impl Membership<'_> {
             pki::create_private_directory(path.parent().unwrap_or(&directory))?;
             files::replace(&path, bytes, if name.ends_with(".crt") { 0o644 } else { 0o600 })?;
         }
+        // Usually there is none.
+        std::fs::remove_file(directory.join(MUST_JOIN)).ok();
         tracing::info!(server = url, "joined the cluster");
         Ok(grant)
+    }
+
+    /// Refuses a `--token` that names the CA of another cluster, when there is no `--server`.
+    fn check_own_token(&self, known_hashes: &[String]) -> Result<()> {
+        let token = join::token(self.flags, "token", false)?;
+        ensure!(
+            token.is_none_or(|token| token.accepts_any(known_hashes)),
+            "--token is that of another cluster; to join that one, add --server"
+        );
+        Ok(())
     }
 
     /// Refuses `--server` on a machine that has a cluster of its own, which would ignore it.
@@ -192,8 +215,9 @@ impl Membership<'_> {
         }
         if is_foreign {
             bail!(
-                "{} holds another cluster than that of --server and --token; use another \
-                 --data-dir, or delete it with all that cluster's objects",
+                "{0} holds another cluster than that of --server and --token; use another \
+                 --data-dir, or delete it. That deletes this machine's cluster, with its objects \
+                 and with the data of its volumes in {0}/storage",
                 self.data.display()
             );
         }

@@ -19,6 +19,9 @@ use crate::engine::{is_mounted, resolved};
 use crate::manifest::{self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Outcome, Owner};
 use crate::output::{note, say};
 
+/// Keeps `isopod server` from beginning a new cluster. It is in the server's directory.
+const MUST_JOIN: &str = "must-join";
+
 pub(super) enum ClusterPlan<'a> {
     Nothing,
     Whole { cluster: &'a manifest::Cluster, claims: Vec<ClaimStep<'a>>, rejoins: bool },
@@ -108,6 +111,9 @@ impl<'a> ClusterPlan<'a> {
             Self::Whole { cluster, claims, rejoins } => (cluster, claims, *rejoins),
         };
 
+        if rejoins {
+            require_joining(&cluster.data_dir).context("cannot mark the server for joining")?;
+        }
         claims.iter().try_for_each(|claim| claim.run(session))?;
         if cluster.has_snapshot && !rejoins {
             note("Restoring the cluster's objects and keys");
@@ -118,6 +124,13 @@ impl<'a> ClusterPlan<'a> {
         next_steps(cluster, rejoins).iter().for_each(say);
         Ok(Vec::new())
     }
+}
+
+/// The first server's settings name no other, so it would begin a cluster around the restored claims.
+fn require_joining(data_dir: &Path) -> Result<()> {
+    let directory = data_dir.join("server");
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    Ok(isopod_base::files::replace(&directory.join(MUST_JOIN), b"", 0o600)?)
 }
 
 /// Returns the sentences that tell how to bring the machine back into its cluster.

@@ -162,7 +162,10 @@ impl Selection {
         for claim in &wanted_claims {
             let name = format!("claim/{claim}");
             if let Some(distant) = manifest.distant.iter().find(|it| it.name == name) {
-                bail!("{}; name that backup, or pass --from-host", distant.advice());
+                bail!(
+                    "{}; restore it on that node or, if the node is lost, pass --from-host",
+                    distant.advice()
+                );
             }
         }
 

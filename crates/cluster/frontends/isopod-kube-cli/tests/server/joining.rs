@@ -45,6 +45,7 @@ fn a_token_joins_only_its_role_and_only_until_it_ends() -> Result<()> {
         (&agent, &foreign, "the token is for another cluster"),
         (&agent, &brief, "expired at"),
         (&agent, &revoked, "was revoked"),
+        (&server, "wrong", "isopod cluster token create --role server"),
         (&server, &valid, "joins only agents"),
         (&server, &for_agents, "joins only agents"),
     ] {
@@ -57,6 +58,22 @@ fn a_token_joins_only_its_role_and_only_until_it_ends() -> Result<()> {
     let different = ["--server", url, "--token", "shared", "--service-cidr", "10.9.0.0/16"];
     server.is_refused(&different, r#"--service-cidr is "10.9.0.0/16" here, but "10.43.0.0/16""#)?;
     agent.join(url, &valid)
+}
+
+#[test]
+fn a_server_that_forgets_its_url_begins_no_cluster_and_can_still_join() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let token = cluster.token("token")?;
+    let mut server = Machine::server("b")?;
+    server.is_refused(&["--token", &token], "to join that one, add --server")?;
+
+    // As `isopod restore --rejoin` leaves it.
+    std::fs::write(server.path("server/must-join"), "")?;
+    server.is_refused(&[], "restored with --rejoin")?;
+
+    server.join(&cluster.url, &token)?;
+    assert!(!server.path("server/must-join").exists());
+    Ok(())
 }
 
 #[test]
