@@ -3,7 +3,7 @@
 use isopod_diagnosis::Problem;
 
 use crate::Cluster;
-use crate::model::{Ingress, Service, ServiceBackend, ServicePort, Typed};
+use crate::model::{Event, Ingress, Node, Object, Service, ServiceBackend, ServicePort, Typed};
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
@@ -23,6 +23,10 @@ pub struct IngressFault {
 impl Cluster {
     pub(crate) fn ingress(&self, ingress: Typed<'_, Ingress>) -> Vec<Problem> {
         let mut problems = self.serving(ingress);
+        // An Event expires while its cause may last, which would make an alert come and go.
+        if !self.is_brief {
+            problems.extend(self.failed_certificates(ingress));
+        }
         let paths = ingress.spec.rules.iter().flat_map(|rule| &rule.http.paths);
         let backends = paths.map(|path| &path.backend).chain(&ingress.spec.default_backend);
         for backend in backends.flat_map(|backend| &backend.service) {
@@ -45,7 +49,7 @@ impl Cluster {
     pub(crate) fn serving(&self, ingress: Typed<'_, Ingress>) -> Vec<Problem> {
         self.checks(&["Ingress classes, annotations and certificates"]);
         let object = ingress.object;
-        let mut problems = Vec::new();
+        let mut problems = self.taken_ports(ingress);
         for fault in &self.ingress_faults {
             // Backends are examined here, in more detail.
             let is_harmless = ["IgnoredAnnotation", "IgnoredFields", "InvalidBackend"]
@@ -86,6 +90,42 @@ impl Cluster {
         };
         let listing = self.kubectl(object, "get ingressclass");
         vec![object.problem(problem, format!("Compare its ingressClassName with {listing}."))]
+    }
+
+    /// Names the nodes on which another program has the built-in controller's ports.
+    pub(crate) fn taken_ports(&self, ingress: Typed<'_, Ingress>) -> Vec<Problem> {
+        // A node adds its address once it has a port, and its Event outlives that.
+        let published = &ingress.status.load_balancer.ingress;
+        let is_published = |address: &str| published.iter().any(|it| it.ip == address);
+        let is_absent = |node: &Typed<'_, Node>| {
+            !node.status.addresses.iter().any(|it| is_published(&it.address))
+        };
+
+        let mut problems = Vec::new();
+        for node in self.all("Node").filter_map(Object::node).filter(is_absent) {
+            let place = format!(" on node {}:", node.object.name());
+            let is_about =
+                |it: &Event| it.reason == "PortUnavailable" && it.message.contains(&place);
+            let Some(event) = self.last_event(ingress.object, is_about) else { continue };
+            let advice = "Stop the program that has it. On that node, `isopod proxy ls` lists the \
+                          projects for which the engine holds ports 80 and 443.";
+            problems.push(ingress.object.problem(&event.message, advice));
+        }
+        problems
+    }
+
+    /// Returns the failure of each host whose last order of a certificate has failed.
+    pub(crate) fn failed_certificates(&self, ingress: Typed<'_, Ingress>) -> Vec<Problem> {
+        let failure = |host: &str| {
+            let failed = format!("No new certificate for {host}:");
+            let issued = format!("Issued a certificate for {host}");
+            let is_about = |it: &Event| it.message.starts_with(&failed) || it.message == issued;
+            self.last_event(ingress.object, is_about).filter(|it| it.reason == "CertificateFailed")
+        };
+
+        let advice = "Correct that. The order is repeated by itself.";
+        let events = ingress.spec.rules.iter().filter_map(|rule| failure(&rule.host));
+        events.map(|event| ingress.object.problem(&event.message, advice)).collect()
     }
 
     /// Returns the Service and the port that a backend names.

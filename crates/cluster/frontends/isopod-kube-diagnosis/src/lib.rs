@@ -66,14 +66,33 @@ impl Snapshot {
     /// Returns the problems of an object and of those that it depends on. It is empty if none is
     /// found. Of several objects with the same problem, only the first is named.
     pub fn diagnose(&self, object: &Value) -> Vec<Finding> {
+        findings(self.cluster().diagnose(object).problems)
+    }
+
+    /// Returns the ports and the certificates that the built-in controller lacks for an Ingress.
+    #[doc(hidden)]
+    pub fn diagnose_entrance(&self, ingress: &Value) -> Vec<Finding> {
+        let object = model::Object::parse(ingress).ok();
+        let Some(ingress) = object.as_ref().and_then(model::Object::ingress) else {
+            return Vec::new();
+        };
+
+        let cluster = self.cluster();
+        let mut problems = cluster.taken_ports(ingress);
+        problems.extend(cluster.failed_certificates(ingress));
+        findings(cluster::distinct(problems))
+    }
+
+    fn cluster(&self) -> Cluster {
         // Without the clock, the newest Event is the best guess of the present.
         let mut cluster = Cluster::new(0);
         cluster.add(&self.0);
         cluster.now_s = cluster.last_event_s();
-
-        let problems = cluster.diagnose(object).problems.into_iter();
-        problems
-            .map(|Problem { object, problem, advice, .. }| Finding { object, problem, advice })
-            .collect()
+        cluster
     }
+}
+
+fn findings(problems: Vec<Problem>) -> Vec<Finding> {
+    let finding = |Problem { object, problem, advice, .. }| Finding { object, problem, advice };
+    problems.into_iter().map(finding).collect()
 }

@@ -98,6 +98,20 @@ impl Shop {
             "reason": reason, "message": message, "lastTimestamp": time}));
     }
 
+    /// Adds a node that has failed to open a port. The Ingress has the address 192.0.2.1.
+    fn port_was_taken(&mut self, address: &str) {
+        let status = json!({"addresses": [{"address": address}],
+            "conditions": [{"type": "Ready", "status": "True"}]});
+        self.objects.push(object("Node", "a", json!({"status": status})));
+        let message = "Port 443 is not available on node a: Address already in use";
+        self.event("Ingress/web", "PortUnavailable", message, LONG_AGO);
+    }
+
+    fn order_failed(&mut self) {
+        let message = "No new certificate for shop.test: no answer";
+        self.event("Ingress/web", "CertificateFailed", message, LONG_AGO);
+    }
+
     fn killed_by_probe(&mut self, time: &str) {
         self.container()["livenessProbe"] =
             json!({"httpGet": {"port": 9090}, "periodSeconds": 10, "failureThreshold": 3});
@@ -276,6 +290,8 @@ fn each_breakage_has_its_cause() {
             "deployment/db is scaled to 0",
         ),
         (|it| it.get("Deployment/db")["spec"]["replicas"] = 2.into(), "1 of 2 pods are ready"),
+        (|it| it.port_was_taken("192.0.2.2"), "ingress/web: Port 443 is not available on node a"),
+        (Shop::order_failed, "ingress/web: No new certificate for shop.test: no answer"),
         (
             |it| {
                 let (reason, message) =
@@ -322,6 +338,12 @@ fn a_working_or_repaired_shop_has_no_problem() {
     let cases: &[Change] = &[
         |_| {},
         |it| it.killed_by_probe(LONG_AGO),
+        |it| it.port_was_taken("192.0.2.1"),
+        |it| {
+            it.order_failed();
+            let message = "Issued a certificate for shop.test";
+            it.event("Ingress/web", "CertificateIssued", message, JUST_NOW);
+        },
         |it| it.connect("https://api.example.org/v1"),
         |it| it.connect("db.shop.svc.cluster.local:5432"),
         |it| it.connect("nas:445"),

@@ -177,6 +177,12 @@ impl History {
         }
     }
 
+    /// Reports whether [`Self::withdraw`] would take back a service's release.
+    pub(super) fn would_withdraw(&self, name: &str) -> bool {
+        let old = self.unconfirmed.get(name).cloned().flatten();
+        old.and_then(|old| old.last_ready()).is_some() && self.records[name].current.starts_first()
+    }
+
     /// Withdraws the releases that start first and have not become ready. Their old pods still run.
     pub(super) async fn withdraw(&mut self, client: &Client) -> Result<()> {
         for (name, old) in std::mem::take(&mut self.unconfirmed) {
@@ -190,11 +196,7 @@ impl History {
                 rollout::apply_object(client, object).await?;
             }
             self.save(client, &name, &old).await;
-            writeln!(
-                stderr(),
-                "{} keeps its previous release; the failed pods and their logs are deleted",
-                old.current.service
-            )?;
+            writeln!(stderr(), "{} keeps its previous release", old.current.service)?;
             self.records.insert(name.clone(), old);
 
             // A release whose `up` was interrupted may be serving, and its pods mount its Secrets.

@@ -10,6 +10,7 @@ use isopod_command::output::{align, sanitize, stdout};
 use isopod_compose::Condition;
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
 use isopod_kube_compose::{Application, Component, PROJECT_LABEL};
+use isopod_kube_diagnosis::Finding;
 use isopod_kube_workload::WORKLOAD_LABEL;
 use isopod_kube_workload::extension::RUN_ONCE;
 use serde_json::{Value, json};
@@ -133,7 +134,7 @@ pub(super) async fn deploy(
             stages.insert(name, stage);
             let is_settled = stage.is_settled(ready_since.entry(name).or_default(), Instant::now());
             if stage == Stage::Failed {
-                let cause = explain(client, component, query, kubectl).await;
+                let cause = explain(client, component, query, history, kubectl).await;
                 let message = format!("{name} failed{cause}");
                 ensure!(is_optional(application, component), "{message}");
                 warn(message);
@@ -149,7 +150,7 @@ pub(super) async fn deploy(
         }
         let Some(first) = waiting else { return Ok(()) };
         if began.elapsed() > timeout {
-            let cause = explain(client, first, query, kubectl).await;
+            let cause = explain(client, first, query, history, kubectl).await;
             bail!("{} is not ready after {} s{cause}", first.name, timeout.as_secs());
         }
         if narrator.is_due() {
@@ -307,12 +308,19 @@ async fn explain(
     client: &Client,
     component: &Component,
     query: &Query,
+    history: &History,
     kubectl: &Kubectl,
 ) -> String {
     let applied = controller(component);
     let snapshot = causes::snapshot(client, &query.namespace).await;
     let findings = current(client, component).await.map(|object| snapshot.diagnose(&object));
-    let mut text = String::from_iter(findings.iter().flatten().map(|it| kubectl.describe(it)));
+    // The pods of a release that is withdrawn are gone before the user can ask for their logs.
+    let keeps_logs = !history.would_withdraw(&component.object_name);
+    let describe = |finding: &Finding| match keeps_logs || !finding.advice.contains(" logs ") {
+        true => kubectl.describe(finding),
+        false => format!("\n  {}: {}", finding.object, sanitize(&finding.problem)),
+    };
+    let mut text = String::from_iter(findings.iter().flatten().map(describe));
     let exits_cleanly = |pod: &Value| {
         pod.label(WORKLOAD_LABEL) == Some(&component.object_name)
             && pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["exitCode"] == 0
@@ -321,7 +329,6 @@ async fn explain(
         text += "\n  If the service is meant to end, give it `restart: \"no\"`.";
     }
 
-    // The pod goes away if its release is withdrawn.
     let is_unready = |pod: &&Value| {
         pod["kind"] == "Pod"
             && pod.label(WORKLOAD_LABEL) == Some(&component.object_name)
@@ -334,7 +341,10 @@ async fn explain(
         text += "\n  Its last output:";
         text.extend(output.lines().map(|line| format!("\n    {}", sanitize(line))));
     }
-    format!("{text}\n  Its log: {kubectl} logs -n {} {}", query.namespace, label(applied))
+    if keeps_logs {
+        write!(text, "\n  Its log: {kubectl} logs -n {} {}", query.namespace, label(applied)).ok();
+    }
+    text
 }
 
 /// Prints the domains and the published ports, once they are open.
@@ -352,6 +362,7 @@ pub(super) async fn print_addresses(
         let mut addresses = Vec::new();
         for ingress in component.objects.iter().filter(|it| it["kind"] == "Ingress") {
             addresses.extend(readiness::urls(ingress, node));
+            warn_about_entrance(client, ingress).await;
         }
         for service in component.objects.iter().filter(|it| it["spec"]["type"].is_string()) {
             addresses.extend(readiness::urls(&await_ports(client, service).await?, node));
@@ -369,6 +380,15 @@ pub(super) async fn print_addresses(
     }
     let place = format!("in the namespace {} of {cluster}", query.namespace);
     Ok(write!(stdout(), "\nRunning {place}\n{}", align(&lines))?)
+}
+
+/// Warns if an Ingress's URLs will not work, because a node lacks a port or a host its certificate.
+async fn warn_about_entrance(client: &Client, applied: &Value) {
+    let Ok(ingress) = client.get(&Resource::INGRESSES, &applied.key()).await else { return };
+    let snapshot = causes::snapshot(client, ingress.namespace()).await;
+    for Finding { object, problem, advice } in snapshot.diagnose_entrance(&ingress) {
+        warn(format!("{object}: {problem}. {advice}"));
+    }
 }
 
 /// Returns a Service once its load balancer has an address, or has had the time to get one.
