@@ -185,6 +185,11 @@ impl Formatting<'_> {
     /// A width or precision: digits, `*`, or nothing.
     fn size<'f>(&mut self, rest: &'f [u8]) -> Option<(Option<i64>, &'f [u8])> {
         if rest.first() == Some(&b'*') {
+            // Neither BusyBox nor coreutils fails for an empty one, as of a variable that is not set.
+            if self.arguments.get(self.next).is_some_and(|text| text.is_empty()) {
+                self.next += 1;
+                return Some((Some(0), &rest[1..]));
+            }
             let value = self.integer(true);
             return (value.abs() <= MAX_WIDTH).then_some((Some(value), &rest[1..]));
         }

@@ -48,3 +48,7 @@ printf: invalid number ''
 0
 ? 1
 ~ gnu: says it in other words, or nothing
+
+# an empty width or precision is 0
+$ env printf '%*d|%.*s|\n' '' 5 '' text 2>/dev/null
+5||
