@@ -9,7 +9,26 @@ use std::collections::BTreeMap;
 use isopod_base::Digest;
 use serde::{Deserialize, Serialize};
 
+use crate::keys::Keys;
 use crate::{ParseError, null_is_default};
+
+/// The keys of manifests and indexes.
+#[doc(hidden)]
+pub const MANIFEST_KEYS: Keys = Keys {
+    fields: "schemaVersion mediaType artifactType config layers manifests subject digest size \
+        urls data platform architecture os os.version os.features variant",
+    maps: "annotations",
+};
+
+/// The keys of image configurations.
+#[doc(hidden)]
+pub const CONFIG_KEYS: Keys = Keys {
+    fields: "created author architecture os os.version os.features variant config rootfs history \
+        comment User Env Entrypoint Cmd WorkingDir StopSignal StopTimeout ArgsEscaped \
+        Healthcheck OnBuild Shell Test Interval Timeout StartPeriod StartInterval Retries \
+        type diff_ids created_by empty_layer",
+    maps: "ExposedPorts Volumes Labels",
+};
 
 /// Media types of the documents and layers of images.
 pub mod media_type {
@@ -108,8 +127,10 @@ impl Descriptor {
 #[serde(default)]
 pub struct Platform {
     /// Architecture by Go's name: `amd64`, `arm64`.
+    #[serde(deserialize_with = "null_is_default")]
     pub architecture: String,
     /// Operating system by Go's name: `linux`.
+    #[serde(deserialize_with = "null_is_default")]
     pub os: String,
     /// Version of the operating system.
     #[serde(rename = "os.version", skip_serializing_if = "Option::is_none")]
@@ -158,7 +179,7 @@ pub struct Manifest {
 impl Manifest {
     /// Reads a manifest; the error names line and column.
     pub fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
-        crate::parse("image manifest", bytes)
+        crate::parse("image manifest", &MANIFEST_KEYS, bytes)
     }
 }
 
@@ -192,7 +213,7 @@ pub struct Index {
 impl Index {
     /// Reads an index; the error names line and column.
     pub fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
-        crate::parse("image index", bytes)
+        crate::parse("image index", &MANIFEST_KEYS, bytes)
     }
 }
 
@@ -224,6 +245,7 @@ pub struct ImageConfig {
     #[serde(deserialize_with = "null_is_default")]
     pub config: ExecutionConfig,
     /// Layers of the root file system.
+    #[serde(deserialize_with = "null_is_default")]
     pub rootfs: RootFs,
     /// How each layer came to be.
     #[serde(deserialize_with = "null_is_default", skip_serializing_if = "Vec::is_empty")]
@@ -236,7 +258,7 @@ pub struct ImageConfig {
 impl ImageConfig {
     /// Reads a configuration; the error names line and column.
     pub fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
-        crate::parse("image configuration", bytes)
+        crate::parse("image configuration", &CONFIG_KEYS, bytes)
     }
 }
 
@@ -275,7 +297,7 @@ pub struct ExecutionConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_timeout: Option<i64>,
     /// Whether the command is one already escaped line (Docker, Windows).
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(deserialize_with = "null_is_default", skip_serializing_if = "std::ops::Not::not")]
     pub args_escaped: bool,
     /// How to tell whether the software is well (Docker).
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -321,7 +343,7 @@ pub struct Healthcheck {
 #[serde(default)]
 pub struct RootFs {
     /// Always `layers`.
-    #[serde(rename = "type")]
+    #[serde(rename = "type", deserialize_with = "null_is_default")]
     pub kind: String,
     /// Digests of the uncompressed layers, the lowest first.
     #[serde(deserialize_with = "null_is_default")]
@@ -345,7 +367,7 @@ pub struct History {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
     /// Whether the step made no layer.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(deserialize_with = "null_is_default", skip_serializing_if = "std::ops::Not::not")]
     pub empty_layer: bool,
 }
 
@@ -362,6 +384,33 @@ mod tests {
         assert_eq!(config.platform.architecture, "amd64");
         assert_eq!(config.config.cmd.as_deref(), Some(&["sh".to_owned()][..]));
         assert!(config.config.volumes.contains_key("/data"));
+    }
+
+    #[test]
+    fn keys_are_read_in_any_case() {
+        // No value has a letter, so that the whole text can change its case.
+        let text = r#"{"created":"1","author":"2","architecture":"3","os":"4","os.version":"5",
+            "os.features":["6"],"variant":"7","comment":"8","rootfs":{"type":"9","diff_ids":[]},
+            "history":[{"created_by":"1"}],"config":{"User":"33","Env":["1"],"Entrypoint":["2"],
+            "Cmd":["3"],"WorkingDir":"/","StopSignal":"9","StopTimeout":4,"OnBuild":["5"],
+            "Shell":["6"],"ExposedPorts":{"80":{}},"Volumes":{"/":{}},"Labels":{"7":"8"},
+            "Healthcheck":{"Test":["1"],"Interval":2,"Timeout":3,"StartPeriod":4,
+            "StartInterval":5,"Retries":6}}}"#;
+        let expected: ImageConfig = serde_json::from_str(text).expect("valid");
+        for text in [text.to_lowercase(), text.to_uppercase()] {
+            assert_eq!(ImageConfig::parse(text.as_bytes()).expect("valid"), expected);
+        }
+
+        let text = br#"{"Config":{"labels":{"user":"a","User":"b"}},"Os":null}"#;
+        let labels = ImageConfig::parse(text).expect("valid").config.labels;
+        assert_eq!(Vec::from_iter(labels.keys()), ["User", "user"]);
+
+        let index = Index::parse(br#"{"SchemaVersion":2,"Manifests":[]}"#).expect("valid");
+        assert_eq!(index.schema_version, 2);
+
+        let text = br#"{"ociVersion":"1.2.0","Root":{"Path":"r","readOnly":true}}"#;
+        let spec = crate::runtime::Spec::parse(text).expect("valid");
+        assert!(spec.root.expect("given above").readonly);
     }
 
     #[test]

@@ -17,6 +17,8 @@
 #[doc(hidden)]
 pub mod defaults;
 pub mod image;
+#[doc(hidden)]
+pub mod keys;
 pub mod runtime;
 
 use serde::de::DeserializeOwned;
@@ -38,9 +40,10 @@ pub struct ParseError {
 /// Reads one JSON document from `bytes` and says where it went wrong.
 pub(crate) fn parse<T: DeserializeOwned>(
     document: &'static str,
+    keys: &keys::Keys,
     bytes: &[u8],
 ) -> Result<T, ParseError> {
-    serde_json::from_slice(bytes).map_err(|source| {
+    serde_json::from_slice(&keys.respell(bytes)).map_err(|source| {
         let text = source.to_string();
         let message =
             text.rsplit_once(" at line ").map_or(text.as_str(), |(head, _)| head).to_owned();

@@ -14,6 +14,7 @@ use isopod_http::{
     Client as Transport, Downgrade, Payload, Request, RequestError, Scheme, Trust, Url,
     basic_authorization, encode,
 };
+use isopod_oci::keys::Keys;
 use serde::Deserialize;
 
 use crate::answer::{self, Answer};
@@ -219,8 +220,10 @@ fn parse(body: &[u8]) -> Result<Token, String> {
         #[serde(default)]
         refresh_token: Option<String>,
     }
-    let body: Body =
-        serde_json::from_slice(body).map_err(|error| format!("expected a token: {error}"))?;
+    const KEYS: Keys = Keys { fields: "token access_token expires_in refresh_token", maps: "" };
+
+    let body: Body = serde_json::from_slice(&KEYS.respell(body))
+        .map_err(|error| format!("expected a token: {error}"))?;
     let filled = |text: Option<String>| text.filter(|text| !text.is_empty());
     let token = filled(body.token)
         .or_else(|| filled(body.access_token))

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use isopod_base::Digest;
+use isopod_oci::keys::Keys;
 use serde::{Deserialize, Serialize};
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
@@ -58,6 +59,12 @@ impl fmt::Debug for Credentials {
     }
 }
 
+/// The keys of `config.json`, and so of [`AuthConfig`].
+pub(crate) const KEYS: Keys = Keys {
+    fields: "credsStore username password auth serveraddress identitytoken registrytoken",
+    maps: "auths credHelpers",
+};
+
 /// Credentials in docker's JSON form: the body of `POST /auth`, the `X-Registry-Auth` header and
 /// the entries of `config.json`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +102,7 @@ impl AuthConfig {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
-        serde_json::from_slice(&bytes)
+        serde_json::from_slice(&KEYS.respell(&bytes))
             .map_err(|error| format!("invalid X-Registry-Auth header: {error}"))
     }
 

@@ -91,6 +91,7 @@ impl DockerConfig {
             Err(error) => return Err(read(error)),
         };
         let bytes = if bytes.trim_ascii().is_empty() { b"{}".to_vec() } else { bytes };
+        let bytes = crate::credentials::KEYS.respell(&bytes);
         let root: Map<String, Value> =
             serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
         let field = |name: &str| root.get(name).filter(|value| !value.is_null()).cloned();

@@ -6,6 +6,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use isopod_oci::keys::Keys;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
@@ -30,6 +31,8 @@ pub struct HelperError {
     pub reason: String,
 }
 
+const KEYS: Keys = Keys { fields: "ServerURL Username Secret", maps: "" };
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Entry {
@@ -49,7 +52,7 @@ pub(crate) async fn get(name: &str, server: &str) -> Result<Option<Credentials>,
         Err(error) if error.reason.contains("credentials not found") => return Ok(None),
         Err(error) => return Err(error),
     };
-    let entry: Entry = serde_json::from_slice(&output).map_err(|error| {
+    let entry: Entry = serde_json::from_slice(&KEYS.respell(&output)).map_err(|error| {
         fail(format!("expected a JSON object with Username and Secret: {error}"))
     })?;
     if entry.username.is_empty() && entry.secret.is_empty() {

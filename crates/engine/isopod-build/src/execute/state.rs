@@ -38,7 +38,8 @@ impl State {
 
     /// An image.
     pub(super) fn of_image(image: &Image) -> Self {
-        let mut unknown = match serde_json::from_slice(&image.config_bytes) {
+        let bytes = isopod_oci::image::CONFIG_KEYS.respell(&image.config_bytes);
+        let mut unknown = match serde_json::from_slice(&bytes) {
             Ok(Value::Object(object)) => object,
             _ => Map::new(),
         };

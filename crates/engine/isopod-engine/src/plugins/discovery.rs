@@ -55,8 +55,9 @@ impl Places {
             }
             for path in places(directory, name, "json") {
                 if let Some(text) = read(&path)? {
-                    let description: Description = serde_json::from_str(&text)
-                        .map_err(|error| Error::invalid(path.display()).because(error))?;
+                    let description: Description =
+                        serde_json::from_slice(&super::KEYS.respell(text.as_bytes()))
+                            .map_err(|error| Error::invalid(path.display()).because(error))?;
                     return Address::parse(&description.addr, description.tls).map(Some);
                 }
             }

@@ -35,6 +35,13 @@ struct Activation {
     implements: Option<Vec<String>>,
 }
 
+/// The keys of plugins' descriptions and responses, which Docker reads in any case.
+const KEYS: isopod_oci::keys::Keys = isopod_oci::keys::Keys {
+    fields: "Addr TLSConfig InsecureSkipVerify CAFile CertFile KeyFile Err Implements Name \
+        Mountpoint CreatedAt Volume Volumes Capabilities Scope",
+    maps: "Status",
+};
+
 impl Plugins {
     /// The plugin of a name, activated.
     pub(crate) async fn find(&self, name: &str) -> Result<Plugin> {

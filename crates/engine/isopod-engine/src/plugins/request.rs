@@ -125,6 +125,7 @@ impl Plugin {
             .await
             .map_err(|_| failed("no response".into()))?;
         let (status, bytes) = answer.map_err(|error| failed(Box::new(error)))?;
+        let bytes = super::KEYS.respell(&bytes);
         let refusal: Option<Refusal> = serde_json::from_slice(&bytes).ok();
         if let Some(message) = refusal.and_then(|one| one.err).filter(|text| !text.is_empty()) {
             return Err(Error::internal(format_args!("{}: {method}: {message}", self.name)));

@@ -4,9 +4,18 @@ use super::Security;
 use super::security::Seccomp;
 use crate::containers::Record;
 use crate::error::{Error, Result};
+use isopod_oci::keys::Keys;
 use isopod_oci::runtime::{LinuxSeccomp, SeccompArg, SeccompRule};
 use isopod_seccomp::Arch;
 use serde::Deserialize;
+
+/// The keys of a profile. One that is missed for its case would drop a rule or a condition.
+const KEYS: Keys = Keys {
+    fields: "defaultAction defaultErrnoRet architectures archMap flags listenerPath \
+        listenerMetadata syscalls architecture subArchitectures name names action errnoRet args \
+        includes excludes caps arches minKernel index value valueTwo op",
+    maps: "",
+};
 
 /// A profile as Docker reads it: rules may depend on capabilities, architecture and kernel.
 #[derive(Debug, Default, Deserialize)]
@@ -67,9 +76,10 @@ pub(crate) fn of(
         Seccomp::Unconfined => Ok(None),
         Seccomp::Default => Ok(Some(isopod_seccomp::docker_default(capabilities, arch()?, kernel))),
         Seccomp::Profile(text) => {
-            let profile: Profile = serde_json::from_str(text).map_err(|source| {
-                Error::invalid("Decoding seccomp profile failed").because(source)
-            })?;
+            let profile: Profile =
+                serde_json::from_slice(&KEYS.respell(text.as_bytes())).map_err(|source| {
+                    Error::invalid("Decoding seccomp profile failed").because(source)
+                })?;
             let converted = profile.convert(capabilities, kernel)?;
             isopod_seccomp::compile(&converted, arch()?)
                 .map_err(|source| Error::invalid("seccomp profile").because(source))?;

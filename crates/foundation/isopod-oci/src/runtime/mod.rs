@@ -68,10 +68,32 @@ pub struct Spec {
     pub linux: Option<Linux>,
 }
 
+/// The keys of `config.json` and its parts, which runc reads in any case.
+const KEYS: crate::keys::Keys = crate::keys::Keys {
+    fields: "ociVersion process root hostname domainname mounts hooks linux path readonly \
+        destination type source options uidMappings gidMappings terminal consoleSize user \
+        args commandLine env cwd capabilities rlimits noNewPrivileges apparmorProfile \
+        oomScoreAdj scheduler selinuxLabel ioPriority execCPUAffinity height width uid gid \
+        umask additionalGids username bounding effective inheritable permitted ambient hard \
+        soft policy nice priority flags runtime deadline period class initial final prestart \
+        createRuntime createContainer startContainer poststart poststop timeout resources \
+        cgroupsPath namespaces devices seccomp rootfsPropagation maskedPaths readonlyPaths \
+        mountLabel intelRdt personality memoryPolicy timeOffsets containerID hostID size \
+        major minor fileMode name closID l3CacheSchema memBwSchema domain mode nodes \
+        boottime monotonic secs nanosecs memory cpu pids blockIO hugepageLimits network \
+        allow access limit reservation swap kernel kernelTCP swappiness disableOOMKiller \
+        useHierarchy checkBeforeUpdate shares quota burst realtimeRuntime realtimePeriod \
+        cpus mems idle weight leafWeight weightDevice throttleReadBpsDevice \
+        throttleWriteBpsDevice throttleReadIOPSDevice throttleWriteIOPSDevice rate pageSize \
+        classID priorities hcaHandles hcaObjects defaultAction defaultErrnoRet architectures \
+        listenerPath listenerMetadata syscalls names action errnoRet index value valueTwo op",
+    maps: "annotations sysctl netDevices rdma unified",
+};
+
 impl Spec {
     /// Reads a `config.json`; the error names line and column.
     pub fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
-        crate::parse("config.json", bytes)
+        crate::parse("config.json", &KEYS, bytes)
     }
 }
 

@@ -59,7 +59,7 @@ pub struct Process {
 impl Process {
     /// Reads a process document; the error names line and column.
     pub fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
-        crate::parse("process.json", bytes)
+        crate::parse("process.json", &super::KEYS, bytes)
     }
 }
 

@@ -42,7 +42,7 @@ pub struct LinuxResources {
 impl LinuxResources {
     /// Reads a resources document (`update -r`); the error names line and column.
     pub fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
-        crate::parse("resources", bytes)
+        crate::parse("resources", &super::KEYS, bytes)
     }
 }
 

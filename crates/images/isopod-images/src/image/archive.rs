@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use isopod_base::Digest;
 use isopod_oci::image::{ANNOTATION_REF_NAME, Descriptor, Index, Layout};
+use isopod_oci::keys::Keys;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ImageError;
@@ -46,7 +47,9 @@ pub(super) struct DockerImage {
 
 impl DockerImage {
     pub(super) fn parse_list(bytes: &[u8]) -> Result<Vec<Self>, ImageError> {
-        let images: Vec<Self> = serde_json::from_slice(bytes)
+        const KEYS: Keys = Keys { fields: "Config RepoTags Layers", maps: "" };
+
+        let images: Vec<Self> = serde_json::from_slice(&KEYS.respell(bytes))
             .map_err(|error| ImageError::Archive { reason: format!("manifest.json: {error}") })?;
         if images.is_empty() {
             return Err(ImageError::Archive { reason: "manifest.json lists no image".to_owned() });

@@ -108,7 +108,8 @@ fn new_config(
     });
     let mut merged = match options.parent {
         Some(parent) if !parent.config_bytes.is_empty() => {
-            serde_json::from_slice(&parent.config_bytes).map_err(|error| ImageError::Document {
+            let bytes = isopod_oci::image::CONFIG_KEYS.respell(&parent.config_bytes);
+            serde_json::from_slice(&bytes).map_err(|error| ImageError::Document {
                 image: parent.id.to_string(),
                 what: "configuration",
                 digest: parent.id.clone(),

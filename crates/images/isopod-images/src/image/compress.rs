@@ -121,6 +121,7 @@ impl Images {
             digest: image.manifest.digest.clone(),
             reason: error.to_string(),
         };
+        let bytes = isopod_oci::image::MANIFEST_KEYS.respell(&bytes);
         let mut manifest: Value = serde_json::from_slice(&bytes).map_err(damaged)?;
         manifest["layers"] = serde_json::to_value(layers).map_err(damaged)?;
         let bytes = encode(&manifest);

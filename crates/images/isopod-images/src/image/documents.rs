@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use isopod_base::Digest;
-use isopod_oci::image::{Descriptor, ImageConfig, Index, Manifest, Platform, media_type};
+use isopod_oci::image::{
+    Descriptor, ImageConfig, Index, MANIFEST_KEYS, Manifest, Platform, media_type,
+};
 
 use crate::content::ContentStore;
 use crate::error::{ContentError, ImageError};
@@ -254,8 +256,10 @@ pub(crate) fn read_document(
         ));
     }
     let looks_like_index = || {
-        serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(bytes)
-            .is_ok_and(|map| map.contains_key("manifests"))
+        serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(
+            &MANIFEST_KEYS.respell(bytes),
+        )
+        .is_ok_and(|map| map.contains_key("manifests"))
     };
     if media_type::is_index(&media_type) || (media_type.is_empty() && looks_like_index()) {
         let index = Index::parse(bytes).map_err(|error| refuse("index", error.to_string()))?;
@@ -295,7 +299,7 @@ fn stated_media_type(bytes: &[u8]) -> Option<String> {
         #[serde(rename = "mediaType")]
         media_type: Option<String>,
     }
-    serde_json::from_slice::<Stated>(bytes)
+    serde_json::from_slice::<Stated>(&MANIFEST_KEYS.respell(bytes))
         .ok()?
         .media_type
         .filter(|media_type| !media_type.is_empty())

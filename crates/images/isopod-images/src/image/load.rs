@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use isopod_base::Digest;
-use isopod_oci::image::{Descriptor, Index, Platform};
+use isopod_oci::image::{Descriptor, ImageConfig, Index, Platform};
 
 use super::archive::{self, Archive, Item};
 use super::documents::{Document, is_image, read_document};
@@ -265,7 +265,23 @@ impl<'a> Loader<'a> {
         };
         let paths = image.layers.as_deref().unwrap_or_default();
         let mut layers = Vec::with_capacity(paths.len());
-        for path in paths {
+        for (index, path) in paths.iter().enumerate() {
+            // Buildpack tools omit the layers that the store has: pack leaves their names empty,
+            // and others their files.
+            let is_omitted = path.is_empty() || matches!(archive.find(path)?, Item::Blob(_, 0));
+            if is_omitted && let Some(stored) = self.stored_layer(&config, index)? {
+                layers.push(stored);
+                continue;
+            }
+            if path.is_empty() {
+                let number = index + 1;
+                return Err(ImageError::Archive {
+                    reason: format!(
+                        "layer {number} of {label} is omitted, and no image here has it"
+                    ),
+                });
+            }
+
             let Item::Blob(digest, size) = archive.find(path)? else {
                 return Err(ImageError::Archive {
                     reason: format!("{path}, a layer of {label}, is not a tar archive"),
@@ -281,6 +297,19 @@ impl<'a> Loader<'a> {
         let platform = self.options.platform.unwrap_or(&self.images.inner.platform);
         let image = self.transaction.commit(&target, platform, &names)?;
         Ok(Loaded { image, names })
+    }
+
+    /// Returns a configuration's layer from a stored image that has it on the same parents.
+    fn stored_layer(&self, config: &[u8], index: usize) -> Result<Option<Descriptor>, ImageError> {
+        let Ok(config) = ImageConfig::parse(config) else { return Ok(None) };
+        let Some(chain) = config.rootfs.diff_ids.get(..=index) else { return Ok(None) };
+
+        for image in self.images.list()? {
+            if image.diff_ids.starts_with(chain) {
+                return Ok(self.transaction.keep(&image)?.layers.get(index).cloned());
+            }
+        }
+        Ok(None)
     }
 
     /// Publishes the images of an OCI layout. `names` has further names by image id.
