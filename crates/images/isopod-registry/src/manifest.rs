@@ -87,7 +87,7 @@ impl Repository {
         let mut call =
             Call::new(Method::PUT, path, self.push_scope()).header(CONTENT_TYPE, media_type);
         call.payload = Payload::Bytes(bytes.clone());
-        let reply = self.call(&call).await?.expect(&[StatusCode::CREATED]).await?;
+        let reply = self.call(&call).await?.expect(&crate::upload::STORED).await?;
         if reply.response.header("oci-subject").is_none() {
             let document =
                 Document { media_type: media_type.to_owned(), digest: digest.clone(), bytes };

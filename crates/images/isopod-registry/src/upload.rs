@@ -24,6 +24,10 @@ const MAX_MOUNTS: usize = 4;
 /// The maximum number of sessions for an upload that the server keeps losing.
 const MAX_SESSIONS: usize = 3;
 
+/// The answers to a `PUT` that count as success. The specification asks for 201; Docker takes all.
+pub(crate) const STORED: [StatusCode; 4] =
+    [StatusCode::CREATED, StatusCode::OK, StatusCode::ACCEPTED, StatusCode::NO_CONTENT];
+
 /// Hears of the position within a blob while it is sent. It goes back when a part is sent again.
 pub type PushProgress = Arc<dyn Fn(u64) + Send + Sync>;
 
@@ -50,7 +54,7 @@ struct Session {
 /// The outcome of one attempt to complete a session.
 enum Outcome {
     Done,
-    /// The server does not know the session any more.
+    /// The server does not know the session any more, or cannot resume it.
     Lost,
 }
 
@@ -187,14 +191,26 @@ impl Upload<'_> {
 
     /// Sends the blob and closes the upload.
     async fn run(&self, mut session: Session) -> Result<Outcome, Error> {
-        let result = self.transfer(&mut session).await;
-        if result.is_err() {
-            self.cancel(session).await;
+        let mut is_resumed = false;
+        let result = self.transfer(&mut session, &mut is_resumed).await;
+        let Err(error) = result else { return result };
+        self.cancel(session).await;
+
+        // Docker never resumes, so registries get away with refusing the status request or a
+        // large range. A new upload needs neither.
+        let is_refusal = error.answer().is_some() || matches!(error, Error::Protocol { .. });
+        if is_resumed && is_refusal && !error.is_transient() {
+            tracing::debug!(blob = %self.blob.digest, %error, "cannot resume an upload");
+            return Ok(Outcome::Lost);
         }
-        result
+        Err(error)
     }
 
-    async fn transfer(&self, session: &mut Session) -> Result<Outcome, Error> {
+    async fn transfer(
+        &self,
+        session: &mut Session,
+        is_resumed: &mut bool,
+    ) -> Result<Outcome, Error> {
         let size = self.blob.size;
         let wanted = self.repository.shared().config.upload_chunk_bytes;
         if wanted.is_none() && size <= MONOLITHIC_BYTES {
@@ -202,6 +218,7 @@ impl Upload<'_> {
         }
         let mut chunk = wanted.unwrap_or(size).max(session.min_chunk).max(1);
         let mut retries = Retries::new(&self.repository.shared().config.retry);
+        let mut is_at_reported_offset = false;
         while session.offset < size {
             let end = size.min(session.offset + chunk);
             let before = session.offset;
@@ -212,15 +229,19 @@ impl Upload<'_> {
                     chunk = (end - before).div_ceil(4).max(SMALLEST_CHUNK).max(session.min_chunk);
                     None
                 }
+                // It refuses the range that it has just asked for.
+                Ok(_) if is_at_reported_offset => return Err(self.stuck(session)),
                 // Out of step: the server says below where it is.
                 Ok(_) => Some(None),
                 Err(error) if error.is_transient() => Some(Some(error)),
                 Err(error) => return Err(error),
             };
+            is_at_reported_offset = failure.is_some();
             if let Some(error) = failure {
                 if !retries.again(None).await {
                     return Err(error.unwrap_or_else(|| self.stuck(session)));
                 }
+                *is_resumed = true;
                 if !self.ask_status(session).await? {
                     return Ok(Outcome::Lost);
                 }
@@ -323,7 +344,7 @@ impl Upload<'_> {
             // Perhaps it was closed by a request whose answer was lost.
             return Ok(if self.exists().await? { Outcome::Done } else { Outcome::Lost });
         }
-        reply.expect(&[StatusCode::CREATED, StatusCode::NO_CONTENT]).await?;
+        reply.expect(&STORED).await?;
         Ok(Outcome::Done)
     }
 }
