@@ -133,15 +133,15 @@ impl IgnoreList {
     }
 }
 
-/// The path without `.`, doubled slashes and what `..` takes back.
+/// The path without `.`, doubled slashes and what `..` takes back. As in Go's `filepath.Clean`, a
+/// relative path keeps its leading `..`, and so matches nothing in the context.
 fn clean(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
         match part {
             "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
+            ".." if parts.last().is_some_and(|last| *last != "..") => _ = parts.pop(),
+            ".." if path.starts_with('/') => {}
             part => parts.push(part),
         }
     }
@@ -171,6 +171,11 @@ mod tests {
             ("temp?", "tempa", true),
             ("./a", "a", true),
             ("a/../b", "b", true),
+            ("../config", "config", false),
+            ("a/../../config", "config", false),
+            ("../../a/../config", "config", false),
+            ("/../config", "config", true),
+            (".env\n!../.env", ".env", true),
             (".", "b", false),
             ("node_modules\n!node_modules/keep", "node_modules/keep/x", false),
             ("node_modules\n!node_modules/keep", "node_modules/drop", true),
