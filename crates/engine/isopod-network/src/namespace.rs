@@ -10,6 +10,7 @@ use crate::sysctl;
 use isopod_base::lock;
 use isopod_sys::clone;
 use rustix::fs::{Mode, OFlags};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -100,6 +101,19 @@ impl Namespace {
             work()
         })
     }
+}
+
+/// Opens a non-blocking socket in a network namespace.
+pub(crate) fn socket_in(
+    namespace: BorrowedFd<'_>,
+    family: AddressFamily,
+    kind: SocketType,
+) -> Result<OwnedFd> {
+    on_a_thread(|| {
+        enter(namespace)?;
+        rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)
+            .map_err(Error::system("open a socket in a network namespace"))
+    })
 }
 
 impl AsFd for Namespace {

@@ -100,6 +100,10 @@ impl dns::Upstream for TaskView {
         }
     }
 
+    fn is_asked_from_container(&self) -> bool {
+        matches!(&self.dns.upstream, Upstream::Servers(servers) if !servers.is_empty())
+    }
+
     fn overlay(&self) -> Option<(IpAddr, Vec<String>)> {
         Some((self.dns.cluster, self.dns.domains.clone()))
     }

@@ -13,6 +13,8 @@ mod upstream;
 
 pub use message::{failure, reply_to, reverse_address};
 pub use server::{Action, Finish, Handler, Limits, Server};
+#[doc(hidden)]
+pub use upstream::OpenSocket;
 
 /// Size of the largest message.
 const LARGEST: usize = 65535;

@@ -1,7 +1,7 @@
 //! The loops that serve UDP and TCP clients.
 
 use crate::LARGEST;
-use crate::upstream::{ask, read_message, write_message};
+use crate::upstream::{OpenSocket, ask, read_message, write_message};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,6 +50,12 @@ pub trait Handler: Send + Sync + 'static {
     #[doc(hidden)]
     fn relay(&self, _query: &[u8], reply: Vec<u8>) -> Vec<u8> {
         reply
+    }
+
+    /// Returns the source of sockets for the upstream servers, if it is not this process's network.
+    #[doc(hidden)]
+    fn upstream_sockets(&self) -> Option<Arc<OpenSocket>> {
+        None
     }
 
     /// Returns the upstream servers for one query: the client's, and the one to be sent for it.
@@ -160,19 +166,21 @@ async fn perform(
     handler: &dyn Handler,
     by_tcp: bool,
 ) -> Option<Vec<u8>> {
+    let sockets = handler.upstream_sockets();
     match action {
         Action::Reply(reply) => Some(reply),
         Action::Forward => {
             if let Some((server, sent)) = handler.authority(query)
-                && let Some(reply) = ask(&sent, &[server], by_tcp).await
+                && let Some(reply) = ask(&sent, &[server], by_tcp, None).await
                 && reply.get(3).is_some_and(|flags| flags & 0xf == 0)
             {
                 return Some(handler.relay(query, reply));
             }
-            ask(query, &handler.servers_for(query, query), by_tcp).await
+            ask(query, &handler.servers_for(query, query), by_tcp, sockets.as_ref()).await
         }
         Action::Resolve(sent, finish) => {
-            finish(&ask(&sent, &handler.servers_for(query, &sent), by_tcp).await?)
+            let servers = handler.servers_for(query, &sent);
+            finish(&ask(&sent, &servers, by_tcp, sockets.as_ref()).await?)
         }
         Action::Ignore => None,
     }

@@ -23,6 +23,7 @@ const SHORT_ID: usize = 12;
 struct View {
     engine: Weak<Engine>,
     container: Weak<Container>,
+    is_asked_from_container: bool,
 }
 
 /// A network that a container is in.
@@ -134,12 +135,17 @@ impl Upstream for View {
         self.engine.upgrade()?.overlay_driver()?.translation(&link.interface.id)
     }
 
+    fn is_asked_from_container(&self) -> bool {
+        self.is_asked_from_container
+    }
+
     fn servers(&self) -> Vec<IpAddr> {
         let Some(engine) = self.engine.upgrade() else { return Vec::new() };
         let Some(container) = self.container.upgrade() else { return Vec::new() };
         let record = container.record();
         let joined = engine.joined(&record.networks).unwrap_or_default();
-        if joined.iter().all(|joined| joined.network.internal) {
+        // A query from the host's namespace could carry data out of an internal network.
+        if !self.is_asked_from_container && joined.iter().all(|joined| joined.network.internal) {
             return Vec::new();
         }
         engine.name_servers_of(&record)
@@ -157,6 +163,15 @@ impl Engine {
         let resolver = Resolver::of(record, &self.networks.options, &system_resolver());
         let servers = resolver.servers.iter().filter_map(|server| server.parse().ok());
         servers.filter(|server| *server != IpAddr::from(ADDRESS)).collect()
+    }
+
+    /// Whether a container's name servers are asked by its own routes, which may lead through a VPN.
+    /// As in Docker, that holds for those of `--dns`, and not for the host's. A loopback address in
+    /// the engine's settings can only mean the host.
+    fn asks_from_container(&self, record: &Record) -> bool {
+        let is_loopback = |server: &String| server.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+        let defaults = &self.networks.options.dns;
+        !record.host.dns.is_empty() || (!defaults.is_empty() && !defaults.iter().any(is_loopback))
     }
 
     /// Whether a container asks the engine for names.
@@ -188,7 +203,11 @@ impl Engine {
         container: &Arc<Container>,
         sockets: Sockets,
     ) -> Result<()> {
-        let view = View { engine: Arc::downgrade(self), container: Arc::downgrade(container) };
+        let view = View {
+            engine: Arc::downgrade(self),
+            container: Arc::downgrade(container),
+            is_asked_from_container: container.look(|record| self.asks_from_container(record)),
+        };
         let resolver = isopod_network::dns::Resolver::start(sockets, Arc::new(view))?;
         self.networks.resolvers().insert(container.id.clone(), resolver);
         Ok(())

@@ -4,11 +4,13 @@ use super::answer::{Answer, Names, answer};
 use super::sockets::Sockets;
 use crate::Translation;
 use crate::error::{Error, Result};
-use isopod_dns_server::{Action, Handler, Limits, Server, reverse_address};
+use isopod_dns_server::{Action, Handler, Limits, OpenSocket, Server, reverse_address};
+use rustix::net::{AddressFamily, SocketType};
 use simple_dns::rdata::{A, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 
 /// The limits of one container.
@@ -18,6 +20,12 @@ const LIMITS: Limits = Limits { forwards: 128, connections: 32 };
 pub trait Upstream: Names + Send + Sync + 'static {
     /// The name servers; none means that nothing is asked elsewhere, and other names do not exist.
     fn servers(&self) -> Vec<IpAddr>;
+
+    /// Returns whether the name servers are asked from the container's network namespace, by its
+    /// routes and from its address. It is read once, when the resolver starts.
+    fn is_asked_from_container(&self) -> bool {
+        false
+    }
 
     /// Returns cluster DNS and the domains of the overlay networks, whose names come first.
     fn overlay(&self) -> Option<(IpAddr, Vec<String>)> {
@@ -40,23 +48,40 @@ pub struct Resolver {
 impl Resolver {
     /// Serves from now on.
     pub fn start(sockets: Sockets, upstream: Arc<dyn Upstream>) -> Result<Self> {
-        Self::with_handler(sockets, Arc::new(View(upstream)))
+        let Sockets { udp, tcp, namespace } = sockets;
+        let sockets = upstream.is_asked_from_container().then(|| sockets_in(namespace));
+        Self::serve(udp, tcp, Arc::new(View { upstream, sockets }))
     }
 
     /// Serves with a handler that decides about every query.
     pub fn with_handler(sockets: Sockets, handler: Arc<dyn Handler>) -> Result<Self> {
-        let server = Server::start(sockets.udp, sockets.tcp, handler, LIMITS)
+        Self::serve(sockets.udp, sockets.tcp, handler)
+    }
+
+    fn serve(udp: UdpSocket, tcp: TcpListener, handler: Arc<dyn Handler>) -> Result<Self> {
+        let server = Server::start(udp, tcp, handler, LIMITS)
             .map_err(Error::system("start the container's DNS server"))?;
         Ok(Self { _server: server })
     }
 }
 
+fn sockets_in(namespace: OwnedFd) -> Arc<OpenSocket> {
+    Arc::new(move |server: SocketAddr, by_tcp| {
+        let family = if server.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
+        let kind = if by_tcp { SocketType::STREAM } else { SocketType::DGRAM };
+        crate::namespace::socket_in(namespace.as_fd(), family, kind).map_err(std::io::Error::other)
+    })
+}
+
 /// The names that one container sees.
-struct View(Arc<dyn Upstream>);
+struct View {
+    upstream: Arc<dyn Upstream>,
+    sockets: Option<Arc<OpenSocket>>,
+}
 
 impl Handler for View {
     fn handle(&self, query: &[u8], _by_tcp: bool) -> Action {
-        match answer(query, &*self.0) {
+        match answer(query, &*self.upstream) {
             Answer::Reply(reply) => Action::Reply(reply),
             Answer::Forward => Action::Forward,
             Answer::Ignore => Action::Ignore,
@@ -66,12 +91,13 @@ impl Handler for View {
     /// Cluster DNS searches the domains that own a query's additional records. Without the flag RD,
     /// it searches nothing else.
     fn authority(&self, query: &[u8]) -> Option<(SocketAddr, Vec<u8>)> {
-        let (server, domains) = self.0.overlay().filter(|(_, domains)| !domains.is_empty())?;
+        let (server, domains) =
+            self.upstream.overlay().filter(|(_, domains)| !domains.is_empty())?;
         let mut packet = Packet::parse(query).ok().filter(|it| it.questions.len() == 1)?;
         packet.remove_flags(PacketFlag::RECURSION_DESIRED);
 
         let question = &mut packet.questions[0];
-        if let Some(translation) = self.0.translation()
+        if let Some(translation) = self.upstream.translation()
             && let Some(IpAddr::V4(address)) =
                 reverse_address(&question.qname.to_string().to_ascii_lowercase())
             && let Some(target) = translation.target_of(address)
@@ -92,12 +118,16 @@ impl Handler for View {
     }
 
     fn relay(&self, query: &[u8], reply: Vec<u8>) -> Vec<u8> {
-        let translated = self.0.translation().and_then(|it| translate(&it, query, &reply));
+        let translated = self.upstream.translation().and_then(|it| translate(&it, query, &reply));
         translated.unwrap_or(reply)
     }
 
+    fn upstream_sockets(&self) -> Option<Arc<OpenSocket>> {
+        self.sockets.clone()
+    }
+
     fn servers(&self) -> Vec<SocketAddr> {
-        self.0.servers().into_iter().map(|address| SocketAddr::new(address, 53)).collect()
+        self.upstream.servers().into_iter().map(|address| SocketAddr::new(address, 53)).collect()
     }
 }
 

@@ -9,6 +9,7 @@ use crate::namespace::Namespace;
 use crate::nft::{Batch, Direction, Hook, IPV4, Rule};
 use crate::ports::Protocol;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::{AsFd, OwnedFd};
 
 const TABLE: &str = "isopod-dns";
 const CHAIN: &str = "output";
@@ -23,6 +24,7 @@ const STABLE_PORT: u16 = 61053;
 pub struct Sockets {
     pub(super) udp: UdpSocket,
     pub(super) tcp: TcpListener,
+    pub(super) namespace: OwnedFd,
 }
 
 impl Sockets {
@@ -70,7 +72,8 @@ impl Sockets {
                 let error = isopod_base::chain(&error).to_string();
                 tracing::warn!(error, "the pods of a nested cluster cannot use the engine's DNS");
             }
-            Ok(Self { udp, tcp })
+            let namespace = namespace.as_fd().try_clone_to_owned().map_err(failed())?;
+            Ok(Self { udp, tcp, namespace })
         })
     }
 }
