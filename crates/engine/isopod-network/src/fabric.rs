@@ -3,6 +3,7 @@
 //! Everything is compared with what there is before it is made, so that a call that was cut off
 //! by a crash can be made again, and what somebody else removed comes back.
 
+use crate::announce::Announcer;
 use crate::conntrack::{self, Change};
 use crate::error::{Error, Result};
 use crate::firewall::{Firewall, Zone};
@@ -20,7 +21,7 @@ use isopod_base::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
 /// Largest packet of a bridge unless it is said.
 const USUAL_MTU: u32 = 1500;
@@ -85,6 +86,9 @@ pub struct Fabric {
     /// Locked before `state` where both are needed.
     host_firewall: Mutex<HostFirewall>,
     proxy: Mutex<Proxy>,
+    announcer: OnceLock<Announcer>,
+    /// The bridge port of each announced address, by the bridge's index, until it is detached.
+    holders: Mutex<BTreeMap<(u32, IpAddr), String>>,
     /// The namespace in the host's place, for an engine without root's rights.
     home: Option<Home>,
 }
@@ -138,6 +142,8 @@ impl Fabric {
             state_directory,
             host_firewall: Mutex::default(),
             proxy: Mutex::default(),
+            announcer: OnceLock::new(),
+            holders: Mutex::default(),
             home: None,
         }
     }
@@ -398,9 +404,45 @@ impl Fabric {
         configure(namespace, attachment)
     }
 
+    /// Leads the host and the containers of a bridge to the new holder of some addresses, which is
+    /// at `mac` behind the port `host_name`.
+    pub fn announce(
+        &self,
+        bridge: &Bridge,
+        host_name: &str,
+        mac: Mac,
+        addresses: &[IpAddr],
+    ) -> Result<()> {
+        self.at_home(|| {
+            let links = Links::open()?;
+            let index = links.index(&bridge.zone.bridge)?;
+            for &address in addresses {
+                // An exited container's namespace lingers, and would answer for the address too.
+                let earlier = lock(&self.holders).insert((index, address), host_name.to_owned());
+                if let Some(port) = earlier.filter(|port| port != host_name) {
+                    // This fails if the kernel has removed the port.
+                    let _ = links.disable_port(&port);
+                }
+                links.forget_neighbour(index, address)?;
+            }
+
+            // The bridge sends, because the new port may not forward yet.
+            let announcer = match self.announcer.get() {
+                Some(announcer) => announcer,
+                None => {
+                    let opened = Announcer::open()?;
+                    self.announcer.get_or_init(|| opened)
+                }
+            };
+            addresses.iter().try_for_each(|address| announcer.announce(index, *address, mac))
+        })
+    }
+
     /// Takes an interface away from its container.
     pub fn detach(&self, host_name: &str) -> Result<()> {
-        self.at_home(|| Links::open()?.remove(host_name))
+        self.at_home(|| Links::open()?.remove(host_name))?;
+        lock(&self.holders).retain(|_, port| port != host_name);
+        Ok(())
     }
 
     /// Publishes ports that were taken.
@@ -598,6 +640,15 @@ impl Namespace {
             }
         }
         Ok(())
+    }
+
+    /// Tells the neighbours of an interface inside that some addresses are at `mac`.
+    pub fn announce(&self, interface: &str, mac: Mac, addresses: &[IpAddr]) -> Result<()> {
+        let index = self.links.index(interface)?;
+        self.run(|| {
+            let announcer = Announcer::open()?;
+            addresses.iter().try_for_each(|address| announcer.announce(index, *address, mac))
+        })
     }
 
     /// Names of the interfaces inside.

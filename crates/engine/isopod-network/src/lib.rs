@@ -20,6 +20,7 @@ use isopod_netfilter as nft;
 use isopod_netlink as netlink;
 
 mod addresses;
+mod announce;
 mod conntrack;
 mod diagnose;
 pub mod dns;

@@ -20,6 +20,8 @@ const GET_ADDRESS: u16 = 22;
 const NEW_ROUTE: u16 = 24;
 const DEL_ROUTE: u16 = 25;
 const GET_ROUTE: u16 = 26;
+const RTM_DELNEIGH: u16 = 29;
+const NDA_DST: u16 = 1;
 
 /// The group of interfaces that all engines' bridges are in, by which their rules know each
 /// other's: "isop" as a number.
@@ -43,6 +45,8 @@ const VETH_INFO_PEER: u16 = 1;
 const IFLA_MACVLAN_MODE: u16 = 1;
 const IFLA_INET6_ADDR_GEN_MODE: u16 = 8;
 const ADDR_GEN_NONE: u8 = 1;
+const IFLA_BRPORT_STATE: u16 = 1;
+const BR_STATE_DISABLED: u8 = 0;
 const IFLA_BRPORT_MODE: u16 = 4;
 const IFLA_BRPORT_ISOLATED: u16 = 33;
 
@@ -236,6 +240,39 @@ impl Links {
             w.put_u32(IFLA_MASTER, bridge);
         });
         self.execute(format!("attach interface {index} to its bridge"), &requests)
+    }
+
+    /// Stops a bridge's port from passing frames. Unlike its removal, this does not wait for an RCU
+    /// grace period.
+    pub(crate) fn disable_port(&self, name: &str) -> Result<()> {
+        let mut requests = Writer::default();
+        requests.message(NEW_LINK, netlink::ACK, |w| {
+            w.raw(&link_header(0, 0));
+            w.put_text(IFLA_IFNAME, name);
+            w.nest(IFLA_LINKINFO, |w| {
+                w.put_text(IFLA_INFO_SLAVE_KIND, "bridge");
+                w.nest(IFLA_INFO_SLAVE_DATA, |w| w.put(IFLA_BRPORT_STATE, &[BR_STATE_DISABLED]));
+            });
+        });
+        self.execute(format!("disable the bridge port {name}"), &requests)
+    }
+
+    /// Removes an address from an interface's neighbour cache, if it is there.
+    pub(crate) fn forget_neighbour(&self, index: u32, address: IpAddr) -> Result<()> {
+        // `struct ndmsg`: the family, padding, the interface, and the state, flags and type.
+        let mut header = [0; 12];
+        header[0] = if address.is_ipv6() { libc::AF_INET6 } else { libc::AF_INET } as u8;
+        header[4..8].copy_from_slice(&index.to_ne_bytes());
+
+        let mut requests = Writer::default();
+        requests.message(RTM_DELNEIGH, netlink::ACK, |w| {
+            w.raw(&header);
+            w.put(NDA_DST, &octets(address));
+        });
+        match self.execute(format!("forget the neighbour {address}"), &requests) {
+            Err(error) if error.errno() == Some(libc::ENOENT) => Ok(()),
+            done => done,
+        }
     }
 
     /// Removes an interface; one that is gone already is fine.

@@ -16,12 +16,20 @@ pub struct Mac(pub [u8; 6]);
 pub struct MacError(String);
 
 impl Mac {
-    /// The one that goes with an IPv4 address, as docker has it: who gets the address of a
-    /// container that is gone is found under it at once, whatever neighbours remember.
+    /// Returns the one that goes with an IPv4 address, so that neighbours' caches stay right when
+    /// the address is reused. It is unique only where nobody can copy it to another interface.
     #[must_use]
     pub fn of_address(address: Ipv4Addr) -> Self {
         let [a, b, c, d] = address.octets();
         Self([0x02, 0x42, a, b, c, d])
+    }
+
+    /// Returns a random, locally administered unicast address.
+    #[must_use]
+    pub fn random() -> Self {
+        let mut bytes: [u8; 6] = isopod_base::id::random_bytes();
+        bytes[0] = bytes[0] & 0xfc | 0x02;
+        Self(bytes)
     }
 
     /// A locally administered one of the given bytes.

@@ -262,15 +262,25 @@ impl Engine {
             gateways: default_gateways(network, endpoint),
         };
         let fabric = &self.networks.fabric;
-        match network.driver {
-            NetworkDriver::Bridge => fabric.attach(namespace, &bridge_of(network)?, &attachment)?,
+        let own: Vec<IpAddr> = endpoint.addresses.iter().map(Subnet::address).collect();
+        let announced = match network.driver {
+            NetworkDriver::Bridge => {
+                let bridge = bridge_of(network)?;
+                fabric.attach(namespace, &bridge, &attachment)?;
+                fabric.announce(&bridge, &endpoint.host_interface, endpoint.mac, &own)
+            }
             NetworkDriver::Macvlan => {
                 let options = MacvlanOptions::parse(&network.options)?;
                 let parent = options.parent.unwrap_or_default();
                 fabric.attach_macvlan(namespace, &parent, options.mode, &attachment)?;
+                namespace.announce(&endpoint.interface, endpoint.mac, &own)
             }
-            NetworkDriver::Host | NetworkDriver::Null => {}
+            NetworkDriver::Host | NetworkDriver::Null => Ok(()),
+        };
+        if let Err(error) = announced {
+            tracing::warn!(network = %network.name, error = %isopod_base::chain(&error), "neighbours may reach a new container only once their caches expire");
         }
+
         namespace.configure_interface(&endpoint.interface, &options.sysctls)?;
         Ok(())
     }
@@ -333,11 +343,9 @@ impl Networks {
                 }
             }
         }
-        let v4 = taken.iter().find_map(|subnet| match subnet.address() {
-            IpAddr::V4(address) => Some(address),
-            IpAddr::V6(_) => None,
-        });
-        let mac = endpoint.settings.mac.or(v4.map(Mac::of_address));
+        // Updaters copy a container's MAC address from `inspect` to its successor. One that followed
+        // from the IP address would then collide with that address's next holder.
+        let mac = endpoint.settings.mac.unwrap_or_else(Mac::random);
         let id = isopod_base::id::full();
         let gateways = network
             .subnets
@@ -352,7 +360,7 @@ impl Networks {
             id,
             interface: String::new(),
             host_interface,
-            mac: mac.unwrap_or_else(|| Mac::local(isopod_base::id::random_bytes())),
+            mac,
             addresses: taken,
             gateways: if network.internal && network.driver == NetworkDriver::Bridge {
                 Vec::new()
