@@ -137,11 +137,9 @@ impl Task {
 
     /// Adds the task's settings to its sandbox.
     pub(crate) fn apply_to_sandbox(self, pod: &mut SandboxConfig) -> Result<SwarmOptions> {
-        if !pod.host_network {
-            pod.hostname = self.context.expand(&self.settings.hostname)?;
-            if pod.hostname.is_empty() {
-                pod.hostname = container_id(pod)[..SHORT_ID_DIGITS].to_owned();
-            }
+        pod.hostname = self.context.expand(&self.settings.hostname)?;
+        if pod.hostname.is_empty() && !pod.host_network {
+            pod.hostname = container_id(pod)[..SHORT_ID_DIGITS].to_owned();
         }
         pod.sysctls.extend(self.settings.sysctls);
 
@@ -166,6 +164,11 @@ impl Task {
         let lines = self.assignment.as_ref().map(|assignment| &assignment.hosts[..]);
         names::write_hosts(engine, create, sandbox, link.as_ref(), lines)?;
         create.host.init = self.settings.init;
+        if sandbox.config.host_network && !self.settings.hostname.is_empty() {
+            // A pod on the node's network shares the node's host name too. A task need not.
+            create.host.uts_mode = isopod_engine::UtsMode::Private;
+            create.config.hostname = self.context.expand(&self.settings.hostname)?;
+        }
         if !self.settings.attachment.is_empty() {
             // After a reboot the earlier container still has the name.
             let force = RemoveContainer { force: true, volumes: true };

@@ -105,6 +105,9 @@ pub(crate) async fn ensure(
     };
     let is_current_copy = is_current_copy.map_err(|error| search.fail(failures, &error, true))?;
     if let Some(image) = search.present(is_current_copy).await? {
+        if policy == PullPolicy::IfNotPresent && is_swarm_task(sandbox) && !text.contains('@') {
+            return Ok(search.refresh(sandbox).await.unwrap_or(image));
+        }
         return Ok(image);
     }
 
@@ -120,7 +123,26 @@ pub(crate) async fn ensure(
     Ok(image)
 }
 
+/// Returns whether a pod runs a swarm's task. Docker pulls a tag before each task, and falls back on
+/// the node's image; no pull policy says that.
+fn is_swarm_task(sandbox: &v1::PodSandboxConfig) -> bool {
+    let is_in_swarm = sandbox.metadata.as_ref().is_some_and(|it| it.namespace == "swarm");
+    is_in_swarm && sandbox.annotations.contains_key("isopod.io/swarm-task")
+}
+
 impl Search<'_> {
+    /// Pulls a tag that the node has. Returns `None` if that fails.
+    async fn refresh(&self, sandbox: &v1::PodSandboxConfig) -> Option<v1::Image> {
+        let error = match Box::pin(self.fetch(sandbox)).await {
+            Ok(image) => return Some(image),
+            Err(error) => describe(&error),
+        };
+        let message =
+            format!("Using the node's image {:?}, since its pull failed: {error}", self.text);
+        self.worker.warning(self.container, "PullFailed", &message);
+        None
+    }
+
     fn fail(&self, failures: &mut PullFailures, error: &Error, is_outdated: bool) -> Reason {
         let error = describe(error);
         self.worker.warning(

@@ -64,8 +64,9 @@ pub(crate) fn build(
     let (masked_paths, readonly_paths) = hidden_paths(&record.host, &security);
     // A pod's sandbox has set the host name and the sysctls.
     let pod = record.pod.as_deref();
-    let hostname = (pod.is_none() && !namespaces.shares(isopod_oci::runtime::NamespaceKind::Uts))
-        .then(|| engine.hostname_of(record));
+    let uts = isopod_oci::runtime::NamespaceKind::Uts;
+    let joins_uts = pod.is_some_and(|pod| pod.namespaces.iter().any(|joined| joined.kind == uts));
+    let hostname = (!joins_uts && !namespaces.shares(uts)).then(|| engine.hostname_of(record));
     let domainname = Some(record.config.domainname.clone())
         .filter(|name| !name.is_empty() && hostname.is_some());
     let mut spec = Spec {
