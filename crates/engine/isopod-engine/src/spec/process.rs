@@ -20,7 +20,7 @@ pub(crate) fn build(
     Ok(Process {
         terminal: record.config.tty,
         console_size: console_size(record.host.console_size),
-        capabilities: Some(sets(record, capabilities, &user)),
+        capabilities: Some(sets(record, capabilities)),
         user,
         args: record.command_line(),
         env: environment(engine, record, record.config.tty),
@@ -119,7 +119,7 @@ pub(crate) fn exec_process(
     Ok(Process {
         terminal: request.tty,
         console_size: console_size(console.unwrap_or(request.console_size)),
-        capabilities: Some(sets(record, &capabilities, &user)),
+        capabilities: Some(sets(record, &capabilities)),
         user,
         args: request.cmd.clone(),
         env,
@@ -173,12 +173,15 @@ fn directory(path: &str) -> String {
     if path.is_empty() { "/".into() } else { path.to_owned() }
 }
 
-/// Returns the capability sets. A user other than root has only the bounding set, as after any
-/// exec.
-fn sets(record: &Record, capabilities: &[String], user: &User) -> LinuxCapabilities {
+/// Returns the capability sets. As in Docker, they are effective for any user until the exec, which
+/// drops them for all but root. Images rely on that for a program that only its owner may execute,
+/// and for file capabilities under `no-new-privileges`.
+fn sets(record: &Record, capabilities: &[String]) -> LinuxCapabilities {
     let ambient =
         record.pod.as_ref().map(|pod| pod.ambient_capabilities.clone()).unwrap_or_default();
-    let held = if user.uid == 0 { capabilities.to_vec() } else { ambient.clone() };
+    let mut held = capabilities.to_vec();
+    held.extend(ambient.iter().filter(|name| !capabilities.contains(name)).cloned());
+
     LinuxCapabilities {
         bounding: capabilities.to_vec(),
         effective: held.clone(),
