@@ -117,7 +117,7 @@ async fn load(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let platform = platform_query(&flags)?;
     let path = format!(
         "/images/load{}",
-        query(&[("quiet", if quiet { "1" } else { "0" }), ("platform", &platform)])
+        query(&[("quiet", if quiet { "1" } else { "0" }), ("live", "1"), ("platform", &platform)])
     );
     let response = session.client.stream(Method::POST, &path, &[], body).await?;
     let is_json = response

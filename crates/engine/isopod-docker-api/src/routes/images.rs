@@ -193,9 +193,34 @@ pub(crate) async fn load(call: Call) -> ApiResult<Reply> {
     let api = call.api.clone();
     let platform = platform_parameter(&call)?;
     let is_limited = call.scope().is_some();
-    let steps = api.engine.load_images_for(call.stream_body(), platform, is_limited).await?;
-    // Clients look for its failures in the stream only.
-    Reply::stream("application/json", |output| report(None, steps, output))
+    let is_quiet = call.query.switch("quiet");
+    let is_live = call.query.switch("live") && !is_quiet;
+    let mut steps = api.engine.load_images_for(call.stream_body(), platform, is_limited).await?;
+    if is_live {
+        return Reply::stream("application/json", |output| report(None, steps, output));
+    }
+
+    // Many clients hang up once they have the status line, so that waits for the images. Only
+    // isopod's own asks for progress during the upload.
+    let mut messages: Vec<wire::JsonMessage> = Vec::new();
+    while let Some(step) = steps.recv().await {
+        match step {
+            Ok(step) if step.stream.is_some() => messages.push(image::progress(step)),
+            Ok(_) if is_quiet => {}
+            Ok(step) => {
+                messages.pop_if(|last| last.id == step.id);
+                messages.push(image::progress(step));
+            }
+            // Clients look for failures in the stream only.
+            Err(error) => messages.push(failure(error.full_message())),
+        }
+    }
+    Reply::stream("application/json", |output| async move {
+        for message in &messages {
+            output.send_line(message).await?;
+        }
+        Ok(())
+    })
 }
 
 /// `GET /images/get` and `GET /images/{name}/get`.
