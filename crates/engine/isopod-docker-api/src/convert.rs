@@ -9,6 +9,7 @@ pub(crate) mod host;
 pub(crate) mod image;
 pub(crate) mod network;
 pub(crate) mod registry;
+pub(crate) mod sent;
 pub(crate) mod stats;
 pub(crate) mod status;
 pub(crate) mod system;

@@ -36,3 +36,16 @@ pub(crate) fn reach(point: &'static str) {
 /// Nothing, in release builds.
 #[cfg(not(debug_assertions))]
 pub(crate) fn reach(_point: &'static str) {}
+
+/// The steps of recovery that `ISOPOD_FAIL_POINT` makes fail with an error.
+#[doc(hidden)]
+pub const ERROR_POINTS: &[&str] =
+    &["recover.link", "recover.record", "supervisor.launch", "supervisor.subscribe"];
+
+/// Fails here if the test in charge asked for it.
+pub(crate) fn fail(point: &'static str) -> crate::Result<()> {
+    if cfg!(debug_assertions) && std::env::var("ISOPOD_FAIL_POINT").is_ok_and(|it| it == point) {
+        return Err(crate::Error::internal(format_args!("injected failure at {point}")));
+    }
+    Ok(())
+}

@@ -136,7 +136,7 @@ impl Engine {
         request: CreateContainer,
         member: PodMember,
     ) -> Result<String> {
-        Ok(self.create(request, Some(Arc::new(member)), None).await?.id)
+        Ok(self.create(request, Some(Arc::new(member)), None, String::new()).await?.id)
     }
 
     /// Creates the container of a swarm task and returns its id.
@@ -147,7 +147,7 @@ impl Engine {
         member: PodMember,
         task: TaskContainer,
     ) -> Result<String> {
-        Ok(self.create(request, Some(Arc::new(member)), Some(task)).await?.id)
+        Ok(self.create(request, Some(Arc::new(member)), Some(task), String::new()).await?.id)
     }
 
     /// Returns whether a container's health check has given up on it. Unlike its health status,

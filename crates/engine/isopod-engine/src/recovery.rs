@@ -1,19 +1,23 @@
 //! Recovery at start: the engine compares its records with the host, adopts what runs, and finishes
 //! or undoes interrupted operations. See `DESIGN.md`.
 
-use crate::containers::{Container, recorded_exit, subscribe, wants_restart};
+use crate::containers::{Container, Record, Replaced, recorded_exit, subscribe, wants_restart};
 use crate::data_root::is_foreign_container;
 use crate::engine::blocking;
 use crate::error::Result;
-use crate::supervision::{Link, end_supervisor};
+use crate::failpoint;
+use crate::supervision::{Control, Link, end_supervisor};
 use crate::{Engine, RestartPolicy, Status};
 use isopod_base::times::Timestamp;
 use isopod_images::snapshot::SnapshotKind;
-use isopod_supervisor::{Mode, file};
+use isopod_supervisor::file;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The reason for an exit that nobody saw.
+const HOST_SHUT_DOWN: &str = "the host shut down while the container was running";
 
 /// Takes up and cleans up.
 pub(crate) async fn recover(engine: &Arc<Engine>) -> Result<()> {
@@ -21,12 +25,16 @@ pub(crate) async fn recover(engine: &Arc<Engine>) -> Result<()> {
     for container in engine.containers.all() {
         if let Err(error) = take_up(engine, &container).await {
             tracing::error!(container = %container.id, error = %error.full_message(), "failed to restore the container");
+            // Nothing watches it, so it must neither run nor be listed as running.
+            remove_leftovers(engine, &container).await;
+            let reason = format!("failed to restore the container: {}", error.full_message());
+            not_running(engine, &container, &reason).await;
         }
     }
     for name in names_in(&engine.devices_dir()) {
         engine.unmount_unused(&name).await;
     }
-    forget_networks(engine).await?;
+    forget_networks(engine).await;
     if let Err(error) = engine.reconcile_networks().await {
         tracing::error!(error = %error.full_message(), "failed to reconcile networks");
     }
@@ -36,7 +44,7 @@ pub(crate) async fn recover(engine: &Arc<Engine>) -> Result<()> {
 }
 
 /// Containers that do not run have no addresses and ports.
-async fn forget_networks(engine: &Arc<Engine>) -> Result<()> {
+async fn forget_networks(engine: &Arc<Engine>) {
     for container in engine.containers.all() {
         let record = container.record();
         let holds = !record.networks.published.is_empty()
@@ -46,10 +54,21 @@ async fn forget_networks(engine: &Arc<Engine>) -> Result<()> {
                 record.networks.published.clear();
                 record.networks.endpoints.values_mut().for_each(|e| e.active = None);
             });
-            engine.commit_record(&record).await?;
+            commit(engine, &record).await;
         }
     }
-    Ok(())
+}
+
+/// Commits what recovery found. A failure, as on a full disk, must not keep containers from being
+/// watched, and the next engine finds the same again.
+async fn commit(engine: &Arc<Engine>, record: &Record) {
+    let committed = async {
+        failpoint::fail("recover.record")?;
+        engine.commit_record(record).await
+    };
+    if let Err(error) = committed.await {
+        tracing::error!(container = %record.id, error = %error.full_message(), "failed to record the container's state");
+    }
 }
 
 /// Removes what no record names.
@@ -62,13 +81,13 @@ async fn remove_orphans(engine: &Arc<Engine>) -> Result<()> {
             if is_id(&id) && !known.contains(&id) {
                 let directory = engine.exec_dir(&id);
                 end_supervisor(&directory);
-                remove_from_runtime(&engine, &id);
+                remove_from_runtime(&engine.runtime, &id);
                 let _ = std::fs::remove_dir_all(directory);
             }
         }
         for id in names_in(engine.runtime.root()) {
             if is_id(&id) && !known.contains(&id) {
-                remove_from_runtime(&engine, &id);
+                remove_from_runtime(&engine.runtime, &id);
             }
         }
         for snapshot in engine.store.snapshots().list().unwrap_or_default() {
@@ -93,15 +112,16 @@ async fn remove_orphans(engine: &Arc<Engine>) -> Result<()> {
 async fn take_up(engine: &Arc<Engine>, container: &Arc<Container>) -> Result<()> {
     let directory = engine.exec_dir(&container.id);
     if !directory.exists() {
-        return not_running(engine, container).await;
+        not_running(engine, container, HOST_SHUT_DOWN).await;
+        return Ok(());
     }
+
+    failpoint::fail("recover.link")?;
     let link = Arc::new(Link::open(&directory)?);
     if let Ok((control, state)) = subscribe(&link).await {
         if let Some(running) = state.running.filter(|_| state.exited.is_none()) {
-            note_running(engine, container, &running).await?;
-            container.set_link(Some(Arc::clone(&link)));
-            engine.begin_health(container);
-            tokio::spawn(Arc::clone(engine).monitor(Arc::clone(container), link, control, None));
+            note_running(engine, container, &running).await;
+            watch(engine, container, link, Some(control));
             return Ok(());
         }
         if let Some(exited) = state.exited {
@@ -110,31 +130,41 @@ async fn take_up(engine: &Arc<Engine>, container: &Arc<Container>) -> Result<()>
         }
         // It waits to be told to start, by an engine that is gone.
     }
+
     if let Some(exited) = recorded_exit(&link) {
         if container.status().is_alive() || container.status() == Status::Created {
+            // The supervisor may have died before it deleted the container.
+            remove_leftovers(engine, container).await;
             engine.ended(container, exited).await;
+            return Ok(());
         }
-        end_supervisor(&directory);
-        let _ = std::fs::remove_dir_all(&directory);
-        return Ok(());
-    }
-    if let Ok(bytes) = std::fs::read(directory.join(file::RUNNING))
+    } else if let Ok(bytes) = std::fs::read(directory.join(file::RUNNING))
         && let Ok(running) = serde_json::from_slice(&bytes)
         && !is_over(container, &running)
     {
-        return adopt(engine, container, link, running).await;
+        note_running(engine, container, &running).await;
+        adopt(engine, container, link).await;
+        return Ok(());
     }
-    // A start that was cut off before anything ran.
-    let target = Arc::clone(engine);
+
+    // An exit that is on record, or a start that was cut off before anything ran.
+    remove_leftovers(engine, container).await;
+    not_running(engine, container, HOST_SHUT_DOWN).await;
+    Ok(())
+}
+
+/// Ends a container's supervisor and processes, and removes its runtime directory.
+async fn remove_leftovers(engine: &Arc<Engine>, container: &Container) {
+    let engine = Arc::clone(engine);
     let id = container.id.clone();
-    blocking(move || {
+    let _ = blocking(move || {
+        let directory = engine.exec_dir(&id);
         end_supervisor(&directory);
-        remove_from_runtime(&target, &id);
+        remove_from_runtime(&engine.runtime, &id);
         let _ = std::fs::remove_dir_all(&directory);
         Ok(())
     })
-    .await?;
-    not_running(engine, container).await
+    .await;
 }
 
 /// Whether the record knows of that run's end: then the engine died over clearing away its files.
@@ -145,32 +175,34 @@ fn is_over(container: &Container, running: &isopod_supervisor::protocol::Running
 }
 
 /// The supervisor is dead, the container may run: another supervisor finds out.
-async fn adopt(
+async fn adopt(engine: &Arc<Engine>, container: &Arc<Container>, link: Arc<Link>) {
+    match engine.replace_supervisor(container, &link).await {
+        Ok(Replaced::Running(control)) => watch(engine, container, link, Some(control)),
+        Ok(Replaced::Ended(exited)) => engine.ended(container, exited).await,
+        Err(error) => {
+            tracing::warn!(container = %container.id, error = %error.full_message(), "failed to restart the supervisor");
+            // The monitor tries again, and ends the container if it has to give up.
+            watch(engine, container, link, None);
+        }
+    }
+}
+
+fn watch(
     engine: &Arc<Engine>,
     container: &Arc<Container>,
     link: Arc<Link>,
-    running: isopod_supervisor::protocol::Running,
-) -> Result<()> {
-    note_running(engine, container, &running).await?;
+    control: Option<Control>,
+) {
     container.set_link(Some(Arc::clone(&link)));
-    let target = Arc::clone(engine);
-    let path = link.path().to_path_buf();
-    let launched = blocking(move || {
-        end_supervisor(&path);
-        target.launcher.launch(&path, Mode::Adopt, None)
-    })
-    .await?;
-    let (control, _) = subscribe(&link).await?;
     engine.begin_health(container);
-    tokio::spawn(Arc::clone(engine).monitor(Arc::clone(container), link, control, Some(launched)));
-    Ok(())
+    tokio::spawn(Arc::clone(engine).monitor(Arc::clone(container), link, control, None));
 }
 
 async fn note_running(
     engine: &Arc<Engine>,
     container: &Arc<Container>,
     running: &isopod_supervisor::protocol::Running,
-) -> Result<()> {
+) {
     let runtime = engine.runtime.clone();
     let id = container.id.clone();
     let was_asked = container.status() == Status::Paused;
@@ -180,7 +212,8 @@ async fn note_running(
         // The engine before may have died while it held the container still, to read its files.
         Ok(frozen && (was_asked || loaded.resume().is_err()))
     })
-    .await?;
+    .await
+    .unwrap_or(was_asked);
     let status = if paused { Status::Paused } else { Status::Running };
     let before = container.record();
     let started = Some(Timestamp::from_nanos(running.started_at_ns.into()));
@@ -194,14 +227,13 @@ async fn note_running(
             record.state.started_at = started;
             record.state.exit_code = 0;
         });
-        engine.commit_record(&record).await?;
+        commit(engine, &record).await;
     }
     container.set_alive(true);
-    Ok(())
 }
 
 /// There is nothing of it at run time: after a reboot, or because it does not run.
-async fn not_running(engine: &Arc<Engine>, container: &Arc<Container>) -> Result<()> {
+async fn not_running(engine: &Arc<Engine>, container: &Arc<Container>, reason: &str) {
     let record = container.record();
     if record.state.status.is_alive() {
         let record = container.change(|record| {
@@ -209,17 +241,19 @@ async fn not_running(engine: &Arc<Engine>, container: &Arc<Container>) -> Result
             record.state.pid = 0;
             record.state.exit_code = 255;
             record.state.finished_at = Some(Timestamp::now());
-            record.state.error = "the host shut down while the container was running".into();
+            record.state.error = reason.to_owned();
         });
-        engine.commit_record(&record).await?;
+        commit(engine, &record).await;
         container.set_alive(false);
     } else if record.state.status == Status::Restarting {
         container.change(|record| record.state.status = Status::Exited);
     }
-    if record.host.auto_remove && record.state.status != Status::Created {
-        engine.discard(container, true).await?;
+    if record.host.auto_remove
+        && record.state.status != Status::Created
+        && let Err(error) = engine.discard(container, true).await
+    {
+        tracing::error!(container = %container.id, error = %error.full_message(), "failed to remove the container after it exited");
     }
-    Ok(())
 }
 
 /// Starts containers whose policy wants them to run.
@@ -249,10 +283,11 @@ fn start_by_policy(engine: &Arc<Engine>) {
     }
 }
 
-fn remove_from_runtime(engine: &Engine, id: &str) {
-    let outcome = match engine.runtime.load(id) {
+/// Kills a container's processes and deletes its runtime state.
+pub(crate) fn remove_from_runtime(runtime: &isopod_runtime::Runtime, id: &str) {
+    let outcome = match runtime.load(id) {
         Ok(loaded) => loaded.delete(true),
-        Err(_) => engine.runtime.delete_remains(id).map(|_| ()),
+        Err(_) => runtime.delete_remains(id).map(|_| ()),
     };
     if let Err(error) = outcome {
         tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove leftover runtime state");

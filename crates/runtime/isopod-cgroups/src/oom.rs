@@ -54,6 +54,21 @@ impl Manager {
         }
     }
 
+    /// Returns a descriptor for edge-triggered epoll, which wakes when [`Self::oom_kills`] may have
+    /// grown. Unlike [`Self::oom_events`], it takes none of a user's 128 inotify instances.
+    #[doc(hidden)]
+    pub fn oom_signal(&self) -> Result<OwnedFd> {
+        let group =
+            self.group("memory").ok_or(Error::ControllerMissing { controller: "memory" })?;
+        if self.mode() != Mode::V2 {
+            return watch_v1(group).map(|events| events.fd);
+        }
+
+        let path = group.path().join("memory.events");
+        rustix::fs::open(&path, OFlags::RDONLY | OFlags::CLOEXEC, FileMode::empty())
+            .map_err(|errno| Error::read(&path, errno))
+    }
+
     /// The number of OOM kills so far.
     pub fn oom_kills(&self) -> Result<u64> {
         let Some(group) = self.group("memory") else { return Ok(0) };

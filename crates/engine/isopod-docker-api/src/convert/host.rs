@@ -173,7 +173,7 @@ pub(crate) fn resources(
 }
 
 /// A mount in the long form, with the checks that concern its shape.
-fn mount(mount: wire::Mount) -> ApiResult<domain::Mount> {
+pub(super) fn mount(mount: wire::Mount) -> ApiResult<domain::Mount> {
     let invalid = |why: &str| {
         ApiError::bad_request(format!("invalid mount config for type \"{}\": {why}", mount.kind))
     };
@@ -372,7 +372,7 @@ fn resources_to_wire(limits: &domain::Resources) -> wire::Resources {
     }
 }
 
-fn mount_to_wire(mount: &domain::Mount) -> wire::Mount {
+pub(super) fn mount_to_wire(mount: &domain::Mount) -> wire::Mount {
     use domain::MountKind;
 
     let bind = wire::BindOptions {

@@ -1,6 +1,7 @@
 //! Containers: what is answered by a document or a status. Streams are next door.
 
 use crate::call::{Call, Reply};
+use crate::convert::sent::Sent;
 use crate::convert::{container, create as request, host};
 use crate::error::{ApiError, ApiResult};
 use crate::query::Query;
@@ -70,12 +71,13 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     }
     let name = call.query.text("name");
     let platform = call.query.text("platform");
+    let memo = Sent::of(&body).to_memo();
     let (mut request, mut warnings) = request::request(body, name, platform, call.version)?;
     call.concerns(request.name.as_deref().unwrap_or_default());
     if let Some(scope) = call.scope() {
         scope.confine_container(&call.api.engine, &mut request).await?;
     }
-    let made = call.api.engine.create_container(request).await?;
+    let made = call.api.engine.create_container_with_memo(request, memo).await?;
     crate::proxy::notice(&call.api, &made.id).await;
     warnings.splice(..0, made.warnings);
     Reply::json(StatusCode::CREATED, &wire::ContainerCreateResponse { id: made.id, warnings })
@@ -84,7 +86,11 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
 /// `GET /containers/{name}/json`.
 pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
     let details = call.api.engine.container(&call.name, call.query.switch("size")).await?;
-    Reply::ok(&container::inspect(details, call.version))
+    let memo = call.api.engine.container_memo(&details.id)?;
+
+    let mut document = container::inspect(details, call.version);
+    Sent::from_memo(&memo).restore(&mut document.host_config);
+    Reply::ok(&document)
 }
 
 /// `POST /containers/{name}/start`.

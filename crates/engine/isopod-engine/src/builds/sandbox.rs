@@ -110,6 +110,7 @@ impl Border {
             created: Some(Timestamp::now()),
             image_id: String::new(),
             pod: None,
+            memo: String::new(),
             overlay: crate::Overlay::default(),
             config: ContainerConfig {
                 // Fixed, as in BuildKit, so that programs that record it build reproducibly.
@@ -161,8 +162,12 @@ impl Engine {
         if !shared.is_empty() {
             return Err(BorderError::new("a build step cannot share mounts of containers"));
         }
+
+        // As in BuildKit, a mount never hides one below it, whichever is written first.
+        let mut requested = sandbox.mounts;
+        requested.sort_by(|left, right| left.target.cmp(&right.target));
         let mut mounts = Vec::new();
-        for mounted in sandbox.mounts {
+        for mounted in requested {
             let mount = match mounted.source {
                 MountSource::Tree(fd, path) => {
                     let source = Launch::mount_path(&place.bundle, mounts.len());

@@ -22,7 +22,23 @@ impl Engine {
         self: &Arc<Self>,
         request: CreateContainer,
     ) -> Result<CreatedContainer> {
-        self.create(request, None, None).await
+        self.create_container_with_memo(request, String::new()).await
+    }
+
+    /// Like [`Self::create_container`], and stores a text for [`Self::container_memo`].
+    #[doc(hidden)]
+    pub async fn create_container_with_memo(
+        self: &Arc<Self>,
+        request: CreateContainer,
+        memo: String,
+    ) -> Result<CreatedContainer> {
+        self.create(request, None, None, memo).await
+    }
+
+    /// Returns the text that was stored when a container was created.
+    #[doc(hidden)]
+    pub fn container_memo(&self, name: &str) -> Result<String> {
+        Ok(self.containers.find(name)?.look(|record| record.memo.clone()))
     }
 
     /// Creates a container, in a pod or outside of any.
@@ -31,6 +47,7 @@ impl Engine {
         mut request: CreateContainer,
         pod: Option<Arc<crate::PodMember>>,
         task: Option<crate::TaskContainer>,
+        memo: String,
     ) -> Result<CreatedContainer> {
         let mut warnings = self.check(&mut request)?;
         let image = self.find_image(&request.config.image, request.platform.as_deref()).await?;
@@ -69,6 +86,7 @@ impl Engine {
             state: ContainerState::default(),
             pod,
             overlay: task.map_or(overlay, |task| task.overlay),
+            memo,
         };
         match self.build(record, &image, shallow_read_only, &mut warnings).await {
             Ok(container) => {

@@ -42,6 +42,7 @@ impl Engine {
             mut networks,
             mut state,
             inherited_volumes: _,
+            memo: _,
             pod,
             overlay,
         } = record.clone();

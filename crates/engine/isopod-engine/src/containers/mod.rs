@@ -16,6 +16,7 @@ mod logs;
 pub(crate) mod merge;
 mod monitor;
 mod mounts;
+mod oom;
 mod pause;
 mod prune;
 mod remove;
@@ -30,7 +31,7 @@ mod wait;
 
 pub(crate) use archive::{copy_up, running_root};
 pub(crate) use log_options::Driver as LogDriver;
-pub(crate) use monitor::{recorded_exit, subscribe};
+pub(crate) use monitor::{Replaced, recorded_exit, subscribe};
 pub(crate) use restart::wants_restart;
 pub use wait::ContainerWait;
 
@@ -47,6 +48,7 @@ use isopod_base::times::Timestamp;
 use isopod_journal::Journal;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use tokio::sync::watch;
 
@@ -75,6 +77,9 @@ pub(crate) struct Record {
     /// Its networks in a swarm.
     #[serde(skip_serializing_if = "crate::Overlay::is_empty")]
     pub(crate) overlay: crate::Overlay,
+    /// Text that the front end stored with the container. The engine does not read it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) memo: String,
 }
 
 impl Record {
@@ -173,6 +178,8 @@ pub(crate) struct Container {
     /// Clients that attached before the start.
     pub(crate) waiting: Mutex<Vec<crate::streams::Pending>>,
     pub(crate) health: Mutex<Option<health::Monitor>>,
+    /// Whether every OOM kill of this run that the engine has heard of had its event.
+    is_oom_reported: AtomicBool,
     /// Ends a wait for a restart.
     pub(crate) restart: Mutex<restart::Restarts>,
 }
@@ -194,6 +201,7 @@ impl Container {
             audience: watch::Sender::new(()),
             waiting: Mutex::new(Vec::new()),
             health: Mutex::new(None),
+            is_oom_reported: AtomicBool::new(false),
             restart: Mutex::new(restart::Restarts::default()),
         })
     }

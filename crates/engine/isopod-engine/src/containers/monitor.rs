@@ -10,6 +10,7 @@ use isopod_base::times::Timestamp;
 use isopod_supervisor::protocol::{Event, Exited, Message, Reply, Request, State};
 use isopod_supervisor::{Mode, file};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The maximum number of times a dead supervisor is replaced before its container is given up.
@@ -17,28 +18,35 @@ const REPLACEMENTS: u32 = 5;
 
 impl Engine {
     /// Follows a container until it has ended. When its supervisor dies first, another one is
-    /// started, which takes the container over.
+    /// started, which takes the container over. Without `control`, it is dead already.
     pub(crate) async fn monitor(
         self: Arc<Self>,
         container: Arc<Container>,
         link: Arc<Link>,
-        mut control: Control,
+        control: impl Into<Option<Control>>,
         launched: Option<Launched>,
     ) {
+        let mut control = control.into();
         let mut orphans = Vec::new();
         if let Some(launched) = launched {
             tokio::spawn(reap(launched));
         }
         let mut failures = 0;
         let exited = loop {
-            if let Some(exited) = self.follow(&link, &mut control).await {
-                break exited;
+            if let Some(mut control) = control.take() {
+                let exited = tokio::select! {
+                    exited = self.follow(&link, &mut control) => exited,
+                    never = self.report_oom_kills(&container) => match never {},
+                };
+                if let Some(exited) = exited {
+                    break exited;
+                }
             }
             orphans.push(container.record().state.pid);
             orphans.extend(self.execs.pids_of(&container.id));
             match self.replace_supervisor(&container, &link).await {
                 Ok(Replaced::Running(next)) => {
-                    control = next;
+                    control = Some(next);
                     failures = 0;
                 }
                 Ok(Replaced::Ended(exited)) => break exited,
@@ -71,7 +79,7 @@ impl Engine {
         }
     }
 
-    async fn replace_supervisor(
+    pub(crate) async fn replace_supervisor(
         self: &Arc<Self>,
         container: &Container,
         link: &Arc<Link>,
@@ -84,24 +92,35 @@ impl Engine {
         let mode = if input.is_some() { Mode::AdoptInput } else { Mode::Adopt };
         let engine = Arc::clone(self);
         let path = link.path().to_path_buf();
+        crate::failpoint::fail("supervisor.launch")?;
         let launched = blocking(move || {
             end_supervisor(&path);
             engine.launcher.launch(&path, mode, input)
         })
         .await?;
         tokio::spawn(reap(launched));
-        let (control, state) = subscribe(link).await?;
-        match state.exited.clone() {
-            Some(exited) => Ok(Replaced::Ended(exited)),
-            None => Ok(Replaced::Running(control)),
+
+        crate::failpoint::fail("supervisor.subscribe")?;
+        match subscribe(link).await {
+            Ok((_, State { exited: Some(exited), .. })) => Ok(Replaced::Ended(exited)),
+            Ok((control, _)) => Ok(Replaced::Running(control)),
+            // A supervisor that finds the process gone records that and exits at once.
+            Err(error) => recorded_exit(link).map(Replaced::Ended).ok_or(error),
         }
     }
 
     /// Ends a container that no supervisor can be had for.
     async fn give_up(&self, container: &Container) -> Exited {
-        let _ = self
-            .with_runtime(container, |running| running.kill(rustix::process::Signal::KILL, true))
-            .await;
+        let directory = self.exec_dir(&container.id);
+        let runtime = self.runtime.clone();
+        let id = container.id.clone();
+        let _ = blocking(move || {
+            end_supervisor(&directory);
+            // Runtime state that stayed would keep the container from starting again.
+            crate::recovery::remove_from_runtime(&runtime, &id);
+            Ok(())
+        })
+        .await;
         Exited {
             exit_code: 255,
             finished_at_ns: i64::try_from(Timestamp::now().nanos()).unwrap_or(i64::MAX),
@@ -126,7 +145,7 @@ impl Engine {
             state.status = if restart.is_some() { Status::Restarting } else { Status::Exited };
             state.pid = 0;
             state.exit_code = exited.exit_code;
-            state.oom_killed = exited.oom_killed;
+            state.oom_killed |= exited.oom_killed;
             state.finished_at = Some(Timestamp::from_nanos(exited.finished_at_ns.into()));
             if exited.unknown {
                 state.error =
@@ -145,7 +164,8 @@ impl Engine {
         crate::failpoint::reach("exit.recorded");
         // The signal that ended it is reported first, as in dockerd.
         drop(container.signalling.lock().await);
-        if exited.oom_killed {
+        let is_reported = container.is_oom_reported.swap(false, Ordering::Relaxed);
+        if exited.oom_killed && !is_reported {
             self.container_event(container, "oom", &[]);
         }
         let seconds = lived.as_secs().to_string();
@@ -185,7 +205,8 @@ impl Engine {
     }
 }
 
-enum Replaced {
+/// The state in which a new supervisor found its container.
+pub(crate) enum Replaced {
     Running(Control),
     Ended(Exited),
 }
