@@ -1,5 +1,6 @@
 //! Calls on the engine's reverse proxy, and the documents of `/isopod/proxy`.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -111,7 +112,160 @@ pub struct ProxyCertificate {
     pub failure: Option<String>,
 }
 
+/// A [`ProxyRequest`] with the parts that later releases have added. An engine of the first release
+/// answers 400 to any of them.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
+pub struct ProxyCall {
+    /// The settings to change.
+    pub settings: ProxySettings,
+    /// Whether a port that is taken is an error even if no container needs the proxy yet.
+    pub check_ports: bool,
+    /// The project that is being deployed. The CA in `settings` is meant for its domains, and
+    /// those of them that have no certificate are tried again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// The binding for the CA in `settings`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external_account: Option<ProxyExternalAccount>,
+    /// Something to do besides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<ProxyAction>,
+}
+
+/// The credentials of an external account binding (RFC 8555, section 7.3.4).
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyExternalAccount {
+    /// The key's identifier.
+    pub key_id: String,
+    /// The key in base64url.
+    pub key: String,
+}
+
+/// An operation of the proxy.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all_fields = "PascalCase")]
+pub enum ProxyAction {
+    /// Fills [`ProxyReport::health`] and [`ProxyReport::limits`].
+    Health,
+    /// Fills [`ProxyReport::probes`] for the container with this ID.
+    Probe(String),
+    /// Orders certificates at once, as far as the CA's limits allow.
+    Renew {
+        /// The domains, or none for all.
+        domains: Vec<String>,
+        /// Whether a certificate that is not due is replaced too.
+        force: bool,
+    },
+    /// Turns the maintenance page on or off.
+    Maintenance {
+        /// A domain, a project, or `PROJECT/SERVICE`.
+        target: String,
+        /// HTML or a message. `None` ends the maintenance.
+        page: Option<String>,
+    },
+    /// Sets or removes the provider that answers DNS-01 challenges for a zone.
+    SetDnsProvider {
+        /// The zone.
+        zone: String,
+        /// The provider's settings, with its secrets.
+        settings: Option<String>,
+    },
+    /// Fills [`ProxyReport::log`].
+    Logs {
+        /// The end of the last page. Without it, the page has the last `tail` lines.
+        after: Option<ProxyLogCursor>,
+        /// The number of lines of a first page.
+        tail: usize,
+    },
+}
+
+/// The answer to a [`ProxyCall`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyReport {
+    /// The part that every release has.
+    #[serde(flatten)]
+    pub status: ProxyStatus,
+    /// The health of each of the routes, in their order.
+    pub health: Vec<ProxyHealth>,
+    /// The limits that were reached in the last minutes, as sentences.
+    pub limits: Vec<String>,
+    /// The results of [`ProxyAction::Probe`], one for each route of the container.
+    pub probes: Vec<ProxyProbe>,
+    /// The domains whose retry or renewal has not ended yet.
+    pub ordering: Vec<String>,
+    /// The start of each certificate's validity in RFC 3339, by domain.
+    pub not_before: BTreeMap<String, String>,
+    /// The kind of each zone's DNS provider.
+    pub dns_providers: BTreeMap<String, String>,
+    /// The CA of each project that has another than the engine's.
+    pub project_authorities: BTreeMap<String, String>,
+    /// The result of [`ProxyAction::Logs`].
+    pub log: ProxyLogPage,
+}
+
+/// The state of a route, as its visitors have seen it in the last minutes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyHealth {
+    /// The number of responses.
+    pub requests: u64,
+    /// The number of those with a status from 500 on.
+    pub errors: u64,
+    /// The reason why the route is down, if it is.
+    pub fault: Option<String>,
+    /// The URL that it sends all requests to, in place of a backend.
+    pub redirect: Option<String>,
+    /// Whether it shows the maintenance page.
+    pub is_in_maintenance: bool,
+}
+
+/// The result of a request to one route of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyProbe {
+    /// The route's address for a browser.
+    #[serde(rename = "URL")]
+    pub url: String,
+    /// The reason why a visitor would get no answer.
+    pub failure: Option<String>,
+}
+
+/// Lines of the access log.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyLogPage {
+    /// JSON documents, oldest first.
+    pub lines: Vec<String>,
+    /// The place after the last.
+    pub end: ProxyLogCursor,
+}
+
+/// A place in the access log, which stays valid when its file is rotated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyLogCursor {
+    /// The file's inode number.
+    pub file: u64,
+    /// The number of bytes before the place.
+    pub offset: u64,
+}
+
 impl Proxy<'_> {
+    /// Like [`Self::update`], with all that this release can ask.
+    pub async fn call(self, call: &ProxyCall) -> Result<ProxyReport> {
+        self.0.post(PATH, call).await
+    }
+
+    /// Sends one request to each route of a container, as the proxy would. Unless the container is
+    /// a standby, a second goes through the proxy's own port.
+    pub async fn probe(self, container_id: &str) -> Result<Vec<ProxyProbe>> {
+        let action = Some(ProxyAction::Probe(container_id.to_owned()));
+        Ok(self.call(&ProxyCall { action, ..ProxyCall::default() }).await?.probes)
+    }
+
     /// Returns the state of a proxy that runs, once its routes match the containers as they are now.
     pub async fn status(self) -> Result<ProxyStatus> {
         self.0.get(PATH).await

@@ -4,6 +4,7 @@
 //! refuse the route, since the setting may have been a guard.
 
 mod options;
+mod service;
 mod traefik;
 
 use std::net::IpAddr;
@@ -11,6 +12,8 @@ use std::net::IpAddr;
 use isopod_netfilter::Subnet;
 
 pub use options::RouteOptions;
+#[doc(hidden)]
+pub use service::{KeyError, RouteSpec, domain, path_key, service_routes};
 pub use traefik::{Definition, MiddlewareError, Resolved, resolve_middlewares};
 
 /// A setting that cannot be honoured.
@@ -40,12 +43,19 @@ pub enum SettingError {
         /// The user's name.
         user: String,
     },
+    /// The setting does not fit the others.
+    #[error("{0}")]
+    Conflict(String),
 }
 
 impl SettingError {
     /// Returns the error for a malformed value.
     pub fn invalid(value: &str, expected: impl Into<String>) -> Self {
         Self::Invalid { value: value.chars().take(80).collect(), expected: expected.into() }
+    }
+
+    fn conflict(reason: impl Into<String>) -> Self {
+        Self::Conflict(reason.into())
     }
 }
 

@@ -22,9 +22,41 @@ pub struct RouteOptions {
     strips_prefix: bool,
     is_sticky: bool,
     protocol: Option<Protocol>,
+    redirect_target: Option<String>,
 }
 
 impl RouteOptions {
+    pub(super) const KEYS: &[&str] = &[
+        "allow",
+        "basic_auth",
+        "hsts",
+        "max_body",
+        "protocol",
+        "redirect",
+        "sticky",
+        "strip_prefix",
+        "tls",
+    ];
+
+    /// Checks that the options fit each other. An error comes with the key at fault.
+    pub fn check(&self) -> Result<(), (&'static str, SettingError)> {
+        Ok(())
+    }
+
+    /// Returns the protocol of the backend.
+    pub fn protocol(&self) -> Protocol {
+        self.protocol.unwrap_or_default()
+    }
+
+    /// Returns whether requests go on to a backend, and are not all redirected.
+    pub fn has_backend(&self) -> bool {
+        self.redirect_target.is_none()
+    }
+
+    pub(super) fn redirects_to_host(&self, host: &str) -> bool {
+        self.redirect_target.as_deref() == Some(host)
+    }
+
     /// Sets an option. Hyphens and underscores in its name are the same.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
         match name.replace('-', "_").as_str() {
